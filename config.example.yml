@@ -525,6 +525,20 @@ quota-keys: 0
 # the cluster was created before etcdpy applied that flag to v2 data)
 quota-bytes: -1
 
+# Maximum rate of requests that this member accepts from each client. A client is an authenticated
+# user, else a certificate name, else an IP address.
+# (requests per second, 0 means no limit)
+client-rate-limit: 0
+
+# Number of requests that a client with a rate limit may send at once after a pause.
+# (requests, 0 means as many as the client's limit allows in one second)
+client-rate-burst: 0
+
+# Rate limits for named clients, which replace --client-rate-limit, such as
+# `user:alice=100,cert:api=0,10.0.0.7=50`.
+# (a limit of 0 exempts the client)
+client-rate-limit-overrides: ''
+
 # --- Unsafe ---
 
 # Turn this member into a one-member cluster with its existing data, to recover from a loss of

@@ -22,6 +22,13 @@ from setuptools import setup
 
 _BUNDLES = 6
 _PATTERNS = (
+    "activity/latencies",
+    "activity/limits",
+    "activity/origin",
+    "activity/prefixes",
+    "activity/snapshot",
+    "activity/table",
+    "activity/usage",
     "base/blocks",
     "base/bolt/writer",
     "base/durations",
@@ -44,6 +51,7 @@ _PATTERNS = (
     "http/grpc/health",
     "http/grpc/http_call",
     "http/grpc/messages",
+    "http/grpc/metering",
     "http/grpc/metrics",
     "http/grpc/ping_policy",
     "http/grpc/reader",
@@ -74,6 +82,7 @@ _PATTERNS = (
     "mvcc/*",
     "mvcc/*/*",
     "pb/base",
+    "pb/first_key",
     "pb/interval",
     "pb/keep_alive",
     "pb/requests",
@@ -111,6 +120,7 @@ _PATTERNS = (
     "v2/keys",
     "v2/keys_api",
     "v2/listing",
+    "v2/metering",
     "v2/notifier",
     "v2/own_member",
     "v2/params",

@@ -38,6 +38,9 @@ NOT_CAPABLE = b"etcdserver: not capable"
 STOPPED = b"etcdserver: server stopped"
 TIMED_OUT = b"etcdserver: request timed out"
 TOO_MANY = b"etcdserver: too many requests"
+#: The text for a client over its rate limit. It is etcd's, because Go's client recognizes errors by
+#: their exact text.
+RATE_LIMITED = TOO_MANY.decode()
 #: The message of a 401 response. In the keys API it is the cause of an UNAUTHORIZED error.
 INSUFFICIENT_CREDENTIALS = b"Insufficient credentials"
 

@@ -65,6 +65,11 @@ class SignedTokens:
             return None
         return TokenIdentity(user.encode(), int(revision))
 
+    def peek(self, token: bytes) -> bytes:
+        """Return the user of a valid token, else b""."""
+        bearer = self.find(token)
+        return b"" if bearer is None else bearer.user
+
 
 def _is_current(claims: dict[str, Any], now_s: float) -> bool:
     """Return whether a token is valid now. Its three time claims are optional (RFC 7519)."""

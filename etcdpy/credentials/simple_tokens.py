@@ -86,6 +86,15 @@ class SimpleTokens:
         self._known[digest] = _TokenEntry(login, self._now_s() + self._ttl_s)
         return TokenIdentity(login.user, 0)
 
+    def peek(self, token: bytes) -> bytes:
+        """Return the user of a valid token, else b"", without extending the token's life."""
+        known = self._known.get(digest_of(token.partition(b".")[0]))
+        if known is None or known.login.index != index_of(token) or known.end_s <= self._now_s():
+            return b""
+        login = known.login
+        is_valid = self._kv_machine.store.users.is_login_valid(login.user, login.index)
+        return login.user if is_valid else b""
+
     def _on_logins(self, logins: Collection[Login]) -> None:
         """Store the tokens of newly applied logins."""
         self._remove_expired()

@@ -23,6 +23,10 @@ class NoTokens:
         """Return None, because no token is valid."""
         return None
 
+    def peek(self, token: bytes) -> bytes:
+        """Return b"", because no token is valid."""
+        return b""
+
 
 Tokens = SimpleTokens | SignedTokens | NoTokens
 

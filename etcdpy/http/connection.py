@@ -11,6 +11,7 @@ Source: spec/v2/keys.md section 19, spec/v2/watch.md section 5; RFC 9112.
 import asyncio
 from typing import TYPE_CHECKING, cast
 
+from etcdpy.activity.origin import NO_ORIGIN
 from etcdpy.base.tasks import report
 from etcdpy.http import wire
 from etcdpy.http.acceptor import ConnectionInfo, host_of
@@ -50,6 +51,7 @@ class Connection(asyncio.Protocol):
         "info",
         "is_half_closed",
         "is_writing_paused",
+        "origin",
         "server",
         "transport",
     )
@@ -59,6 +61,7 @@ class Connection(asyncio.Protocol):
         self._receiver = Receiver(heads, server.limits.head_bytes_max)
         self.transport: asyncio.Transport | None = None
         self.info = info
+        self.origin = NO_ORIGIN  # until the connection is made
         self._exchange: Exchange | None = None
         self._timer: asyncio.TimerHandle | None = None  # head, body or linger timeout
         self._send_timeout: SendTimeout | None = None  # created on the first `pause_writing`
@@ -167,6 +170,7 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Store the transport, and register with the server."""
         self.transport = cast(asyncio.Transport, transport)
+        self.origin = self.server.origin_of(transport, self.info)
         self.server.connection_made(self)
 
     def data_received(self, data: bytes) -> None:

@@ -11,6 +11,9 @@ from collections.abc import Coroutine, Sequence
 from functools import partial
 from typing import Any, cast
 
+from etcdpy.activity.limits import RateLimiter
+from etcdpy.activity.origin import NO_ORIGIN, Origin
+from etcdpy.activity.usage import Usage
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.loops import running_loop
 from etcdpy.http.acceptor import Acceptor, ConnectionInfo, Listener
@@ -85,6 +88,18 @@ class Server:
         self._tasks: set[asyncio.Task[None]] = set()  # of asynchronous handlers
         self._acceptor: Acceptor | None = None
         self._is_stopping = False
+        self.usage: Usage | None = None
+        self.limiter: RateLimiter | None = None
+
+    def set_usage(self, usage: Usage, limiter: RateLimiter | None) -> None:
+        """Identify the clients of this server, to count and limit them. Call it before `start`."""
+        self.usage, self.limiter = usage, limiter
+
+    def origin_of(self, transport: asyncio.BaseTransport, info: ConnectionInfo) -> Origin:
+        """Return the origin of a new connection."""
+        if self.usage is None:
+            return NO_ORIGIN
+        return self.usage.origin_of(transport.get_extra_info("peername"), info.certificate_names)
 
     # Implemented by subclasses
 
@@ -186,7 +201,8 @@ class Server:
             return
         successor: Connection | Http2Connection
         if is_http2:
-            successor = Http2Connection(self._http2, connection.info)
+            origin = self.origin_of(transport, connection.info)
+            successor = Http2Connection(self._http2, connection.info, origin)
         else:
             successor = self._make_http1(connection.info)
         self._connections.discard(connection)

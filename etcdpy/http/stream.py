@@ -49,6 +49,7 @@ class HttpStream:
         "info",
         "is_half_closed",
         "is_writing_paused",
+        "origin",
         "server",
     )
 
@@ -59,6 +60,7 @@ class HttpStream:
         self._is_head_sent = False
         self._has_response_body = True
         self.info = ConnectionInfo(call.sender.is_tls, True, call.certificate_names)
+        self.origin = call.sender.origin
         self.is_half_closed = False  # never set: a departing client resets the stream
         self.is_writing_paused = False
         call.state = self

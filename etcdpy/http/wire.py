@@ -24,6 +24,8 @@ CORS = cors_lines("*")
 JSON_TYPE = b"Content-Type: application/json\r\n"
 TEXT_TYPE = b"Content-Type: text/plain; charset=utf-8\r\n"
 NOSNIFF = b"X-Content-Type-Options: nosniff\r\n"
+#: For a client over its rate limit. Every limit allows another request within a second.
+RETRY_AFTER = b"Retry-After: 1\r\n"
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 # A longer body is sent chunked, as in etcd, which knows a body's length only if the body fits in

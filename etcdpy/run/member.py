@@ -13,6 +13,7 @@ from contextlib import AsyncExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpy.activity.usage import TICK_S, Usage
 from etcdpy.base.api_warnings import ACTIVITY_PATH, API_STATUS_PATH
 from etcdpy.base.errors import FatalError
 from etcdpy.base.idle_time import IdleTime
@@ -35,6 +36,7 @@ from etcdpy.ops.telemetry import Telemetry
 from etcdpy.peers.port import PeerPort
 from etcdpy.persistence.descriptors import descriptors_for_clients
 from etcdpy.persistence.runner import TICK_INTERVAL_S
+from etcdpy.run import usage as usage_wiring
 from etcdpy.run.api_status import ApiStatus
 from etcdpy.run.cluster import ClusterManager
 from etcdpy.run.cross_api_auth import guard_both_apis
@@ -118,6 +120,8 @@ class Member:
         self._quota = Quota(
             start.tree, config.quota_keys, self._v2_bytes_max, is_default=config.quota_bytes < 0
         )
+        self.usage = Usage()
+        self._limiter = usage_wiring.make_limiter(config)
         self.v2 = self._make_v2(start)
         self.v2.monitor = self.monitor = self._make_telemetry(disk or DiskStats())
         self._versions = self._make_version_monitor()
@@ -210,6 +214,7 @@ class Member:
             retention=Retention(config.retained_ns, config.retained_revisions),
             reported=self._reported,
         )
+        self._v3 = own
         self._corruption_checker = CorruptionChecker(own, replica.transport, self._tls.dialing)
         is_fast = config.is_enabled("FastLeaseKeepAlive")
         confirm_leader = replica.linearizer.confirm_leader if is_fast else None
@@ -271,10 +276,14 @@ class Member:
         Peers are served at once, and clients after the member has published itself to the cluster.
         """
         self._limit_clients()
+        usage_wiring.attach_usage(
+            self.usage, self._limiter, self._servers, self.v2.authorizer, self._v3
+        )
         await self._servers.start(listeners)
         self.cluster.start()
         self.monitor.start(self._servers.local, **self._servers.by_name)
         self._timers.repeat(EXPIRY_INTERVAL_S, self.cluster.expire_requests)
+        self._timers.repeat(TICK_S, lambda: self.usage.tick(self._clock.now_ns() // 1_000_000))
         self._timers.repeat(QUOTA_INTERVAL_S, self._quota.check)
         self._timers.repeat(RESUME_INTERVAL_S, self.replica.keys_sweeper.resume)
         self._timers.repeat(TICK_INTERVAL_S, self.replica.tick)

@@ -32,6 +32,7 @@ from etcdpy.settings.flags.member import (
 )
 from etcdpy.settings.flags.monitoring import MonitoringSettings
 from etcdpy.settings.flags.proxy import OFF, ProxySettings
+from etcdpy.settings.flags.rate_limits import RateLimitSettings
 from etcdpy.settings.flags.security import SecuritySettings
 from etcdpy.settings.flags.timing import TimingSettings
 from etcdpy.settings.flags.tokens import TokenSettings
@@ -57,6 +58,7 @@ class Config(
     MonitoringSettings,
     LoggingSettings,
     LimitSettings,
+    RateLimitSettings,
     UnsafeSettings,
     DeprecatedSettings,
 ):
@@ -113,6 +115,7 @@ class Config(
                 "--advertise-client-urls is required when --listen-client-urls is set explicitly"
             )
         self.check_limits()
+        _ = self.client_rate_overrides  # raises if they are invalid
         self.check_feature_level()
         self.check_leases()
         self.check_tls_versions()

@@ -33,6 +33,7 @@ from etcdpy.v2.backend import Backend
 from etcdpy.v2.events import render_value
 from etcdpy.v2.keys import KeysRenderer, Plan, Read, Watch, Write
 from etcdpy.v2.listing import ListingSender
+from etcdpy.v2.metering import Metering
 from etcdpy.v2.watch import EventRenderer, WatchFeed
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
@@ -51,6 +52,7 @@ class KeysApi:
         backend: Backend,
         spawn: Callable[[Exchange, Coroutine[Any, Any, None]], None],
         body_bytes_max: int,
+        metering: Metering | None = None,
     ) -> None:
         """`spawn` runs a coroutine in a task.
 
@@ -63,7 +65,8 @@ class KeysApi:
         self._traffic = backend.monitor.traffic
         self._renderer = KeysRenderer(backend.cluster_id)
         self._render_event = EventRenderer()
-        self._listings = ListingSender(backend, self._renderer)
+        self._listings = ListingSender(backend, self._renderer, metering)
+        self._metering = metering
         self._spawn = spawn
 
     # Parsing and authorization
@@ -129,6 +132,7 @@ class KeysApi:
             try:
                 form = await exchange.read_whole(BODY_BYTES_MAX, keys.FORM_TOO_LARGE)
                 request = request._replace(body=form)
+                exchange.data = form  # for its size, which a chunked request does not declare
             except BodyError as body_error:  # mypyc allows one type per name in a coroutine
                 request = request._replace(body_error=body_error.cause)
         now_ns = self._backend.now_ns()
@@ -204,7 +208,10 @@ class KeysApi:
             self._read(Read(KEYS_ROOT + key), exchange, "GET")
             return
         body = render_value(key, found.value, found.modified_index, found.created_index)
-        traffic.succeeded("GET", exchange.path, exchange.took_ns())
+        took_ns = exchange.took_ns()
+        traffic.succeeded("GET", exchange.path, took_ns)
+        if self._metering is not None:
+            self._metering.count(exchange, len(body), took_ns)
         self._respond(200, self._tree.index, body, exchange)
 
     def _read(self, plan: Read, exchange: Exchange, method: str) -> None:
@@ -248,7 +255,8 @@ class KeysApi:
         watcher = backend.watch(
             plan.path, is_recursive=plan.is_recursive, is_stream=plan.is_stream, since=plan.since
         )
-        feed = WatchFeed(watcher, exchange, self._render_event, backend.unwatch)
+        usage = None if self._metering is None else self._metering.open_watch(exchange)
+        feed = WatchFeed(watcher, exchange, self._render_event, backend.unwatch, usage)
         feed.start(self._renderer.head_lines(watcher.start_index, backend.raft_status()))
 
     # Responses
@@ -257,8 +265,11 @@ class KeysApi:
         self, event: Event, exchange: Exchange, method: str, is_value_hidden: bool = False
     ) -> None:
         """Respond with an event, and count the success under `method`."""
-        self._traffic.succeeded(method, exchange.path, exchange.took_ns())
+        took_ns = exchange.took_ns()
+        self._traffic.succeeded(method, exchange.path, took_ns)
         status, body = keys.status_of(event), keys.body_of(event, is_value_hidden)
+        if self._metering is not None:
+            self._metering.count(exchange, len(body), took_ns)
         self._respond(status, event.index, body, exchange)
 
     def _respond(self, status: int, index: int, body: bytes, exchange: Exchange) -> None:
@@ -277,11 +288,16 @@ class KeysApi:
         """Respond with an error, and count the failure under `method`."""
         response = self._renderer.respond_error(error)
         self._traffic.failed[response.status, method] += 1
-        exchange.respond(response)
+        self._send_error(response, exchange)
 
     def _reject(self, error: EtcdError, exchange: Exchange) -> None:
         """Reject an invalid or unauthorized request. It is not counted in the request metrics."""
-        exchange.respond(self._renderer.respond_error(error))
+        self._send_error(self._renderer.respond_error(error), exchange)
+
+    def _send_error(self, response: Response, exchange: Exchange) -> None:
+        if self._metering is not None:
+            self._metering.count_response(exchange, response.status, len(response.body))
+        exchange.respond(response)
 
 
 class _Pending:

@@ -18,6 +18,7 @@ from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.events import render_rows
 from etcdpy.v2.keys import KeysRenderer
+from etcdpy.v2.metering import Metering
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
@@ -30,7 +31,8 @@ PIECES_PER_CLOCK_CHECK = 32
 class ListingSender:
     """Sends the large listings of one server, each in a task of its own."""
 
-    def __init__(self, backend: Backend, renderer: KeysRenderer) -> None:
+    def __init__(self, backend: Backend, renderer: KeysRenderer, metering: Metering | None) -> None:
+        self._metering = metering
         self._backend = backend
         self._renderer = renderer
         self._slice_lock = asyncio.Lock()  # held for each slice; first come, first served
@@ -50,6 +52,8 @@ class ListingSender:
         finally:
             listing.close()
         self._backend.monitor.traffic.succeeded(method, exchange.path, exchange.took_ns())
+        if self._metering is not None:
+            self._metering.count_response(exchange, 200, 0)
 
     async def _send_body(self, listing: FrozenListing, exchange: Exchange) -> None:
         """Send the body as fast as the client reads it."""
@@ -64,6 +68,8 @@ class ListingSender:
                     exchange.abort()
                     return
                 exchange.send(data)
+                if self._metering is not None:
+                    self._metering.count_part(exchange, len(data))
                 await asyncio.sleep(0)  # let other work run before the next slice
             await flow.drain()
         exchange.end()

@@ -20,8 +20,9 @@ from etcdpy.http.server import CONNECTIONS_MAX, Server
 from etcdpy.http.target import TargetError, host_of
 from etcdpy.http.wire import Response
 from etcdpy.v2.backend import Backend
-from etcdpy.v2.keys import METHODS
+from etcdpy.v2.keys import METHODS, KeysRenderer
 from etcdpy.v2.keys_api import KeysApi
+from etcdpy.v2.metering import API_PREFIX, Metering
 from etcdpy.v2.routes import ExchangeRoute, Handler, Match, Routes
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
@@ -77,14 +78,19 @@ class HttpServer(Server):
         self._others = others or {}
         self._routes = routes
         self._keys_api: KeysApi | None = None
+        self._metering: Metering | None = None
         #: The console's hook, which returns True if it has taken over the exchange. It sees every
         #: request before routing, except those for plain keys from clients that are not browsers.
         self.intercept: Callable[[Exchange], bool] | None = None
 
     def set_ready(self) -> None:
         """Start serving, now that the member has joined and its cluster ID is known."""
+        backend = self._backend
+        if self.usage is not None:
+            self._metering = Metering(self.usage, self.limiter, KeysRenderer(backend.cluster_id))
         if self._routes.has_keys:
-            self._keys_api = KeysApi(self._backend, self.spawn, self.limits.body_bytes_max)
+            bytes_max = self.limits.body_bytes_max
+            self._keys_api = KeysApi(backend, self.spawn, bytes_max, self._metering)
         super().set_ready()
 
     def serve(self, exchange: Exchange) -> None:
@@ -110,7 +116,8 @@ class HttpServer(Server):
                 self._route(exchange)
             elif self._access is None or self._is_admitted(self._access, exchange):
                 exchange.path, exchange.query = plain.groups(b"")
-                api.serve(exchange, is_plain=True)
+                if self.limiter is None or self._is_within_limit(exchange):
+                    api.serve(exchange, is_plain=True)
         except Exception as error:
             self.fail(exchange, error)
 
@@ -134,6 +141,8 @@ class HttpServer(Server):
             exchange.respond(match)
             return
         exchange.path, exchange.query = match.path, match.raw_query
+        if match.path.startswith(API_PREFIX) and not self._is_within_limit(exchange):
+            return
         handler = match.route.handler
         if handler is ExchangeRoute.KEYS_API:
             assert self._keys_api is not None
@@ -162,8 +171,15 @@ class HttpServer(Server):
             exchange.respond(rejection)
         return rejection is None
 
+    def _is_within_limit(self, exchange: Exchange) -> bool:
+        """Return whether to serve a v2 request; one that is over its client's limit is rejected."""
+        return self._metering is None or self._metering.admit(exchange)
+
     async def _handle(self, exchange: Exchange, handler: Handler) -> None:
-        exchange.respond(await handler(self._backend, exchange))
+        response = await handler(self._backend, exchange)
+        if self._metering is not None and exchange.path.startswith(API_PREFIX):
+            self._metering.count_response(exchange, response.status, len(response.body))
+        exchange.respond(response)
 
     def log_failure(self, error: BaseException) -> None:
         """Log an unexpected exception raised while handling a request."""

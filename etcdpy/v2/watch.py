@@ -7,6 +7,7 @@ Source: spec/v2/watch.md sections 1 and 5.
 
 from collections.abc import Callable
 
+from etcdpy.activity.usage import WatchUsage
 from etcdpy.http.exchange import Exchange
 from etcdpy.tree.event import Event
 from etcdpy.tree.watch import Watcher
@@ -35,7 +36,7 @@ class WatchFeed:
     is notified when the client stops reading, resumes or disconnects.
     """
 
-    __slots__ = ("_exchange", "_is_paused", "_render", "_unwatch", "watcher")
+    __slots__ = ("_exchange", "_is_paused", "_render", "_unwatch", "_usage", "watcher")
 
     def __init__(
         self,
@@ -43,12 +44,14 @@ class WatchFeed:
         exchange: Exchange,
         render: Callable[[Event], bytes],
         unwatch: Callable[[Watcher], None],
+        usage: WatchUsage | None = None,
     ) -> None:
         """`unwatch` is called once, when the watch has ended."""
         self.watcher = watcher
         self._exchange = exchange
         self._render = render
         self._unwatch = unwatch
+        self._usage = usage
         self._is_paused = exchange.connection.is_writing_paused
 
     def start(self, headers: bytes) -> None:
@@ -69,10 +72,14 @@ class WatchFeed:
         if not events:
             return
         if self.watcher.is_stream:
-            exchange.write(b"".join([exchange.pack(self._render(event)) for event in events]))
+            data = b"".join([exchange.pack(self._render(event)) for event in events])
+            exchange.write(data)
         else:
             self.on_disconnect()
-            exchange.end(self._render(events[0]))
+            data = self._render(events[0])
+            exchange.end(data)
+        if self._usage is not None:
+            self._usage.count(len(data))
 
     def abort(self) -> None:
         """Abort the response because events may have been missed."""
@@ -100,3 +107,5 @@ class WatchFeed:
         if self.watcher.owner is not None:
             self.watcher.owner = None
             self._unwatch(self.watcher)
+            if self._usage is not None:
+                self._usage.close()

@@ -96,13 +96,16 @@ class Call:
 
     def on_whole_message(self, message: bytes) -> None:
         """Handle a request that consists of one message in one frame."""
-        sender, method = self.sender, self.method
-        if sender.admission.is_busy:
+        sender, method, meter = self.sender, self.method, self.metrics.request_meter
+        if sender.admission.is_busy or (meter is not None and method.is_stream):
             self.on_data(pack(message), is_last=True)
             return
-        self.has_message = self.is_input_over = True
-        self.request = message
+        self.is_input_over = True
         sender.dispatched_count += 1
+        if meter is not None and not meter.admit(self, message):
+            return
+        self.has_message = True
+        self.request = message
         self.metrics.received += 1
         try:
             method.on_message(self, message)
@@ -192,17 +195,10 @@ class Call:
         del sender.calls[stream]
         data, prefix = _DATA[size], _PREFIXES[size]
         parts = [
-            _BEGIN,
-            stream,
-            HEADERS_INDEXED,
-            data,
-            stream,
-            prefix,
-            message,
-            _END,
-            stream,
-            TRAILERS_INDEXED,
-        ]
+            _BEGIN, stream, HEADERS_INDEXED,
+            data, stream, prefix, message,
+            _END, stream, TRAILERS_INDEXED,
+        ]  # fmt: skip
         sender.put(b"".join(parts))
         if self.charged_bytes:
             sender.admission.release(self)
@@ -218,9 +214,8 @@ class Call:
         """Send one message of a response stream."""
         if self.is_over or self._ending is not None:
             return
-        self.metrics.sent += 1
-        self.begin()
-        size = self.response_bytes = len(message)
+        size = len(message)
+        self._begin_message(size)
         if size < _SHORT_MAX and self.head.has_default_headers and self._reserve_window(size + 5):
             self.sender.put(b"".join([_DATA[size], self.stream, _PREFIXES[size], message]))
             return
@@ -234,13 +229,19 @@ class Call:
         """Send one message of `size` bytes, drawn from `parts` as the client reads it."""
         if self.is_over or self._ending is not None:
             return
-        self.metrics.sent += 1
-        self.begin()
-        self.response_bytes = size
+        self._begin_message(size)
         self._enqueue(b"\x00" + size.to_bytes(4, "big"))
         assert self._send_queue is not None
         self._send_queue.add_parts(size, parts)
         self.waiting_bytes += size
+
+    def _begin_message(self, size: int) -> None:
+        self.metrics.sent += 1
+        self.response_bytes = size
+        if self.metrics.part_meter is not None:
+            self.metrics.part_meter.count_part(self, size)
+        if not self.is_begun:
+            self.begin()
 
     def begin(self) -> None:
         """Send the response headers, unless they have been sent."""

@@ -12,6 +12,7 @@ import logging
 from functools import partial
 from typing import Final
 
+from etcdpy.activity.origin import NO_ORIGIN, Origin
 from etcdpy.base.tcp_options import limit_unsent
 from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.grpc.admission import STREAM_WINDOW
@@ -60,9 +61,12 @@ class Connection:
         "info",
     )
 
-    def __init__(self, server: GrpcServer, info: ConnectionInfo) -> None:
+    def __init__(
+        self, server: GrpcServer, info: ConnectionInfo, origin: Origin = NO_ORIGIN
+    ) -> None:
+        """The calls on this connection are counted and limited as those of `origin`."""
         self._server = server
-        self._sender = Sender(server, info)
+        self._sender = Sender(server, info, origin)
         self._reader = FrameReader(server, self._sender)
         self._unread = b""
         self._read_bytes = 0  # since the connection last yielded

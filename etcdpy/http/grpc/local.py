@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 from itertools import count
 from typing import TYPE_CHECKING, cast
 
+from etcdpy.activity.origin import NO_ORIGIN, Origin
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.lazy import CachedModule
 from etcdpy.base.tasks import report
@@ -44,12 +45,18 @@ class InProcessServer:
         self._loop = loop
         self.server = GrpcServer(self, GrpcConfig(methods, limits), loop, busy_wait)
 
-    def connect(self, certificate_names: tuple[str, ...] = ()) -> LocalClient:
-        """Return a client with its own connection, which acts with these certificate names."""
+    def connect(
+        self, certificate_names: tuple[str, ...] = (), origin: Origin = NO_ORIGIN
+    ) -> LocalClient:
+        """Return a client with its own connection, which acts with these certificate names.
+
+        Its calls are counted and limited as those of `origin`.
+        """
         client_protocol = client.ClientProtocol(
             client_connection.ClientConnection("localhost", is_tls=False)
         )
-        connection = Connection(self.server, ConnectionInfo(certificate_names=certificate_names))
+        info = ConnectionInfo(certificate_names=certificate_names)
+        connection = Connection(self.server, info, origin)
         near, far = (
             _MemoryTransport(self._loop, client_protocol),
             _MemoryTransport(self._loop, connection),

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.grpc_codes import name_of
 from etcdpy.base.histograms import Buckets, Histogram
+from etcdpy.http.grpc.metering import CallMeter
 from etcdpy.http.http2.hpack import Field
 from etcdpy.http.slow_log import SlowLog
 
@@ -63,10 +64,13 @@ class CallMetrics:
 
     __slots__ = (
         "by_version",
+        "end_meter",
         "failed",
         "failures",
         "finished",
+        "part_meter",
         "received",
+        "request_meter",
         "sent",
         "slow_log",
         "started",
@@ -84,6 +88,10 @@ class CallMetrics:
         self.received = 0
         self.sent = 0
         self.slow_log = slow
+        # The method's `CallMeter`, under each occasion on which it has something to do.
+        self.request_meter: CallMeter | None = None
+        self.part_meter: CallMeter | None = None
+        self.end_meter: CallMeter | None = None
 
     @property
     def durations(self) -> Histogram:
@@ -109,6 +117,9 @@ class CallMetrics:
         self.finished += 1
         took_ns = perf_counter_ns() - call.began_ns
         self.successes[call.is_read_only].observe(took_ns)
+        meter = self.end_meter
+        if meter is not None:
+            meter.count(call, call.request, call.response_bytes, took_ns)
         slow = self.slow_log
         if slow is not None and took_ns > slow.limit_ns and slow.is_due():
             _log_slow(slow, call, 0, took_ns)
@@ -120,6 +131,8 @@ class CallMetrics:
         self.failed[code] = self.failed.get(code, 0) + 1
         took_ns = perf_counter_ns() - call.began_ns
         self.failures[call.is_read_only].observe(took_ns)
+        if self.end_meter is not None:
+            self.end_meter.count_failure(call, code, took_ns)
         slow = self.slow_log
         if slow is not None and took_ns > slow.limit_ns and call.has_message and slow.is_due():
             _log_slow(slow, call, code, took_ns)

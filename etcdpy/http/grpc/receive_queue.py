@@ -86,13 +86,22 @@ class ReceiveQueue:
         is_charged = is_first and may_be_delayed(method)
         if is_charged and not is_admitted and admission.is_busy and not admission.admit(call):
             return False
+        meter = call.metrics.request_meter
+        if meter is not None and method.is_stream and not meter.admit_to_stream(call):
+            return False
         message = self._reader.pop()
         if is_first or method.is_stream:  # further messages of a unary call are ignored
             if is_first:
                 admission.forget(call)
-            call.has_message = True
-            if call.metrics.slow_log is not None:
+            if method.is_stream:
+                if meter is not None:
+                    meter.count(call, message, 0, 0)
+            elif meter is None or meter.admit(call, message):
                 call.request = message
+            else:
+                self.is_reading_paused = True  # until the rejection is sent
+                return False
+            call.has_message = True
             call.metrics.received += 1
             method.on_message(call, message)
             if is_charged and not call.is_over:

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from etcdpy.activity.origin import Origin
 from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.grpc.admission import Admission
 from etcdpy.http.http2 import frames
@@ -73,6 +74,7 @@ class Sender:
         "is_tls",
         "is_writing_paused",
         "message_bytes_max",
+        "origin",
         "ready",
         "sent_count",
         "transport",
@@ -80,11 +82,12 @@ class Sender:
         "window",
     )
 
-    def __init__(self, server: "GrpcServer", info: ConnectionInfo) -> None:
+    def __init__(self, server: "GrpcServer", info: ConnectionInfo, origin: Origin) -> None:
         self._server = server
         self.message_bytes_max = server.limits.message_bytes_max
         self.certificate_names = info.certificate_names
         self.is_tls = info.is_tls
+        self.origin = origin
         self._parts: list[bytes | memoryview] = []
         self._is_in_pieces = False  # `_parts` holds large pieces that should not be copied
         self._is_flush_due = False

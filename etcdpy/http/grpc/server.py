@@ -6,13 +6,16 @@ messages and dead connections.
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from time import monotonic
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from etcdpy.activity.limits import RateLimiter
+from etcdpy.activity.usage import Usage
 from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.grpc.deadlines import Deadlines
+from etcdpy.http.grpc.metering import CallMeter, Policy
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.grpc.metrics import CallMetrics
 from etcdpy.http.grpc.request_head import Head
@@ -137,6 +140,20 @@ class GrpcServer:
         self._is_idle_check_due = False
         self._is_stall_check_due = False
         self._due: list[Sender] = []
+
+    def set_usage(
+        self, usage: Usage, limiter: RateLimiter | None, policies: Mapping[bytes, Policy]
+    ) -> None:
+        """Count and limit the calls to the methods in `policies`, which is keyed by path."""
+        for path, policy in policies.items():
+            metrics = self.metrics.get(path)
+            if metrics is not None:
+                own_limiter = limiter if policy.is_limited else None
+                meter = CallMeter(usage, own_limiter, policy)
+                is_stream = self.methods[path].is_stream
+                metrics.end_meter = None if is_stream else meter
+                metrics.part_meter = meter if policy.counts_parts else None
+                metrics.request_meter = meter if is_stream or own_limiter is not None else None
 
     def connection_made(self, connection: "Connection") -> None:
         """Register a new connection."""

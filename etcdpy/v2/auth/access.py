@@ -81,6 +81,10 @@ class CredentialCache:
             self._users.move_to_end(digest)
         return found
 
+    def peek(self, header: bytes) -> StoredUser | None:
+        """Like `find`, but without changing the order of eviction."""
+        return self._users.get(self._digest(header))
+
     def add(self, header: bytes, user: StoredUser) -> None:
         """Cache a verified header, evicting the least recently used one if the cache is full."""
         self._users[self._digest(header)] = user
@@ -254,6 +258,18 @@ class Authorizer:
         if isinstance(found, UnverifiedCredentials):
             return await self._check(found, caller.authorization)
         return found
+
+    def peek_user(self, header: bytes) -> bytes | None:
+        """Return the user that an Authorization header was verified for, without side effects.
+
+        Return b"" if authentication is disabled, and None if the header has not been verified.
+        """
+        if not self.store.peek_enabled():
+            return b""
+        known = self.credential_cache.peek(header)
+        if known is None or not self.store.is_current(known):
+            return None
+        return known.name.encode("utf-8", "surrogateescape")
 
     def _identify(self, caller: Caller) -> User | UnverifiedCredentials | None:
         """Return the caller's user, or None if the caller is not authenticated.

@@ -97,6 +97,12 @@ class AuthStore:
             return known
         return self._version(known.name, file)
 
+    def is_current(self, known: StoredUser) -> bool:
+        """Return whether a user is unchanged, without counting a read in v2's store statistics."""
+        path = path_of(USERS, known.name)
+        file = None if path is None else self._tree.find_node(path)
+        return file is not None and file.modified_index == known.modified_index
+
     def get_user(self, name: str) -> User:
         """Return a user. Raises: AuthError."""
         found = self.find_user(name)

@@ -54,7 +54,8 @@ class Recipe(AsyncMethod):
 
     async def run(self, call: Call, message: bytes) -> None:
         """Run the handler with an `InternalClient` for this call."""
-        caller = InternalClient(self._port.connect(call.certificate_names), call, self.is_endless)
+        client = self._port.connect(call.certificate_names, call.sender.origin.as_internal())
+        caller = InternalClient(client, call, self.is_endless)
         try:
             await self._handler(caller, call, message)
         finally:

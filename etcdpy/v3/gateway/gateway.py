@@ -6,6 +6,7 @@ Source: spec/v3/gateway.md.
 import asyncio
 import math
 import re
+from contextlib import closing
 from typing import Final
 
 from google.protobuf.message import Message
@@ -76,7 +77,7 @@ class Gateway:
     async def serve(self, exchange: Exchange) -> None:
         """Handle one HTTP request."""
         names = exchange.connection.info.certificate_names if self._uses_certificates else ()
-        client = self._port.connect(names)
+        client = self._port.connect(names, exchange.connection.origin)
         try:
             await self._serve(exchange, client)
         finally:
@@ -92,7 +93,7 @@ class Gateway:
             exchange.respond(failure(_BAD_METHOD))
             return
         names = exchange.connection.info.certificate_names
-        if names and not self._uses_certificates and await _is_auth_enabled(client):
+        if names and not self._uses_certificates and await _is_auth_enabled(self._port):
             exchange.respond(_WITH_NAME)
             return
         if has_socket and not self._is_websocket_loaded:
@@ -157,9 +158,10 @@ class Gateway:
         return (await read_messages_async(kind, body, is_stream=False, operations_max=limit))[0]
 
 
-async def _is_auth_enabled(client: LocalClient) -> bool:
+async def _is_auth_enabled(port: InProcessServer) -> bool:
     """Return whether authentication is enabled."""
-    response = await client.call("/etcdserverpb.Auth/AuthStatus", b"")
+    with closing(port.connect()) as client:  # not the client's connection, whose calls are limited
+        response = await client.call("/etcdserverpb.Auth/AuthStatus", b"")
     if response.status.is_ok:
         return AuthStatusResponse.FromString(response.message).enabled
     return response.status.code == Code.INVALID_ARGUMENT  # rejected for being anonymous

@@ -13,11 +13,12 @@ from google.protobuf.descriptor import Descriptor
 from google.protobuf.json_format import MessageToDict
 from google.protobuf.message import Message
 
+from etcdpy.base.error_texts import RATE_LIMITED
 from etcdpy.base.gojson.reader import JsonError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.base.loops import to_thread
 from etcdpy.http.grpc.client_connection import Status
-from etcdpy.http.wire import JSON_TYPE, Response
+from etcdpy.http.wire import JSON_TYPE, RETRY_AFTER, Response
 from etcdpy.v3.gateway.documents import parse_values
 from etcdpy.v3.gateway.mapping import MappingError, encode_message
 
@@ -115,7 +116,8 @@ def write_stream_error(status: Status) -> bytes:
 def failure(status: Status, *, is_stream: bool = False) -> Response:
     """Return the HTTP response for a call that failed before anything was sent."""
     body = write_stream_error(status) if is_stream else write_error(status)
-    return Response(STATUS_BY_CODE.get(status.code, 500), JSON_TYPE, body)
+    headers = JSON_TYPE + RETRY_AFTER if status.text == RATE_LIMITED else JSON_TYPE
+    return Response(STATUS_BY_CODE.get(status.code, 500), headers, body)
 
 
 def _describe(status: Status) -> dict[str, str | int]:

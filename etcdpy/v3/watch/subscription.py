@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from etcdpy.activity.prefixes import V3, prefix_of
 from etcdpy.mvcc.watch.events import EventBatch
 from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_PREV_KV, Watcher
 from etcdpy.pb import tags
@@ -46,6 +47,7 @@ class Subscription:
         "_dispatcher",
         "_is_over",
         "_metrics",
+        "_usage",
         "has_sent_events",
         "id_field",
         "interval",
@@ -80,6 +82,9 @@ class Subscription:
         self._metrics = context.kv_machine.metrics
         self._metrics.watches_count += 1
         self._is_over = False
+        meter = self._call.metrics.request_meter
+        prefix = prefix_of(V3, request.key, bool(request.range_end))
+        self._usage = None if meter is None else meter.open_watch(self._call, prefix)
 
     @property
     def is_current(self) -> bool:
@@ -125,6 +130,8 @@ class Subscription:
         if not self._is_over:
             self._is_over = True
             self._metrics.watches_count -= 1
+            if self._usage is not None:
+                self._usage.close()
 
     def _leave(self) -> None:
         watcher, self.watcher = self.watcher, None
@@ -192,7 +199,12 @@ class Subscription:
         batch, memory = delivery.batch, self._blocked.memory
         if delivery.size_bytes <= PIECE_BYTES:
             self._metrics.events_count += len(batch.events)
-            self.send(batch.revision, delivery.body)
+            # Every event passes here, so this saves a call to `send`.
+            self._call.send(
+                self._context.headers.at(batch.revision) + self.id_field + delivery.body
+            )
+            if self._usage is not None:
+                self._usage.count(delivery.size_bytes)
             if self._call.waiting_bytes:
                 memory.charge_copied_response(delivery.size_bytes)
             return
@@ -205,6 +217,8 @@ class Subscription:
             self._unblock()
             self._block(rest.batch.since)
             self._blocked.add(self, rest)
+        if self._usage is not None:
+            self._usage.count(sum(map(len, events)))
         head = self._context.headers.at(batch.revision) + self.id_field
         if self.wants_fragments:
             size_max = self._context.backend.limits.message_bytes

@@ -1,0 +1,145 @@
+"""A member's recent usage as plain values, and how it is computed from the last few intervals."""
+
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple, cast
+
+from etcdpy.activity import latencies
+from etcdpy.activity.clients import Client
+from etcdpy.activity.prefixes import Prefix
+from etcdpy.activity.table import Key, Row, Table, load_of
+
+#: A snapshot lists at most this many clients, and as many prefixes.
+LISTED_MAX: Final = 200
+
+
+class Totals(NamedTuple):
+    """The requests of all clients. `requests` includes `errors`, which includes `limited`."""
+
+    requests: int
+    writes: int
+    errors: int
+    limited: int
+    latencies: dict[int, int]  # see `activity.latencies`
+
+
+class Second(NamedTuple):
+    """The totals of the intervals that ended in one second of the wall clock."""
+
+    time_ms: int
+    duration_s: float
+    totals: Totals
+
+
+class Counts(NamedTuple):
+    """The usage of a client or prefix. `watchers` is the number that are open."""
+
+    requests: int
+    writes: int
+    bytes_in: int
+    bytes_out: int
+    time_ns: int
+    limited: int
+    watchers: int
+
+
+class ClientUsage(NamedTuple):
+    """A client's usage, and its busiest prefix if one is known."""
+
+    client: Client
+    counts: Counts
+    prefix: Prefix | None
+
+
+class PrefixUsage(NamedTuple):
+    """A prefix's usage. Under load, it is estimated from samples."""
+
+    prefix: Prefix
+    counts: Counts
+
+
+class Snapshot(NamedTuple):
+    """The usage in the last `window_s` seconds, busiest first, and the history, oldest first."""
+
+    window_s: float
+    totals: Totals
+    watchers: int
+    clients: list[ClientUsage]
+    prefixes: list[PrefixUsage]
+    history: list[Second]
+
+
+class Interval:
+    """The usage between two ticks. `pairs` is keyed by client and prefix."""
+
+    __slots__ = (
+        "clients", "duration_s", "errors", "latencies", "limited", "pairs", "prefixes", "requests",
+        "writes",
+    )  # fmt: skip
+
+    def __init__(self) -> None:
+        self.duration_s = 0.0
+        self.requests = 0
+        self.writes = 0
+        self.errors = 0
+        self.limited = 0
+        self.latencies: dict[int, int] = {}
+        self.clients = Table()
+        self.prefixes = Table()
+        self.pairs = Table()
+
+    @property
+    def totals(self) -> Totals:
+        """The totals of this interval."""
+        return Totals(self.requests, self.writes, self.errors, self.limited, self.latencies)
+
+
+def add_totals(parts: Iterable[Totals]) -> Totals:
+    """Return the sum of several totals."""
+    requests = writes = errors = limited = 0
+    histogram: dict[int, int] = {}
+    for part in parts:
+        requests += part.requests
+        writes += part.writes
+        errors += part.errors
+        limited += part.limited
+        latencies.merge(histogram, part.latencies)
+    return Totals(requests, writes, errors, limited, histogram)
+
+
+def list_clients(intervals: Sequence[Interval], watchers: Table) -> list[ClientUsage]:
+    """Return the busiest clients of these intervals, with their open watchers."""
+    busiest: dict[Client, Prefix] = {}
+    for pair in _merge([interval.pairs for interval in intervals]):
+        client, prefix = cast(tuple[Client, Prefix], pair.key)
+        busiest.setdefault(client, prefix)
+    rows = _merge([watchers, *(interval.clients for interval in intervals)])[:LISTED_MAX]
+    clients = [cast(Client, row.key) for row in rows]
+    return [
+        ClientUsage(client, _counts_of(row), busiest.get(client))
+        for client, row in zip(clients, rows, strict=True)
+    ]
+
+
+def list_prefixes(intervals: Sequence[Interval], watchers: Table) -> list[PrefixUsage]:
+    """Return the busiest prefixes of these intervals, with their open watchers."""
+    rows = _merge([watchers, *(interval.prefixes for interval in intervals)])[:LISTED_MAX]
+    return [PrefixUsage(cast(Prefix, row.key), _counts_of(row)) for row in rows]
+
+
+def _merge(tables: list[Table]) -> list[Row]:
+    """Return the sums of the tables' rows by key, busiest first."""
+    sums: dict[Key, Row] = {}
+    for table in tables:
+        for key, row in table.rows.items():
+            total = sums.get(key)
+            if total is None:
+                total = sums[key] = Row(key)
+            total.add(row)
+    return sorted(sums.values(), key=load_of, reverse=True)
+
+
+def _counts_of(row: Row) -> Counts:
+    return Counts(
+        row.requests, row.writes, row.bytes_in, row.bytes_out, row.time_ns, row.limited,
+        row.watchers,
+    )  # fmt: skip

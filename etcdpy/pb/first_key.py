@@ -1,0 +1,93 @@
+"""Finds the first key of a serialized request without decoding the rest, for usage accounting.
+
+The request has not been validated. The work is limited to a few fields at each of a few levels, and
+anything unexpected gives an empty key.
+"""
+
+from enum import Enum
+from typing import Final
+
+from etcdpy.pb.wire import MalformedError, read_varint
+
+#: Clients send fields in ascending order, so the key is among the first few.
+_FIELDS_MAX: Final = 8
+#: How many levels of nested transactions are followed.
+_DEPTH_MAX: Final = 4
+#: Only the start of a key is copied.
+KEY_BYTES_MAX: Final = 128
+
+_NO_KEY: Final = (b"", False)
+
+
+class FirstKey(Enum):
+    """Where a request has its key."""
+
+    KEY = 0  # field 1
+    RANGE = 1  # field 1, with the end of the range in field 2
+    NAME = 2  # field 1 names a lock or an election, whose keys are below it
+    LEADER = 3  # field 1 is a LeaderKey, which starts with such a name
+    WATCH = 4  # field 1 is a WatchCreateRequest, which starts like a RANGE
+    TXN = 5
+
+
+def find_first_key(place: FirstKey, message: bytes) -> tuple[bytes, bool]:
+    """Return the start of a request's first key, and whether that key begins a range."""
+    try:
+        if place is FirstKey.TXN:
+            return _find_in_txn(message)
+        at, end = 0, len(message)
+        if place is FirstKey.LEADER or place is FirstKey.WATCH:
+            _, at, end = _find_field(message, at, end, 1, 1)
+        has_range = place is FirstKey.RANGE or place is FirstKey.WATCH
+        key, is_range = _read_key(message, at, end, 1, 2 if has_range else 0)
+    except MalformedError:
+        return _NO_KEY
+    if key and (place is FirstKey.NAME or place is FirstKey.LEADER):
+        return key + b"/", True
+    return key, is_range
+
+
+def _find_in_txn(message: bytes) -> tuple[bytes, bool]:
+    """Return the key of the first comparison, or else of the first operation."""
+    at, end = 0, len(message)
+    for _ in range(_DEPTH_MAX):
+        number, at, end = _find_field(message, at, end, 1, 3)  # compare, success or failure
+        if number == 1:
+            return _read_key(message, at, end, 3, 64)
+        number, at, end = _find_field(message, at, end, 1, 4)  # range, put, delete or txn
+        if number != 4:
+            return _read_key(message, at, end, 1, 0 if number == 2 else 2)
+    return _NO_KEY
+
+
+def _read_key(message: bytes, at: int, end: int, key: int, range_end: int) -> tuple[bytes, bool]:
+    """Return the field numbered `key`, and whether the one numbered `range_end` follows it."""
+    _, begin, stop = _find_field(message, at, end, key, key)
+    is_range = False
+    if range_end and stop < end:
+        _, other_begin, other_stop = _find_field(message, stop, end, range_end, range_end)
+        is_range = other_begin < other_stop
+    return message[begin : min(stop, begin + KEY_BYTES_MAX)], is_range
+
+
+def _find_field(message: bytes, at: int, end: int, low: int, high: int) -> tuple[int, int, int]:
+    """Return the number and extent of the first bytes field numbered from `low` to `high`.
+
+    Without one, the number is 0 and the extent is empty. Raises: MalformedError.
+    """
+    for _ in range(_FIELDS_MAX):
+        if at + 1 >= end:
+            break
+        tag, value = message[at], message[at + 1]
+        if tag < 0x80 and value < 0x80:
+            at += 2
+        else:
+            tag, at = read_varint(message, at)
+            value, at = read_varint(message, at)
+        if tag & 7 == 2 and at + value <= end:
+            if low <= tag >> 3 <= high:
+                return tag >> 3, at, at + value
+            at += value
+        elif tag & 7:
+            break
+    return 0, end, end

@@ -1,0 +1,44 @@
+"""Connects a member's usage accounting and rate limits to the servers that clients use."""
+
+from functools import partial
+
+from etcdpy.activity.clients import USER, make_client
+from etcdpy.activity.limits import RateLimiter
+from etcdpy.activity.prefixes import V2, V3
+from etcdpy.activity.usage import Usage
+from etcdpy.base.loops import running_loop
+from etcdpy.run.servers import Servers
+from etcdpy.settings.config import Config
+from etcdpy.v2.auth.access import Authorizer
+from etcdpy.v3.backend import Backend
+from etcdpy.v3.metering import peek_user, policies_of
+
+
+def make_limiter(config: Config) -> RateLimiter | None:
+    """Return the rate limiter, or None if no client has a limit."""
+    overrides = {
+        make_client(each.kind, each.name, api): each.rate
+        for each in config.client_rate_overrides
+        for api in ((V2, V3) if each.kind == USER else ("",))
+    }
+    if not config.client_rate_limit and not any(overrides.values()):
+        return None
+    return RateLimiter(
+        config.client_rate_limit, config.client_rate_burst, overrides, running_loop()
+    )
+
+
+def attach_usage(
+    usage: Usage, limiter: RateLimiter | None, servers: Servers, v2: Authorizer, v3: Backend
+) -> None:
+    """Count and limit the requests of clients. Call this before the servers start.
+
+    Benchmarks replace this function to measure a member without accounting.
+    """
+    usage.v2_users.lookup = v2.peek_user
+    usage.v3_users.lookup = partial(peek_user, v3)
+    servers.clients.set_usage(usage, limiter)
+    assert servers.clients.grpc is not None
+    policies = policies_of(servers.local.methods)
+    for server in (servers.clients.grpc, servers.local):  # the gateway calls the second
+        server.set_usage(usage, limiter, policies)
