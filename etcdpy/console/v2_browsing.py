@@ -98,9 +98,8 @@ async def _read_patterns(backend: Backend, caller: Caller) -> list[str]:
     if not store.peek_enabled():
         return ["/*"]
     user = await backend.authorizer.find_user(caller)
-    if user is not None:
-        names = user.roles or ()
-    else:
-        names = () if caller.authorization else (GUEST,)
+    if user is None and caller.authorization:
+        return []
+    names = (GUEST,) if user is None else user.roles or ()
     roles = [store.find_role(name) for name in names]
     return [pattern for role in roles if role for pattern in role.permissions.read or ()]

@@ -78,6 +78,7 @@ def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
     """Return the versions and removals of a file that the event history holds, newest first."""
     inside = _inside(path)
     found: dict[int, NodeView | None] = {}  # by index; None is a removal
+    exists = False
     for event in tree.history:
         node = event.node
         is_removal = event.action in REMOVALS
@@ -85,9 +86,9 @@ def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
             found[node.modified_index] = None if is_removal else node
             if event.prev_node is not None:
                 found[event.prev_node.modified_index] = event.prev_node
-        elif is_removal and found and inside.startswith(node.key + b"/"):
-            if found[max(found)] is not None:
-                found[event.index] = None
+            exists = not is_removal
+        elif is_removal and exists and inside.startswith(node.key + b"/"):
+            found[event.index], exists = None, False
     nodes: list[Document] = []
     size = 0
     for index in sorted(found, reverse=True)[:HISTORY_VERSIONS_MAX]:

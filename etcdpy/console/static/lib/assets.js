@@ -26,6 +26,6 @@ export function loadStyle(path) {
 
 /** Returns the jsdiff library. */
 export async function loadDiff() {
-  await load("vendor/diff.min.js", "script", { src: "vendor/diff.min.js" });
+  await import("../vendor/diff.min.js"); // Trusted Types forbid setting a script's source.
   return window.Diff;
 }
