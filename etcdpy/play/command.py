@@ -20,7 +20,6 @@ from etcdpy.base.strconv import parse_bool
 from etcdpy.base.system import raise_descriptor_limit, run_on_loop
 from etcdpy.base.tasks import spawn
 from etcdpy.console.files import StaticFiles
-from etcdpy.console.site import PAGE_PATH
 from etcdpy.exceptions import Error
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.listeners import open_listeners
@@ -28,7 +27,7 @@ from etcdpy.offline.progress import printable
 from etcdpy.play.browser import open_browser
 from etcdpy.play.playground import Playground
 from etcdpy.play.sample_data import Load, put_samples
-from etcdpy.play.server import PlayServer
+from etcdpy.play.server import PLAY_PATH, PlayServer
 from etcdpy.testing.cluster import EtcdCluster
 
 HELP: Final = """Usage:
@@ -109,7 +108,7 @@ def _parse(arguments: Sequence[str]) -> _Options:
 async def _play(listener: Listener, options: _Options) -> None:
     """Serve until a signal arrives, then stop everything. Raises: Error."""
     stopping = _catch_signals()
-    url = f"http://{_LOOPBACK}:{listener.socket.getsockname()[1]}{PAGE_PATH.decode()}"
+    url = f"http://{_LOOPBACK}:{listener.socket.getsockname()[1]}{PLAY_PATH.decode()}"
     cluster = EtcdCluster(3, **_MEMBER_SETTINGS)
     async with AsyncExitStack() as stack:
         await to_thread(cluster.start)

@@ -48,6 +48,9 @@ CONNECTIONS_MAX: Final = 128
 #: The limit for the body of a request to `/play/`.
 CONTROL_BYTES_MAX: Final = 64 * 1024
 
+#: The playground's page within the console.
+PLAY_PATH: Final = PAGE_PATH + b"#/play"
+
 _PREFIX: Final = b"/play/"
 _ACTIONS: Final = (*MEMBER_ACTIONS, "heal", "load", "write")
 _NEW_SESSION: Final = {
@@ -84,9 +87,9 @@ class PlayServer(Server):
         self.set_ready()
 
     def serve(self, exchange: Exchange) -> None:
-        """Serve the console, and redirect the root to it."""
+        """Serve the console, and redirect the root to the playground's page."""
         if exchange.head.target == b"/":
-            exchange.respond(Response(HTTPStatus.FOUND, b"Location: %b\r\n" % PAGE_PATH))
+            exchange.respond(Response(HTTPStatus.FOUND, b"Location: %b\r\n" % PLAY_PATH))
         elif not self._site.intercept(exchange):
             exchange.respond(wire.NOT_FOUND)
 
