@@ -59,7 +59,7 @@ class Console:
         if path.startswith(b"/v3/"):
             server.spawn(exchange, self._gateway.serve(exchange))
         elif path.startswith(BROWSE_PATH) and self._config.enable_v2:
-            server.spawn(exchange, serve_browsing(self._backend, exchange))
+            server.serve_with(exchange, serve_browsing)
         elif path.startswith(b"/v2/"):
             server.serve_as(exchange, b"%b?%b" % (quote_from_bytes(path).encode(), exchange.query))
         elif path not in (b"/report", b"/session"):

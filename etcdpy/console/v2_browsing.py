@@ -35,12 +35,8 @@ class _Query(NamedTuple):
     known_index: int
 
 
-async def serve_browsing(backend: Backend, exchange: Exchange) -> None:
-    """Respond to a request whose path begins with `BROWSE_PATH`."""
-    exchange.respond(await _respond(backend, exchange))
-
-
-async def _respond(backend: Backend, exchange: Exchange) -> Response:
+async def serve_browsing(backend: Backend, exchange: Exchange) -> Response:
+    """Return the response to a request whose path begins with `BROWSE_PATH`."""
     route = exchange.path[len(BROWSE_PATH) :]
     if route not in _ROUTES:
         return wire.NOT_FOUND

@@ -136,6 +136,11 @@ class HttpServer(Server):
         """Handle a request as if it were for the valid `target`, without the access policy."""
         self._dispatch(exchange, self._routes.resolve(exchange.head.method, target))
 
+    def serve_with(self, exchange: Exchange, handler: Handler) -> None:
+        """Handle a request outside the routing table, counted and limited like a v2 request."""
+        if self._is_within_limit(exchange):
+            self.spawn(exchange, self._handle(exchange, handler))
+
     def _dispatch(self, exchange: Exchange, match: Match | Response) -> None:
         if isinstance(match, Response):
             exchange.respond(match)
