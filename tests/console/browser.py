@@ -14,7 +14,6 @@ would then fail. So one Chromium process serves the whole worker, and each test 
 
 import os
 import shutil
-import signal
 import subprocess
 import time
 from collections.abc import Iterator
@@ -75,9 +74,9 @@ _PROFILE_PREFIX = "etcdpy-chromium"
 def is_shared_browser(process: psutil.Process) -> bool:
     """Return whether a process belongs to the worker's browser, which outlives a test module."""
     try:
-        leader = psutil.Process(os.getsid(process.pid))
-        return any(_PROFILE_PREFIX in word for word in leader.cmdline())
-    except (psutil.Error, OSError):
+        family = [process, *process.parents()]
+        return any(_PROFILE_PREFIX in word for one in family for word in one.cmdline())
+    except psutil.Error:
         return False
 
 
@@ -152,13 +151,16 @@ def running_chromium(profile: Path) -> Iterator[str]:
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
-            start_new_session=True,
         )
     try:
         yield f"http://127.0.0.1:{_wait_for_port(process, profile)}"
     finally:
-        with suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
+        # It shares our process group, so that a signal which ends the test run ends it too.
+        with suppress(psutil.Error):
+            parent = psutil.Process(process.pid)
+            for one in [parent, *parent.children(recursive=True)]:
+                with suppress(psutil.Error):
+                    one.kill()
         process.wait()
         shutil.rmtree(profile, ignore_errors=True)
 

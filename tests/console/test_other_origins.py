@@ -24,8 +24,8 @@ WRITE = """async (url) => {
     const grpc = (type) => ({
         headers: {"Content-Type": type}, body: new Uint8Array([0, 0, 0, 0, 3, 10, 1, 103]),
     });
-    const frame = document.body.appendChild(document.createElement("iframe"));
-    frame.name = "target";
+    const frame = Object.assign(document.createElement("iframe"), {name: "target"});
+    document.body.append(frame);
     const form = document.body.appendChild(document.createElement("form"));
     Object.assign(form, {method: "POST", action: url + "/v2/keys/form", target: "target"});
     await new Promise((resolve) => { frame.onload = resolve; form.submit(); });
