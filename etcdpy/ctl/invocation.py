@@ -88,6 +88,18 @@ class Invocation:
         )
 
     @cached_property
+    def v2_login(self) -> tuple[str, str]:
+        """The name and password of `--v2-user`, or else those of `--user`. Raises: CtlError."""
+        user, colon, password = self.options.text("v2-user").partition(":")
+        if not user:
+            return self.security.user, self.security.password
+        if not colon:
+            from etcdpy.ctl.output import prompts
+
+            password = prompts.read_password("Password of the v2 user: ")
+        return user, password
+
+    @cached_property
     def channel_options(self) -> ChannelOptions:
         """The timeouts and message size limits of connections. Raises: CtlError."""
         number = self.options.number

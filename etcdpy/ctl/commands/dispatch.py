@@ -164,6 +164,14 @@ def _storage(name: str) -> ModuleType:
     raise KeyError(name)
 
 
+def _top(name: str) -> ModuleType:
+    if name == "command":
+        from etcdpy.ctl.commands.top import command
+
+        return command
+    raise KeyError(name)
+
+
 _FAMILIES = {
     "auth": _auth,
     "browse": _browse,
@@ -174,4 +182,5 @@ _FAMILIES = {
     "kv": _kv,
     "shell": _shell,
     "storage": _storage,
+    "top": _top,
 }

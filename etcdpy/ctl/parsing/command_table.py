@@ -12,6 +12,7 @@ from etcdpy.ctl.parsing.browse_table import BROWSING, GET_FLAGS, READ_REVISION
 from etcdpy.ctl.parsing.command import Command
 from etcdpy.ctl.parsing.edit_table import DELETE_FLAGS, EDITING, PUT_FLAGS, STATE_FLAGS
 from etcdpy.ctl.parsing.flags import Flag, strip_flags
+from etcdpy.ctl.parsing.monitor_table import MONITORING
 
 HELP: Final = Flag("help", False, "show this help", "h")
 
@@ -286,6 +287,7 @@ COMMANDS: Final = (
     Command("options", "", "Show the global flags", "shell.help.show_options"),
     *BROWSING,
     *EDITING,
+    *MONITORING,
     Command("help", "[command]", "Show help for a command", "shell.help.help_on"),
 )  # fmt: skip
 
@@ -353,4 +355,4 @@ def is_upstream(command: Command) -> bool:
 
     Only these commands can be abbreviated, so our extensions never make an abbreviation ambiguous.
     """
-    return command not in (*BROWSING, *EDITING)
+    return command not in (*BROWSING, *EDITING, *MONITORING)

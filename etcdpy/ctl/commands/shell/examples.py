@@ -130,6 +130,9 @@ etcdctl import app.yml --dest-prefix=/staging/""",
     "copy-v2": """etcdctl copy-v2 /app --dry-run
 etcdctl copy-v2 /app --dest-prefix=/config/app --overwrite
 etcdctl --user=root copy-v2 / --v2-user=admin""",
+    "top": """etcdctl top
+etcdctl top --sort=writes --limit=5 --count=1
+etcdctl top -w json --interval=10s --count=6""",
     "help": "etcdctl help lease grant",
 }
 

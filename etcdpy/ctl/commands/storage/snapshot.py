@@ -83,7 +83,7 @@ def _save_to_stdout(invocation: Invocation) -> None:
 
 def _copy(invocation: Invocation, file: int) -> V2Content:
     """Stream the server's snapshot to a file descriptor. Raises: CallError, OSError."""
-    metadata = v2_metadata(*map(os.fsencode, _v2_login(invocation)))
+    metadata = v2_metadata(*map(os.fsencode, invocation.v2_login))
     progress, content = Progress(size_text), None
     for data in stream_responses(invocation, "Maintenance/Snapshot", b"", metadata=metadata):
         part = SnapshotResponse.read(data)
@@ -95,18 +95,6 @@ def _copy(invocation: Invocation, file: int) -> V2Content:
         progress.add(len(part.blob), part.remaining_bytes)
     progress.end()
     return content or V2Content.UNREPORTED
-
-
-def _v2_login(invocation: Invocation) -> tuple[str, str]:
-    """Return the name and password of `--v2-user`, or else those of `--user`."""
-    user, colon, password = invocation.options.text("v2-user").partition(":")
-    if not user:
-        return invocation.security.user, invocation.security.password
-    if not colon:
-        from etcdpy.ctl.output import prompts
-
-        password = prompts.read_password("Password of the v2 user: ")
-    return user, password
 
 
 def _write(file: int, data: bytes) -> None:
