@@ -66,6 +66,7 @@ nav:
       - upgrading.md
       - maintenance.md
       - monitoring.md
+      - console.md
       - troubleshooting.md
   - Security:
       - security.md

@@ -3,6 +3,7 @@
 import json
 import logging
 import ssl
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urljoin
@@ -13,7 +14,7 @@ import etcdpy
 from etcdpy.console.files import STATIC_DIRECTORY
 from etcdpy.testing import Etcd
 from etcdpy.testing.certificates import Authority
-from tests.console.requests import CONSOLE, Reply, base64, basic, log_in, send
+from tests.console.requests import CONSOLE, DEADLINE_S, Reply, base64, basic, log_in, send
 from tests.harness.http2 import Http2Client
 
 LISTED = "http://127.0.0.1:1"
@@ -250,3 +251,15 @@ def test_a_client_certificate_is_the_user_over_both_http_versions(tmp_path: Path
             assert (found.json()["count"], found.headers["cache-control"]) == ("1", "no-store")
             foreign = {"origin": "https://other.test", "sec-fetch-site": "cross-site"}
             assert client.request("PUT", "/v2/keys/a", None, foreign).status == 403
+
+
+def test_mounted_calls_are_counted_for_the_real_client(url: str) -> None:
+    wanted = {("address", "127.0.0.7"), ("address", "127.0.0.8")}
+    deadline_s, clients = time.monotonic() + DEADLINE_S, set()
+    while not wanted <= clients and time.monotonic() < deadline_s:
+        send(url, "POST", "/ui/api/v3/kv/range", CONSOLE, KEY, source="127.0.0.7")
+        send(url, "GET", "/ui/api/v2/keys", CONSOLE, source="127.0.0.8")
+        time.sleep(0.05)
+        report = send(url, "GET", "/ui/api/report", CONSOLE).json()
+        clients = {(client["kind"], client["name"]) for client in report["clients"]}
+    assert clients - {("address", "127.0.0.1")} == wanted
