@@ -423,6 +423,26 @@ backup-key-file: ''
 # (0s keeps everything)
 backup-retention: '168h'
 
+# --- Audit log (specific to etcdpy) ---
+
+# File that gets one JSON line for each write, membership or auth change, login and rejected request
+# that this member serves.
+# (empty disables the audit log)
+audit-log: ''
+
+# Size at which the audit log is rotated.
+# (bytes; 0 disables rotation)
+audit-log-max-bytes: 104857600
+
+# Number of rotated audit log files to keep.
+# (0 keeps all)
+audit-log-max-backups: 10
+
+# Maximum number of rejected requests per second and reason that the audit log records. Further ones
+# are only counted.
+# (0 means no limit)
+audit-log-rejection-rate: 100
+
 # --- Monitoring ---
 
 # Additional URLs to listen on that serve only `/metrics` and the health endpoints.

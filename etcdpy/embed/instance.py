@@ -45,6 +45,7 @@ from etcdpy.startup.tls_setup import MemberTls
 from etcdpy.store.datadir import DataDir, DataDirInUseError
 
 if TYPE_CHECKING:
+    from etcdpy.activity.audit.file import AuditFile
     from etcdpy.backup.archive import Archive
 
 log = logging.getLogger("etcdpy.embed")
@@ -129,6 +130,7 @@ class Instance:
         self._interrupted: asyncio.Future[None] | None = None  # ends the current step
         self._electing: asyncio.Task[None] | None = None
         self._archive: Archive | None = None  # with `backup_url`
+        self._audit_file: AuditFile | None = None  # with `audit_log`
         self._served = threading.Event()
         self._owner = threading.Lock()  # taken once, by the thread that will close `resources`
         forks.INSTANCES.add(self)
@@ -178,6 +180,7 @@ class Instance:
         config, host_loop = self.plan.config, self.plan.host_loop
         startup.log_settings(config)
         tls, self._archive = startup.build_tls(config), startup.open_backup(config)
+        self._audit_file = startup.open_audit_file(config, stack)
         files = MeasuredUnsyncedFiles() if config.unsafe_no_fsync else _ThreadSyncedFiles()
         startup.warn_if_shared(config)
         data_dir = startup.open_data_dir(config, files)
@@ -294,6 +297,7 @@ class Instance:
                 clock=plan.conditions.make_clock(),
                 idle_time=IdleTime(may_spin=False, may_block=may_block),
                 archive=self._archive,
+                audit_file=self._audit_file,
             )
             try:
                 await self._serve_until_stopped(member)

@@ -60,7 +60,7 @@ def parse_settings(keywords: Mapping[str, object]) -> Values:
             continue
         try:
             is_directory = name == "backup_url" and ":/" not in str(value)
-            is_path = is_directory or name.endswith(_PATH_SUFFIXES)
+            is_path = is_directory or name == "audit_log" or name.endswith(_PATH_SUFFIXES)
             text = _to_path(name, value) if is_path else _to_text(setting, value)
             if text or isinstance(value, str):
                 line.put(name.replace("_", "-"), text)

@@ -75,6 +75,8 @@ class KVStateMachine:
         self.on_lease_changes: Callable[[list[Lease]], None] | None = None
         #: Called with the logins that were applied.
         self.on_logins: Callable[[list[Login]], None] | None = None
+        #: Called with the leader's revocation of an expired lease, and its result.
+        self.on_lease_expired: Callable[[LeaseRevoke, Result], None] | None = None
         self.metrics = Metrics()
         self.range_count = 0  # requests served, for metrics
         self.txn_count = 0
@@ -160,6 +162,8 @@ class KVStateMachine:
         except StopIteration as done:
             self._work = None
             result: Result = done.value
+            if self.on_lease_expired and isinstance(request, LeaseRevoke) and request.term:
+                self.on_lease_expired(request, result)
             return result
         except V3Error:
             self._work = None

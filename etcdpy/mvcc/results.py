@@ -49,6 +49,16 @@ class DeleteResult(Result):
         self.prev_kvs = prev_kvs
 
 
+class RevokeResult(Result):
+    """The result of a lease revocation: the keys that were deleted, in order."""
+
+    __slots__ = ("keys",)
+
+    def __init__(self, revision: int, keys: list[bytes]) -> None:
+        self.revision = revision
+        self.keys = keys
+
+
 class TxnResult(Result):
     """Whether the comparisons succeeded, and the results of the chosen branch."""
 

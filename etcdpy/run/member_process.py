@@ -31,6 +31,7 @@ from etcdpy.run.member_startup import (
     hand_over,
     listen,
     log_settings,
+    open_audit_file,
     open_backup,
     open_data_dir,
     recover,
@@ -48,6 +49,7 @@ from etcdpy.store.datadir import DataDir, DataDirInUseError
 from etcdpy.store.files import Files
 
 if TYPE_CHECKING:
+    from etcdpy.activity.audit.file import AuditFile
     from etcdpy.backup.archive import Archive
 
 main_log = logging.getLogger("etcdpy.etcdmain")
@@ -84,6 +86,7 @@ def _run_member(config: Config) -> int:
     log_settings(config)
     with ExitStack() as stack:
         tls, archive = build_tls(config), open_backup(config)
+        audit_file = open_audit_file(config, stack)
         listeners = listen(config, stack)
         files = MeasuredUnsyncedFiles() if config.unsafe_no_fsync else MeasuredFiles()
         data_dir = _lock_data_dir(config, files)
@@ -97,6 +100,7 @@ def _run_member(config: Config) -> int:
                 files.stats,
                 clients_max=clients_max,
                 archive=archive,
+                audit_file=audit_file,
             )
         )
     return exit_by_signal(received)
@@ -111,13 +115,14 @@ async def _serve(
     *,
     clients_max: int,
     archive: "Archive | None",
+    audit_file: "AuditFile | None",
 ) -> signal.Signals | None:
     """Start the member, run it and stop it. Return the signal that stopped it, if any.
 
     Raises: FatalError if the member failed.
     """
     start = await recover(config, data_dir, listeners, tls)
-    member = Member(config, start, clients_max, tls, disk, archive=archive)
+    member = Member(config, start, clients_max, tls, disk, archive=archive, audit_file=audit_file)
     trimmer = HeapTrimmer(find_malloc_trim())
     member.replica.keys_sweeper.on_freed = trimmer.note_freed
     try:

@@ -32,6 +32,7 @@ from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import Files
 
 if TYPE_CHECKING:
+    from etcdpy.activity.audit.file import AuditFile
     from etcdpy.backup.archive import Archive
 
 main_log = logging.getLogger("etcdpy.etcdmain")
@@ -53,6 +54,17 @@ def open_backup(config: Config) -> "Archive | None":
     from etcdpy.run.continuous_backup import open_archive  # noqa: PLC0415 - optional
 
     return open_archive(config)
+
+
+def open_audit_file(config: Config, stack: ExitStack) -> "AuditFile | None":
+    """Open the audit log, if there is one. `stack` flushes and closes it. Raises: ConfigError."""
+    if not config.audit_log:
+        return None
+    from etcdpy.run.audit_log import open_file  # noqa: PLC0415 - optional
+
+    file = open_file(config)
+    stack.callback(file.close)
+    return file
 
 
 def listen(config: Config, stack: ExitStack) -> Listeners:

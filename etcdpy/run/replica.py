@@ -94,7 +94,7 @@ class Replica:
         self._is_disk_quick = config.unsafe_no_fsync and is_embedded()
         self._format = DataFormat(start.data_dir, is_inline=self._is_disk_quick)
         self.level = Level(start.level, self._format.prepare)
-        tree_machine = TreeMachine(start.tree, Notifier(start.tree.hub).notify)
+        tree_machine = self.tree_machine = TreeMachine(start.tree, Notifier(start.tree.hub).notify)
         machines: list[Machine[Any]] = [tree_machine, self.kv_machine]
         self.applier = self._make_applier(config, start, machines)
         self.received = ReceivedSnapshots(

@@ -14,6 +14,7 @@ from etcdpy.base.addresses import HostPort, split_host_port
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.urls import UrlError, can_bind, parse_initial_cluster, parse_url
 from etcdpy.settings.definitions import declared_settings
+from etcdpy.settings.flags.audit import AuditSettings
 from etcdpy.settings.flags.backup import BackupSettings
 from etcdpy.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER, ClusteringSettings
 from etcdpy.settings.flags.corruption_check import CorruptionCheckSettings
@@ -55,6 +56,7 @@ class Config(
     SecuritySettings,
     TokenSettings,
     BackupSettings,
+    AuditSettings,
     MonitoringSettings,
     LoggingSettings,
     LimitSettings,

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from etcdpy.base.levels import V2
 from etcdpy.tree import members
 from etcdpy.tree.command import Command, CommandKind, decode
+from etcdpy.tree.event import Event
 from etcdpy.tree.replacement import notify_replayed, replace_state
 from etcdpy.tree.snapshot_content import Capture
 from etcdpy.tree.snapshot_restore import Restorer
@@ -41,6 +42,8 @@ class TreeMachine:
         self._hub = tree.hub
         self._wake_watchers = wake_watchers
         self.on_sync: Callable[[Command], None] | None = None
+        #: Called with the events of the nodes that a SYNC has removed.
+        self.on_expired: Callable[[list[Event]], None] | None = None
 
     def decode(self, data: bytes, /) -> Command:
         """Return the command that an entry holds. Raises: ValueError."""
@@ -55,6 +58,8 @@ class TreeMachine:
         outcome = APPLY[command.kind](self.tree, command)
         if command.kind == _SYNC and self.on_sync is not None:
             self.on_sync(command)
+        if self.on_expired is not None and isinstance(outcome, list):
+            self.on_expired(outcome)
         return outcome
 
     def notify_watchers(self) -> None:

@@ -5,8 +5,9 @@ start-up code does not depend on those services.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
+from etcdpy.base.errors import EtcdError
 from etcdpy.base.levels import V3, V3_ALARMS, V3_ENGINE, V3_USERS
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.base.timers import Timers
@@ -25,6 +26,9 @@ from etcdpy.replica.proposer import Proposer
 from etcdpy.tree.members import Member
 from etcdpy.v3.backend import RequestLimits, Retention, TimeSettings
 from etcdpy.v3.compaction_runner import CompactionRunner
+
+if TYPE_CHECKING:
+    from etcdpy.v3.audit.proposals import ProposalAudit
 
 #: The fraction of the leader's log that a learner needs before it can be promoted.
 CAUGHT_UP_FRACTION: Final = 0.9
@@ -80,6 +84,7 @@ class V3Backend:
         self.send_service_message = components.transport.send_service_message
         self.reconfiguration = components.reconfiguration
         self.move_leader = components.move_leader
+        self.audit: ProposalAudit | None = None  # only with `--audit-log`
         self._transport = components.transport
         self._proposer = components.proposer
         self._cluster = components.cluster
@@ -112,11 +117,21 @@ class V3Backend:
 
     def propose(self, command: Command, waiter: Outcome) -> None:
         """Replicate and apply a command. Raises: EtcdError."""
-        self._proposer.propose(NUMBER, command, command.encode(), waiter)
+        audited = None if self.audit is None else self.audit.wrap(command, waiter)
+        if audited is None:
+            self._proposer.propose(NUMBER, command, command.encode(), waiter)
+            return
+        try:
+            self._proposer.propose(NUMBER, command, command.encode(), audited)
+        except EtcdError:
+            audited.withdraw()
+            raise
 
     def propose_internal(self, command: Command) -> None:
         """Propose an internal command without waiting for it. Raises: EtcdError."""
         self._proposer.propose_without_result(NUMBER, command.encode())
+        if self.audit is not None:
+            self.audit.record_unawaited(command)
 
     def set_service_message_handler(self, handler: Callable[[int, bytes], None]) -> None:
         """Register the handler for service messages from other members."""

@@ -3,7 +3,7 @@
 from etcdpy.base.machine import EntryPosition
 from etcdpy.mvcc.lease.requests import FencedLeaseRequest, LeaseCheckpoint, LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.lease.state import Lease
-from etcdpy.mvcc.results import Result
+from etcdpy.mvcc.results import Result, RevokeResult
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import Work, WorkBudget, sort, weight_of
 from etcdpy.pb.errors import LEASE_EXISTS, LEASE_NOT_FOUND, V3Error
@@ -28,7 +28,7 @@ def revoke(
         if budget.spend(weight_of(store.delete(key) or b"")):
             yield
     store.end_lease(request.id)
-    return Result(store.next_revision)
+    return RevokeResult(store.next_revision, keys)
 
 
 def checkpoint(store: Store, request: LeaseCheckpoint, position: EntryPosition) -> Result:

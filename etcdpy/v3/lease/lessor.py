@@ -73,6 +73,7 @@ class Lessor:
         self._loop = loop
         self._scheduler = Scheduler(loop.call_soon)
         self._term = 0  # the term in which this member tracks leases, or 0
+        self.proposed_term = 0  # the last term in which this member proposed an expiry, or 0
         self._is_serving = False  # whether the member accepted clients when tracking began
         self._began_s = 0.0
         self._full = TimeLeft(0, 0)  # cached renewal reply: most leases have the same TTL
@@ -164,6 +165,7 @@ class Lessor:
                 continue  # the lease has been revoked
             if end_s <= cutoff_s:
                 heappush(self._queue, (now_s + RETRY_S, index, lease.id, lease))
+                self.proposed_term = self._term
                 self._propose(LEASE_REVOKE, LeaseRevoke(lease.id, self._term, index))
                 proposed += 1
                 continue
