@@ -69,6 +69,7 @@ nav:
       - console.md
       - troubleshooting.md
   - Security:
+      - audit-log.md
       - security.md
       - tls.md
       - authentication.md

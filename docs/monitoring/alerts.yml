@@ -188,6 +188,25 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is dropping log lines"
 
+      - alert: EtcdpyAuditLogFails
+        expr: increase(etcdpy_audit_write_errors_total{job="etcdpy"}[5m]) > 0 or etcdpy_audit_queue_bytes{job="etcdpy"} > 4194304
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log"
+
+      - alert: EtcdpyAuditChangesDropped
+        expr: increase(etcdpy_audit_lines_dropped_total{job="etcdpy",kind="change"}[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The audit log of {{ $labels.instance }} is missing writes"
+
+      - alert: EtcdpyAuditRejectionsDropped
+        expr: increase(etcdpy_audit_lines_dropped_total{job="etcdpy",kind="rejection"}[15m]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "The audit log of {{ $labels.instance }} is missing rejected requests"
+
       - alert: EtcdpyBackupBehind
         expr: max by (job) (etcdpy_backup_lag_seconds{job="etcdpy"}) > 60
         for: 5m

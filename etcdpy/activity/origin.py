@@ -86,7 +86,10 @@ class Origin:
     `is_internal` are neither counted nor limited.
     """
 
-    __slots__ = ("account", "address", "certificate_name", "is_internal", "v2_users", "v3_users")
+    __slots__ = (
+        "account", "address", "audit_fields", "certificate_name", "is_internal", "v2_users",
+        "v3_users",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -101,6 +104,7 @@ class Origin:
         self.v2_users = v2_users
         self.v3_users = v3_users
         self.is_internal = is_internal
+        self.audit_fields = b""  # a cache for `audit.fields.client`
         name = (certificate_name or address).encode("utf-8", "surrogateescape")
         self.account = Account(make_client(CERTIFICATE if certificate_name else ADDRESS, name))
 

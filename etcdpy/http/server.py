@@ -7,7 +7,7 @@ Source: spec/v2/cluster.md section 6, spec/v2/watch.md section 5.
 """
 
 import asyncio
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, cast
 
@@ -90,6 +90,8 @@ class Server:
         self._is_stopping = False
         self.usage: Usage | None = None
         self.limiter: RateLimiter | None = None
+        #: The audit log's hook. It gets the status, or 0 for an abort, and the response body.
+        self.on_response: Callable[[Exchange, int, bytes], None] | None = None
 
     def set_usage(self, usage: Usage, limiter: RateLimiter | None) -> None:
         """Identify the clients of this server, to count and limit them. Call it before `start`."""

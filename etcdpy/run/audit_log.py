@@ -30,13 +30,18 @@ from etcdpy.v3.audit.proposals import ProposalAudit
 from etcdpy.v3.lease.lessor import Lessor
 from etcdpy.v3.own_member import V3Backend
 
+#: How often the queued lines are handed to the writer.
+FLUSH_INTERVAL_S = 0.05
+
 
 def open_file(config: Config) -> AuditFile:
     """Open the file of `--audit-log`, and start its writer. Raises: ConfigError."""
     try:
         handle = open_private(config.audit_log)
     except OSError as error:
-        raise ConfigError(f"cannot open --audit-log {config.audit_log}: {reason_of(error)}") from None
+        raise ConfigError(
+            f"cannot open --audit-log {config.audit_log}: {reason_of(error)}"
+        ) from None
     # Rotation must rename the file itself, not a link to it such as /dev/stdout.
     is_file = os.path.isfile(config.audit_log)
     path = os.path.realpath(config.audit_log) if is_file else config.audit_log
@@ -48,7 +53,13 @@ def open_file(config: Config) -> AuditFile:
 
 
 def attach_audit(
-    log: AuditLog, servers: Servers, replica: Replica, v2: OwnMember, v3: V3Backend, lessor: Lessor
+    log: AuditLog,
+    servers: Servers,
+    replica: Replica,
+    *,
+    v2: OwnMember,
+    v3: V3Backend,
+    lessor: Lessor,
 ) -> None:
     """Record a member's requests and expiries in `log`. Call this before the member starts."""
     users = _Users(v2, v3)

@@ -67,7 +67,7 @@ def guard_both_apis(v2: Backend, v3: RootCheck, methods: dict[bytes, Method]) ->
     snapshot.v2 = _V2Source(v2)
 
 
-def _v2_caller(call: Call) -> Caller:
+def v2_caller(call: Call) -> Caller:
     """Return the v2 credentials of a gRPC call."""
     header = dict(call.head.metadata).get(V2_AUTHORIZATION) or call.head.token or b""
     # A token of the v3 API must not hide a client certificate.
@@ -88,7 +88,7 @@ class _V2Source:
         return self._v2.authorizer.store.peek_enabled()
 
     async def is_root(self, call: Call) -> bool:
-        caller, authorizer = _v2_caller(call), self._v2.authorizer
+        caller, authorizer = v2_caller(call), self._v2.authorizer
         if caller.authorization and await authorizer.is_root(caller, call.head.path):
             return True
         # etcdctl also offers its v3 password, which must not hide a client certificate.
@@ -150,7 +150,7 @@ class _NeedsV2Root(Method):
             self._method.on_cancel(call)
 
     async def _check(self, call: Call, message: bytes) -> None:
-        caller = _v2_caller(call)
+        caller = v2_caller(call)
         try:
             if not caller.authorization and not caller.certificate_names:
                 raise V3Error(V2_ROOT_NEEDED)

@@ -61,6 +61,8 @@ from etcdpy.v3.maintenance.corruption import CorruptionChecker
 from etcdpy.v3.services import methods_of
 
 if TYPE_CHECKING:
+    from etcdpy.activity.audit.file import AuditFile
+    from etcdpy.activity.audit.log import AuditLog
     from etcdpy.backup.archive import Archive
     from etcdpy.backup.shipping.shipper import Shipper
 
@@ -96,10 +98,12 @@ class Member:
         clock: WallClock | None = None,
         idle_time: IdleTime | None = None,
         archive: "Archive | None" = None,
+        audit_file: "AuditFile | None" = None,
     ) -> None:
         """`client_connections_max` limits concurrent clients; `disk` holds the disk metrics.
 
-        With an `archive`, the member takes part in continuous backup.
+        With an `archive`, the member takes part in continuous backup. The caller closes
+        `audit_file` after `stop`.
         """
         self._config = config
         self._tls = tls
@@ -120,6 +124,7 @@ class Member:
         self._quota = Quota(
             start.tree, config.quota_keys, self._v2_bytes_max, is_default=config.quota_bytes < 0
         )
+        self._audit_log = None if audit_file is None else self._make_audit_log(audit_file)
         self.usage = Usage()
         self._limiter = usage_wiring.make_limiter(config)
         self.v2 = self._make_v2(start)
@@ -148,6 +153,19 @@ class Member:
         from etcdpy.run.continuous_backup import attach_shipper  # noqa: PLC0415 - optional
 
         return attach_shipper(self._config, archive, self.replica, self._clock)
+
+    def _make_audit_log(self, file: "AuditFile") -> "AuditLog":
+        from etcdpy.activity.audit.log import AuditLog  # noqa: PLC0415 - optional
+
+        return AuditLog(file, self.member_id, self._config.audit_log_rejection_rate)
+
+    def _start_audit(self, audit_log: "AuditLog") -> None:
+        from etcdpy.run.audit_log import FLUSH_INTERVAL_S, attach_audit  # noqa: PLC0415 - optional
+
+        attach_audit(
+            audit_log, self._servers, self.replica, v2=self.v2, v3=self._v3, lessor=self.lessor
+        )
+        self._timers.repeat(FLUSH_INTERVAL_S, audit_log.tick)
 
     def _make_v2(self, start: InitialState) -> v2.OwnMember:
         replica, cluster = self.replica, self.cluster
@@ -250,6 +268,7 @@ class Member:
             authorizer=self.v2.authorizer,
             limits=config.limits(self._v2_bytes_max),
             shipper=self.shipper,
+            audit_log=self._audit_log,
             features=frozenset(filter(config.is_enabled, GATES)),
         )
         heartbeat_s = config.heartbeat_interval_ms / 1000
@@ -279,6 +298,8 @@ class Member:
         usage_wiring.attach_usage(
             self.usage, self._limiter, self._servers, self.v2.authorizer, self._v3
         )
+        if self._audit_log is not None:
+            self._start_audit(self._audit_log)
         await self._servers.start(listeners)
         self.cluster.start()
         self.monitor.start(self._servers.local, **self._servers.by_name)
@@ -324,6 +345,8 @@ class Member:
                     await stop()
 
         async with AsyncExitStack() as steps:  # run in reverse order, even if one of them fails
+            if self._audit_log is not None:
+                steps.callback(self._audit_log.finish)
             steps.push_async_callback(self.replica.stop)
             steps.push_async_callback(close, self._servers.peers.stop)
             steps.push_async_callback(close, self.replica.transport.stop)

@@ -12,7 +12,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.loops import to_thread
@@ -36,6 +36,9 @@ from etcdpy.v2.listing import ListingSender
 from etcdpy.v2.metering import Metering
 from etcdpy.v2.watch import EventRenderer, WatchFeed
 
+if TYPE_CHECKING:
+    from etcdpy.v2.audit.keys import KeysAudit
+
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
 # A longer form may hold millions of fields and escapes, so it is parsed in a thread.
@@ -53,6 +56,7 @@ class KeysApi:
         spawn: Callable[[Exchange, Coroutine[Any, Any, None]], None],
         body_bytes_max: int,
         metering: Metering | None = None,
+        audit: "KeysAudit | None" = None,
     ) -> None:
         """`spawn` runs a coroutine in a task.
 
@@ -67,6 +71,7 @@ class KeysApi:
         self._render_event = EventRenderer()
         self._listings = ListingSender(backend, self._renderer, metering)
         self._metering = metering
+        self._audit = audit
         self._spawn = spawn
 
     # Parsing and authorization
@@ -193,7 +198,11 @@ class KeysApi:
                 )
             elif isinstance(plan, Write):
                 self._traffic.received[method] += 1
-                backend.submit(plan.command, _Pending(self, exchange, plan.is_value_hidden))
+                command, pending = plan.command, _Pending(self, exchange, plan.is_value_hidden)
+                if self._audit is None:
+                    backend.submit(command, pending)
+                else:
+                    backend.submit(command, self._audit.wrap(exchange, command, pending))
             else:
                 self._watch(plan, exchange)
         except EtcdError as error:
@@ -288,13 +297,15 @@ class KeysApi:
         """Respond with an error, and count the failure under `method`."""
         response = self._renderer.respond_error(error)
         self._traffic.failed[response.status, method] += 1
-        self._send_error(response, exchange)
+        self._send_error(error, response, exchange)
 
     def _reject(self, error: EtcdError, exchange: Exchange) -> None:
         """Reject an invalid or unauthorized request. It is not counted in the request metrics."""
-        self._send_error(self._renderer.respond_error(error), exchange)
+        self._send_error(error, self._renderer.respond_error(error), exchange)
 
-    def _send_error(self, response: Response, exchange: Exchange) -> None:
+    def _send_error(self, error: EtcdError, response: Response, exchange: Exchange) -> None:
+        if self._audit is not None:
+            self._audit.record_error(exchange, error)
         if self._metering is not None:
             self._metering.count_response(exchange, response.status, len(response.body))
         exchange.respond(response)

@@ -7,7 +7,7 @@ Source: spec/v2/keys.md section 1, spec/v2/config.md sections 6 and 7.
 import logging
 import re
 from collections.abc import Callable, Coroutine, Mapping
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.http import wire
@@ -24,6 +24,9 @@ from etcdpy.v2.keys import METHODS, KeysRenderer
 from etcdpy.v2.keys_api import KeysApi
 from etcdpy.v2.metering import API_PREFIX, Metering
 from etcdpy.v2.routes import ExchangeRoute, Handler, Match, Routes
+
+if TYPE_CHECKING:
+    from etcdpy.v2.audit.keys import KeysAudit
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
@@ -79,6 +82,7 @@ class HttpServer(Server):
         self._routes = routes
         self._keys_api: KeysApi | None = None
         self._metering: Metering | None = None
+        self.keys_audit: KeysAudit | None = None  # only with `--audit-log`; set before `set_ready`
         #: The console's hook, which returns True if it has taken over the exchange. It sees every
         #: request before routing, except those for plain keys from clients that are not browsers.
         self.intercept: Callable[[Exchange], bool] | None = None
@@ -90,7 +94,9 @@ class HttpServer(Server):
             self._metering = Metering(self.usage, self.limiter, KeysRenderer(backend.cluster_id))
         if self._routes.has_keys:
             bytes_max = self.limits.body_bytes_max
-            self._keys_api = KeysApi(backend, self.spawn, bytes_max, self._metering)
+            self._keys_api = KeysApi(
+                backend, self.spawn, bytes_max, self._metering, self.keys_audit
+            )
         super().set_ready()
 
     def serve(self, exchange: Exchange) -> None:

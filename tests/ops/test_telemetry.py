@@ -20,6 +20,7 @@ FAMILIES = {metric.name: metric for metric in METRICS}
 NEEDS_MORE = {
     *(name for name in FAMILIES if name.startswith(("etcd_network_", "etcdpy_peer_"))),
     *(name for name in FAMILIES if name.startswith(("etcd_http_", "etcdpy_backup_"))),
+    *(name for name in FAMILIES if name.startswith("etcdpy_audit_")),
     "etcd_debugging_server_alarms",
     "etcd_server_client_requests_total",
     "etcd_server_request_duration_seconds",

@@ -285,6 +285,9 @@ EXEMPT: Mapping[str, Table] = {
         "v3.maintenance.corruption": "_RESPONSE_BYTES_MAX",
     },
     "It bounds a cache, statistics or log output, which hold no keys or values.": {
+        "activity.audit": "*",
+        "v2.audit": "*",
+        "v3.audit": "*",
         "base.background": "WAITING_BYTES_MAX BATCH_BYTES",
         "console.guard": "_SHOWN_LENGTH_MAX",
         "http.request_head": "_BLOCKS_MAX _BLOCK_BYTES_MAX",

@@ -6,9 +6,9 @@ output is printable ASCII for any input, and its size is limited.
 
 import re
 from binascii import b2a_base64
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from json.encoder import encode_basestring_ascii
-from typing import Final
+from typing import Final, TypeVar
 
 from etcdpy.activity.origin import Origin
 
@@ -21,6 +21,7 @@ REJECTED_KEYS_BYTES_MAX: Final = 1024
 
 OK: Final = b',"result":"ok"'
 
+_T = TypeVar("_T")
 _is_plain: Final = re.compile(rb"[ !#-\[\]-~]*").fullmatch
 _USER_INFO: Final = re.compile(r"(?<=//).*@|^[^/]*@", re.DOTALL)
 
@@ -84,10 +85,14 @@ def one_key(action: bytes, key: bytes, extra: bytes = b"") -> bytes:
     return b',"keys":[{"action":"%b"%b%b}]' % (action, text(b"key", key), extra)
 
 
-def keys(entries: Iterable[bytes], count: int, bytes_max: int = KEYS_BYTES_MAX) -> bytes:
-    """Return the `keys` field for `count` entries, and `keys_omitted` if not all of them fit."""
+def keys(
+    items: list[_T], entry_of: Callable[[_T], bytes], bytes_max: int = KEYS_BYTES_MAX
+) -> bytes:
+    """Return the `keys` field, and `keys_omitted` if not all items fit. Those are not formatted."""
     kept: list[bytes] = []
-    for entry in entries:
+    count = len(items)
+    for item in items:
+        entry = entry_of(item)
         kept.append(entry)
         bytes_max -= len(entry) + 1
         if bytes_max <= 0:

@@ -18,7 +18,6 @@ QUEUE_BYTES_MAX: Final = 32 << 20
 REJECTION_QUEUE_BYTES_MAX: Final = 4 << 20
 #: A batch is handed to the writer at this size, or else by the next `tick`.
 BATCH_BYTES: Final = 256 << 10
-TICK_INTERVAL_S: Final = 0.05
 #: A burst of rejections may use the allowance of this many seconds at once.
 BURST_S: Final = 10.0
 #: A longer line counts as several rejections.

@@ -43,9 +43,9 @@ class Call:
 
     __slots__ = (
         "_ending", "_receive_queue", "_send_queue", "began_ns", "charged_bytes", "has_message",
-        "head", "is_begun", "is_input_over", "is_over", "is_read_only", "method", "metrics",
-        "opened_bytes", "received_bytes", "request", "response_bytes", "sender", "state", "stream",
-        "waiting_bytes", "window",
+        "head", "is_audited", "is_begun", "is_input_over", "is_over", "is_read_only", "method",
+        "metrics", "opened_bytes", "received_bytes", "request", "response_bytes", "sender", "state",
+        "stream", "waiting_bytes", "window",
     )  # fmt: skip
 
     def __init__(
@@ -59,6 +59,7 @@ class Call:
         self.request = b""  # kept for the slow-request log until the call ends
         self.response_bytes = 0
         self.is_read_only = False  # set by a method that measures reads and writes separately
+        self.is_audited = False  # the audit log records its proposal instead of its status
         self.sender = sender
         self.stream = stream
         self.head = head
@@ -259,7 +260,7 @@ class Call:
     def fail(self, code: int, text: str) -> None:
         """End the call with an error status; a trailers-only response if nothing was sent yet."""
         if not self.is_over and self._ending is None:
-            self.metrics.fail(self, code)
+            self.metrics.fail(self, code, text)
         self._end(status_block(code, text))
 
     def fail_with_headers(self, block: bytes) -> None:

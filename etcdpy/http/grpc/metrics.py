@@ -4,6 +4,7 @@ Every call is counted, so these are plain integers that are only read when metri
 """
 
 from bisect import bisect_left
+from collections.abc import Callable
 from time import perf_counter_ns
 from typing import TYPE_CHECKING, Final
 
@@ -68,6 +69,8 @@ class CallMetrics:
         "failed",
         "failures",
         "finished",
+        "on_failure",
+        "on_success",
         "part_meter",
         "received",
         "request_meter",
@@ -92,6 +95,9 @@ class CallMetrics:
         self.request_meter: CallMeter | None = None
         self.part_meter: CallMeter | None = None
         self.end_meter: CallMeter | None = None
+        # The audit log's hooks. `on_failure` also gets the status code, its text and the request.
+        self.on_success: Callable[[Call], None] | None = None
+        self.on_failure: Callable[[Call, int, str, bytes], None] | None = None
 
     @property
     def durations(self) -> Histogram:
@@ -120,19 +126,23 @@ class CallMetrics:
         meter = self.end_meter
         if meter is not None:
             meter.count(call, call.request, call.response_bytes, took_ns)
+        if self.on_success is not None:
+            self.on_success(call)
         slow = self.slow_log
         if slow is not None and took_ns > slow.limit_ns and slow.is_due():
             _log_slow(slow, call, 0, took_ns)
         # Free the request now, because a client that does not read can keep the call alive.
         call.request = b""
 
-    def fail(self, call: "Call", code: int) -> None:
+    def fail(self, call: "Call", code: int, text: str = "") -> None:
         """Count a call that failed or was cancelled, and log it if it was slow."""
         self.failed[code] = self.failed.get(code, 0) + 1
         took_ns = perf_counter_ns() - call.began_ns
         self.failures[call.is_read_only].observe(took_ns)
         if self.end_meter is not None:
             self.end_meter.count_failure(call, code, took_ns)
+        if self.on_failure is not None:
+            self.on_failure(call, code, text, call.request)
         slow = self.slow_log
         if slow is not None and took_ns > slow.limit_ns and call.has_message and slow.is_due():
             _log_slow(slow, call, code, took_ns)

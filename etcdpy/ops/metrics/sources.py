@@ -31,6 +31,7 @@ from etcdpy.v2.stats import ServerStats
 from etcdpy.v3.quota import DbSize
 
 if TYPE_CHECKING:
+    from etcdpy.activity.audit.log import AuditLog
     from etcdpy.backup.shipping.shipper import Shipper
 
 
@@ -73,6 +74,7 @@ class MetricSources:
     authorizer: Authorizer
     limits: Mapping[str, int]  # by flag name
     shipper: "Shipper | None" = None  # only with `--backup-url`
+    audit_log: "AuditLog | None" = None  # only with `--audit-log`
     features: frozenset[str] = frozenset()  # the feature gates that are in effect
     # The gRPC server of the client port, and the internal one that the JSON gateway, locks and
     # elections call.

@@ -76,7 +76,11 @@ class RouteAudit:
             if status != 404 or method not in _READS:
                 self._record_rejection(exchange, path, status)
         elif is_change and 200 <= status < 300:
-            added = _describe_member(body) if status == 201 and _is_within(path, b"/v2/members") else b""
+            added = (
+                _describe_member(body)
+                if status == 201 and _is_within(path, b"/v2/members")
+                else b""
+            )
             self._log.add_change(self._describe(exchange, path, is_done=True) + added + fields.OK)
         elif is_change and not 300 <= status < 400:
             self._record_unknown(exchange, path, status)
@@ -95,7 +99,9 @@ class RouteAudit:
         if not self._identities.has_auth() or self._identities.find_user(exchange, False):
             self._log.add_change(self._describe(exchange, path, is_done=False) + result)
         elif self._log.admit_rejection(_UNKNOWN):
-            self._log.add_rejection(_UNKNOWN, self._describe(exchange, path, is_done=False) + result)
+            self._log.add_rejection(
+                _UNKNOWN, self._describe(exchange, path, is_done=False) + result
+            )
 
     def _describe(self, exchange: Exchange, path: bytes, *, is_done: bool) -> bytes:
         """Return all fields before the result."""

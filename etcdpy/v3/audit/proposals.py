@@ -112,7 +112,12 @@ class AuditedProposal:
     __slots__ = ("_audit", "_call", "_command", "_start", "_waiter")
 
     def __init__(
-        self, audit: ProposalAudit, command: Command, waiter: Outcome, call: Call | None, start: bytes
+        self,
+        audit: ProposalAudit,
+        command: Command,
+        waiter: Outcome,
+        call: Call | None,
+        start: bytes,
     ) -> None:
         self._audit = audit
         self._command = command

@@ -26,16 +26,10 @@ def describe_applied(request: Request, result: Result) -> bytes:
         return b',"keys":[%b]' % _entry(request, result)
     if isinstance(request, TxnRequest):
         assert isinstance(result, TxnResult)
-        writes: list[tuple[Request, Result]] = []
-        _collect_writes(request, result, writes)
-        branch = b',"branch":"success"' if result.succeeded else b',"branch":"failure"'
-        if len(writes) == 1:  # the usual case needs no generator
-            return b'%b,"keys":[%b]' % (branch, _entry(writes[0][0], writes[0][1]))
-        return branch + fields.keys((_entry(one, done) for one, done in writes), len(writes))
+        return _describe_branch(request, result)
     if isinstance(request, LeaseRevoke):
         assert isinstance(result, RevokeResult)
-        entries = (fields.key_entry(b"delete", key) for key in result.keys)
-        return fields.hex_id(b"lease", request.id) + fields.keys(entries, len(result.keys))
+        return fields.hex_id(b"lease", request.id) + fields.keys(result.keys, _deleted_entry)
     if isinstance(request, UserRequest):
         return _describe_auth(request, request.user)
     return _describe_other(request)
@@ -53,7 +47,26 @@ def describe_attempt(request: Request, users: Users, *, is_rejected: bool) -> by
     parts: list[Request] = []
     _collect_parts(request, parts)
     bytes_max = fields.REJECTED_KEYS_BYTES_MAX if is_rejected else fields.KEYS_BYTES_MAX
-    return fields.keys((_entry(one, None) for one in parts), len(parts), bytes_max)
+    return fields.keys(parts, _attempted_entry, bytes_max)
+
+
+def _describe_branch(request: TxnRequest, result: TxnResult) -> bytes:
+    writes: list[tuple[Request, Result]] = []
+    _collect_writes(request, result, writes)
+    branch = b',"branch":"success"' if result.succeeded else b',"branch":"failure"'
+    return branch + fields.keys(writes, _applied_entry)
+
+
+def _applied_entry(write: tuple[Request, Result]) -> bytes:
+    return _entry(write[0], write[1])
+
+
+def _attempted_entry(request: Request) -> bytes:
+    return _entry(request, None)
+
+
+def _deleted_entry(key: bytes) -> bytes:
+    return fields.key_entry(b"delete", key)
 
 
 def _collect_writes(

@@ -115,6 +115,7 @@ class Gateway:
         try:
             if exchange.is_done:  # the client has just left, and nothing would cancel its call
                 return
+            exchange.is_audited = True  # as the gRPC call
             stream = client.open_raw(target.path, metadata=_metadata_of(exchange, deadline_s))
             if is_stream:
                 accept = websocket.accept if has_socket else HttpClient

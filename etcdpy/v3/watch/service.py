@@ -180,6 +180,9 @@ class WatchStream:
                 self._call, RangeRequest(request.key or b"\0", request.range_end)
             )
         except V3Error as error:
+            if (record := self._call.metrics.on_failure) is not None:  # the stream itself continues
+                message = rpc_pb2.WatchRequest(create_request=request).SerializeToString()
+                record(self._call, error.code, str(error), message)
             self._reject(describe_status(error.code, str(error)))
             return
         if interval_of(request).is_empty:

@@ -70,7 +70,7 @@ class Audited:
         return basic("root")
 
     def wait_for(self, text: str) -> None:
-        wait_until(lambda: f'"{text}"'.encode() in self.path.read_bytes(), "the audit line")
+        wait_until(lambda: f'"{text}"'.encode() in self.path.read_bytes(), 30, "the audit line")
 
     def take(self) -> list[Line]:
         """Return the lines since the last call. A rejected request marks their end."""

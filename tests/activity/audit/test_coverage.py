@@ -25,7 +25,8 @@ def test_every_grpc_method_is_classified(monkeypatch: pytest.MonkeyPatch, tmp_pa
         assert served == set(OPERATIONS), "list the method in etcdpy/v3/audit/operations.py"
 
 
-def test_every_grpc_method_that_is_not_a_read_gets_one_line(audited: Audited, idle_url: str) -> None:
+def call_every_change(audited: Audited, idle_url: str) -> tuple[list[str], str, str]:
+    """Return the methods that were called, root's token and the ID of the added member."""
     called: list[str] = []
 
     def call(name: str, path: str, auth: str = "", /, **body: object) -> dict:
@@ -65,7 +66,13 @@ def test_every_grpc_method_that_is_not_a_read_gets_one_line(audited: Audited, id
     call("AuthDisable", "auth/disable", token)
     call("UserDelete", "auth/user/delete", name="root")
     call("Snapshot", "maintenance/snapshot")
+    return called, token, learner
 
+
+def test_every_grpc_method_that_is_not_a_read_gets_one_line(
+    audited: Audited, idle_url: str
+) -> None:
+    called, token, learner = call_every_change(audited, idle_url)
     assert set(called) == {name for name, one in OPERATIONS.items() if one.kind is not Kind.READ}
     audited.wait_for("Snapshot")
     lines = audited.take()

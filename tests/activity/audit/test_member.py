@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy import Server
-from etcdpy.exceptions import ConfigError, EtcdError
+from etcdpy.exceptions import ConfigError, Error
 from etcdpy.testing import Etcd, EtcdCluster
 from tests.activity.audit.rig import SECRET, Audited, b64, basic, brief, read_lines
 from tests.harness.process import wait_until
@@ -171,8 +171,8 @@ def test_rejections_by_quota_and_rate_limit_are_recorded(tmp_path: Path) -> None
         audited.v3("kv/put", key=b64("k"), value=b64(SECRET * 1000))
         for name in "ab":
             audited.send("PUT", f"/v2/keys/{name}", f"value={SECRET}")
-        wait_until(lambda: audited.send("GET", "/v2/keys/a")[0] == 429, "the v2 limit")
-        wait_until(lambda: "code" in audited.v3("kv/range", key=b64("k")), "the v3 limit")
+        wait_until(lambda: audited.send("GET", "/v2/keys/a")[0] == 429, 30, "the v2 limit")
+        wait_until(lambda: "code" in audited.v3("kv/range", key=b64("k")), 30, "the v3 limit")
     found = {(one["operation"], one.get("reason")) for one in read_lines(tmp_path / "log")}
     assert found >= {("Put", "quota"), ("AutoAlarm", None), ("Set", "quota")}
     assert found >= {("Get", "rate_limited"), ("Range", "rate_limited")}
@@ -193,13 +193,13 @@ def test_a_write_is_recorded_after_its_client_has_left_and_is_otherwise_unknown(
             host, port = audited.address.split(":")
             with socket.create_connection((host, int(port))) as connection:
                 connection.sendall(f"PUT /v2/keys/{key} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
-                with pytest.raises(EtcdError):
+                with pytest.raises(Error):
                     client.delete(key, timeout=0.2)
 
         write_without_quorum("k")
         for follower in followers:
             cluster.resume(follower)
-        wait_until(lambda: len(read_lines(path)) == 3, "both writes")
+        wait_until(lambda: len(read_lines(path)) == 3, 30, "both writes")
         write_without_quorum("lost")
         cluster.kill(leader)
     lines = {(one["operation"], one["keys"][0]["key"]): brief(one) for one in read_lines(path)}

@@ -40,7 +40,7 @@ def test_any_bytes_give_printable_json_from_which_they_can_be_recovered() -> Non
 def test_a_list_of_keys_is_limited_and_counts_what_it_omits() -> None:
     worst = b"\xff" * 5000
     entry = fields.key_entry(b"delete", worst, fields.text(b"range_end", worst))
-    data = fields.keys([entry] * 1000, 1000)
+    data = fields.keys([entry] * 1000, bytes)
     found = json.loads(b"{%b}" % data[1:])
     assert len(found["keys"]) + found["keys_omitted"] == 1000
     assert len(data) + 2 * len(fields.text(b"certificate", worst)) < 95 * 1024
@@ -70,7 +70,7 @@ def hanging(path: Path, disk: threading.Event) -> AuditFile:
 
 def write(file: AuditFile, *numbers: int) -> None:
     file.put(b"".join(b'{"n":%d}\n' % number for number in numbers))
-    wait_until(lambda: file.written_bytes == file.queued_bytes, "the writer")
+    wait_until(lambda: file.written_bytes == file.queued_bytes, 30, "the writer")
 
 
 def numbers_in(*paths: Path) -> list[int]:
@@ -141,7 +141,7 @@ def test_a_full_disk_leaves_no_partial_line_and_loses_nothing_once_it_has_room(
     monkeypatch.setattr(file_module, "RETRY_INTERVAL_S", 0.005)
     file = AuditFile(str(path), handle, lambda _size: None)
     file.put(b'{"n":1}\n{"n":2}\n')
-    wait_until(lambda: file.error_count > 1, "a retry")
+    wait_until(lambda: file.error_count > 1, 30, "a retry")
     room[0] = 1000
     write(file, 3)
     file.close(30)
@@ -156,7 +156,7 @@ def test_rotation_keeps_the_newest_files_and_all_are_private(path: Path) -> None
         write(file, number)
         threading.Event().wait(0.002)  # rotated files are named after the millisecond
     file.close(30)
-    wait_until(lambda: len(list(path.parent.iterdir())) == 3, "the removal of old files")
+    wait_until(lambda: len(list(path.parent.iterdir())) == 3, 30, "the removal of old files")
     files = sorted(path.parent.iterdir())
     assert numbers_in(*files) == [2, 3, 4]
     assert {stat.S_IMODE(one.stat().st_mode) for one in files} == {0o600}
