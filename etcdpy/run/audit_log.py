@@ -65,15 +65,15 @@ def attach_audit(
     users = _Users(v2, v3)
     keys = servers.clients.keys_audit = KeysAudit(log, users.of_keys_request)
     routes = RouteAudit(log, Identities(users.of_exchange, users.is_v2_user, users.has_auth))
-    servers.clients.on_response = routes.record
+    servers.clients.on_response = log.guard(routes.record)
     proposals = v3.audit = ProposalAudit(log, replica.kv_machine, users.of_call)
     calls = CallAudit(log, v3, users.of_call)
     assert servers.clients.grpc is not None
     calls.attach(servers.clients.grpc)
     calls.attach(servers.local)
     expiries = _Expiries(replica, lessor, keys, proposals)
-    replica.tree_machine.on_expired = expiries.on_keys
-    replica.kv_machine.on_lease_expired = expiries.on_lease
+    replica.tree_machine.on_expired = log.guard(expiries.on_keys)
+    replica.kv_machine.on_lease_expired = log.guard(expiries.on_lease)
 
 
 class _Users:
@@ -116,7 +116,7 @@ class _Users:
 
     def _find_v2(self, caller: Caller) -> bytes:
         if caller.authorization:
-            known = self._v2.authorizer.credential_cache.find(caller.authorization)
+            known = self._v2.authorizer.credential_cache.peek(caller.authorization)
             return b"" if known is None else known.name.encode("utf-8", "surrogateescape")
         return next(filter(self.is_v2_user, map(str.encode, caller.certificate_names)), b"")
 
@@ -124,8 +124,7 @@ class _Users:
         if not self._has_v3_auth():
             return b""
         if token is not None:
-            bearer = self._v3.tokens.peek(token)
-            return b"" if bearer is None else bearer.user
+            return self._v3.tokens.peek(token)
         name = certificate_names[0].encode() if certificate_names else b""
         return name if name in self._v3.kv_machine.store.users.by_name else b""
 

@@ -123,8 +123,8 @@ def complete_services(
     """Add the health, lock and election services; also return a port for in-process calls."""
     methods = health_methods() | services
     port = InProcessServer(methods, limits, running_loop())
-    methods |= lock_methods(port) | election_methods(port)
-    return GrpcConfig(methods, limits), port
+    port.server.add_methods(lock_methods(port) | election_methods(port))
+    return GrpcConfig(port.server.methods, limits), port
 
 
 def _client_routes(config: Config) -> Routes:

@@ -6,11 +6,15 @@ queue, and their rate is limited, so that a flood displaces changes neither from
 the rotated files.
 """
 
+import logging
 from collections.abc import Callable
+from functools import partial
 from time import gmtime, monotonic, strftime, time_ns
 from typing import Final
 
 from etcdpy.activity.audit.file import AuditFile
+
+_log: Final = logging.getLogger("etcdpy.audit")
 
 #: The limit on the lines that wait for the disk, about 150,000 of them.
 QUEUE_BYTES_MAX: Final = 32 << 20
@@ -81,6 +85,21 @@ class AuditLog:
             since_s = max(self._spent_until_s.get(reason, 0.0), self._clock())
             self._spent_until_s[reason] = since_s + cost_s
         self._add(body)
+
+    def guard(self, hook: Callable[..., None]) -> Callable[..., None]:
+        """Return `hook` such that a bug in it costs only its line, not the request or member."""
+        return partial(self._call_guarded, hook)
+
+    def _call_guarded(self, hook: Callable[..., None], *arguments: object) -> None:
+        try:
+            hook(*arguments)
+        except Exception as error:
+            self.drop_after(error)
+
+    def drop_after(self, error: Exception) -> None:
+        """Count a line that could not be formatted as a dropped change."""
+        self.dropped_change_count += 1
+        _log.error("failed to format a line of the audit log", exc_info=error)
 
     def tick(self) -> None:
         """Report any dropped lines once there is room, and hand the batch to the writer."""

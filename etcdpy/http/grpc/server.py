@@ -83,6 +83,7 @@ class GrpcServer:
         "_grpc_sent_bytes",
         "_is_idle_check_due",
         "_is_stall_check_due",
+        "_slow_log",
         "busy_wait",
         "clock",
         "deadlines",
@@ -123,11 +124,9 @@ class GrpcServer:
         self.soon: Callable[[Callable[[], None]], object] = loop.call_soon
         self.busy_wait = busy_wait
         self.limits = grpc.limits
-        slow = SlowLog(grpc.limits.slow_ns)
-        self.metrics = {
-            path: CallMetrics(slow if _can_be_slow(method) else None)
-            for path, method in grpc.methods.items()
-        }
+        self._slow_log = SlowLog(grpc.limits.slow_ns)
+        self.metrics: dict[bytes, CallMetrics] = {}
+        self.add_methods(grpc.methods)
         self.received_bytes = 0
         self.sent_bytes = 0
         self.http_received_bytes = 0  # the share of the two totals that is not gRPC
@@ -140,6 +139,12 @@ class GrpcServer:
         self._is_idle_check_due = False
         self._is_stall_check_due = False
         self._due: list[Sender] = []
+
+    def add_methods(self, methods: dict[bytes, Method]) -> None:
+        """Serve more methods, each with the metrics through which it is counted and audited."""
+        self.methods.update(methods)
+        for path, method in methods.items():
+            self.metrics[path] = CallMetrics(self._slow_log if _can_be_slow(method) else None)
 
     def set_usage(
         self, usage: Usage, limiter: RateLimiter | None, policies: Mapping[bytes, Policy]

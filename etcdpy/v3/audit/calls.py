@@ -38,9 +38,9 @@ class CallAudit:
         """Observe every method of a server."""
         for path, metrics in server.metrics.items():
             operation = OPERATIONS.get(path.rpartition(b"/")[2].decode(), UNLISTED)
-            metrics.on_failure = partial(self._record_failure, operation)
+            metrics.on_failure = self._log.guard(partial(self._record_failure, operation))
             if operation.kind in (Kind.DIRECT, Kind.SESSION):
-                metrics.on_success = partial(self._record_success, operation)
+                metrics.on_success = self._log.guard(partial(self._record_success, operation))
 
     def _record_success(self, operation: Operation, call: Call) -> None:
         if call.is_audited:

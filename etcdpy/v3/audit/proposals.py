@@ -34,7 +34,7 @@ class ProposalAudit:
         self, log: AuditLog, kv_machine: KVStateMachine, find_user: Callable[[Call], bytes]
     ) -> None:
         """`find_user` also knows v2's users, who may administer v3 while only v2 has auth."""
-        self._log = log
+        self.log = log
         self._kv_machine = kv_machine
         self._operations: dict[bytes, bytes] = {}  # by the path of a method that is served
         self._find_user = find_user
@@ -85,21 +85,21 @@ class ProposalAudit:
         """Record a command that may still be applied."""
         users = self._kv_machine.store.users
         subject = describe_attempt(command.request, users, is_rejected=False)
-        self._log.add_change(start + subject + fields.unknown(error))
+        self.log.add_change(start + subject + fields.unknown(error))
 
     def record_rejected(self, start: bytes, command: Command, error: V3Error) -> None:
         """Record a command that the state machine has rejected."""
         text = error.kind.text
         reason = reason_of(error.code, text)
-        if self._log.admit_rejection(reason):
+        if self.log.admit_rejection(reason):
             users = self._kv_machine.store.users
             subject = describe_attempt(command.request, users, is_rejected=True)
             result = fields.rejected(reason, error_of(error.code, text))
-            self._log.add_rejection(reason, start + subject + result)
+            self.log.add_rejection(reason, start + subject + result)
 
     def _add_applied(self, start: bytes, subject: bytes, result: Result) -> None:
         revision = str(result.revision).encode()
-        self._log.add_change(b'%b%b,"revision":%b,"result":"ok"' % (start, subject, revision))
+        self.log.add_change(b'%b%b,"revision":%b,"result":"ok"' % (start, subject, revision))
 
 
 def _automatic_operation(command: Command) -> bytes:
@@ -136,15 +136,22 @@ class AuditedProposal:
 
     def set_result(self, result: Any, /) -> None:
         """Record that the command was applied."""
-        self._audit.record_applied(self._start, self._command, result)
+        try:
+            self._audit.record_applied(self._start, self._command, result)
+        except Exception as failure:  # this runs inside the apply loop, which must continue
+            self._audit.log.drop_after(failure)
         if not self._waiter.done():
             self._waiter.set_result(result)
 
     def set_exception(self, error: EtcdError, /) -> None:
         """Record that the command was rejected, or that waiting for it has ended."""
-        if isinstance(error, V3Error):
-            self._audit.record_rejected(self._start, self._command, error)
-        else:
-            self._audit.record_unknown(self._start, self._command, error.cause)
+        try:
+            if not isinstance(error, V3Error):
+                self._audit.record_unknown(self._start, self._command, error.cause)
+            elif self._call is None or not self._call.sender.origin.is_internal:
+                # Otherwise the lock or election reports the rejection as its own.
+                self._audit.record_rejected(self._start, self._command, error)
+        except Exception as failure:
+            self._audit.log.drop_after(failure)
         if not self._waiter.done():
             self._waiter.set_exception(error)

@@ -79,7 +79,7 @@ def test_every_grpc_method_that_is_not_a_read_gets_one_line(
     outer = [line for line in lines if "internal" not in line]
     assert [line["operation"] for line in outer] == called
     failed = {line["operation"] for line in lines if line["result"] != "ok"}
-    assert failed - {"Snapshot"} == {"MemberPromote"}  # the learner is not running
+    assert failed - {"Snapshot"} == {"Downgrade", "MemberPromote"}  # no learner is running
     assert {line["client"] for line in lines} == {"127.0.0.1"}
     assert token.partition(".")[0] not in audited.path.read_text()
     of = {line["operation"]: line for line in outer}

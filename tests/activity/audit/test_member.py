@@ -127,7 +127,9 @@ def test_v2_rejections_name_only_users_that_exist(audited: Audited) -> None:
 
 def test_v3_rejections_name_only_users_that_exist(tmp_path: Path) -> None:
     path = tmp_path / "audit.log"
-    with Etcd(audit_log=path, users={"root": SECRET, "bob": SECRET}) as server:
+    with Etcd(
+        audit_log=path, users={"root": SECRET, "bob": SECRET}, permissions={"bob": {}}
+    ) as server:
         audited, key = Audited(server.client_url, path), b64("/k")
         bob = audited.v3("auth/authenticate", name="bob", password=SECRET)["token"]
         audited.take()

@@ -116,6 +116,14 @@ def test_a_flood_of_one_reason_hides_neither_other_reasons_nor_later_rejections(
     assert read_lines(path)[-1]["rejections"] == log.dropped_rejection_count == 2000 - 88
 
 
+def test_a_bug_in_a_hook_is_counted_and_does_not_reach_the_request(path: Path) -> None:
+    log = AuditLog(open_file(Config(audit_log=str(path))), 1, 0)
+    log.guard({}.pop)("missing")
+    log.finish()
+    log.file.close(30)
+    assert [line["changes"] for line in read_lines(path)] == [1]
+
+
 def test_closing_does_not_wait_for_a_hung_disk(
     path: Path, disk: threading.Event, caplog: pytest.LogCaptureFixture
 ) -> None:
