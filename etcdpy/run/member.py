@@ -241,7 +241,7 @@ class Member:
         v3_root = RootCheck(own)
         guard_both_apis(self.v2, v3_root, methods)
         self._api_status = ApiStatus(self.v2, v3_root, serves_v2=config.enable_v2)
-        self.reporter = Reporter(self.monitor.sources, own, self._tls.dialing)
+        self.reporter = Reporter(self.monitor.sources, self.usage, own, self._tls.dialing)
         methods[ACTIVITY_PATH.encode()] = Activity(self.reporter)
         return methods | {API_STATUS_PATH.encode(): self._api_status}
 

@@ -5,9 +5,12 @@ uses this member's own state, so that the report works without a quorum.
 """
 
 import asyncio
+from collections.abc import Container
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from etcdpy.activity.clients import CERTIFICATE, NAME_BYTES_MAX, USER
+from etcdpy.activity.prefixes import V2
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
 from etcdpy.credentials.simple_tokens import index_of
@@ -40,6 +43,7 @@ class V3Access(NamedTuple):
     user: bytes = b""  # empty unless the caller is authenticated
     sees_all: bool = True
     readable: KeyRangeSet = KeyRangeSet(())
+    hidden_users: Container[bytes] = ()  # all user names, unless `sees_all`
 
     def can_read(self, prefix: bytes) -> bool:
         """Return whether the caller may read every key that starts with `prefix`."""
@@ -56,6 +60,7 @@ class V2Access(NamedTuple):
     user: bytes = b""  # empty unless the caller is authenticated
     sees_all: bool = True
     roles: tuple[RolePermissions, ...] = ()
+    hidden_users: Container[bytes] = ()  # all user names, unless `sees_all`
 
     def can_read(self, prefix: bytes) -> bool:
         """Return whether the caller may list every key that starts with `prefix`."""
@@ -72,11 +77,35 @@ class Viewer(NamedTuple):
 
     v3: V3Access = V3Access()
     v2: V2Access = V2Access()
+    certificate_name: bytes = b""
+
+    def can_see_prefix(self, api: str, path: bytes) -> bool:
+        """Return whether the caller may see a prefix of an API."""
+        return (self.v2 if api == V2 else self.v3).can_read(path)
+
+    def can_see_client(self, kind: str, name: bytes, api: str) -> bool:
+        """Return whether the caller may see a client. Only a user has an `api`."""
+        v2, v3 = self.v2, self.v3
+        if kind == USER:
+            access = v2 if api == V2 else v3
+            return access.sees_all or _is_own(name, access.user)
+        if kind == CERTIFICATE:
+            if _is_own(name, self.certificate_name):
+                return True
+            if name in v2.hidden_users or name in v3.hidden_users:
+                return False
+        # An address or a certificate may be a client of either API.
+        return v3.sees_all or (v2.has_auth and v2.sees_all)
 
     @property
     def is_operator(self) -> bool:
         """Whether the caller may run cluster-wide operations through the v3 API."""
         return self.v3.sees_all if self.v3.has_auth else self.v2.sees_all
+
+
+def _is_own(name: bytes, own_name: bytes) -> bool:
+    # A name of the greatest length may be the truncated name of someone else.
+    return name == own_name and 0 < len(name) < NAME_BYTES_MAX
 
 
 async def authenticate(credentials: Credentials, v3: Backend, v2: Authorizer) -> Viewer:
@@ -94,7 +123,11 @@ async def authenticate(credentials: Credentials, v3: Backend, v2: Authorizer) ->
         raise RpcError(Code.UNAUTHENTICATED, error.kind.text) from None
     except EtcdError as error:  # too many password checks are waiting
         raise rpc_error_of(error) from None
-    return Viewer(v3_access, v2_access)
+    return Viewer(v3_access, v2_access, _certificate_name(credentials.v3))
+
+
+def _certificate_name(caller: Caller) -> bytes:
+    return caller.certificate_names[0].encode() if caller.certificate_names else b""
 
 
 async def _find_v3_access(caller: Caller, backend: Backend) -> V3Access:
@@ -113,11 +146,12 @@ async def _find_v3_access(caller: Caller, backend: Backend) -> V3Access:
             raise V3Error(INVALID_TOKEN)
         user, auth_revision = bearer
     else:
-        user, auth_revision = "".join(caller.certificate_names[:1]).encode(), 0
+        user, auth_revision = _certificate_name(caller), 0
         if user not in users.by_name:
-            return V3Access(has_auth=True, sees_all=False)
+            return V3Access(has_auth=True, sees_all=False, hidden_users=users.by_name)
     permissions = users.permissions_of(user, auth_revision)
-    return V3Access(True, user, permissions.is_root, permissions.readable)
+    hidden_users = () if permissions.is_root else users.by_name
+    return V3Access(True, user, permissions.is_root, permissions.readable, hidden_users)
 
 
 async def _find_v2_access(caller: Caller, authorizer: Authorizer) -> V2Access:
@@ -131,4 +165,5 @@ async def _find_v2_access(caller: Caller, authorizer: Authorizer) -> V2Access:
     else:
         name, is_root, role_names = user.name, user.is_root, list(user.roles or ())
     roles = tuple(filter(None, map(authorizer.store.find_permissions, role_names)))
-    return V2Access(True, name.encode("utf-8", "surrogateescape"), is_root, roles)
+    hidden_users = () if is_root else authorizer.store.peek_user_names()
+    return V2Access(True, name.encode("utf-8", "surrogateescape"), is_root, roles, hidden_users)

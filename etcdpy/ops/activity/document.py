@@ -6,8 +6,12 @@ from typing import Any, Final, NamedTuple
 from etcdpy.mvcc.alarms import ALARM_NAMES, NOSPACE
 from etcdpy.ops.activity.access import Viewer
 from etcdpy.ops.activity.collector import Outcome
+from etcdpy.ops.activity.display import display_text
+from etcdpy.ops.activity.load import Load
 from etcdpy.ops.activity.query import Query
+from etcdpy.ops.activity.rankings import rank_clients, rank_prefixes
 from etcdpy.ops.activity.sample import Alarm, Sample
+from etcdpy.ops.activity.totals import describe_history, describe_totals
 from etcdpy.tree.members import Member
 
 #: Replaces the backup's error, which may name its target, for a caller who may not see that.
@@ -26,29 +30,27 @@ class Part(NamedTuple):
     outcome: Outcome
 
 
-def display_text(data: bytes) -> str:
-    """Return printable UTF-8 as it is, and escape everything else and the backslash."""
-    text = data.replace(b"\\", b"\\\\").decode("utf-8", "backslashreplace")
-    return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in text)
-
-
-def describe_cluster(parts: Sequence[Part], viewer: Viewer, query: Query) -> dict[str, Any]:
-    """Return the fields of the report that come from the samples."""
+def describe_cluster(
+    parts: Sequence[Part], own: Load, viewer: Viewer, query: Query
+) -> dict[str, Any]:
+    """Return the fields of the report that come from the samples. `own` is this member's load."""
     samples = {member.id: outcome for member, outcome in parts if isinstance(outcome, Sample)}
     leaders = [sample for sample in samples.values() if sample.state.role == "leader"]
     leader = max(leaders, key=lambda sample: sample.state.term, default=None)
     alarms = _merge_alarms(samples)
-    rates = ("requests", "reads", "writes", "errors", "limited")
+    loads = [sample.load for sample in samples.values()]
+    clients, prefixes = rank_clients(loads, viewer, query), rank_prefixes(loads, viewer, query)
     return {
-        "window_s": 2.0,
-        "is_complete": viewer.v2.sees_all and viewer.v3.sees_all,
+        "window_s": round(own.window_s, 3),
+        "is_complete": clients.is_complete and prefixes.is_complete,
+        "v2_user": display_text(viewer.v2.user) if viewer.v2.has_auth else None,
+        "v3_user": display_text(viewer.v3.user) if viewer.v3.has_auth else None,
         "members": [_describe_member(part, leader, has_alarm=bool(alarms)) for part in parts],
-        "totals": {f"{name}_per_s": 0.0 for name in rates}
-        | {"p50_ms": 0.0, "p99_ms": 0.0}
+        "totals": describe_totals((load.window_s, load.totals) for load in loads)
         | {"watchers": sum(sample.state.watchers for sample in samples.values())},
-        "history": [],
-        "clients": [],
-        "prefixes": [],
+        "history": describe_history(loads, own, query.history_count),
+        "clients": clients.rows,
+        "prefixes": prefixes.rows,
         "alarms": [
             {"member_id": f"{member_id:x}", "alarm": ALARM_NAMES.get(kind, "UNKNOWN")}
             for kind, member_id in alarms
@@ -57,31 +59,27 @@ def describe_cluster(parts: Sequence[Part], viewer: Viewer, query: Query) -> dic
     }
 
 
-def _show(text: str) -> str:
-    return display_text(text.encode("utf-8", "replace"))
-
-
 def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> dict[str, Any]:
     member, outcome = part
     row: dict[str, Any] = {
         "id": f"{member.id:x}",
-        "name": _show(member.name),
-        "client_urls": [_show(url) for url in member.client_urls],
+        "name": display_text(member.name),
+        "client_urls": [display_text(url) for url in member.client_urls],
         "lag": _find_lag(part, leader),
     }
     if isinstance(outcome, str):
         unknown = dict.fromkeys(("leader", *_STATE_NUMBERS, "version", "requests_per_s", "p99_ms"))
         return row | {"role": "unknown", "is_healthy": False, "error": outcome} | unknown
-    state = outcome.state
+    state, totals = outcome.state, describe_totals([(outcome.load.window_s, outcome.load.totals)])
     return row | {
         "role": state.role,
         "is_healthy": bool(state.leader_id) and not state.is_apply_stuck and not has_alarm,
         "error": "",
         "leader": f"{state.leader_id:x}" if state.leader_id else "",
         **{name: getattr(state, name) for name in _STATE_NUMBERS},
-        "version": _show(state.version),
-        "requests_per_s": 0.0,
-        "p99_ms": 0.0,
+        "version": display_text(state.version),
+        "requests_per_s": totals["requests_per_s"],
+        "p99_ms": totals["p99_ms"],
     }
 
 
@@ -122,11 +120,11 @@ def _describe_backup(samples: Sequence[Sample], viewer: Viewer) -> dict[str, Any
         error = "no member that responded is shipping the backup"
     else:
         error = backup.error and (
-            _show(backup.error) if viewer.is_operator else HIDDEN_BACKUP_ERROR
+            display_text(backup.error) if viewer.is_operator else HIDDEN_BACKUP_ERROR
         )
     return {
-        "url": _show(backup.url) if viewer.is_operator else "",
-        "timeline": _show(backup.timeline),
+        "url": display_text(backup.url) if viewer.is_operator else "",
+        "timeline": display_text(backup.timeline),
         "revision": backup.revision if backup.time_ms else None,
         "time_ms": backup.time_ms or None,
         "lag_s": backup.lag_s if backup.is_shipping else None,

@@ -6,6 +6,7 @@ headers of a Raft stream, and its sender must be a current member.
 
 from typing import Final
 
+from etcdpy.activity.usage import Usage
 from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import Response
@@ -23,14 +24,15 @@ _CONTENT_TYPE: Final = b"Content-Type: application/msgpack\r\n"
 class SampleRoute:
     """Serves `GET SAMPLE_PATH`."""
 
-    def __init__(self, sources: MetricSources) -> None:
+    def __init__(self, sources: MetricSources, usage: Usage) -> None:
+        self._usage = usage
         self._sources = sources
 
     async def serve(self, exchange: Exchange) -> None:
         """Respond with this member's sample, or reject the request."""
         try:
             self._check_sender(exchange)
-            Query.parse(exchange.query)
+            query = Query.parse(exchange.query)
         except PeerConnectionError as error:
             self._sources.transport.counters.rejected[error.cause] += 1
             # Status 404 is reserved for releases that lack this route.
@@ -39,7 +41,7 @@ class SampleRoute:
         except ValueError as error:
             exchange.respond(wire.text(400, f"{error}\n".encode()))
         else:
-            body = encode_sample(take_sample(self._sources))
+            body = encode_sample(take_sample(self._sources, self._usage, query.history_count))
             exchange.respond(Response(200, _CONTENT_TYPE, body))
 
     def _check_sender(self, exchange: Exchange) -> None:

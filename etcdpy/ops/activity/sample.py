@@ -8,6 +8,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgpack
 
+from etcdpy.ops.activity.load import Load, read_array, read_load
+
 #: The longest text in a sample. Longer ones are cut before they are sent.
 TEXT_LENGTH_MAX: Final = 1024
 ALARMS_MAX: Final = 256
@@ -71,6 +73,7 @@ class Sample(NamedTuple):
     alarms: list[Alarm]
     matches: list[Match]  # empty unless the member is the leader
     backup: Backup | None
+    load: Load
 
 
 _Record = TypeVar("_Record", State, Alarm, Match, Backup)
@@ -92,24 +95,20 @@ def encode_sample(sample: Sample) -> bytes:
 def decode_sample(data: bytes) -> Sample:
     """Decode and validate a peer's sample. Raises: ValueError."""
     try:
-        state, alarms, matches, backup, *_ = _read_list(msgpack.unpackb(data), len(data))
+        unpacked = msgpack.unpackb(data, strict_map_key=False)
+        state, alarms, matches, backup, load, *_ = read_array(unpacked)
+        sample = Sample(
+            _read_record(State, state),
+            [_read_record(Alarm, alarm) for alarm in read_array(alarms, ALARMS_MAX)],
+            [_read_record(Match, match) for match in read_array(matches, MEMBERS_MAX)],
+            None if backup is None else _read_record(Backup, backup),
+            read_load(load),
+        )
     except (msgpack.UnpackException, TypeError) as error:
-        raise ValueError("the sample is not valid msgpack") from error
-    sample = Sample(
-        _read_record(State, state),
-        [_read_record(Alarm, alarm) for alarm in _read_list(alarms, ALARMS_MAX)],
-        [_read_record(Match, match) for match in _read_list(matches, MEMBERS_MAX)],
-        None if backup is None else _read_record(Backup, backup),
-    )
+        raise ValueError(f"the sample is malformed: {error}") from error
     if sample.state.role not in ROLES:
         raise ValueError("the sample has an unknown role")
     return sample
-
-
-def _read_list(value: Any, count_max: int) -> list[Any]:
-    if not isinstance(value, list) or len(value) > count_max:
-        raise ValueError(f"expected an array of at most {count_max} items")
-    return value
 
 
 def _read_record(kind: type[_Record], value: Any) -> _Record:
@@ -118,7 +117,7 @@ def _read_record(kind: type[_Record], value: Any) -> _Record:
     if tuple(map(type, fields)) != types:
         raise ValueError(f"the fields of {kind.__name__} have the wrong types")
     for field in fields:
-        is_text = isinstance(field, str | bytes)
+        is_text = isinstance(field, str)
         if not (len(field) <= TEXT_LENGTH_MAX if is_text else 0 <= field < _NUMBER_MAX):
             raise ValueError(f"a field of {kind.__name__} is out of range")
     return kind._make(fields)

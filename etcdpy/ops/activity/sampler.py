@@ -1,8 +1,10 @@
 """Reads this member's `Sample` from counters that its components keep anyway."""
 
+from etcdpy.activity.usage import Usage
 from etcdpy.base.versions import __version__
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.status import Status
+from etcdpy.ops.activity.load import load_of
 from etcdpy.ops.activity.sample import (
     ALARMS_MAX,
     TEXT_LENGTH_MAX,
@@ -15,8 +17,8 @@ from etcdpy.ops.activity.sample import (
 from etcdpy.ops.metrics.sources import MetricSources
 
 
-def take_sample(sources: MetricSources) -> Sample:
-    """Return the current sample of this member."""
+def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sample:
+    """Return the current sample of this member, with `history_count` seconds of history."""
     raft = sources.raft
     progress = raft.progress if raft.role is Role.LEADER else {}
     alarms = sources.kv_machine.store.alarms.find()
@@ -26,6 +28,7 @@ def take_sample(sources: MetricSources) -> Sample:
         [Alarm(max(kind, 0), member_id) for kind, member_id in alarms[:ALARMS_MAX]],
         [Match(member_id, known.match) for member_id, known in progress.items()],
         _find_backup(sources),
+        load_of(usage.snapshot(history_count)),
     )
 
 

@@ -6,6 +6,7 @@ Source: spec/v2/auth.md sections 2 and 3.
 """
 
 import asyncio
+from collections.abc import Container
 from functools import lru_cache
 from typing import NamedTuple, Protocol
 
@@ -85,6 +86,11 @@ class AuthStore:
         """Return whether auth is on, without counting a read in v2's store statistics."""
         switch = self._tree.find_node(ENABLED_KEY)
         return switch is not None and switch.value == b"true"
+
+    def peek_user_names(self) -> Container[bytes]:
+        """Return the names of all users, without counting a read or copying them."""
+        directory = self._tree.find_node(USERS)
+        return () if directory is None else directory.children or ()
 
     def find_user(self, name: str) -> StoredUser | None:
         """Return a user, None if there is none of that name."""
