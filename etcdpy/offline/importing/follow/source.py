@@ -111,7 +111,7 @@ class Source:
     def find_api_status(self) -> ApiStatusResponse | None:
         """Return what etcdpy reports of its v2 store, or None for etcd, which lacks this call."""
         result = self.channel.call(API_STATUS_PATH, b"", timeout_s=CALL_TIMEOUT_S)
-        if is_transient(result.status) or result.status.code == Code.DEADLINE_EXCEEDED:
+        if _is_outage(result.status):
             # Taking the source for etcd would leave out its hidden v2 keys and its v2 users.
             raise SourceError(f"{self.name} does not respond: {result.status.text}")
         try:
@@ -184,8 +184,7 @@ class Source:
                 f"/etcdserverpb.{method}", request, timeout_s=timeout_s, is_idempotent=True
             )
             status = result.status
-            is_outage = is_transient(status) or status.code == Code.DEADLINE_EXCEEDED
-            if status.is_ok or not is_outage:
+            if not _is_outage(status):
                 if is_reported:
                     say("the source responds again")
                 return result
@@ -220,3 +219,7 @@ class Source:
             raise SourceError(f"{self.name}: the response to {method} is invalid") from error
         self.check_cluster(response.header)
         return response
+
+
+def _is_outage(status: Status) -> bool:
+    return not status.is_ok and (is_transient(status) or status.code == Code.DEADLINE_EXCEEDED)

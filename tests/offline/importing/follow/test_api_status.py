@@ -15,6 +15,7 @@ from etcdpy.offline.importing.follow.access import Access
 def find_api_status(code: Code):
     with mock.patch.object(source, "BlockingChannel") as channel:
         channel.return_value.call.return_value.status = Status(code, "reason")
+        channel.return_value.call.return_value.message = b""
         with closing(source.Source(Access(("http://source",)))) as found:
             return found.find_api_status()
 
@@ -27,3 +28,7 @@ def test_an_outage_does_not_mean_that_the_source_is_etcd(code):
 
 def test_a_source_without_the_method_is_etcd():
     assert find_api_status(Code.UNIMPLEMENTED) is None
+
+
+def test_a_source_that_responds_is_etcdpy():
+    assert find_api_status(Code.OK) is not None
