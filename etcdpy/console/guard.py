@@ -4,8 +4,6 @@ A browser sends its client certificate, and reaches private addresses, on behalf
 guard relies on headers that a page cannot set: `Host`, `Origin` and `Sec-Fetch-Site`. Browsers send
 `Sec-Fetch-Site` only to HTTPS and loopback URLs, and `Origin` with every request that is not a GET
 or HEAD. The guard does not authenticate: other clients can send whatever headers they like.
-
-Source: W3C Fetch Metadata Request Headers; WHATWG Fetch, "`Origin` header".
 """
 
 from collections.abc import Iterable, Mapping

@@ -263,3 +263,21 @@ def test_mounted_calls_are_counted_for_the_real_client(url: str) -> None:
         report = send(url, "GET", "/ui/api/report", CONSOLE).json()
         clients = {(client["kind"], client["name"]) for client in report["clients"]}
     assert clients - {("address", "127.0.0.1")} == wanted
+
+
+def test_the_audit_log_has_the_real_client_and_the_guards_rejections(tmp_path: Path) -> None:
+    path = tmp_path / "audit.log"
+    with Etcd(enable_console=True, client_certs=True, audit_log=path) as etcd:
+        tls = ssl.create_default_context(cafile=etcd.ca_file)
+        tls.load_cert_chain(etcd.cert_file, etcd.key_file)
+        for method, target, headers in [
+            ("POST", "/ui/api/v3/kv/put", CONSOLE),
+            ("PUT", "/ui/api/v2/keys/a", CONSOLE),
+            ("PUT", "/v2/keys/a", FOREIGN),
+            ("POST", "/ui/api/v3/kv/put", FOREIGN),
+        ]:
+            send(etcd.client_url, method, target, headers, KEY, tls=tls, source="127.0.0.7")
+    lines = [json.loads(line) for line in path.read_text().splitlines()]
+    assert {(line["client"], line["certificate"]) for line in lines} == {("127.0.0.7", "root")}
+    assert [line["result"] for line in lines] == ["ok", "ok", "rejected", "rejected"]
+    assert [line["api"] for line in lines[:2]] == ["v3", "v2"]
