@@ -14,7 +14,7 @@ from etcdpy.replica.entries import HEADER_BYTES
 from etcdpy.tree import machine as v2_machine
 
 #: The most columns in the table, which fill a wide screen.
-COLUMNS_MAX: Final = 30
+COLUMNS_MAX: Final = 32
 #: The columns that are kept for the end of each log, and for each member's overwritten entries.
 PINNED_MAX: Final = 4
 #: How long overwritten entries keep their columns while the log grows.

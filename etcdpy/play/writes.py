@@ -1,7 +1,6 @@
 """A write through one chosen member, with an explanation of its outcome."""
 
 import base64
-import time
 from collections.abc import Mapping
 from enum import StrEnum
 from http import HTTPStatus
@@ -46,7 +45,6 @@ async def write_through(
         return Result(Outcome.REJECTED, f"{name} accepts no writes until it has joined a majority.")
     # Without this header, a member that has no leader queues the write until one is elected.
     headers = {"Grpc-Metadata-Hasleader": "true"} | ({"Authorization": token} if token else {})
-    began_s = time.monotonic()
     try:
         async with session.post(
             f"{member.server.client_url}/v3/kv/put",
@@ -62,14 +60,14 @@ async def write_through(
         return Result(Outcome.UNKNOWN, text)
     except (aiohttp.ClientError, ValueError):
         return Result(Outcome.UNKNOWN, f"{name} closed the connection. {_UNKNOWN}")
-    return _explain(name, response.status, body, time.monotonic() - began_s)
+    return _explain(name, response.status, body)
 
 
-def _explain(name: str, status: int, body: Mapping[str, Any], took_s: float) -> Result:
+def _explain(name: str, status: int, body: Mapping[str, Any]) -> Result:
     """Return the result for a response from the JSON gateway of the member `name`."""
     if status == HTTPStatus.OK:
         revision = body["header"]["revision"]
-        text = f"{name} acknowledged the write as revision {revision}, in {took_s * 1000:.0f} ms."
+        text = f"{name} acknowledged the write as revision {revision}."
         return Result(Outcome.ACKNOWLEDGED, text)
     reason = str(body.get("message", status)).removeprefix("etcdserver: ")
     if status < HTTPStatus.INTERNAL_SERVER_ERROR or reason == "no leader":

@@ -31,6 +31,11 @@ def log_of(page: "Page", member: str) -> "Locator":
     return page.get_by_role("row").filter(has=page.get_by_role("rowheader", name=member))
 
 
+def photograph(page: "Page", name: str) -> None:
+    page.locator("html").evaluate("root => root.scrollTo(0, 0)")  # the header is sticky
+    screenshot(page, name, is_full_page=True)
+
+
 def test_an_election_follows_a_kill_and_a_minority_rejects_writes_until_it_is_healed(
     play: Play, page: "Page"
 ) -> None:
@@ -75,7 +80,7 @@ def test_the_entry_of_an_isolated_leader_is_uncommitted_and_then_overwritten(
     page.goto(play.url)
     old = play.wait_for_leader()
     expect(card(page, old)).to_contain_text("leader")
-    screenshot(page, f"play-{name}-{scheme}-start")
+    photograph(page, f"play-{name}-{scheme}-start")
     play.act("isolate", old)
     assert play.write(old, "/lost")["outcome"] == "unknown"
     expect(log_of(page, old).locator(".uncommitted").first).to_be_visible()
@@ -83,7 +88,7 @@ def test_the_entry_of_an_isolated_leader_is_uncommitted_and_then_overwritten(
     eventually(lambda: play.member(old)["leader"] is None)
     write(page, old, "no leader")
     write(page, leader, "acknowledged")
-    screenshot(page, f"play-{name}-{scheme}-split", is_full_page=True)
+    photograph(page, f"play-{name}-{scheme}-split")
 
     button(page, "Heal the network").click()
     expect(page.get_by_role("log")).to_contain_text(f"{old} discarded its uncommitted")
@@ -95,7 +100,7 @@ def test_the_entry_of_an_isolated_leader_is_uncommitted_and_then_overwritten(
     button(page, f"Pause {leader}").click()
     button(page, f"Kill {old}").click()
     expect(page.get_by_text("No majority")).to_be_visible()
-    screenshot(page, f"play-{name}-{scheme}-down", is_full_page=True)
+    photograph(page, f"play-{name}-{scheme}-down")
     assert page.locator("html").evaluate("root => root.scrollWidth") <= viewport["width"]
 
 
@@ -146,7 +151,7 @@ def test_the_page_loads_while_every_member_is_down(play: Play, page: "Page") -> 
     page.goto(play.url)
     for name in ("m1", "m2"):
         button(page, f"Restart {name}").click()
-    expect(page.get_by_text("with 2 of 3 members")).to_be_visible()
+    expect(page.get_by_text("with 2 of 3")).to_be_visible()
 
 
 @pytest.mark.soak

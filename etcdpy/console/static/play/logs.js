@@ -4,7 +4,7 @@ import { html, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { isRunning, termClass } from "./model.js";
 
 const COLUMN_WIDTH = 38;
-const COLUMNS_MIN = 7;
+const COLUMNS_MIN = 8;
 // The members' names, and the gaps where indexes are left out.
 const RESERVED_WIDTH = 90;
 const STEPS = { ArrowLeft: -1, ArrowRight: 1 };
@@ -22,7 +22,7 @@ function Cell({ member, index, cell: { entry, overwritten }, isSelected, onSelec
         ${entry?.term}<span class="sr-only"> ${status}</span>
       </span>
       ${overwritten && html`
-        <del class="play-overwritten ${termClass(overwritten.term)}">
+        <del class="play-overwritten">
           <span class="sr-only">overwritten: </span>${overwritten.term}
         </del>
       `}

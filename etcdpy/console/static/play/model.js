@@ -46,9 +46,8 @@ export function summarize(members) {
   const able = members.filter((one) => isRunning(one) && !one.is_isolated);
   const leader = able.find((one) => able.some((other) => other !== one && follows(other, one)));
   if (able.length < 2) {
-    return { tone: "bad", text: "No majority: writes need 2 connected members of 3" };
+    return { tone: "bad", text: "No majority: writes fail" };
   }
-  if (!leader) return { tone: "warn", text: "No leader: waiting for an election" };
-  const count = able.length === members.length ? "all 3 members" : "2 of 3 members";
-  return { tone: "ok", text: `${leader.name} leads term ${leader.term} with ${count}` };
+  if (!leader) return { tone: "warn", text: "Waiting for an election" };
+  return { tone: "ok", text: `${leader.name} leads term ${leader.term} with ${able.length} of 3` };
 }

@@ -34,7 +34,7 @@ function Settings({ state, act }) {
 }
 
 export default function Page() {
-  const [columnCount, setColumnCount] = useState(30);
+  const [columnCount, setColumnCount] = useState(32);
   const [failure, setFailure] = useState(null);
   const { data: state, error, reload } = useLoad(
     (signal) => request(`play/state?columns=${Math.min(columnCount, 99)}`, { signal }),

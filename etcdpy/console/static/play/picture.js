@@ -89,7 +89,7 @@ function Node({ member }) {
   const { x, y, isTop } = member.place;
   const isLeader = member.role === "leader" && member.state !== "stopped";
   const hasTimer = member.role !== "leader" && member.state !== "stopped";
-  const labelY = isTop ? -RING - 28 : RING + 21;
+  const labelY = isTop ? -RING - 27 : RING + 21;
   return html`
     <g class="play-node ${member.role} ${member.state} ${termClass(member.term)}"
       transform="translate(${x} ${y})">
@@ -118,7 +118,7 @@ export function Picture({ members }) {
     })
     .join(" ");
   return html`
-    <svg class="play-picture" viewBox="0 8 400 354" role="img" aria-label=${description}>
+    <svg class="play-picture" viewBox="0 10 400 350" role="img" aria-label=${description}>
       ${PAIRS.map(([a, b]) => html`<${Link} a=${placed[a]} b=${placed[b]} dots=${dots} />`)}
       ${placed.map((member) => html`<${Node} member=${member} />`)}
     </svg>
