@@ -23,7 +23,7 @@ MEMBER_HEADER: Final = "X-Etcdpy-Member"
 
 #: The request headers that are forwarded, by prefix. Those that name the page's origin are not: the
 #: guard has checked them here, and the member would take them for another site's.
-_REQUEST_HEADERS: Final = ("authorization", "content-type", "grpc-", "x-etcdpy-")
+_REQUEST_HEADERS: Final = ("content-type", "grpc-", "x-etcdpy-")
 _RESPONSE_HEADERS: Final = (b"allow", b"content-type", b"retry-after", b"x-etcd", b"x-raft-")
 #: The gRPC status code that tells the page to try again.
 _UNAVAILABLE: Final = 14
@@ -33,6 +33,11 @@ _SESSION_TIMEOUT_S: Final = 2.0
 def json_response(status: int, document: Mapping[str, object]) -> Response:
     """Return a response with a JSON body."""
     return Response(status, wire.JSON_TYPE, json.dumps(document).encode())
+
+
+def authorization_of(exchange: Exchange) -> str:
+    """Return the Authorization header, which the parser keeps apart from the other headers."""
+    return exchange.head.fields.authorization.decode("latin-1")
 
 
 class _Route(NamedTuple):
@@ -83,6 +88,8 @@ class Forwarder:
             for name, value in head.fields.headers.items()
             if name.lower().startswith(_REQUEST_HEADERS)
         }
+        if token := authorization_of(exchange):
+            headers["Authorization"] = token
         path, query = quote(exchange.path), quote(exchange.query, safe="%&+;=")
         async with self._session.request(
             head.method,

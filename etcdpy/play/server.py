@@ -32,7 +32,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.limit_tracking import LimitCounts, Limits
 from etcdpy.http.server import Server
 from etcdpy.http.wire import Response
-from etcdpy.play.forwarding import Forwarder, json_response
+from etcdpy.play.forwarding import Forwarder, authorization_of, json_response
 from etcdpy.play.log_table import COLUMNS_MAX
 from etcdpy.play.playground import MEMBER_ACTIONS, ActionError, Observed, Playground
 from etcdpy.play.sample_data import Load
@@ -123,7 +123,7 @@ class PlayServer(Server):
             return wire.method_not_allowed(allowed.encode())
         try:
             if action == "write":
-                return await self._write(_parse(body), exchange.header("Authorization"))
+                return await self._write(_parse(body), authorization_of(exchange))
             if action != "state":
                 await self._act(action, _parse(body))
         except _InvalidRequestError as error:

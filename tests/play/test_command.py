@@ -274,7 +274,10 @@ def test_with_authentication_the_logs_name_no_keys_and_writes_need_a_token(play:
     token = play.send("v3/auth/authenticate", {"name": "root", "password": "secret"})[1]["token"]
     body = {"member": "m1", "key": "k", "value": "v"}
     _, result = play.send("play/write", body, CONSOLE | {"Authorization": token})
-    assert result["outcome"] == "acknowledged"
+    assert result["outcome"] == "acknowledged", result
+    key = {"key": to_base64("k")}
+    assert play.send("v3/kv/range", key, CONSOLE | {"Authorization": token})[1]["count"] == "1"
+    assert play.send("v3/kv/range", key)[1]["message"] == "etcdserver: user name is empty"
 
 
 @pytest.mark.soak
