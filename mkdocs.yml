@@ -36,6 +36,7 @@ nav:
   - First steps:
       - install.md
       - getting-started.md
+      - play.md
       - migrating.md
       - live-migration.md
       - kubernetes.md

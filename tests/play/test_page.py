@@ -39,7 +39,7 @@ def photograph(page: "Page", name: str) -> None:
 def test_an_election_follows_a_kill_and_a_minority_rejects_writes_until_it_is_healed(
     play: Play, page: "Page"
 ) -> None:
-    page.goto(play.url)
+    page.goto(play.url.removesuffix("#/play"))  # which is the default route
     events = page.get_by_role("log")
     old = play.wait_for_leader()
     term = play.member(old)["term"]
@@ -51,6 +51,7 @@ def test_an_election_follows_a_kill_and_a_minority_rejects_writes_until_it_is_he
     expect(events).to_contain_text(f"{leader} won the election for term {new_term}")
     picture = page.get_by_role("img", name=f"{leader}: leader in term {new_term}")
     expect(picture).to_have_accessible_name(re.compile(f"{old}: stopped"))
+    expect(page.get_by_text(re.compile(f"Live from (?!{old})m"))).to_be_visible()
 
     button(page, f"Restart {old}").click()
     eventually(lambda: play.write(old)["outcome"] == "acknowledged")

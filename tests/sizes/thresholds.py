@@ -132,6 +132,7 @@ COUNTS: Table = {
 #: Numbers that are not drawn, by the reason.  "*" stands for a whole module or package.
 EXEMPT: Mapping[str, Table] = {
     "It schedules the work of an embedded member, and limits no data.": {"embed": "*"},
+    "It limits what the playground's page shows or accepts, not what is stored.": {"play": "*"},
     "It belongs to a client or a proxy, which stores nothing.": {
         "api": "*",
         "client": "*",

@@ -116,6 +116,14 @@ def test_two_members_start_side_by_side(machine: Machine, default: str, other: s
 
 
 @pytest.mark.soak
+@runs("docs/play.md", block="etcdpy play")
+def test_the_playground_prints_its_endpoints(machine: Machine, block: str) -> None:
+    play = machine.start(f"export BROWSER=true TMPDIR=$PWD\n{block}")
+    play.wait_for("Ctrl-C")
+    assert len(re.findall(r"ETCDCTL_ENDPOINTS=(?:http://[\d.:]+,?){3}\n", play.output)) == 1
+
+
+@pytest.mark.soak
 @runs("docs/continuous-backup.md", block="openssl rand")
 def test_a_member_ships_an_encrypted_backup(machine: Machine, block: str) -> None:
     machine.serve(block).wait_for("shipped a checkpoint")

@@ -15,9 +15,11 @@ function Connection() {
   if (error && !error.isDenied) {
     return html`<span class="connection is-lost wide-only"><${Icon} name="bad" />Offline</span>`;
   }
+  // In `etcdpy play`, the member that responds changes while the page is open.
+  const source = report?.members.find(({ id }) => id === report.member_id);
   return report && html`
     <span class="connection wide-only">
-      <${Icon} name="pulse" />Live from <${Name} value=${info.name} />
+      <${Icon} name="pulse" />Live from <${Name} value=${info.name} text=${source?.name} />
     </span>
   `;
 }
