@@ -39,6 +39,7 @@ def photograph(page: "Page", name: str) -> None:
 def test_an_election_follows_a_kill_and_a_minority_rejects_writes_until_it_is_healed(
     play: Play, page: "Page"
 ) -> None:
+    page.emulate_media(reduced_motion="reduce")  # animating without a GPU takes much CPU time
     page.goto(play.url.removesuffix("#/play"))  # which is the default route
     events = page.get_by_role("log")
     old = play.wait_for_leader()

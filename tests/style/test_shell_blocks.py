@@ -120,7 +120,7 @@ def test_two_members_start_side_by_side(machine: Machine, default: str, other: s
 def test_the_playground_prints_its_endpoints(machine: Machine, block: str) -> None:
     play = machine.start(f"export BROWSER=true TMPDIR=$PWD\n{block}")
     play.wait_for("Ctrl-C")
-    assert len(re.findall(r"ETCDCTL_ENDPOINTS=(?:http://[\d.:]+,?){3}\n", play.output)) == 1
+    assert len(re.findall(r"ETCDCTL_ENDPOINTS=(?:http://[\d.:]+,?){3}\n", play.output())) == 1
 
 
 @pytest.mark.soak
