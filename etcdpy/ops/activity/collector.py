@@ -61,23 +61,11 @@ class Collector:
 
     async def collect(self, history_count: int) -> dict[int, Outcome]:
         """Return the outcome for each connected peer, by member ID, within `WAIT_S`."""
-        now_s = self._loop.time()
-        peers = [
-            peer
-            for peer in self._transport.peers
-            if not (peer.is_unknown or peer.active_since_s is None or self._is_stopped)
-        ]
-        self._polls = {member_id: poll for member_id, poll in self._polls.items() if poll.task} | {
-            peer.member_id: self._polls.get(peer.member_id) or _Poll() for peer in peers
-        }
-        polls = {peer.member_id: self._polls[peer.member_id] for peer in peers}
-        for peer in peers:
-            poll = polls[peer.member_id]
-            is_cached = now_s - poll.ended_s < CACHE_S and poll.history_count >= history_count
-            if poll.task is None and not is_cached:
-                poll.started_s = now_s
-                poll.task = spawn(self._update(poll, peer, history_count), "activity request")
-        await self._wait([poll for poll in polls.values() if now_s - poll.started_s < WAIT_S])
+        deadline_s = self._loop.time() + WAIT_S
+        polls = await self._poll_peers(history_count, deadline_s)
+        if any(poll.task is None and poll.history_count < history_count for poll in polls.values()):
+            # The request that this report shared asked for less history.
+            polls = await self._poll_peers(history_count, deadline_s)
         return {member_id: self._outcome_of(poll) for member_id, poll in polls.items()}
 
     async def stop(self) -> None:
@@ -89,10 +77,25 @@ class Collector:
         await asyncio.gather(*tasks, return_exceptions=True)
         await self._client.close()
 
-    async def _wait(self, polls: list[_Poll]) -> None:
-        if tasks := [poll.task for poll in polls if poll.task]:
-            deadline_s = max(poll.started_s for poll in polls) + WAIT_S
-            await asyncio.wait(tasks, timeout=deadline_s - self._loop.time())
+    async def _poll_peers(self, history_count: int, deadline_s: float) -> dict[int, _Poll]:
+        """Send the requests that are needed, and wait for those that are not overdue yet."""
+        now_s = self._loop.time()
+        polls: dict[int, _Poll] = {}
+        for peer in self._transport.peers:
+            if peer.is_unknown or peer.active_since_s is None or self._is_stopped:
+                continue
+            poll = polls[peer.member_id] = self._polls.get(peer.member_id) or _Poll()
+            is_cached = now_s - poll.ended_s < CACHE_S and poll.history_count >= history_count
+            if poll.task is None and not is_cached:
+                poll.started_s = now_s
+                poll.task = spawn(self._update(poll, peer, history_count), "activity request")
+        # A disconnected peer is forgotten once `stop` has no request to cancel for it.
+        self._polls = {member_id: poll for member_id, poll in self._polls.items() if poll.task}
+        self._polls |= polls
+        due_s = {poll.task: poll.started_s + WAIT_S for poll in polls.values() if poll.task}
+        if tasks := [task for task in due_s if due_s[task] > now_s]:
+            await asyncio.wait(tasks, timeout=min(deadline_s, max(due_s.values())) - now_s)
+        return polls
 
     def _outcome_of(self, poll: _Poll) -> Outcome:
         age_s = self._loop.time() - poll.ended_s

@@ -102,3 +102,20 @@ def test_the_peer_route_serves_only_members_of_the_cluster(cluster):
     assert get(to=peer) == (421, b"member id\n")
     assert get(has_headers=False) == (505, b"protocol version\n")
     assert get(query="?history=301")[0] == 400
+
+
+def test_the_traffic_of_another_member_is_included(cluster):
+    busy, asked = cluster.followers
+
+    def has_traffic(report):
+        client.put("/jobs/queue/1", "x")
+        prefixes = [row["prefix"] for row in report["prefixes"]]
+        return prefixes[:1] == ["/jobs/queue/"] and any(
+            n["writes_per_s"] for n in report["history"]
+        )
+
+    with cluster.connect(member=busy) as client:
+        report = wait_for(asked.client_url, has_traffic, history=3)
+    assert [(row["kind"], row["name"]) for row in report["clients"]] == [("address", "127.0.0.1")]
+    assert row_of(report, busy)["requests_per_s"] > 0
+    assert len(report["history"]) <= 3
