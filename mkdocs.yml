@@ -67,6 +67,7 @@ nav:
       - upgrading.md
       - maintenance.md
       - monitoring.md
+      - top.md
       - console.md
       - troubleshooting.md
   - Security:
