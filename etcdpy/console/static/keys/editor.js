@@ -1,7 +1,7 @@
 // Edits a draft, and saves it only if the key has not changed since the edit began.
 
 import { displayText } from "../lib/bytes.js";
-import { html, useLayoutEffect, useRef, useState } from "../lib/preact.js";
+import { html, useLayoutEffect, useMemo, useRef, useState } from "../lib/preact.js";
 import { Button, Dialog, Notice } from "../ui/components.js";
 import { unescapeBytes } from "./bytes.js";
 import { DiffView } from "./diff-view.js";
@@ -16,6 +16,14 @@ export function newDraft(key, base, name = "") {
 
 function bytesOf(draft) {
   return ENCODINGS[draft.encoding].parse(draft.text);
+}
+
+function maybeBytesOf(draft) {
+  try {
+    return bytesOf(draft);
+  } catch {
+    return null;
+  }
 }
 
 function keyOf(draft) {
@@ -36,14 +44,15 @@ function conflictText({ theirs }, draft, revisionName) {
 }
 
 function Conflict({ conflict, draft, source, onOverwrite }) {
-  const { theirs, mine } = conflict;
+  const { theirs } = conflict;
+  const mine = useMemo(() => maybeBytesOf(draft), [draft]);
   return html`
     <${Notice} tone="bad" actions=${html`
       <${Button} kind="danger" onClick=${onOverwrite}>${theirs ? "Overwrite" : "Create again"}<//>
     `}>
       <strong>Not saved.</strong> ${conflictText(conflict, draft, source.revisionName)}
     <//>
-    ${theirs && html`
+    ${theirs && mine !== null && html`
       <div class="keys-conflict">
         <p class="muted">Overwriting changes the stored value (−) into yours (+):</p>
         <${DiffView} before=${theirs.value} after=${mine} />
@@ -76,10 +85,10 @@ function useSaving(source, draft, drafts, onSaved) {
       const key = keyOf(sent);
       const problem = source.checkKey(key);
       if (problem) throw new Error(problem);
-      const mine = bytesOf(sent);
+      const value = bytesOf(sent);
       setStatus({ ...status, isBusy: true });
-      const { isDone, record } = await source.save(key, mine, base);
-      setStatus(isDone ? {} : { conflict: { key, theirs: record, mine } });
+      const { isDone, record } = await source.save(key, value, base);
+      setStatus(isDone ? {} : { conflict: { key, theirs: record } });
       if (isDone) drafts.set(sent.key, null);
       onSaved(key, record, isDone);
     } catch (error) {

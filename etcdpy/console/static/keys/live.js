@@ -8,6 +8,8 @@ import { spentMs } from "./transport.js";
 
 const POLL_MS = 1000;
 const BUSY_POLL_MS = 2000;
+/** Each denied request is logged and audited, so one is repeated only rarely. */
+export const DENIED_RETRY_MS = 60_000;
 const EVENT_DELAY_MS = 100;
 /** Refreshing the key and the tree may each use this share of one of the member's cores. */
 const CORE_SHARE = 0.004;
@@ -51,6 +53,8 @@ export class LiveUpdates {
     this.jobs = refreshers.map((run) => new Job(run));
     this.busyUntilMs = 0;
     this.retryWatchMs = 0;
+    this.hasPolled = false;
+    this.hasEvents = false;
     this.running = null;
     this.watching = null;
     this.wake = () => {};
@@ -93,6 +97,7 @@ export class LiveUpdates {
     let last = null;
     while (!signal.aborted) {
       this.hasEvents = false;
+      let pauseMs = null;
       try {
         const now = { revision: await this.source.revision(), ms: performance.now() };
         if (last) {
@@ -102,19 +107,21 @@ export class LiveUpdates {
         // The first watch waits for a measured rate, so that it is never opened into a flood.
         if (last && !signal.aborted) this.watch();
         last = now;
-        for (const job of this.jobs) await job.runIfDue(now.revision, signal);
+        // The page has just loaded what it shows, so the first round refreshes nothing.
+        for (const job of this.hasPolled ? this.jobs : []) await job.runIfDue(now.revision, signal);
+        this.hasPolled = true;
         if (!signal.aborted) this.onMode(this.isBusy ? "slow" : "live");
-      } catch {
+      } catch (error) {
+        if (error.isDenied) pauseMs = DENIED_RETRY_MS;
         if (!signal.aborted) this.onMode("offline");
         for (const job of this.jobs) job.revision = null;
       }
-      if (!signal.aborted) await this.sleep();
+      if (!signal.aborted) await this.sleep(pauseMs ?? (this.isBusy ? BUSY_POLL_MS : POLL_MS));
     }
   }
 
-  sleep() {
+  sleep(pollMs) {
     return new Promise((resolve) => {
-      const pollMs = this.isBusy ? BUSY_POLL_MS : POLL_MS;
       setTimeout(resolve, this.hasEvents ? EVENT_DELAY_MS : pollMs);
       this.wake = () => setTimeout(resolve, EVENT_DELAY_MS);
     });

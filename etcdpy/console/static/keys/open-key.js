@@ -1,5 +1,7 @@
 // The state of the key in the detail pane.
 
+import { DENIED_RETRY_MS } from "./live.js";
+
 const SEEN_VERSIONS_MAX = 50;
 const SEEN_BYTES_MAX = 8 << 20;
 // A keep-alive changes no revision, so the time left on a lease is read again at this interval.
@@ -10,6 +12,7 @@ export class OpenKey {
     Object.assign(this, { source, key, onChange });
     this.record = undefined; // null if the key does not exist
     this.error = null;
+    this.failedMs = 0;
     this.changedMs = 0;
     this.expiresMs = null;
     this.expiryReadMs = 0;
@@ -18,13 +21,14 @@ export class OpenKey {
   }
 
   async refresh() {
+    if (this.error?.isDenied && Date.now() - this.failedMs < DENIED_RETRY_MS) return;
     const updates = this.updates;
     try {
       const record = await this.source.read(this.key, this.record);
       // A save that finished meanwhile has the newer state.
       if (updates === this.updates) this.update(record);
     } catch (error) {
-      this.error = error;
+      Object.assign(this, { error, failedMs: Date.now() });
       this.onChange();
       if (!error.isDenied) throw error;
     }

@@ -15,8 +15,9 @@ import { TreeModel } from "./tree-model.js";
 import { v2Source } from "./v2-source.js";
 import { v3Source } from "./v3-source.js";
 
+// The masthead already says when all is well.
 const MODES = {
-  live: { tone: "ok", icon: "pulse", text: "Live" },
+  live: null,
   slow: { tone: "warn", icon: "clock", text: "Busy cluster: slower updates" },
   offline: { tone: "bad", icon: "bad", text: "Not updating" },
 };
@@ -83,8 +84,10 @@ function searchOf(params) {
 }
 
 export default function KeysPage({ params }) {
-  const hasV2 = useSession().info.v2.is_served;
-  const source = params.api === "v2" && hasV2 ? v2Source : v3Source;
+  const session = useSession();
+  const hasV2 = session.info.v2.is_served;
+  const isV3Locked = session.info.v3.has_auth && !session.v3 && !session.info.certificate_name;
+  const source = hasV2 && (params.api ? params.api === "v2" : isV3Locked) ? v2Source : v3Source;
   const { api } = source;
   const search = searchOf(params);
   const prefix = search.mode === "prefix" ? search.bytes : "";
@@ -119,19 +122,21 @@ export default function KeysPage({ params }) {
     `;
   }
   const shown = isNew ? null : (key ?? undefined);
-  const { tone, icon, text } = MODES[mode];
+  const status = MODES[mode];
   return html`
     <${PageHeader} title="Keys" subtitle="Browse, watch and edit the data in this cluster.">
-      <span class="keys-live" data-mode=${mode} role="status"><${Badge} tone=${tone} icon=${icon}>${text}<//></span>
+      <span class="keys-live" data-mode=${mode} role="status">
+        ${status && html`<${Badge} tone=${status.tone} icon=${status.icon}>${status.text}<//>`}
+      </span>
       ${hasV2 && html`
         <${Segmented} label="API" value=${api} options=${[["v3", "v3"], ["v2", "v2"]]}
           onChange=${(chosen) => navigate("/keys", { api: chosen })} />
       `}
       <${Button} kind="primary" icon="plus" onClick=${create}>New key<//>
     <//>
-    <${UnsavedNotice} drafts=${drafts.all.filter((draft) => draft.key !== shown && isChanged(draft))}
-      linkTo=${(opened) => href("/keys", paramsFor(opened))} />
     <div class="keys-layout ${isNew || openKey ? "has-detail" : ""}">
+      <${UnsavedNotice} drafts=${drafts.all.filter((draft) => draft.key !== shown && isChanged(draft))}
+        linkTo=${(opened) => href("/keys", paramsFor(opened))} />
       <${BrowserPane} key=${api} model=${model} search=${search} selected=${key}
         onSearch=${onSearch} onSelect=${open} />
       <section class="card keys-detail" aria-label="Key">${detail}</section>

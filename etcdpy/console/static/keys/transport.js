@@ -11,6 +11,7 @@ const REQUEST_MS = 0.8;
 const V3_ROW_MS = 0.03;
 const V2_ROW_MS = 0.005;
 const V2_LISTING_MS = 3;
+const V2_SKIPPED_PER_MS = 50_000;
 const VALUE_BYTES_PER_MS = 100_000;
 
 let totalMs = 0;
@@ -34,7 +35,7 @@ export async function callV3(path, json) {
 
 /** Call one of the console's own routes for reading v2. */
 export async function readV2(route, query) {
-  totalMs += route === "list" ? V2_LISTING_MS : REQUEST_MS;
+  totalMs += route === "list" ? V2_LISTING_MS + query.offset / V2_SKIPPED_PER_MS : REQUEST_MS;
   const { body } = await v2(`browse/${route}`, { query });
   totalMs += (body.nodes?.length ?? 0) * V2_ROW_MS;
   totalMs += (body.node?.value.length ?? 0) / VALUE_BYTES_PER_MS;

@@ -1,10 +1,11 @@
 // The state of the key tree: which folders are open, and the pages of each that are in view.
 
+import { DENIED_RETRY_MS } from "./live.js";
+
 /** More pages than this are not rendered at once. Loading another drops the first. */
 const PAGES_SHOWN_MAX = 5;
 const AUTO_OPEN_DEPTH_MAX = 8;
 const WATCHED_FOLDERS_MAX = 8;
-const ROOTS_RETRY_MS = 60_000;
 
 /** An open folder. `cursors` has the start of each page so far, and `pages` the last few of them. */
 class Folder {
@@ -123,6 +124,7 @@ export class TreeModel {
   async refresh(signal) {
     for (const folder of this.folders()) {
       if (signal?.aborted) return;
+      if (folder !== this.top && folder.error?.isDenied) continue;
       await this.change(folder, () => this.reload(folder), { isQuiet: true });
       if (this.top.error) throw this.top.error;
     }
@@ -162,8 +164,7 @@ export class TreeModel {
 
   async listPage(folder, cursor) {
     if (folder !== this.top) return this.source.listPage(folder.entry, cursor);
-    // Each denial is logged and audited, so the top is not tried on every refresh.
-    if (this.deniedMs === null || Date.now() - this.deniedMs > ROOTS_RETRY_MS) {
+    if (this.deniedMs === null || Date.now() - this.deniedMs > DENIED_RETRY_MS) {
       try {
         const page = await this.source.listPage(folder.entry, cursor);
         this.deniedMs = null;
