@@ -154,6 +154,7 @@ export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
     event.preventDefault(); // otherwise the same key press closes the dialog that it opens
     cancel();
   }
+  // The notice of a live change comes last, so that it never moves a button under the pointer.
   return html`
     <form class="stack keys-editor" ref=${form} onSubmit=${submit} onKeyDown=${onKeyDown}>
       ${draft.key === null && html`
@@ -168,11 +169,6 @@ export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
         <textarea class="input mono" dir="ltr" rows=${conflict ? 8 : 14} value=${draft.text}
           onInput=${edit("text")} readonly=${isBusy} spellcheck=${false} autocapitalize="none" />
       </label>
-      ${isStale && !conflict && !isBusy && html`
-        <${Notice} tone="warn">
-          This key has changed since you began editing. Save shows the difference first.
-        <//>
-      `}
       ${conflict && html`
         <${Conflict} conflict=${conflict} draft=${draft} source=${source}
           onOverwrite=${() => save(conflict.theirs)} />
@@ -180,6 +176,11 @@ export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
       ${error && html`<${Notice} tone="bad">${displayText(error.message)}<//>`}
       <${EditorBar} draft=${draft} isBusy=${isBusy} onCancel=${cancel}
         onEncoding=${(encoding) => change((old) => reencode(old, encoding))} />
+      ${isStale && !conflict && !isBusy && html`
+        <${Notice} tone="warn">
+          This key has changed since you began editing. Save shows the difference first.
+        <//>
+      `}
     </form>
     ${isDiscarding && html`
       <${Confirm} title="Discard your changes?" action="Discard" onConfirm=${discard}
