@@ -69,6 +69,7 @@ nav:
       - monitoring.md
       - top.md
       - console.md
+      - rate-limits.md
       - troubleshooting.md
   - Security:
       - audit-log.md

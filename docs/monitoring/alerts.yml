@@ -175,6 +175,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is rejecting or disconnecting clients because of --{{ $labels.flag }}"
 
+      - alert: EtcdpyClientRateLimited
+        expr: rate(etcdpy_rate_limited_requests_total{job="etcdpy"}[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps rejecting {{ $labels.api }} requests of a client that is over its rate limit"
+
       - alert: EtcdpyDescriptorsScarce
         expr: process_open_fds{job="etcdpy"} / process_max_fds{job="etcdpy"} > 0.8
         for: 10m

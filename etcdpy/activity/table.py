@@ -90,6 +90,11 @@ class Table:
         if self.rows.get(row.key) is row:
             del self.rows[row.key]
 
+    def shrink(self) -> None:
+        """Evict now, to save memory and time in a table that gets no more rows."""
+        if len(self.rows) > ROWS_KEPT + _BUSIEST_KEPT:
+            self._evict()
+
     def _evict(self) -> None:
         ranked = sorted(self.rows.values(), key=_rank_of, reverse=True)
         rest = sorted(ranked[ROWS_KEPT:], key=load_of, reverse=True)

@@ -236,6 +236,8 @@ class Usage:
         ended, now_s = self.current, self._clock()
         ended.duration_s = now_s - self._began_s
         self.current, self._began_s, self._snapshot = Interval(), now_s, None
+        for table in (ended.clients, ended.prefixes, ended.pairs):
+            table.shrink()
         self._window.append(ended)
         self._requests_before, self._sampled = ended.requests - ended.limited, 0
         self._event_bytes_before, self._event_bytes = self._event_bytes, 0

@@ -7,7 +7,7 @@ Source: spec/v3/rpc.md section 5.
 
 from typing import Final
 
-from etcdpy.base.error_texts import NOT_CAPABLE
+from etcdpy.base.error_texts import NOT_CAPABLE, RATE_LIMITED
 from etcdpy.base.grpc_codes import Code
 from etcdpy.client.balancer import Backoff, Balancer
 from etcdpy.client.credentials import LOGIN_PATH, LOGINS_MAX, Credentials
@@ -25,6 +25,9 @@ NO_LEADER_TIMEOUT_S: Final = 3.0
 #: Request metadata that makes a member reject the call immediately if it has no leader.
 REQUIRE_LEADER: Final[Field] = (b"hasleader", b"true")
 NO_LEADER: Final = Status(Code.UNAVAILABLE, "etcdserver: no leader")
+#: A member rejects a request with this status, before executing it, if the client is over its rate
+#: limit or too many requests are pending.
+OVER_LIMIT: Final = Status(Code.RESOURCE_EXHAUSTED, RATE_LIMITED)
 
 _RANGE: Final = "/etcdserverpb.KV/Range"
 #: The calls that change nothing.
@@ -135,6 +138,8 @@ class CallRetry:
             return None
         is_new = endpoint not in self._failed
         self._may_have_run |= not self._was_rejected(response, is_new=is_new)
+        if status == OVER_LIMIT:
+            return self._delay_after_limit_s(endpoint, now_s)
         if status.code != Code.UNAVAILABLE and status.text not in (_LEARNER, _STARTING):
             if status.code not in (Code.DEADLINE_EXCEEDED, Code.CANCELED):
                 self._balancer.on_response(endpoint, now_s)
@@ -152,6 +157,14 @@ class CallRetry:
             return 0.0
         self._backoff = self._backoff or Backoff()
         return self._backoff.next_s()
+
+    def _delay_after_limit_s(self, endpoint: str, now_s: float) -> float | None:
+        """Back off and stay with the endpoint, because a failover would only move the load."""
+        self._balancer.on_response(endpoint, now_s)
+        self._cause = f"{endpoint}: {OVER_LIMIT.text}"
+        self._attempts_count += 1
+        self._backoff = self._backoff or Backoff()
+        return self._backoff.next_s() if self._attempts_count < ATTEMPTS_MAX else None
 
     def _was_rejected(self, response: CallResult, *, is_new: bool) -> bool:
         """Return whether a failed attempt was certainly not executed."""

@@ -269,6 +269,7 @@ class Member:
             limits=config.limits(self._v2_bytes_max),
             shipper=self.shipper,
             audit_log=self._audit_log,
+            limiter=self._limiter,
             features=frozenset(filter(config.is_enabled, GATES)),
         )
         heartbeat_s = config.heartbeat_interval_ms / 1000

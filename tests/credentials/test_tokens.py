@@ -49,6 +49,19 @@ class Rig:
         self.keys.notify_watchers()
 
 
+def test_peeking_at_a_token_does_not_extend_its_life() -> None:
+    rig = Rig()
+    rig.log_in(b"token", 7)
+    rig.now_s += 9
+    assert [rig.tokens.peek(each) for each in (b"token.7", b"token.8", b"x.7")] == [
+        b"bob",
+        b"",
+        b"",
+    ]
+    rig.now_s += 1
+    assert (rig.tokens.peek(b"token.7"), rig.tokens.find(b"token.7")) == (b"", None)
+
+
 def test_a_token_counts_for_a_while_after_its_last_use() -> None:
     rig = Rig()
     for letters in (b"used", b"idle"):

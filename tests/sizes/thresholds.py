@@ -131,6 +131,17 @@ COUNTS: Table = {
 
 #: Numbers that are not drawn, by the reason.  "*" stands for a whole module or package.
 EXEMPT: Mapping[str, Table] = {
+    "It limits the accounting of requests, which stores nothing.": {
+        "activity.clients": "*",
+        "activity.latencies": "*",
+        "activity.limits": "*",
+        "activity.origin": "*",
+        "activity.prefixes": "*",
+        "activity.snapshot": "*",
+        "activity.table": "*",
+        "activity.usage": "*",
+        "pb.first_key": "*",
+    },
     "It schedules the work of an embedded member, and limits no data.": {"embed": "*"},
     "It limits what the playground's page shows or accepts, not what is stored.": {"play": "*"},
     "It belongs to a client or a proxy, which stores nothing.": {

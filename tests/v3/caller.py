@@ -6,6 +6,7 @@ from typing import TypeVar
 
 from google.protobuf.message import Message
 
+from etcdpy.activity.origin import NO_ORIGIN, Origin
 from etcdpy.http.acceptor import PLAIN, ConnectionInfo
 from etcdpy.v3.services import methods_of
 from tests.http.grpc.client import Client
@@ -22,9 +23,10 @@ class Caller(Client):
         backend: SmallBackend,
         clock: Callable[[], float] = perf_counter,
         arrival: ConnectionInfo = PLAIN,
+        origin: Origin = NO_ORIGIN,
     ) -> None:
         """`clock` tells for how long the loop is kept from others."""
-        super().__init__(info=arrival)
+        super().__init__(info=arrival, origin=origin)
         self.methods.update(methods_of(backend, self.loop, clock))
         for interval_s, action in backend.repeated:
             self._repeat(interval_s, action)

@@ -151,14 +151,14 @@ class GrpcServer:
     ) -> None:
         """Count and limit the calls to the methods in `policies`, which is keyed by path."""
         for path, policy in policies.items():
-            metrics = self.metrics.get(path)
-            if metrics is not None:
-                own_limiter = limiter if policy.is_limited else None
-                meter = CallMeter(usage, own_limiter, policy)
-                is_stream = self.methods[path].is_stream
-                metrics.end_meter = None if is_stream else meter
-                metrics.part_meter = meter if policy.counts_parts else None
-                metrics.request_meter = meter if is_stream or own_limiter is not None else None
+            # The in-process server's lock and election methods are added after it is created.
+            metrics = self.metrics.setdefault(path, CallMetrics())
+            own_limiter = limiter if policy.is_limited else None
+            meter = CallMeter(usage, own_limiter, policy)
+            is_stream = self.methods[path].is_stream
+            metrics.end_meter = None if is_stream else meter
+            metrics.part_meter = meter if policy.counts_parts else None
+            metrics.request_meter = meter if is_stream or own_limiter is not None else None
 
     def connection_made(self, connection: "Connection") -> None:
         """Register a new connection."""

@@ -205,6 +205,22 @@ ETCDPY: tuple[Metric[MetricSources], ...] = (
         "flag",
     ),
     limit_reached(_limit_reached_counts),
+    counter(
+        "etcdpy_rate_limited_requests_total",
+        "Number of requests rejected because their client was over its rate limit, by API.",
+        lambda m: {"v2": 0, "v3": 0} if m.limiter is None else dict(m.limiter.rejected_count),
+        "api",
+    ),
+    counter(
+        "etcdpy_rate_limited_watch_pauses_total",
+        "Number of times a watch request had to wait because its client was over its rate limit.",
+        lambda m: 0 if m.limiter is None else m.limiter.postponed_count,
+    ),
+    gauge(
+        "etcdpy_rate_limited_waiting",
+        "Number of requests over a rate limit whose rejection is being delayed.",
+        lambda m: 0 if m.limiter is None else m.limiter.delayed_count,
+    ),
     gauge(
         "etcdpy_quota_exceeded",
         "1 while --quota-keys or --quota-bytes is exceeded and v2 clients can only read and"

@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from etcdpy.activity.limits import RateLimiter
 from etcdpy.base.histograms import Histogram
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.clustering.clocks import ClockDriftMonitor
@@ -75,6 +76,7 @@ class MetricSources:
     limits: Mapping[str, int]  # by flag name
     shipper: "Shipper | None" = None  # only with `--backup-url`
     audit_log: "AuditLog | None" = None  # only with `--audit-log`
+    limiter: RateLimiter | None = None  # only if a client has a rate limit
     features: frozenset[str] = frozenset()  # the feature gates that are in effect
     # The gRPC server of the client port, and the internal one that the JSON gateway, locks and
     # elections call.

@@ -13,6 +13,7 @@ import h2.config
 import h2.connection
 import h2.events
 
+from etcdpy.activity.origin import NO_ORIGIN, Origin
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.http.acceptor import PLAIN, ConnectionInfo
 from etcdpy.http.busy_wait import BusyWait
@@ -146,6 +147,7 @@ class Client:
         info: ConnectionInfo = PLAIN,
         step_bytes: int = 0,
         is_strict: bool = True,
+        origin: Origin = NO_ORIGIN,
     ) -> None:
         """With `step_bytes` the server gets what is sent in such portions.
 
@@ -159,7 +161,7 @@ class Client:
         busy_wait = BusyWait(loop, IdleTime(), clock=count().__next__)  # has looked long enough
         self.busy_wait = busy_wait
         self.methods = self.services.by_path()
-        server = GrpcServer(
+        server = self.grpc = GrpcServer(
             self.port, GrpcConfig(self.methods, limits), loop, busy_wait, clock=clock
         )
         self.events: list[h2.events.Event] = []
@@ -174,7 +176,7 @@ class Client:
             normalize_outbound_headers=is_strict,
         )
         self.h2 = h2.connection.H2Connection(config)
-        self.server = Connection(server, info)
+        self.server = Connection(server, info, origin)
         self.wire = Wire(self)
         self.server.connection_made(self.wire)
         self.h2.initiate_connection()
