@@ -259,6 +259,8 @@ class KeysApi:
 
     def _watch(self, plan: Watch, exchange: Exchange) -> None:
         """Begin a watch. Raises: EtcdError EVENT_INDEX_CLEARED."""
+        if exchange.is_done:  # the client left during its password check; nothing would unwatch
+            return
         backend = self._backend
         self._traffic.watches_count += 1
         watcher = backend.watch(

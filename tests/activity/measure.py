@@ -29,18 +29,18 @@ CASES = ("v2-get", "v2-put", "v3-range", "v3-put", "v3-event")
 WATCHERS = 100
 
 
-def v2_requests(case: str, usage: Usage | None) -> Callable[[], None]:
+def v2_requests(case: str, usage: Usage | None) -> Callable[[int], None]:
     connection = connect_v2(TreeBackend(), usage)
     connection.data_received(PUT)
 
-    def run() -> None:
-        for _ in range(PER_TICK):
+    def run(count: int) -> None:
+        for _ in range(count):
             connection.data_received(GET if case == "v2-get" else PUT)
 
     return run
 
 
-def v3_requests(case: str, caller: MeteredCaller) -> Callable[[], None]:
+def v3_requests(case: str, caller: MeteredCaller) -> Callable[[int], None]:
     put = rpc.PutRequest(key=KEY, value=VALUE)
     caller.open("KV/Put", put)
     if case == "v3-event":
@@ -58,8 +58,8 @@ def v3_requests(case: str, caller: MeteredCaller) -> Callable[[], None]:
     body = len(message).to_bytes(5, "big") + message
     streams = (number.to_bytes(4, "big") for number in range(101, 2**30, 2))
 
-    def run() -> None:
-        for _ in range(PER_TICK // WATCHERS if case == "v3-event" else PER_TICK):
+    def run(count: int) -> None:
+        for _ in range(count // WATCHERS if case == "v3-event" else count):
             stream = next(streams)
             caller.server.data_received(
                 frames.headers(0, stream, head)
@@ -73,7 +73,7 @@ def v3_requests(case: str, caller: MeteredCaller) -> Callable[[], None]:
 
 
 async def serve(case: str, has_accounting: bool) -> None:
-    """Serve a tick's requests to warm up, and another tick's between two dumps of callgrind."""
+    """Warm up, then serve one tick's requests between two dumps of callgrind."""
     if case.startswith("v2"):
         usage = Usage(seed=0)
         run = v2_requests(case, usage if has_accounting else None)
@@ -83,10 +83,13 @@ async def serve(case: str, has_accounting: bool) -> None:
         for metrics in () if has_accounting else caller.grpc.metrics.values():
             metrics.request_meter = metrics.part_meter = metrics.end_meter = None
         run = v3_requests(case, caller)
-    for _ in range(2):
-        run()
-        usage.tick(0)
-        os.getppid()
+    run(WATCHERS)
+    usage.current.requests = PER_TICK  # sample as after a whole tick, which is slow to run
+    usage.tick(0)
+    os.getppid()
+    run(PER_TICK)
+    usage.tick(0)
+    os.getppid()
 
 
 def main(cases: list[str]) -> None:
