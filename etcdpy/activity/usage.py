@@ -1,15 +1,15 @@
 """`Usage`: a member's accounting of requests and watchers, by client and by key prefix.
 
-Accounting may cost 3 % of a request, so a request only adds to its client's `Account`. Prefixes and
-latencies come from samples, each weighted by the inverse of its probability. Every request is a
-sample while the rate is low. Gaps between samples are random, because a fixed gap could always hit
-the same step of a client's loop.
+Accounting may cost 3 % of a request, so a request is only counted in its client's `Account`.
+Sizes, times and prefixes come from samples, each weighted by the inverse of its probability. Every
+request is a sample while the rate is low. Gaps between samples are random, because a fixed gap
+could always hit the same step of a client's loop.
 """
 
 import time
 from collections import deque
 from collections.abc import Callable
-from math import log
+from math import fsum, log
 from random import Random
 from typing import Final, cast
 
@@ -131,25 +131,32 @@ class Usage:
             account.stride = stride
             account.due = count + 1 + int(log(1 - self._random.random()) / log(1 - 1 / stride))
 
-    def add_latency(self, weight: int, took_ns: int) -> None:
-        """Record the duration of a sample."""
-        latencies.observe(self.current.latencies, took_ns, weight)
-
     def add_sample(
-        self, client: Client, prefix: Prefix, weight: int, *, is_write: bool, bytes_in: int,
-        bytes_out: int, took_ns: int,
+        self, account: Account, prefix: Prefix | None, weight: int, *, is_write: bool,
+        bytes_in: int, bytes_out: int, took_ns: int,
     ) -> None:  # fmt: skip
-        """Count a sample under its prefix."""
-        row = self.current.prefixes.get_row(prefix)
+        """Count the size and time of a sample. `took_ns` is 0 for a request that is not timed."""
+        current = self.current
+        if took_ns:
+            latencies.observe(current.latencies, took_ns, weight)
+        bytes_in *= weight
+        bytes_out *= weight
+        took_ns *= weight
+        account.bytes_in += bytes_in
+        account.bytes_out += bytes_out
+        account.time_ns += took_ns
+        if prefix is None:
+            return
+        row = current.prefixes.get_row(prefix)
         row.requests += weight
         if is_write:
             row.writes += weight
-        row.bytes_in += weight * bytes_in
-        row.bytes_out += weight * bytes_out
-        row.time_ns += weight * took_ns
-        pair = self.current.pairs.get_row((client, prefix))
+        row.bytes_in += bytes_in
+        row.bytes_out += bytes_out
+        row.time_ns += took_ns
+        pair = current.pairs.get_row((account.client, prefix))
         pair.requests += weight
-        pair.bytes_out += weight * (bytes_in + bytes_out)
+        pair.bytes_out += bytes_in + bytes_out
 
     def add_sent(self, client: Client, prefix: Prefix | None, size_bytes: int) -> None:
         """Count a part of a streaming response."""
@@ -261,7 +268,7 @@ class Usage:
         if snapshot is None:
             window = list(self._window)
             snapshot = self._snapshot = Snapshot(
-                sum(interval.duration_s for interval in window) or TICK_S,
+                fsum([interval.duration_s for interval in window]) or TICK_S,
                 add_totals([interval.totals for interval in window]),
                 self.watchers_count,
                 list_clients(window, self._watchers_by_client),

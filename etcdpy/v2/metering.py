@@ -9,7 +9,6 @@ from typing import Final
 
 from etcdpy.activity.clients import Client
 from etcdpy.activity.limits import RateLimiter
-from etcdpy.activity.origin import Account
 from etcdpy.activity.prefixes import V2, Prefix, prefix_of
 from etcdpy.activity.usage import LARGE_BYTES, Usage, WatchUsage
 from etcdpy.base.error_texts import RATE_LIMITED, TOO_MANY_REQUESTS
@@ -38,42 +37,27 @@ class Metering:
 
     def count(self, exchange: Exchange, bytes_out: int, took_ns: int) -> None:
         """Count a request; a watch takes 0 ns. This is hot: see `tests.activity.measure`."""
-        head, origin = exchange.head, exchange.connection.origin
-        account = origin.account
+        head = exchange.head
+        account = exchange.connection.origin.account
         if head.fields.authorization:
-            account = origin.v2_users.find(head.fields.authorization) or account
-        bytes_in = len(head.target)
-        if head.method != "GET":
-            bytes_in += max(len(exchange.data), head.fields.body_size)
-            if head.method != "HEAD":
-                account.writes += 1
-        account.time_ns += took_ns
-        account.bytes_in += bytes_in
-        account.bytes_out += bytes_out
+            account = exchange.connection.origin.v2_users.find(head.fields.authorization) or account
+        size_bytes = bytes_out
+        if head.method not in _READS:
+            account.writes += 1
+            size_bytes += len(exchange.data)
         account.requests = count = account.requests + 1
-        if count >= account.due or bytes_in + bytes_out >= LARGE_BYTES:
-            self._sample(exchange, account, bytes_in, bytes_out, took_ns)
-
-    def _sample(
-        self, exchange: Exchange, account: Account, bytes_in: int, bytes_out: int, took_ns: int
-    ) -> None:
-        usage = self._usage
-        weight = usage.weigh(account, bytes_in + bytes_out)
-        if not weight:
-            return
-        if took_ns:
-            usage.add_latency(weight, took_ns)
-        prefix = _find_prefix(exchange)
-        if prefix is not None:
-            usage.add_sample(
-                account.client,
-                prefix,
-                weight,
-                is_write=exchange.head.method not in _READS,
-                bytes_in=bytes_in,
-                bytes_out=bytes_out,
-                took_ns=took_ns,
-            )
+        if count >= account.due or size_bytes >= LARGE_BYTES:
+            weight = self._usage.weigh(account, size_bytes)
+            if weight:
+                self._usage.add_sample(
+                    account,
+                    _find_prefix(exchange),
+                    weight,
+                    is_write=head.method not in _READS,
+                    bytes_in=len(head.target) + max(len(exchange.data), head.fields.body_size),
+                    bytes_out=bytes_out,
+                    took_ns=took_ns,
+                )
 
     def count_response(self, exchange: Exchange, status: int, bytes_out: int) -> None:
         """Count a request that may have failed."""

@@ -24,13 +24,12 @@ def address(name: str) -> Client:
 def request(usage: Usage, account: Account, path: bytes, size: int = 10) -> None:
     """Count a request as the servers do."""
     account.requests += 1
-    account.bytes_out += size
     if account.requests >= account.due or size >= LARGE_BYTES:
         weight = usage.weigh(account, size)
         if weight:
             prefix = Prefix("v3", path)
             usage.add_sample(
-                account.client,
+                account,
                 prefix,
                 weight,
                 is_write=False,

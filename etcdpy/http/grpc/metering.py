@@ -56,37 +56,24 @@ class CallMeter:
         token = call.head.token
         if token is not None:
             account = origin.v3_users.find(token) or account
-        if self._is_timed:
-            account.time_ns += took_ns
-        elif self._counts_parts:
-            bytes_out = 0
         if self._is_write and not call.is_read_only:
             account.writes += 1
-        bytes_in = len(request)
-        account.bytes_in += bytes_in
-        account.bytes_out += bytes_out
         account.requests = count = account.requests + 1
-        if count >= account.due or bytes_in + bytes_out >= LARGE_BYTES:
+        if count >= account.due or len(request) + bytes_out >= LARGE_BYTES:
             self._sample(call, account, request, bytes_out, took_ns)
 
     def _sample(
         self, call: "Call", account: Account, request: bytes, bytes_out: int, took_ns: int
     ) -> None:
-        usage = self._usage
-        weight = usage.weigh(account, len(request) + bytes_out)
-        if not weight:
-            return
-        if self._is_timed:
-            usage.add_latency(weight, took_ns)
-        prefix = self._prefix_of(request)
-        if prefix is not None:
-            usage.add_sample(
-                account.client,
-                prefix,
+        weight = self._usage.weigh(account, len(request) + bytes_out)
+        if weight:
+            self._usage.add_sample(
+                account,
+                self._prefix_of(request),
                 weight,
                 is_write=self._is_write and not call.is_read_only,
                 bytes_in=len(request),
-                bytes_out=bytes_out,
+                bytes_out=0 if self._counts_parts else bytes_out,
                 took_ns=took_ns if self._is_timed else 0,
             )
 
