@@ -38,7 +38,7 @@ def test_a_follower_reports_every_member(cluster):
     (leader,) = [member for member in report["members"] if member["role"] == "leader"]
     assert sorted(m["role"] for m in report["members"]) == ["follower", "follower", "leader"]
     assert {(m["leader"], m["keys"], m["version"]) for m in report["members"]} == {
-        (leader["id"], 1, __version__)
+        (leader["id"], cluster.client.count_prefix("/"), __version__)
     }
     assert (report["alarms"], report["backup"], report["is_complete"]) == ([], None, True)
 

@@ -33,7 +33,8 @@ class ReportSource:
         self._client = client
         self._is_v2_required = is_v2_required
         login = v2_metadata(*map(os.fsencode, v2_login))
-        self._v2_metadata, self._untried = (login, ()) if is_v2_required else ((), login)
+        self._v2_metadata = login if is_v2_required else ()
+        self._untried = () if is_v2_required else login
 
     def fetch(self, rows_max: int, sort: str) -> Document:
         """Return the current report. Raises: CtlError."""
