@@ -23,6 +23,7 @@ from benchmarks import (
     units,
     watchers,
 )
+from benchmarks.activity import runner as activity
 from benchmarks.backup import runner as backup
 from benchmarks.plan import Plan, parse, runs_of_wrk, waits_s
 from benchmarks.probe import quantile
@@ -300,9 +301,11 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
     "catchup": run_catchup,
     "storage": storage.run,
     "backup": backup.run,
+    "activity": activity.run,
 }
 #: What is needed for load, where it is not wrk; and its package.
 LOADED_BY = {
+    "activity": "",
     "backup": "",
     "failover": "",
     "listings": "",

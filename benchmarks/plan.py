@@ -50,6 +50,8 @@ STORAGE_CASES = {
 }
 #: The same for the part `backup`, which runs only if `--backup` is given.
 BACKUP_CASES = {"throughput": 100, "uploads": 50, "restore": 60, "import": 90}
+#: The same for the part `activity`, which runs only if `--activity` is given.
+ACTIVITY_CASES = {"hammer": 40, "overhead": 60, "console": 60}
 QUICK_SCALE = 0.01
 CONNECTIONS = (1, 64, 256)
 ROUNDS = 5
@@ -79,7 +81,8 @@ class Plan:
     beside: str  # another etcdpy, in etcd's place; empty for etcd itself
     storage: tuple[str, ...]  # keys of STORAGE_CASES
     backup: tuple[str, ...]  # keys of BACKUP_CASES
-    scale: float  # multiplies the sizes in the storage and backup cases
+    activity: tuple[str, ...]  # keys of ACTIVITY_CASES
+    scale: float  # multiplies the sizes in the storage, backup and activity cases
     cgroup: Path | None  # the parent of the cgroups that limit a server's memory
 
 
@@ -92,7 +95,9 @@ def parse(arguments: list[str]) -> Plan:
         parser.error(f"--scale must be greater than 0, not {found.scale:g}")
     storage = tuple(STORAGE_CASES if "all" in found.storage else dict.fromkeys(found.storage))
     backup = tuple(BACKUP_CASES if "all" in found.backup else dict.fromkeys(found.backup))
-    suites = tuple(name for name, cases in (("storage", storage), ("backup", backup)) if cases)
+    activity = tuple(ACTIVITY_CASES if "all" in found.activity else dict.fromkeys(found.activity))
+    selected = {"storage": storage, "backup": backup, "activity": activity}
+    suites = tuple(name for name, cases in selected.items() if cases)
     try:
         if found.etcd:
             beside.use(found.etcd)
@@ -118,6 +123,7 @@ def parse(arguments: list[str]) -> Plan:
         beside=found.beside or "",
         storage=storage,
         backup=backup,
+        activity=activity,
         scale=found.scale or (QUICK_SCALE if quick else 1.0),
         cgroup=found.cgroup,
     )
@@ -144,7 +150,14 @@ def _parser() -> argparse.ArgumentParser:
         help="run this backup case instead of the usual parts; may be repeated",
     )
     parser.add_argument(
-        "--scale", type=float, help="multiplies the sizes in the storage and backup cases"
+        "--activity",
+        action="append",
+        choices=[*ACTIVITY_CASES, "all"],
+        default=[],
+        help="run this activity case instead of the usual parts; may be repeated",
+    )
+    parser.add_argument(
+        "--scale", type=float, help="multiplies the sizes in the storage, backup and activity cases"
     )
     parser.add_argument(
         "--cgroup", type=Path, help="a writable cgroup in which `--storage large` creates its own"
@@ -242,5 +255,6 @@ def waits_s(plan: Plan) -> float:
         "catchup": 45 + 0.6 * plan.catchup_keys / 1000,
         "storage": sum(10 + plan.scale * STORAGE_CASES[name] for name in plan.storage),
         "backup": sum(10 + plan.scale * BACKUP_CASES[name] for name in plan.backup),
+        "activity": sum(10 + plan.scale * ACTIVITY_CASES[name] for name in plan.activity),
     }
     return len(plan.kinds) * sum(waits[part] for part in plan.parts)

@@ -23,8 +23,9 @@ GREETING = (
 class BareConnection:
     """Calls one method, a call at a time; `data` is what has come of the answer's messages."""
 
-    def __init__(self, port: int, path: str) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port))
+    def __init__(self, port: int, path: str, source: str = "127.0.0.1") -> None:
+        """Connect from the loopback address `source`."""
+        self.socket = socket.create_connection(("127.0.0.1", port), source_address=(source, 0))
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.socket.sendall(GREETING)
         self.data: list[bytes] = []
