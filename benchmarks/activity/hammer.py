@@ -27,6 +27,7 @@ def measure(bench: Bench) -> None:
         for (kind, name), options in setups.items():
             place = stack.enter_context(bench.directory())
             clusters[kind, name] = stack.enter_context(Cluster(kind, place, 3, *options)).start()
+            traffic.wait_for_v3(clusters[kind, name].members)
         _compare_latencies(bench, clusters)
         _time_top(bench, clusters[Kind.ETCDPY, UNLIMITED])
 

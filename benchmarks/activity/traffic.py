@@ -14,12 +14,12 @@ from multiprocessing.connection import Connection
 from typing import NamedTuple, Self
 
 from benchmarks.v3.bare import PORTION_BYTES, BareConnection
-from benchmarks.v3.caller import path_of
+from benchmarks.v3.caller import call, path_of
 from benchmarks.wrk import Load
 from etcdpy.http.grpc.messages import pack
 from etcdpy.pb.requests import PutRequest, RangeRequest
 from tests.harness.child import tie
-from tests.harness.process import Member, ServerError
+from tests.harness.process import Member, ServerError, wait_until
 
 VALUE = b"v" * 256
 OTHER_COUNT = 49
@@ -69,6 +69,18 @@ class Traffic:
         self._process.kill()
         self._process.join()
         self._pipe.close()
+
+
+def wait_for_v3(members: Sequence[Member]) -> None:
+    """Wait until a new cluster has raised its feature level.  It rejects v3 calls until then."""
+
+    def is_serving() -> bool:
+        try:
+            return all(call(member, "Range", RangeRequest(b"key")) for member in members)
+        except ServerError:
+            return False
+
+    wait_until(is_serving, DEADLINE_S, "all members serve the v3 API")
 
 
 def others(members: Sequence[Member], per_s: float) -> Traffic:

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 import pytest
 
 from benchmarks.activity import top, traffic
-from benchmarks.activity.hammer import LIMIT_FLAG
 from benchmarks.activity.traffic import DEADLINE_S, HAMMER_ADDRESS, HAMMER_PREFIX, OTHER_COUNT
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
@@ -30,7 +29,7 @@ Record = Callable[[str, object], None]
 def busy_cluster(directory: Path, *options: str) -> Iterator[tuple[Cluster, traffic.Traffic]]:
     """Provide three members that serve 49 clients, and a hammer that has not been started."""
     with Cluster(Kind.ETCDPY, directory, 3, *options) as cluster:
-        cluster.start()
+        traffic.wait_for_v3(cluster.start().members)
         with (
             traffic.others(cluster.members, OTHERS_PER_S) as others,
             traffic.hammer(cluster.members[0], HAMMER_CONNECTIONS) as hammer,
@@ -85,7 +84,7 @@ def test_the_hammer_and_its_prefix_rise_to_the_top_of_an_open_page(
 
 
 def test_a_limit_rejects_the_hammer_and_none_of_the_others(tmp_path: Path) -> None:
-    with busy_cluster(tmp_path, LIMIT_FLAG) as (cluster, hammer):
+    with busy_cluster(tmp_path, "--client-rate-limit=20") as (cluster, hammer):
         limited: set[str] = set()
 
         def shows_rejections() -> bool:
