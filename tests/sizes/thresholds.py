@@ -298,6 +298,7 @@ EXEMPT: Mapping[str, Table] = {
     },
     "It bounds a cache, statistics or log output, which hold no keys or values.": {
         "activity.audit": "*",
+        "settings.flags.audit": "*",
         "v2.audit": "*",
         "v3.audit": "*",
         "base.background": "WAITING_BYTES_MAX BATCH_BYTES",

@@ -21,7 +21,8 @@ ALWAYS = {
     "fcntl": "LOCK_EX LOCK_NB LOCK_SH LOCK_UN fcntl flock",
     "mmap": "ACCESS_READ mmap",
     "os": """
-        O_APPEND O_CLOEXEC O_CREAT O_DIRECTORY O_EXCL O_RDONLY O_RDWR O_TRUNC O_WRONLY PathLike
+        O_APPEND O_CLOEXEC O_CREAT O_DIRECTORY O_EXCL O_NONBLOCK O_RDONLY O_RDWR O_TRUNC O_WRONLY
+        PathLike
         SEEK_END _exit chmod close cpu_count devnull dup dup2 environ environb fdopen fsdecode
         fsencode fstat fsync ftruncate getpgrp getpid getppid isatty kill listdir lstat mkdir open
         path pipe pread pwrite read register_at_fork rename replace rmdir sched_yield set_blocking

@@ -23,7 +23,7 @@ from tests.style.test_examples import examples
 NOT_RUN = {
     ("README.md", "make test"): "runs this suite; its `make run` and `make cluster` are tested",
     ("CONTRIBUTING.md", "make test"): "runs this suite, and downloads a Debian package",
-    ("docs/audit-log.md", "jq -c --arg"): "needs jq; tests/activity/audit runs it",
+    ("docs/audit-log.md", "as $key"): "needs jq; tests/activity/audit runs it",
     ("docs/audit-log.md", "uniq -c"): "needs jq; tests/activity/audit runs it",
     ("docs/backup.md", "systemctl"): "needs systemd",
     ("docs/deployment.md", "systemctl"): "needs systemd; tests/deploy runs the unit's command",

@@ -4,6 +4,7 @@ import base64
 import http.client
 import itertools
 import json
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -62,6 +63,13 @@ class Audited:
 
     def v3(self, path: str, auth: str = "", /, **body: Any) -> Any:
         return self.send("POST", f"/v3/{path}", body, auth)[1]
+
+    def metric(self, start: str) -> float:
+        """Return the sum of the series whose lines have this start."""
+        with closing(http.client.HTTPConnection(self.address, timeout=30)) as connection:
+            connection.request("GET", "/metrics")
+            lines = connection.getresponse().read().decode().splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(start))
 
     def enable_v2_auth(self) -> str:
         """Enable v2 authentication, and return root's Authorization header."""

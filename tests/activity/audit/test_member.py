@@ -3,18 +3,26 @@
 import json
 import re
 import shutil
-import socket
 import subprocess
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 
 from etcdpy import Server
-from etcdpy.exceptions import ConfigError, Error
+from etcdpy.exceptions import ConfigError
+from etcdpy.pb.requests import DeleteRangeRequest
 from etcdpy.testing import Etcd, EtcdCluster
 from tests.activity.audit.rig import SECRET, Audited, b64, basic, brief, read_lines
-from tests.harness.process import wait_until
+from tests.harness.blocking_client import BlockingClient
+from tests.harness.process import Launcher, wait_until
 from tests.style.files import ROOT
+
+pytest_plugins = ("tests.harness.plugin",)
+
+PENDING = "etcd_server_proposals_pending"
+CANCELED = 'grpc_server_handled_total{grpc_code="Canceled",grpc_method="DeleteRange"'
 
 
 def delete_in_every_way(server: Etcd, audited: Audited) -> None:
@@ -184,7 +192,7 @@ def test_a_write_is_recorded_after_its_client_has_left_and_is_otherwise_unknown(
     tmp_path: Path,
 ) -> None:
     path = tmp_path / "audit.log"
-    with EtcdCluster(audit_log=path, heartbeat_interval=100, election_timeout=1000) as cluster:
+    with EtcdCluster(audit_log=path, heartbeat_interval=100, election_timeout=5000) as cluster:
         leader, followers = cluster.leader, cluster.followers
         client, audited = cluster.connect(member=leader), Audited(leader.client_url, path)
         client.put("k", SECRET)
@@ -192,11 +200,23 @@ def test_a_write_is_recorded_after_its_client_has_left_and_is_otherwise_unknown(
         def write_without_quorum(key: str) -> None:
             for follower in followers:
                 cluster.pause(follower)
-            host, port = audited.address.split(":")
-            with socket.create_connection((host, int(port))) as connection:
-                connection.sendall(f"PUT /v2/keys/{key} HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
-                with pytest.raises(Error):
-                    client.delete(key, timeout=0.2)
+            v2 = HTTPConnection(audited.address)
+            with closing(v2), BlockingClient([leader.client_url]) as v3:
+                v2.request("PUT", f"/v2/keys/{key}")
+                call = v3.open("/etcdserverpb.KV/DeleteRange")
+                call.send(DeleteRangeRequest(key.encode()).encode(), is_last=True)
+
+                def wait_for(metric: str, value: int) -> None:
+                    def is_reached() -> bool:
+                        v3.wait(timeout_s=0)  # sends what is queued
+                        return audited.metric(metric) == value
+
+                    wait_until(is_reached, 30, metric)
+
+                wait_for(PENDING, 2)
+                canceled = audited.metric(CANCELED)
+                call.cancel()
+                wait_for(CANCELED, int(canceled) + 1)
 
         write_without_quorum("k")
         for follower in followers:
@@ -230,3 +250,22 @@ def test_an_unwritable_path_fails_at_start_up(tmp_path: Path) -> None:
     server = Server(data_dir=tmp_path / "data", audit_log=tmp_path / "missing" / "audit.log")
     with pytest.raises(ConfigError, match="cannot open --audit-log"):
         server.start()
+
+
+def test_a_process_limits_a_flood_and_writes_every_change_before_it_exits(
+    launch_etcdpy: Launcher, tmp_path: Path
+) -> None:
+    path = tmp_path / "audit.log"
+    member = launch_etcdpy("--audit-log", str(path), "--audit-log-rejection-rate", "1")
+    member.start()
+    audited = Audited(member.client_url, path)
+    for number in range(40):
+        audited.send("PUT", "/v2/keys/a?ttl=x")
+        audited.send("PUT", f"/v2/keys/{number}")
+    dropped = audited.metric('etcdpy_audit_lines_dropped_total{kind="rejection"}')
+    member.stop()
+    lines = read_lines(path)
+    results = [line.get("result") for line in lines]
+    assert results.count("ok") == 40
+    assert 0 < dropped == 40 - results.count("rejected")
+    assert sum(line.get("rejections", 0) for line in lines) == dropped
