@@ -19,7 +19,8 @@ function Connection() {
   const source = report?.members.find(({ id }) => id === report.member_id);
   return report && html`
     <span class="connection wide-only">
-      <${Icon} name="pulse" />Live from <${Name} value=${info.name} text=${source?.name} />
+      <${Icon} name="pulse" />
+      <span>Live from <${Name} value=${info.name} text=${source?.name} /></span>
     </span>
   `;
 }

@@ -2,7 +2,7 @@
 
 import { formatClock, formatCount, formatDuration } from "../../lib/format.js";
 import { html } from "../../lib/preact.js";
-import { Badge, Card, Name } from "../../ui/components.js";
+import { Badge, Card } from "../../ui/components.js";
 
 // The leader ships about once a second, so a backup that is a minute behind is not keeping up.
 const LAG_WARNING_S = 60;
@@ -15,6 +15,12 @@ function Status({ backup }) {
   return html`<${Badge} tone="ok">Up to date<//>`;
 }
 
+/** The end of a path identifies it best, so a long one is shortened at the start. */
+function Target({ url }) {
+  const text = url.replace(/^(?:file:\/\/)?\/.+((?:\/[^/]+){2})$/, "…$1");
+  return html`<bdi class="name mono" dir="ltr" title=${url}>${text}</bdi>`;
+}
+
 export function Backup({ backup }) {
   return html`
     <${Card} title="Backup" class="backup" actions=${html`<${Status} backup=${backup} />`}>
@@ -24,7 +30,7 @@ export function Backup({ backup }) {
       ${backup?.error && html`<p class="backup-error"><bdi>${backup.error}</bdi></p>`}
       ${backup && html`
         <dl class="facts num">
-          ${backup.url && html`<dt>Target</dt><dd><${Name} text=${backup.url} mono /></dd>`}
+          ${backup.url && html`<dt>Target</dt><dd><${Target} url=${backup.url} /></dd>`}
           <dt>Revision</dt>
           <dd>${formatCount(backup.revision)}${backup.time_ms && ` at ${formatClock(backup.time_ms)}`}</dd>
           <dt>Lag</dt><dd>${formatDuration(backup.lag_s)}</dd>

@@ -1,6 +1,6 @@
 // The headline figures.
 
-import { formatBytes, formatCount, formatMs, formatRate } from "../../lib/format.js";
+import { formatBytes, formatCount, formatMs, formatRate, plural } from "../../lib/format.js";
 import { html } from "../../lib/preact.js";
 import { Sparkline } from "../../ui/chart.js";
 import { Bar } from "../../ui/usage.js";
@@ -35,7 +35,7 @@ export function Figures({ report, history }) {
         ${trend((point) => point.errors_per_s)}
       <//>
       <${Figure} label="Watchers" value=${formatCount(totals.watchers)}>
-        <span><a href="#/leases">${formatCount(source.leases)} leases</a></span>
+        <span>and <a href="#/leases">${plural(source.leases, "lease")}</a></span>
       <//>
       <${Figure} label="Keys" value=${formatCount(source.keys)}>
         ${source.v2_keys > 0 && html`<span>and ${formatCount(source.v2_keys)} in v2</span>`}

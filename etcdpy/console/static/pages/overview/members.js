@@ -6,8 +6,8 @@ import { Badge, Card, Icon, Name } from "../../ui/components.js";
 import { findLeader, memberHealth } from "./health.js";
 
 const WIDTH = 320;
-const HEIGHT = 150;
-const NODE_RADIUS = 17;
+const HEIGHT = 196;
+const NODE_RADIUS = 19;
 const LABEL_LENGTH_MAX = 11;
 
 export function memberName(member) {
@@ -18,9 +18,9 @@ export function memberName(member) {
 function arrange(members, leader) {
   const others = members.filter((member) => member !== leader);
   return members.map((member) => {
-    if (member === leader) return { member, x: WIDTH / 2, y: others.length ? 32 : HEIGHT / 2 };
+    if (member === leader) return { member, x: WIDTH / 2, y: others.length ? 42 : HEIGHT / 2 };
     const x = (WIDTH * (others.indexOf(member) + 0.5)) / others.length;
-    return { member, x, y: leader ? 106 : HEIGHT / 2 };
+    return { member, x, y: leader ? 140 : HEIGHT / 2 };
   });
 }
 
@@ -34,7 +34,7 @@ function Node({ member, x, y, isLeader }) {
       ${isLeader && html`<circle class="node-halo" r=${NODE_RADIUS + 7} />`}
       <circle r=${NODE_RADIUS} />
       <foreignObject x="-8" y="-8" width="16" height="16"><${Icon} name=${icon} /></foreignObject>
-      <text x=${isLeader ? 32 : 0} y=${isLeader ? 4 : 33}>${label.join("")}</text>
+      <text x=${isLeader ? 35 : 0} y=${isLeader ? 4 : 37}>${label.join("")}</text>
     </g>
   `;
 }
@@ -48,7 +48,7 @@ function Diagram({ members, leader }) {
       <svg viewBox="0 0 ${WIDTH} ${HEIGHT}" aria-hidden="true">
         ${links.map(({ member, x, y }) => html`
           <path class=${member.leader === leader.id ? "link" : "link is-broken"}
-            d="M${top.x} ${top.y}C${top.x} ${y - 18} ${x} ${top.y + 18} ${x} ${y}" />
+            d="M${top.x} ${top.y}v${NODE_RADIUS}C${top.x} ${y - 30} ${x} ${top.y + 36} ${x} ${y - NODE_RADIUS}" />
         `)}
         ${nodes.map((node) => html`<${Node} ...${node} isLeader=${node === top} />`)}
       </svg>
