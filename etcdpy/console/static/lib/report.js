@@ -1,19 +1,22 @@
 // Polls the activity report once a second for the whole page, and accumulates its history.
 
-import { request, target } from "./api.js";
+import { ApiError, request, target } from "./api.js";
 import { poll } from "./polling.js";
-import { needsLogin, session, setCredentials } from "./session.js";
+import { hasIdentity, needsLogin, session, setCredentials } from "./session.js";
 import { Store, useStore } from "./store.js";
 
 const INTERVAL_MS = 1000;
 // A paused member accepts connections but never responds, so only a timeout detects it.
 const TIMEOUT_MS = 4000;
+// How soon the page notices that authentication was enabled or disabled, if nothing fails first.
+const SESSION_INTERVAL_MS = 15000;
 const HISTORY_POINTS_MAX = 300;
 // The newest points are requested again, because another member's share can arrive late.
 const OVERLAP_POINTS = 3;
 const EMPTY = { report: null, history: [], error: null, updatedMs: 0 };
 
 const reports = new Store(EMPTY);
+let sessionLoadedMs = 0;
 
 /** The member sorts clients and prefixes by `sort`, and returns the first `limit` of each. */
 export const DEFAULT_ROWS = { sort: "requests", limit: 20 };
@@ -32,6 +35,7 @@ function mergeHistory(old, recent) {
 
 async function loadSession(options) {
   const info = await request("session", options);
+  sessionLoadedMs = Date.now();
   if (JSON.stringify(info) === JSON.stringify(session.state.info)) return;
   session.update({ info });
   const { v3, isExpired } = session.state;
@@ -42,12 +46,15 @@ async function refresh(signal) {
   const options = { signal, timeoutMs: TIMEOUT_MS };
   const { report: last, history, error: lastError, updatedMs } = reports.state;
   try {
-    // An error or hidden rows can mean that authentication was enabled or disabled.
-    const isSettled = last && !lastError && (last.is_complete || session.state.v3);
-    if (!isSettled) await loadSession(options);
+    const isSessionOld = Date.now() - sessionLoadedMs > SESSION_INTERVAL_MS;
+    if (!last || lastError || isSessionOld) await loadSession(options);
     if (needsLogin(session.state)) {
       if (lastError) reports.update({ error: null });
       return;
+    }
+    if (session.state.info.v3.has_auth && !hasIdentity(session.state)) {
+      // The member would reject the request, and record that in its audit log every second.
+      throw new ApiError("Log in to see the report", 401);
     }
     const missed = Math.max(0, Math.ceil((Date.now() - updatedMs) / INTERVAL_MS));
     const count = Math.min(HISTORY_POINTS_MAX, missed + OVERLAP_POINTS);
@@ -57,7 +64,7 @@ async function refresh(signal) {
     const merged = mergeHistory(history, report.history ?? []);
     reports.update({ report, history: merged, error: null, updatedMs: Date.now() });
   } catch (error) {
-    if (!signal.aborted) reports.update({ error });
+    if (!signal.aborted) reports.update(error.isDenied ? { ...EMPTY, error } : { error });
   }
 }
 

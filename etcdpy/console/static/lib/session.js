@@ -36,9 +36,12 @@ export function apisWithoutLogin({ info, v2, v3 }) {
   return apis;
 }
 
+export function hasIdentity({ info, v2, v3 }) {
+  return Boolean(v3 || v2 || info?.certificate_name);
+}
+
 /** Returns whether the login form replaces the pages. */
 export function needsLogin(state) {
   if (state.isExpired) return true;
-  const hasIdentity = state.v3 || state.v2 || state.info?.certificate_name;
-  return !hasIdentity && !state.isGuest && apisWithoutLogin(state).length > 0;
+  return !hasIdentity(state) && !state.isGuest && apisWithoutLogin(state).length > 0;
 }

@@ -6,7 +6,7 @@ import { html, useEffect, useErrorBoundary, useRef, useState } from "../lib/prea
 import { useRoute } from "../lib/router.js";
 import { needsLogin, useSession } from "../lib/session.js";
 import { useStore } from "../lib/store.js";
-import { Card, Empty, ErrorState, Loading } from "./components.js";
+import { Card, Empty, ErrorState, Placeholder } from "./components.js";
 import { LoginDialog, LoginPage } from "./login.js";
 import { Masthead } from "./masthead.js";
 import { findRoute, loadPage, offeredRoutes } from "./routes.js";
@@ -19,17 +19,17 @@ function Page({ route, params }) {
   // The browser remembers a failed import until the page is reloaded.
   const reload = () => location.reload();
   if (error) return html`<${Card}><${ErrorState} error=${error} onRetry=${reload} /><//>`;
-  return Content && html`<${Content} params=${params} />`;
+  return Content ? html`<${Content} params=${params} />` : html`<${Placeholder} />`;
 }
 
-function Content({ route, params }) {
+function Main({ route, params }) {
   const state = useSession();
   const { member } = useStore(target);
   if (route?.path === "/play" && state.info?.is_play !== false) {
     // This page must work while the selected member is down.
     return html`<${Page} key="play" route=${route} params=${params} />`;
   }
-  if (!state.info) return html`<${Card} flush><${Loading} rows=${5} /><//>`;
+  if (!state.info) return html`<${Placeholder} />`;
   if (needsLogin(state)) return html`<${LoginPage} />`;
   if (!offeredRoutes(state.info).includes(route)) {
     return html`
@@ -69,7 +69,7 @@ export function App() {
     <a class="skip-link button primary" href="#main" onClick=${skip}>Skip to content</a>
     <${Masthead} routes=${routes} path=${path} onOpen=${setDialog} />
     <main id="main" class="main stack" tabindex="-1" ref=${main}>
-      <${Content} route=${route} params=${params} />
+      <${Main} route=${route} params=${params} />
     </main>
     ${dialog === "shortcuts" && html`<${ShortcutsDialog} routes=${routes} onClose=${close} />`}
     ${dialog === "login" && html`<${LoginDialog} onClose=${close} />`}

@@ -91,6 +91,11 @@ export function Loading({ rows = 3 }) {
   `;
 }
 
+/** Stands in for a whole page. It fades in late, so that a quick load does not flicker. */
+export function Placeholder() {
+  return html`<${Card} class="placeholder" flush><${Loading} rows=${6} /><//>`;
+}
+
 export function ErrorState({ error, onRetry }) {
   return html`
     <${Empty} icon=${error.isDenied ? "lock" : "warn"}

@@ -3,7 +3,7 @@
 import { html } from "../lib/preact.js";
 import { useReport } from "../lib/report.js";
 import { href } from "../lib/router.js";
-import { Badge, Card, Empty, ErrorState, Icon, Loading, Name, Notice } from "./components.js";
+import { Badge, Card, Empty, ErrorState, Icon, Name, Notice, Placeholder } from "./components.js";
 
 export function clientKey({ kind, api, name }) {
   return `${kind} ${api} ${name}`;
@@ -62,7 +62,13 @@ export function HiddenRowsNotice() {
 /** Stands in for a page until the first report arrives. */
 export function ReportPlaceholder() {
   const { error } = useReport();
+  if (!error) return html`<${Placeholder} />`;
+  if (!error.isDenied) return html`<${Card}><${ErrorState} error=${error} /><//>`;
   return html`
-    <${Card} flush>${error ? html`<${ErrorState} error=${error} />` : html`<${Loading} rows=${6} />`}<//>
+    <${Card}>
+      <${Empty} icon="lock" title="Log in to see this page">
+        The cluster's members and load are visible only to its users.
+      <//>
+    <//>
   `;
 }

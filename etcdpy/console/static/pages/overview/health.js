@@ -23,7 +23,7 @@ export function memberHealth(member) {
 export function clusterHealth({ members, alarms }) {
   // A leader that cannot be queried, such as an older release, is known through its followers.
   if (!members.some(({ leader }) => leader)) return { tone: "bad", text: "The cluster has no leader" };
-  if (alarms.length) return { tone: "bad", text: `${plural(alarms.length, "alarm")} raised` };
+  if (alarms.length) return { tone: "bad", text: `The cluster has ${plural(alarms.length, "alarm")}` };
   const count = members.filter((member) => memberHealth(member).tone !== "ok").length;
   if (count === 0) return { tone: "ok", text: "The cluster is healthy" };
   const verb = count === 1 ? "needs" : "need";
