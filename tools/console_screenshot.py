@@ -1,7 +1,8 @@
 """Renews docs/images/console.png: `python -m tools.console_screenshot`.
 
 It starts three members on loopback, puts a Kubernetes-like load on them for a minute, and saves
-what the console shows. It needs Playwright and a `chromium` on the PATH.
+what the console shows. It needs Playwright and a `chromium` on the PATH. Run it on an idle
+machine, because the picture shows the real latency.
 """
 
 import asyncio
@@ -117,13 +118,16 @@ def main() -> None:
     with busy_cluster() as cluster, tempfile.TemporaryDirectory() as profile:
         with running_chromium(Path(profile)) as devtools_url, sync_playwright() as playwright:
             browser = playwright.chromium.connect_over_cdp(devtools_url)
-            page = browser.new_page(viewport={"width": 1440, "height": 900}, device_scale_factor=1.5)
+            page = browser.new_page(
+                viewport={"width": 1440, "height": 900}, device_scale_factor=1.5
+            )
             page.goto(f"{cluster.client_urls[0]}/ui/")
             page.get_by_label("User name").fill("root")
             page.get_by_label("Password").fill("root")
+            time.sleep(LOAD_S)  # before the login, so that drawing does not compete for the CPU
             page.keyboard.press("Enter")
-            time.sleep(LOAD_S)
             page.get_by_role("heading", name="The cluster is healthy").wait_for()
+            page.wait_for_timeout(500)  # lets the charts adapt to their final size
             page.screenshot(path=TARGET, full_page=True, animations="disabled")
     print(f"Wrote {TARGET} ({TARGET.stat().st_size // 1000} kB)")
 

@@ -98,7 +98,9 @@ def test_root_sees_the_busiest_client_and_all_names_stay_text_on_a_phone(pages: 
 def test_display_text_is_printable_and_loses_no_byte(page: "Page") -> None:
     rng = random.Random(35)
     parts = [bytes([byte]) for byte in range(256)]
-    parts += [text.encode() for text in ("é", "語", "😀", "\u202e", "\ufeff", "\u2028", r"\x41")] * 20
+    parts += [
+        text.encode() for text in ("é", "語", "😀", "\u202e", "\ufeff", "\u2028", r"\x41")
+    ] * 20
     samples = [b"".join(rng.choices(parts, k=rng.randrange(8))) for _ in range(500)]
     with Etcd(enable_console=True) as etcd:
         page.goto(f"{etcd.client_url}/ui/")
@@ -259,7 +261,10 @@ def test_only_one_page_of_100_000_leases_is_looked_up(page: "Page") -> None:
         listed = [{"ID": str(id_)} for id_ in (*range(1, 100_000), lease.id)]
         page.route("**/lease/leases", lambda route: route.fulfill(json={"leases": listed}))
         looked_up: set[str] = set()
-        page.on("request", lambda sent: looked_up.update(re.findall(r'"ID":"(\d+)"', sent.post_data or "")))
+        page.on(
+            "request",
+            lambda sent: looked_up.update(re.findall(r'"ID":"(\d+)"', sent.post_data or "")),
+        )
         page.goto(f"{etcd.client_url}/ui/#/leases")
         expect(page.get_by_text("Expired or revoked")).to_have_count(15)
         expect(page.locator(".pager")).to_contain_text("1–15 of 100,000")

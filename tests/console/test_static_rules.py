@@ -37,7 +37,9 @@ def test_our_scripts_never_turn_text_into_markup_or_code() -> None:
 
 def luminance(color: str) -> float:
     channels = [byte / 255 for byte in bytes.fromhex(color)]
-    red, green, blue = (c / 12.92 if c <= 0.04045 else ((c + 0.055) / 1.055) ** 2.4 for c in channels)
+    red, green, blue = (
+        c / 12.92 if c <= 0.04045 else ((c + 0.055) / 1.055) ** 2.4 for c in channels
+    )
     return 0.2126 * red + 0.7152 * green + 0.0722 * blue
 
 

@@ -86,7 +86,12 @@ function UsageCard({ table, report, sorted, filter }) {
     content = html`<${Empty} icon="search" title="No ${table.noun} match the filter" />`;
   }
   const note = all.length >= ROWS_MAX ? `the top ${ROWS_MAX}` : `${all.length} active`;
-  return html`<${Card} title=${table.title} note=${note} class="top-${table.noun}" flush>${content}<//>`;
+  const hint = rows.length > 0 && html`<span class="scroll-hint muted">Scroll for more columns</span>`;
+  return html`
+    <${Card} title=${table.title} note=${note} actions=${hint} class="top-${table.noun}" flush>
+      ${content}
+    <//>
+  `;
 }
 
 export default function Top({ params }) {

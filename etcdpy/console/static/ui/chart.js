@@ -4,8 +4,9 @@ import { formatClock } from "../lib/format.js";
 import { html, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { useTheme } from "../lib/theme.js";
 
-const AXIS_STEPS = [1, 2, 4, 6, 8, 10];
+const AXIS_STEPS = [1, 1.2, 1.6, 2, 3, 4, 5, 6, 8, 10];
 const TICKS_S = [10, 15, 30, 60, 120];
+const TIME_LABEL_PX = 50;
 const SPARKLINE_POINTS = 60;
 
 /** Returns a round upper limit for an axis, so that the scale seldom changes. */
@@ -29,13 +30,19 @@ function fadingFill(color) {
   };
 }
 
+/** Returns no label for a tick so close to the right edge that its label would be clipped. */
+function timeLabel({ scales: { x }, bbox }, timeS) {
+  const marginPx = ((x.max - timeS) / (x.max - x.min)) * (bbox.width / devicePixelRatio);
+  return marginPx < TIME_LABEL_PX / 2 ? null : formatClock(timeS * 1000);
+}
+
 function plotOptions(element, series, formatTick, onCursor) {
   const color = (token) => resolveColor(element, token);
   const font = `11px ${getComputedStyle(element).fontFamily}`;
   const axis = { stroke: color("--muted"), font, ticks: { show: false } };
   const timeAxis = {
     ...axis, size: 24, space: 76, incrs: TICKS_S, grid: { show: false },
-    values: (_, times) => times.map((time) => formatClock(time * 1000)),
+    values: (plot, times) => times.map((time) => timeLabel(plot, time)),
   };
   const valueAxis = {
     ...axis, size: 48, gap: 8, grid: { stroke: color("--line"), width: 1 },
@@ -45,6 +52,7 @@ function plotOptions(element, series, formatTick, onCursor) {
   const lines = series.map(({ token, dash, isFilled }) => ({
     stroke: color(token), width: 1.5, dash: dash?.map((length) => length * devicePixelRatio),
     fill: isFilled ? fadingFill(color(token)) : undefined, points: { show: false },
+    paths: window.uPlot.paths.spline(), // Monotone, so the curve never overshoots a value.
   }));
   return {
     width: element.clientWidth,

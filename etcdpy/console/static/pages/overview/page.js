@@ -110,7 +110,7 @@ export default function Overview() {
           <//>
           <${Card} title="Latency" note="milliseconds" class="chart-card">
             <${Chart} label="Median and 99th percentile latency" history=${history} spanS=${spanS}
-              series=${LATENCY_SERIES} format=${formatMs} formatTick=${String} />
+              series=${LATENCY_SERIES} format=${formatMs} formatTick=${formatRate} />
           <//>
           <${Ranking} noun="clients" rows=${report.clients} keyOf=${clientKey}
             Subject=${ClientName} isComplete=${report.is_complete} />
