@@ -20,7 +20,7 @@ from playwright.sync_api import sync_playwright
 
 from etcdpy import AsyncClient
 from etcdpy.testing import EtcdCluster
-from tests.console.browser import running_chromium
+from tests.console.browser import DESKTOP, running_chromium
 
 TARGET: Final = Path(__file__).resolve().parent.parent / "docs" / "images" / "console.png"
 #: The charts show one minute.
@@ -115,20 +115,23 @@ def busy_cluster() -> Iterator[EtcdCluster]:
 
 
 def main() -> None:
-    with busy_cluster() as cluster, tempfile.TemporaryDirectory() as profile:
-        with running_chromium(Path(profile)) as devtools_url, sync_playwright() as playwright:
-            browser = playwright.chromium.connect_over_cdp(devtools_url)
-            page = browser.new_page(
-                viewport={"width": 1440, "height": 900}, device_scale_factor=1.5
-            )
-            page.goto(f"{cluster.client_urls[0]}/ui/")
-            page.get_by_label("User name").fill("root")
-            page.get_by_label("Password").fill("root")
-            time.sleep(LOAD_S)  # before the login, so that drawing does not compete for the CPU
-            page.keyboard.press("Enter")
-            page.get_by_role("heading", name="The cluster is healthy").wait_for()
-            page.wait_for_timeout(500)  # lets the charts adapt to their final size
-            page.screenshot(path=TARGET, full_page=True, animations="disabled")
+    """Take the screenshot."""
+    with (
+        tempfile.TemporaryDirectory() as profile,
+        running_chromium(Path(profile)) as devtools_url,
+        sync_playwright() as playwright,
+        busy_cluster() as cluster,
+    ):
+        browser = playwright.chromium.connect_over_cdp(devtools_url)
+        page = browser.new_page(viewport=DESKTOP, device_scale_factor=1.5)
+        page.goto(f"{cluster.client_urls[0]}/ui/")
+        page.get_by_label("User name").fill("root")
+        page.get_by_label("Password").fill("root")
+        time.sleep(LOAD_S)  # before the login, so that drawing does not compete for the CPU
+        page.keyboard.press("Enter")
+        page.get_by_role("heading", name="The cluster is healthy").wait_for()
+        page.wait_for_timeout(200)  # lets the charts adapt to their final size
+        page.screenshot(path=TARGET, full_page=True, animations="disabled")
     print(f"Wrote {TARGET} ({TARGET.stat().st_size // 1000} kB)")
 
 

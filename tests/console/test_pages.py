@@ -66,7 +66,7 @@ def reading(client: etcdpy.Client, key: str) -> Iterator[None]:
 
 def test_root_sees_the_busiest_client_and_all_names_stay_text_on_a_phone(pages: Pages) -> None:
     permissions = {HOSTILE_USER: {HOSTILE_PREFIX: "read"}}
-    with Etcd(enable_console=True, users={HOSTILE_USER: "pw"}, permissions=permissions) as etcd:  # type: ignore[arg-type]
+    with Etcd(enable_console=True, users={HOSTILE_USER: "pw"}, permissions=permissions) as etcd:
         lease = etcd.client.lease(3600, keep_alive=False)
         etcd.client.put(HOSTILE_PREFIX.encode() + b"\xff" * 200, "", lease=lease)
         page = pages.open(viewport=PHONE)

@@ -1,27 +1,24 @@
-// Loads the stylesheets and classic scripts that only some pages need, each at most once.
+// Loads the stylesheets and the library that only some pages need, each at most once.
 
-const loading = new Map();
+const styles = new Map();
 
-function load(path, tag, properties) {
-  if (!loading.has(path)) {
-    const element = Object.assign(document.createElement(tag), properties);
-    const promise = new Promise((resolve, reject) => {
-      element.onload = resolve;
-      element.onerror = () => {
-        loading.delete(path);
-        element.remove();
-        reject(new Error(`Could not load ${path}`));
-      };
-    });
-    loading.set(path, promise);
-    document.head.append(element);
-  }
-  return loading.get(path);
+function addStyle(path) {
+  const link = Object.assign(document.createElement("link"), { rel: "stylesheet", href: path });
+  return new Promise((resolve, reject) => {
+    link.onload = resolve;
+    link.onerror = () => {
+      styles.delete(path);
+      link.remove();
+      reject(new Error(`Could not load ${path}`));
+    };
+    document.head.append(link);
+  });
 }
 
 /** `path` is relative to index.html. */
 export function loadStyle(path) {
-  return load(path, "link", { rel: "stylesheet", href: path });
+  if (!styles.has(path)) styles.set(path, addStyle(path));
+  return styles.get(path);
 }
 
 /** Returns the jsdiff library. */
