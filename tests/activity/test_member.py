@@ -6,6 +6,8 @@ from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import closing
 from http.client import HTTPConnection, HTTPResponse
+from pathlib import Path
+from typing import Any, cast
 from urllib.parse import urlsplit
 
 import pytest
@@ -17,6 +19,9 @@ from etcdpy.activity.usage import Usage
 from etcdpy.embed.server import slot_of
 from etcdpy.run.member import Member
 from tests.activity.metered import connect_v2
+from tests.harness.http2 import Http2Client
+from tests.harness.ports import free_port
+from tests.harness.secure import Files
 from tests.http.backend import TreeBackend
 from tests.http.measure import guard
 
@@ -32,7 +37,7 @@ class Running:
         assert instance is not None
         assert instance.member is not None
         self.member: Member = instance.member
-        self._loop = instance.loop
+        self._loop = cast(asyncio.AbstractEventLoop, instance.loop)
 
     def connect(self) -> HTTPConnection:
         return HTTPConnection(urlsplit(self.url).netloc, timeout=30)
@@ -55,14 +60,13 @@ class Running:
             self.member.usage.tick(0)
             return self.member.usage.snapshot()
 
-        assert self._loop is not None
         return asyncio.run_coroutine_threadsafe(take(), self._loop).result(30)
 
     def counts(self) -> dict[Client, Counts]:
         return {each.client: each.counts for each in self.snapshot().clients}
 
 
-def start(**settings: object) -> Iterator[Running]:
+def start(**settings: Any) -> Iterator[Running]:
     with etcdpy.Server(bcrypt_cost=4, **settings) as server:
         running = Running(server)
         running.snapshot()
@@ -144,7 +148,10 @@ def test_http_clients_get_429_with_retry_after(
 
 
 def test_the_python_client_writes_everything_once_despite_its_limit() -> None:
-    settings = {"client_rate_limit_overrides": "127.0.0.1=50", "client_rate_burst": 1}
+    settings: dict[str, Any] = {
+        "client_rate_limit_overrides": "127.0.0.1=50",
+        "client_rate_burst": 1,
+    }
     with etcdpy.Server(**settings) as server, etcdpy.Client(server.client_url) as client:
         for _ in range(10):
             client.put("key", "value")
@@ -171,3 +178,34 @@ def test_a_v2_client_that_leaves_during_its_password_check_leaves_no_watcher() -
         return usage.watchers_count
 
     assert asyncio.run(leave()) == 0
+
+
+def test_v2_and_the_gateway_over_http2_count_for_the_certificate(tmp_path: Path) -> None:
+    files = Files.make(tmp_path)
+    port = free_port()
+    with etcdpy.Server(
+        listen_client_urls=f"https://127.0.0.1:{port}",
+        advertise_client_urls=f"https://127.0.0.1:{port}",
+        cert_file=str(files.server.cert),
+        key_file=str(files.server.key),
+        trusted_ca_file=str(files.authority.path),
+        client_cert_auth=True,
+    ) as server:
+        member = Running(server)
+        member.snapshot()
+        with Http2Client(port, files.context()) as client:
+            assert client.request("DELETE", "/v2/keys/a/b").status == 404
+            assert client.request("POST", "/v3/kv/range", b'{"key":"YQ=="}').status == 200
+        counts = {client: each[:2] for client, each in member.counts().items()}
+    assert counts == {Client("certificate", b"client"): (2, 1)}
+
+
+def test_a_watch_over_a_websocket_is_counted(member: Running) -> None:
+    websockets = pytest.importorskip("websockets.sync.client")
+    with websockets.connect(f"ws{member.url[4:]}/v3/watch", proxy=None) as socket:
+        socket.send(json.dumps({"create_request": {"key": encode("/a/b")}}))
+        assert json.loads(socket.recv(30))["result"]["created"]
+        counts = member.counts()
+    assert {client: (each.requests, each.watchers) for client, each in counts.items()} == {
+        ME: (1, 1)
+    }

@@ -12,7 +12,9 @@ from etcdpy.pb.first_key import KEY_BYTES_MAX, FirstKey, find_first_key
 
 PUT = rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"v" * 300))
 DELETE = rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=b"k", range_end=b"l"))
-COMPARE = rpc.Compare(result=1, target=2, key=b"c", mod_revision=1 << 40, range_end=b"d")
+COMPARE = rpc.Compare(
+    result="GREATER", target="MOD", key=b"c", mod_revision=1 << 40, range_end=b"d"
+)
 WATCH = rpc.WatchCreateRequest(key=b"k", range_end=b"l")
 CASES: list[tuple[FirstKey, Message, bytes, bool]] = [
     (FirstKey.KEY, PUT.request_put, b"k", False),
