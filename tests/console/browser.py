@@ -148,6 +148,8 @@ def running_chromium(profile: Path) -> Iterator[str]:
     with (profile / "output.log").open("wb") as output:
         process = subprocess.Popen(
             [program, *_ARGUMENTS, f"--user-data-dir={profile}"],
+            # The crash handlers detach, so only this path shows `is_shared_browser` their owner.
+            env=os.environ | {"BREAKPAD_DUMP_LOCATION": str(profile / "crashes")},
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
