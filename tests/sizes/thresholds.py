@@ -144,6 +144,10 @@ EXEMPT: Mapping[str, Table] = {
     },
     "It schedules the work of an embedded member, and limits no data.": {"embed": "*"},
     "It limits what the playground's page shows or accepts, not what is stored.": {"play": "*"},
+    "It limits a read by the console, whose own tests cross it.": {
+        "console.v2_browsing": "*",
+        "console.v2_nodes": "*",
+    },
     "It belongs to a client or a proxy, which stores nothing.": {
         "api": "*",
         "client": "*",

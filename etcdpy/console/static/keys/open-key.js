@@ -30,7 +30,8 @@ export class OpenKey {
     } catch (error) {
       Object.assign(this, { error, failedMs: Date.now() });
       this.onChange();
-      if (!error.isDenied) throw error;
+      // A rejected key, such as an invalid path in a link, must not stop updates of the tree.
+      if (!error.isDenied && error.status !== 400) throw error;
     }
   }
 
