@@ -5,9 +5,9 @@ import logging
 import os
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack, closing, suppress
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import aiohttp
 
@@ -48,7 +48,7 @@ Example:
 _LOOPBACK: Final = "127.0.0.1"
 _HELP_WORDS: Final = frozenset({"-h", "-help", "--help"})
 _USAGE_CODE: Final = 2
-_MEMBER_SETTINGS: Final = {
+_MEMBER_SETTINGS: Final[Mapping[str, Any]] = {
     # Slow enough to see each heartbeat, and to write to an isolated leader before it steps down.
     "heartbeat_interval": 500,
     "election_timeout": 3000,

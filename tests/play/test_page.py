@@ -101,7 +101,7 @@ def test_the_entry_of_an_isolated_leader_is_uncommitted_and_then_overwritten(
 
     button(page, f"Pause {leader}").click()
     button(page, f"Kill {old}").click()
-    expect(page.get_by_text("No majority")).to_be_visible()
+    expect(page.get_by_text("No majority: writes fail")).to_be_visible()
     photograph(page, f"play-{name}-{scheme}-down")
     assert page.locator("html").evaluate("root => root.scrollWidth") <= viewport["width"]
 

@@ -49,14 +49,14 @@ function axis(from, to) {
 /** The messages in one direction of a working link. */
 function Traffic({ from, to, dots }) {
   const { length, transform } = axis(from.place, to.place);
-  const kind = to.role === "leader" ? "response" : "request";
+  const [kind, radius] = to.role === "leader" ? ["response", 3.5] : ["request", 5];
   return html`
     <g transform=${transform} class=${termClass(from.term)} style=${{ "--length": `${length}px` }}>
       ${follows(to, from) && html`<path class="play-arrow" d="M0 0H${length}m-7-5 7 5-7 5" />`}
       <g>
         ${dots
           .filter((dot) => dot.from === from.name && dot.to === to.name)
-          .map(({ id }) => html`<circle key=${id} class="play-dot ${kind}" />`)}
+          .map(({ id }) => html`<circle key=${id} class="play-dot ${kind}" r=${radius} />`)}
       </g>
     </g>
   `;
