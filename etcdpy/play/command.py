@@ -45,6 +45,9 @@ Flags:
 Example:
   etcdpy play --port 8379"""
 
+#: The flags, and whether each is a boolean.
+FLAGS: Final = {"no-browser": True, "port": False}
+
 _LOOPBACK: Final = "127.0.0.1"
 _HELP_WORDS: Final = frozenset({"-h", "-help", "--help"})
 _USAGE_CODE: Final = 2
@@ -59,7 +62,9 @@ _MEMBER_SETTINGS: Final[Mapping[str, Any]] = {
 }
 
 
-class _Options(NamedTuple):
+class Options(NamedTuple):
+    """The values of the flags."""
+
     port: int
     opens_browser: bool
 
@@ -70,7 +75,7 @@ def run(arguments: Sequence[str]) -> int:
         print(HELP)
         return 0
     try:
-        options = _parse(arguments)
+        options = parse(arguments)
     except FlagError as error:
         print(f"Error: {printable(str(error))}\nSee etcdpy play --help.", file=sys.stderr)
         return _USAGE_CODE
@@ -87,9 +92,9 @@ def run(arguments: Sequence[str]) -> int:
     return 0
 
 
-def _parse(arguments: Sequence[str]) -> _Options:
-    """Raises: FlagError."""
-    options = _Options(port=0, opens_browser=True)
+def parse(arguments: Sequence[str]) -> Options:
+    """Return the options that the arguments select. Raises: FlagError."""
+    options = Options(port=0, opens_browser=True)
 
     def store(name: str, text: str) -> None:
         nonlocal options
@@ -100,12 +105,12 @@ def _parse(arguments: Sequence[str]) -> _Options:
         else:
             raise ValueError(f"expected a number from 0 to {PORT_MAX}")
 
-    if extra := PflagParser({"no-browser": True, "port": False}, {}).parse(arguments, store):
+    if extra := PflagParser(FLAGS, {}).parse(arguments, store):
         raise FlagError(f"play takes no arguments, but got: {' '.join(extra)}")
     return options
 
 
-async def _play(listener: Listener, options: _Options) -> None:
+async def _play(listener: Listener, options: Options) -> None:
     """Serve until a signal arrives, then stop everything. Raises: Error."""
     stopping = _catch_signals()
     url = f"http://{_LOOPBACK}:{listener.socket.getsockname()[1]}{PLAY_PATH.decode()}"

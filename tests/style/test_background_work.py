@@ -72,8 +72,8 @@ def test_each_task_and_future_is_supervised_or_has_an_owner() -> None:
 
 #: The code that never runs inside an embedded member, or that implements its loop.
 OUTSIDE_MEMBERS = (
-    "api/", "base/loops", "base/system", "client/", "ctl/", "embed/", "proxy/", "run/gateway",
-    "run/grpc_proxy", "run/v2_proxy", "testing/",
+    "api/", "base/loops", "base/system", "client/", "ctl/", "embed/", "play/", "proxy/",
+    "run/gateway", "run/grpc_proxy", "run/v2_proxy", "testing/",
 )  # fmt: skip
 #: What a member may do directly on a loop that it shares with a host program.
 HARMLESS = {"time", "create_future"}

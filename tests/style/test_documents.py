@@ -13,6 +13,7 @@ from etcdpy import cli
 from etcdpy.ctl.parsing.command_table import COMMANDS, flags_of
 from etcdpy.ctl.v2.command_table import COMMANDS as OLD_COMMANDS
 from etcdpy.ctl.v2.command_table import ROOT as OLD_ROOT
+from etcdpy.play import command as play_command
 from etcdpy.run import gateway, grpc_proxy_command
 from etcdpy.settings import sources, yaml_file
 from etcdpy.settings.config import FIELDS, Config
@@ -141,7 +142,7 @@ def test_the_example_file_has_values_of_the_right_kind() -> None:
 @pytest.mark.parametrize("path", prose_files(), ids=name_of)
 def test_a_document_names_only_flags_that_exist(path: Path) -> None:
     known = {field.flag for field in FIELDS} | OTHER_FLAGS | {*NO_EFFECT_FLAGS, *NEW_NAMES}
-    known |= set(gateway.FLAGS) | set(grpc_proxy_command.FLAGS)
+    known |= set(gateway.FLAGS) | set(grpc_proxy_command.FLAGS) | set(play_command.FLAGS)
     known |= {flag.name for command in COMMANDS for flag in flags_of(command)}
     known |= {flag.name for command in (OLD_ROOT, *OLD_COMMANDS) for flag in command.flags}
     for place in cli._OFFLINE_COMMANDS.values():

@@ -19,6 +19,7 @@ from etcdpy.ctl import etcdctl, etcdutl
 from etcdpy.ctl.errors import CtlError
 from etcdpy.ctl.v2 import etcdctl as v2_etcdctl
 from etcdpy.offline import command as offline_command
+from etcdpy.play import command as play_command
 from etcdpy.run import gateway, grpc_proxy_command, restore_command
 from etcdpy.settings import sources
 from etcdpy.settings.config import Config
@@ -58,6 +59,9 @@ def check_block(block: str) -> None:
 def check_server(arguments: list[str]) -> None:
     if arguments and arguments[0] in _SUBCOMMANDS:
         assert _SUBCOMMANDS[arguments[0]].run(arguments[1:], lambda _: 0) == 0, arguments
+        return
+    if arguments[:1] == ["play"]:
+        play_command.parse(arguments[1:])
         return
     if arguments and arguments[0] in _OFFLINE_COMMANDS:
         module, _, name = _OFFLINE_COMMANDS[arguments[0]].partition(":")
