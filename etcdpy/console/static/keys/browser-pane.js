@@ -39,10 +39,10 @@ function KeyTree({ model, selected, onSelect }) {
     earlier: ({ folder }) => folder.isLoading || model.showEarlier(folder),
     error: ({ folder }) => model.load(folder),
   };
-  let placeholder = null;
+  const retry = () => model.start();
+  let placeholder = html`<${Loading} rows=${8} />`;
   if (top.pages.length) placeholder = !rows.length && emptyState(model);
-  else if (top.error) placeholder = html`<${ErrorState} error=${top.error} onRetry=${() => model.start()} />`;
-  else placeholder = html`<${Loading} rows=${8} />`;
+  else if (top.error) placeholder = html`<${ErrorState} error=${top.error} onRetry=${retry} />`;
   return html`
     <div class="keys-scroll">
       <${Tree} label="Keys" rows=${rows} selected=${selected} isBusy=${model.isStarting}
@@ -83,7 +83,8 @@ export function BrowserPane({ model, search, selected, onSearch, onSelect }) {
   return html`
     <section class="card keys-browser" aria-label="Browse" ref=${pane}>
       <div class="keys-search">
-        <${Search} label="Search keys" value=${typed.text} onKeyDown=${onKeyDown} autocapitalize="none"
+        <${Search} label="Search keys" value=${typed.text} onKeyDown=${onKeyDown}
+          autocapitalize="none"
           onInput=${(text) => type(typed.mode, text)} />
         <${Segmented} label="Match" value=${typed.mode} onChange=${(mode) => type(mode, typed.text)}
           options=${[["prefix", "Prefix"], ["contains", "Contains"]]} />

@@ -23,7 +23,9 @@ function Facts({ openKey: { source, record, expiresMs, changedMs } }) {
   ].filter(Boolean);
   return html`
     <div class="keys-facts">
-      <dl>${facts.map(([name, fact]) => html`<div><dt>${name}</dt><dd class="num">${fact}</dd></div>`)}</dl>
+      <dl>
+        ${facts.map(([name, fact]) => html`<div><dt>${name}</dt><dd class="num">${fact}</dd></div>`)}
+      </dl>
       ${highlight(changedMs)}
     </div>
   `;
@@ -54,7 +56,8 @@ function DeleteDialog({ openKey, onDeleted, onClose }) {
 function Heading({ title, isKey, onBack, children }) {
   return html`
     <header class="keys-heading">
-      <${Button} kind="quiet" class="keys-back" icon="left" label="Back to the keys" onClick=${onBack} />
+      <${Button} kind="quiet" class="keys-back" icon="left" label="Back to the keys"
+        onClick=${onBack} />
       <h2 class=${isKey ? "keys-path mono" : "keys-path"} dir="ltr" tabindex="-1">${title}</h2>
       <div class="row keys-actions">${children}</div>
     </header>
@@ -83,7 +86,9 @@ export function KeyDetail({ openKey, drafts, onWritten, onBack }) {
   useLayoutEffect(() => {
     // The focused control disappears with the editor, with the key, or on a phone with the tree.
     const isLost = lastMode.current !== mode && document.activeElement === document.body;
-    if (isLost || !document.activeElement.checkVisibility()) pane.current.querySelector("h2").focus();
+    if (isLost || !document.activeElement.checkVisibility()) {
+      pane.current.querySelector("h2").focus();
+    }
     lastMode.current = mode;
   }, [mode]);
   const edit = () => drafts.set(key, newDraft(key, record));
@@ -97,9 +102,12 @@ export function KeyDetail({ openKey, drafts, onWritten, onBack }) {
   }
   function body() {
     if (draft) {
-      return html`<${Editor} source=${source} draft=${draft} drafts=${drafts} current=${record} onSaved=${saved} />`;
+      return html`<${Editor} source=${source} draft=${draft} drafts=${drafts} current=${record}
+        onSaved=${saved} />`;
     }
-    if (error && (error.isDenied || record === undefined)) return html`<${ErrorState} error=${error} />`;
+    if (error && (error.isDenied || record === undefined)) {
+      return html`<${ErrorState} error=${error} />`;
+    }
     if (record === undefined) return html`<${Loading} />`;
     if (tab === "history") return html`<${HistoryView} openKey=${openKey} />`;
     if (record === null) return html`<${Missing} openKey=${openKey} onCreate=${edit} />`;
@@ -121,7 +129,8 @@ export function KeyDetail({ openKey, drafts, onWritten, onBack }) {
       ${body()}
     </div>
     ${isDeleting && html`
-      <${DeleteDialog} openKey=${openKey} onDeleted=${written} onClose=${() => setIsDeleting(false)} />
+      <${DeleteDialog} openKey=${openKey} onDeleted=${written}
+        onClose=${() => setIsDeleting(false)} />
     `}
   `;
 }

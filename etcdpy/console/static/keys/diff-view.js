@@ -51,7 +51,8 @@ function compare(library, before, after) {
 function renderLine({ kind, text }) {
   if (kind === "fold") return html`<div class="keys-line is-fold">${text}</div>`;
   const Tag = { added: "ins", removed: "del", same: "span" }[kind];
-  const rest = text.length > LINE_CHARACTERS_MAX && html`<span class="keys-hidden">shortened</span>`;
+  const rest = text.length > LINE_CHARACTERS_MAX &&
+    html`<span class="keys-hidden">shortened</span>`;
   return html`
     <div class="keys-line is-${kind}">
       <span class="keys-sign">${SIGNS[kind]}</span>

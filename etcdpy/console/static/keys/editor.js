@@ -33,14 +33,17 @@ function keyOf(draft) {
 function reencode(draft, encoding) {
   const { show, label } = ENCODINGS[encoding];
   const text = show(bytesOf(draft));
-  if (text === null) throw new Error(`This value cannot be edited as “${label}” without changing it.`);
+  if (text === null) {
+    throw new Error(`This value cannot be edited as “${label}” without changing it.`);
+  }
   return { ...draft, encoding, text, original: show(draft.base?.value ?? "") };
 }
 
 function conflictText({ theirs }, draft, revisionName) {
-  if (!theirs) return "This key has been deleted or has expired. Saving creates it again, permanently.";
+  if (!theirs) return "This key has been deleted or has expired. Saving creates it with no expiry.";
   const where = `${revisionName} ${theirs.revision}`;
-  return draft.base ? `Another client changed this key at ${where}.` : `This key exists (${where}).`;
+  if (!draft.base) return `This key already exists at ${where}.`;
+  return `Another client changed this key at ${where}.`;
 }
 
 function Conflict({ conflict, draft, source, onOverwrite }) {
@@ -89,7 +92,7 @@ function useSaving(source, draft, drafts, onSaved) {
       setStatus({ ...status, isBusy: true });
       const { isDone, record } = await source.save(key, value, base);
       setStatus(isDone ? {} : { conflict: { key, theirs: record } });
-      if (isDone) drafts.set(sent.key, null);
+      if (isDone && drafts.find(sent.key) === sent) drafts.set(sent.key, null);
       onSaved(key, record, isDone);
     } catch (error) {
       setStatus({ error });
@@ -110,8 +113,10 @@ function useSaving(source, draft, drafts, onSaved) {
 
 function EditorBar({ draft, isBusy, onEncoding, onCancel }) {
   const { base } = draft;
-  const kept = base?.lease ? "The key keeps its lease." : base?.expiresMs && "The key keeps its TTL.";
-  const hint = draft.encoding === "escaped" ? "Write a byte as \\xNN and a backslash as \\\\." : kept;
+  let hint = "";
+  if (base?.lease) hint = "The key keeps its lease.";
+  if (base?.expiresMs) hint = "The key keeps its TTL.";
+  if (draft.encoding === "escaped") hint = "Write a byte as \\xNN and a backslash as \\\\.";
   function choose(event) {
     const encoding = event.target.value;
     event.target.value = draft.encoding; // it stays if the value cannot be converted
@@ -119,13 +124,18 @@ function EditorBar({ draft, isBusy, onEncoding, onCancel }) {
   }
   return html`
     <div class="row">
-      <select class="input keys-select" aria-label="Encoding" value=${draft.encoding} onChange=${choose}>
-        ${Object.entries(ENCODINGS).map(([name, { label }]) => html`<option value=${name}>${label}</option>`)}
+      <select class="input keys-select" aria-label="Encoding" value=${draft.encoding}
+        onChange=${choose}>
+        ${Object.entries(ENCODINGS).map(([name, { label }]) => html`
+          <option value=${name}>${label}</option>
+        `)}
       </select>
       <span class="muted">${hint}</span>
       <div class="row keys-actions">
         <${Button} onClick=${onCancel}>Cancel<//>
-        <${Button} kind="primary" type="submit" title="Ctrl+Enter">${isBusy ? "Saving…" : "Save"}<//>
+        <${Button} kind="primary" type="submit" title="Ctrl+Enter">
+          ${isBusy ? "Saving…" : "Save"}
+        <//>
       </div>
     </div>
   `;

@@ -59,7 +59,8 @@ function Comparison({ record, older, revisionName }) {
               options=${[["changes", "Changes"], ["value", "Value"]]} />
           `}
           ${isDiff && html`
-            <select class="input keys-select" aria-label="Compare with" value=${String(base.revision)}
+            <select class="input keys-select" aria-label="Compare with"
+              value=${String(base.revision)}
               onChange=${(event) => setBaseRevision(event.target.value)}>
               ${older.map(({ revision }) => html`
                 <option value=${String(revision)}>since ${revisionName} ${String(revision)}</option>
@@ -80,7 +81,9 @@ export function HistoryView({ openKey }) {
   const [chosen, setChosen] = useState(null);
   const at = Math.max(0, records.findIndex(({ revision }) => revision === chosen));
   const hasGap = (newer, older) => newer?.version > older.version + 1n;
-  if (error && !records.length) return html`<${ErrorState} error=${error} onRetry=${() => load(null)} />`;
+  if (error && !records.length) {
+    return html`<${ErrorState} error=${error} onRetry=${() => load(null)} />`;
+  }
   if (isLoading && !records.length) return html`<${Loading} />`;
   return html`
     <div class="keys-history">
@@ -89,7 +92,9 @@ export function HistoryView({ openKey }) {
           ${records.map((record, index) => html`
             <li key=${String(record.revision)}>
               ${Boolean(record.version) && hasGap(records[index - 1], record) && html`
-                <${Button} kind="quiet" icon="refresh" onClick=${() => load(null)}>Load skipped versions<//>
+                <${Button} kind="quiet" icon="refresh" onClick=${() => load(null)}>
+                  Load skipped versions
+                <//>
               `}
               <button type="button" class="keys-version ${record.isDeleted ? "is-deleted" : ""}"
                 aria-current=${index === at} onClick=${() => setChosen(record.revision)}>

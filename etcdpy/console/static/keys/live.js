@@ -2,7 +2,7 @@
 //
 // Once a second the page reads the store's revision, and if that has changed, it reads again what
 // is in view. A watch only makes this happen sooner, so a lost event never leaves the page wrong.
-// There is at most one watch, because a browser allows six connections to a member for all its tabs.
+// There is at most one watch, because a browser allows six connections per member across tabs.
 
 import { spentMs } from "./transport.js";
 

@@ -72,7 +72,8 @@ function UnsavedNotice({ drafts, linkTo }) {
 function NothingOpen() {
   return html`
     <${Empty} icon="key" title="Select a key to see its value and history">
-      <kbd>↑</kbd> <kbd>↓</kbd> move, <kbd>→</kbd> expands, <kbd>Enter</kbd> opens, <kbd>/</kbd> searches
+      <kbd>↑</kbd> <kbd>↓</kbd> move, <kbd>→</kbd> expands, <kbd>Enter</kbd> opens,${" "}
+      <kbd>/</kbd> searches
     <//>
   `;
 }
@@ -96,16 +97,20 @@ export default function KeysPage({ params }) {
   const drafts = useDrafts(api);
   const isNew = Boolean(params.new && drafts.find(null));
   const place = { api, [search.mode]: btoa(search.bytes) };
-  const paramsFor = (opened) => ({ ...place, ...(opened === null ? { new: 1 } : { key: btoa(opened) }) });
+  const paramsFor = (opened) =>
+    opened === null ? { ...place, new: 1 } : { ...place, key: btoa(opened) };
   const open = (opened) => navigate("/keys", paramsFor(opened));
   const back = () => navigate("/keys", place);
   const refresh = () => model.refresh().catch(() => {}); // the tree shows the error
   function onSearch({ mode: name, bytes }) {
-    navigate("/keys", { api, [name]: btoa(bytes), key: params.key, new: params.new }, { replace: true });
+    const next = { api, [name]: btoa(bytes), key: params.key, new: params.new };
+    navigate("/keys", next, { replace: true });
   }
   function create() {
     const name = escapeBytes(folderOf(key ?? prefix)) || (api === "v2" ? "/" : "");
-    if (!drafts.find(null) || !isChanged(drafts.find(null))) drafts.set(null, newDraft(null, null, name));
+    if (!drafts.find(null) || !isChanged(drafts.find(null))) {
+      drafts.set(null, newDraft(null, null, name));
+    }
     open(null);
   }
   function created(newKey) {
@@ -115,13 +120,16 @@ export default function KeysPage({ params }) {
   }
   let detail = html`<${NothingOpen} />`;
   if (isNew) {
-    detail = html`<${NewKey} key=${api} source=${source} drafts=${drafts} onCreated=${created} onBack=${back} />`;
+    detail = html`<${NewKey} key=${api} source=${source} drafts=${drafts} onCreated=${created}
+      onBack=${back} />`;
   } else if (openKey) {
     detail = html`
-      <${KeyDetail} key=${api + key} openKey=${openKey} drafts=${drafts} onWritten=${refresh} onBack=${back} />
+      <${KeyDetail} key=${api + key} openKey=${openKey} drafts=${drafts} onWritten=${refresh}
+        onBack=${back} />
     `;
   }
   const shown = isNew ? null : (key ?? undefined);
+  const unsaved = drafts.all.filter((draft) => draft.key !== shown && isChanged(draft));
   const status = MODES[mode];
   return html`
     <${PageHeader} title="Keys" subtitle="Browse, watch and edit the data in this cluster.">
@@ -135,8 +143,7 @@ export default function KeysPage({ params }) {
       <${Button} kind="primary" icon="plus" onClick=${create}>New key<//>
     <//>
     <div class="keys-layout ${isNew || openKey ? "has-detail" : ""}">
-      <${UnsavedNotice} drafts=${drafts.all.filter((draft) => draft.key !== shown && isChanged(draft))}
-        linkTo=${(opened) => href("/keys", paramsFor(opened))} />
+      <${UnsavedNotice} drafts=${unsaved} linkTo=${(opened) => href("/keys", paramsFor(opened))} />
       <${BrowserPane} key=${api} model=${model} search=${search} selected=${key}
         onSearch=${onSearch} onSelect=${open} />
       <section class="card keys-detail" aria-label="Key">${detail}</section>

@@ -1,4 +1,4 @@
-// The search for keys that contain a text. etcd has no index for it, so the names are read in steps.
+// The search for keys that contain a text. It has no index, so it reads the names in steps.
 
 import { displayText } from "../lib/bytes.js";
 import { formatCount, plural } from "../lib/format.js";
@@ -79,7 +79,8 @@ class Scan {
 function progressOf({ matches, scanned, total, isDone }) {
   const found = `${formatCount(matches.length)} found in`;
   if (isDone) return `${found} all ${plural(scanned, "key")}`;
-  return `${found} the first ${total ? `${formatCount(scanned)} of ` : ""}${plural(total || scanned, "key")}`;
+  if (!total) return `${found} the first ${plural(scanned, "key")}`;
+  return `${found} the first ${formatCount(scanned)} of ${plural(total, "key")}`;
 }
 
 export function ScanResults({ source, text, selected, onSelect }) {
@@ -95,7 +96,9 @@ export function ScanResults({ source, text, selected, onSelect }) {
     <div class="keys-scroll">
       <${Tree} label="Matching keys" rows=${rows} selected=${selected} isBusy=${scan.isRunning}
         onActivate=${(row) => onSelect(row.entry.path)} />
-      ${scan.isDone && !rows.length && html`<${Empty} icon="search" title="No key contains this text" />`}
+      ${scan.isDone && !rows.length && html`
+        <${Empty} icon="search" title="No key contains this text" />
+      `}
     </div>
     <footer class="keys-footer">
       <span role="status">${scan.error ? displayText(scan.error.message) : progressOf(scan)}</span>

@@ -7,7 +7,7 @@ const PAGES_SHOWN_MAX = 5;
 const AUTO_OPEN_DEPTH_MAX = 8;
 const WATCHED_FOLDERS_MAX = 8;
 
-/** An open folder. `cursors` has the start of each page so far, and `pages` the last few of them. */
+/** An open folder. `cursors` has the start of each page so far, and `pages` the last few. */
 class Folder {
   constructor(entry) {
     this.entry = entry;
@@ -56,7 +56,7 @@ export class TreeModel {
     this.onChange = onChange;
     this.top = new Folder(source.top(prefix));
     this.isStarting = true;
-    this.deniedMs = null; // when the top was last denied, which makes the user's permissions the roots
+    this.deniedMs = null; // when the top was last denied; permissions are then the roots
   }
 
   /** Load the first view, and open folders while there is only one to choose from. */

@@ -13,7 +13,8 @@ const FILE_ICON = "M3.5 1.8h5.7l3.3 3.3v9.1h-9zM9 2v3.3h3.3";
 
 /** Return an element that flashes once if `changedMs` is recent. Its parent must be positioned. */
 export function highlight(changedMs) {
-  return Date.now() - changedMs < HIGHLIGHT_MS && html`<span key=${changedMs} class="keys-flash" />`;
+  const isRecent = Date.now() - changedMs < HIGHLIGHT_MS;
+  return isRecent && html`<span key=${changedMs} class="keys-flash" />`;
 }
 
 function labelOf(entry) {
@@ -68,13 +69,16 @@ export function Tree({ label, rows, selected, isBusy, onActivate }) {
   const [activeId, setActiveId] = useState(null);
   const lastAt = useRef(0);
   const selectedAt = rows.findIndex((row) => row.kind === "key" && row.entry.path === selected);
-  let at = activeId === null ? Math.max(selectedAt, 0) : rows.findIndex(({ id }) => id === activeId);
+  let at = Math.max(selectedAt, 0);
+  if (activeId !== null) at = rows.findIndex(({ id }) => id === activeId);
   if (at < 0) at = Math.max(0, Math.min(lastAt.current, rows.length - 1));
   lastAt.current = at;
   const hadFocus = list.current?.contains(document.activeElement);
   useLayoutEffect(() => {
     // The focused row can be deleted by another client.
-    if (hadFocus && !list.current.contains(document.activeElement)) list.current.children[at]?.focus();
+    if (hadFocus && !list.current.contains(document.activeElement)) {
+      list.current.children[at]?.focus();
+    }
   });
   useLayoutEffect(() => {
     list.current.children[selectedAt]?.scrollIntoView({ block: "nearest" });

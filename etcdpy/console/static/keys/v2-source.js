@@ -81,7 +81,7 @@ export const v2Source = {
   checkKey(key) {
     const [first, ...names] = key.split("/");
     const isClean = !first && names.length && !names.some((name) => /^\.{0,2}$/.test(name));
-    return isClean ? "" : "A v2 key starts with a slash, and no part of it is empty, “.” or “..”.";
+    return isClean ? "" : "A v2 key starts with a slash, and no part is empty, “.” or “..”.";
   },
 
   async listPage(parent, cursor) {

@@ -1,7 +1,8 @@
 // Lists v3 keys as folders. The cost depends on the rows listed, not on the keys below them.
 //
-// A span is the keys in [low, high), where a `high` of null means no limit. An entry is a row of the
-// tree: {path, label, revision} for a key, and {path, label, isFolder, low, high, count} for a folder.
+// A span is the keys in [low, high), where a `high` of null means no limit. An entry is a row of
+// the tree: {path, label, revision} for a key, and {path, label, isFolder, low, high, count} for a
+// folder.
 
 import { folderOf, prefixEnd } from "./bytes.js";
 import { INVALID_ARGUMENT, callV3, v3UserName } from "./transport.js";
@@ -92,7 +93,7 @@ export async function listPage(parent, cursor) {
     else low = last.isFolder ? last.high : `${last.path}\0`;
     if (low !== null && parent.high !== null && low >= parent.high) low = null;
     const rows = entries.length - before;
-    const wasSmall = previous !== null && previous.count - count < previous.rows * SMALL_FOLDER_KEYS;
+    const wasSmall = previous && previous.count - count < previous.rows * SMALL_FOLDER_KEYS;
     limit = rows > 2 || wasSmall ? PAGE_ROWS : SKIPPING_LIMIT;
     previous = { count, rows };
   }
@@ -146,8 +147,12 @@ export async function listRoots(prefix) {
   for (const readable of await readableSpans()) {
     const span = intersect(readable, spanOf(prefix));
     if (span === null) continue;
-    if (span.high !== `${span.low}\0`) entries.push(spanFolder(span));
-    else entries.push(...(await readKeys(span, 1)).keys.map((key) => ({ ...key, label: key.path })));
+    if (span.high === `${span.low}\0`) {
+      const { keys } = await readKeys(span, 1);
+      entries.push(...keys.map((key) => ({ ...key, label: key.path })));
+    } else {
+      entries.push(spanFolder(span));
+    }
   }
   await countKeys(entries.filter((entry) => entry.isFolder));
   const total = entries.reduce((sum, entry) => sum + (entry.isFolder ? entry.count : 1), 0);

@@ -44,7 +44,7 @@ async function compareAnd(key, base, operation) {
 
 /**
  * Replay a key's deletions in the revisions from `start` to `last`. Only a watch reports them.
- * Return {compacted, deletions}, where `compacted` is the compaction revision if it is after `start`.
+ * Return {compacted, deletions}, with the compaction revision if that is after `start`.
  */
 async function replayDeletions(key, start, last) {
   const deletions = [];
@@ -96,7 +96,7 @@ export const v3Source = {
     return BigInt(header.revision);
   },
 
-  /** Return the key's record. If it is still as in `known`, return that without the value's cost. */
+  /** Return the key's record. If it is still as in `known`, its value is not read again. */
   async read(key, known) {
     if (known) {
       const { record } = await range(key, { keys_only: true });

@@ -79,8 +79,8 @@ export function ValueView({ value }) {
         `}
         <span class="muted num">${formatBytes(value.length)}</span>
       </div>
-      <pre class="keys-value is-${form.name}" dir="ltr" tabindex="0" role="region" aria-label="Value"
-        >${value ? content : html`<em class="muted">The value is empty.</em>`}</pre>
+      <pre class="keys-value is-${form.name}" dir="ltr" tabindex="0" role="region"
+        aria-label="Value">${value ? content : html`<em class="muted">The value is empty.</em>`}</pre>
     </div>
   `;
 }
