@@ -52,7 +52,7 @@ class KeysAudit:
 
     def __init__(self, log: AuditLog, find_user: Callable[[Exchange], bytes]) -> None:
         """`find_user` returns the authenticated v2 user of a request, or an empty name."""
-        self._log = log
+        self.log = log
         self._find_user = find_user
 
     def wrap(self, exchange: Exchange, command: Command, outcome: Outcome) -> Outcome:
@@ -75,11 +75,11 @@ class KeysAudit:
         user = self._find_user(exchange)
         if reason == reasons.PERMISSION_DENIED and not user:
             reason = reasons.UNAUTHENTICATED
-        if self._log.admit_rejection(reason):
+        if self.log.admit_rejection(reason):
             start = fields.client(exchange.connection.origin) + fields.optional_text(b"user", user)
             key = fields.one_key(action, exchange.path[len(PREFIX) :] or b"/")
             result = fields.rejected(reason, _message_of(error))
-            self._log.add_rejection(reason, start + fields.operation(b"v2", name) + key + result)
+            self.log.add_rejection(reason, start + fields.operation(b"v2", name) + key + result)
 
     def record_expiries(self, events: list[Event]) -> None:
         """Record the keys whose TTL has expired."""
@@ -91,16 +91,16 @@ class KeysAudit:
     def record_applied(self, start: bytes, key: bytes, event: Event) -> None:
         """Record a change. `start` holds the fields up to `operation`."""
         index = str(event.node.modified_index).encode()
-        self._log.add_change(b'%b%b,"index":%b,"result":"ok"' % (start, key, index))
+        self.log.add_change(b'%b%b,"index":%b,"result":"ok"' % (start, key, index))
 
     def record_failed(self, start: bytes, error: EtcdError) -> None:
         """Record a proposed write that was rejected, or whose outcome is unknown."""
         if error.code == error_texts.RAFT_INTERNAL:  # a timeout or a shutdown, with a fixed cause
-            self._log.add_change(start + fields.unknown(error.cause))
+            self.log.add_change(start + fields.unknown(error.cause))
             return
         reason = _REASONS.get(error.code, reasons.INVALID)
-        if self._log.admit_rejection(reason):
-            self._log.add_rejection(reason, start + fields.rejected(reason, _message_of(error)))
+        if self.log.admit_rejection(reason):
+            self.log.add_rejection(reason, start + fields.rejected(reason, _message_of(error)))
 
 
 def _message_of(error: EtcdError) -> bytes:
@@ -132,13 +132,19 @@ class _AuditedWrite:
     def set_result(self, event: Any, /) -> None:
         """Record the change. The event has the full name of an in-order key."""
         self._exchange.is_audited = True
-        self._audit.record_applied(self._start, self._describe(event.node.key), event)
+        try:
+            self._audit.record_applied(self._start, self._describe(event.node.key), event)
+        except Exception as failure:  # this runs inside the apply loop, which must continue
+            self._audit.log.drop_after(failure)
         self._outcome.set_result(event)
 
     def set_exception(self, error: EtcdError, /) -> None:
         """Record the failure."""
         self._exchange.is_audited = True
-        self._audit.record_failed(self._start + self._describe(self._command.path), error)
+        try:
+            self._audit.record_failed(self._start + self._describe(self._command.path), error)
+        except Exception as failure:
+            self._audit.log.drop_after(failure)
         self._outcome.set_exception(error)
 
     def _describe(self, path: bytes) -> bytes:
