@@ -15,6 +15,8 @@ from etcdpy.ops.activity.reporter import Reporter
 #: The report covers both APIs, and the Authorization header holds the v3 token.
 V2_AUTHORIZATION_HEADER: Final = "X-Etcdpy-V2-Authorization"
 
+_STATUSES: Final[dict[int, int]] = {Code.UNAUTHENTICATED: 401, Code.RESOURCE_EXHAUSTED: 429}
+
 
 async def serve_report(reporter: Reporter, exchange: Exchange) -> None:
     """Respond with the report, filtered for the client's credentials."""
@@ -25,16 +27,17 @@ async def serve_report(reporter: Reporter, exchange: Exchange) -> None:
         return
     caller = exchange.caller
     v2_header = exchange.header(V2_AUTHORIZATION_HEADER).encode("utf-8", "surrogateescape")
-    credentials = Credentials(v3=caller, v2=caller._replace(authorization=v2_header))
+    v2_caller = caller._replace(authorization=v2_header)
+    credentials = Credentials(v3=caller, v2=v2_caller, origin=exchange.connection.origin)
     try:
         response = Response(200, wire.JSON_TYPE, await reporter.render(credentials, query))
     except RpcError as error:
-        status = 401 if error.code == Code.UNAUTHENTICATED else 503
-        response = _failure(status, error.code, error.text)
+        response = _failure(_STATUSES.get(error.code, 503), error.code, error.text)
     exchange.respond(response)
 
 
 def _failure(status: int, code: int, text: str) -> Response:
     """Return an error with the same fields as the JSON gateway's."""
     body = json.dumps({"error": text, "code": code, "message": text})
-    return Response(status, wire.JSON_TYPE, body.encode())
+    headers = wire.JSON_TYPE + wire.RETRY_AFTER if status == 429 else wire.JSON_TYPE
+    return Response(status, headers, body.encode())

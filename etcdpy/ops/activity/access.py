@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from etcdpy.activity.clients import CERTIFICATE, NAME_BYTES_MAX, USER
+from etcdpy.activity.origin import NO_ORIGIN, Origin
 from etcdpy.activity.prefixes import V2
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
@@ -34,6 +35,7 @@ class Credentials(NamedTuple):
 
     v3: Caller = Caller()
     v2: Caller = Caller()
+    origin: Origin = NO_ORIGIN  # whose rate limit a password check counts against
 
 
 class V3Access(NamedTuple):

@@ -29,6 +29,7 @@ class Activity(AsyncMethod):
         credentials = Credentials(
             v3=Caller(call.head.token or b"", names),
             v2=Caller(dict(call.head.metadata).get(V2_AUTHORIZATION, b""), names),
+            origin=call.sender.origin,
         )
         call.reply(
             ActivityResponse(report=await self._reporter.render(credentials, query)).encode()

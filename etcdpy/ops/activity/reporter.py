@@ -1,9 +1,14 @@
 """`Reporter`: the entry point of the activity report."""
 
+import asyncio
 import json
 import time
 
+from etcdpy.activity.prefixes import V2
 from etcdpy.activity.usage import Usage
+from etcdpy.base.error_texts import RATE_LIMITED
+from etcdpy.base.grpc_codes import Code
+from etcdpy.http.grpc.methods import RpcError
 from etcdpy.ops.activity.access import Credentials, authenticate
 from etcdpy.ops.activity.collector import UNREACHABLE, Collector
 from etcdpy.ops.activity.document import Part, describe_cluster
@@ -32,8 +37,10 @@ class Reporter:
     async def render(self, credentials: Credentials, query: Query) -> bytes:
         """Return the report as JSON in ASCII, with only what the caller may see.
 
-        Raises: RpcError, with UNAUTHENTICATED if the caller has to log in.
+        Raises: RpcError, with UNAUTHENTICATED if the caller has to log in, or with
+            RESOURCE_EXHAUSTED if its v2 password cannot be checked within its rate limit.
         """
+        await self._admit_login(credentials)
         viewer = await authenticate(credentials, self._v3, self._sources.authorizer)
         count = query.history_count and min(query.history_count + TRAILING_COUNT, HISTORY_COUNT_MAX)
         outcomes = await self._collector.collect(count)
@@ -46,6 +53,19 @@ class Reporter:
             **describe_cluster(parts, own.load, viewer, query),
         }
         return json.dumps(document, separators=(",", ":")).encode()
+
+    async def _admit_login(self, credentials: Credentials) -> None:
+        """Limit a v2 password check like a login, because it costs a hash. Raises: RpcError."""
+        limiter, header = self._sources.limiter, credentials.v2.authorization
+        if limiter is None or not header or self._sources.authorizer.peek_user(header) is not None:
+            return
+        client = credentials.origin.account.client
+        if not limiter.admit(client):
+            self._usage.add_limited(client, None, is_write=False)
+            is_due = asyncio.Event()
+            limiter.reject_later(client, V2, is_due.set)
+            await is_due.wait()
+            raise RpcError(Code.RESOURCE_EXHAUSTED, RATE_LIMITED)
 
     async def stop(self) -> None:
         """Close the connections to the peers."""
