@@ -16,7 +16,7 @@ from etcdpy.http import form, wire
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import JSON_TYPE, Caller, Response
 from etcdpy.tree.paths import is_clean
-from etcdpy.v2.auth.rules import GUEST
+from etcdpy.v2.auth.rules import GUEST, Patterns
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.events import render_error
 
@@ -82,7 +82,10 @@ async def _read(backend: Backend, caller: Caller, route: bytes, query: _Query) -
         await authorizer.check_key(caller, query.path, is_write=False, is_recursive=False)
     if route == b"list":
         limit = query.limit or v2_nodes.PAGE_NAMES_MAX
-        return v2_nodes.list_page(backend.tree, query.path, query.start, query.offset, limit)
+        readable = Patterns(await _read_patterns(backend, caller))
+        return v2_nodes.list_page(
+            backend.tree, query.path, query.start, query.offset, limit, readable=readable
+        )
     if route == b"node":
         return v2_nodes.read_node(backend.tree, query.path, query.known_index, backend.now_ns())
     return v2_nodes.read_history(backend.tree, query.path, backend.now_ns())

@@ -14,6 +14,7 @@ from etcdpy.tree.event import REMOVALS, NodeView
 from etcdpy.tree.node import Node, view
 from etcdpy.tree.paths import KEYS_ROOT
 from etcdpy.tree.tree import Tree
+from etcdpy.v2.auth.rules import Patterns
 
 Document = dict[str, Any]
 
@@ -29,11 +30,14 @@ HISTORY_VERSIONS_MAX: Final = 100
 _NS_PER_MS: Final = 1_000_000
 
 
-def list_page(tree: Tree, path: bytes, start: bytes, offset: int, limit: int) -> Document:
+def list_page(
+    tree: Tree, path: bytes, start: bytes, offset: int, limit: int, *, readable: Patterns
+) -> Document:
     """Return up to `limit` children of a directory whose names begin with `start`.
 
     `next` is the offset of the following page, or None. A page may be short although more follow.
-    As in the v2 API, names that begin with an underscore are hidden.
+    As in the v2 API, names that begin with an underscore are hidden, and so are the entries of a
+    subdirectory that is not `readable`, whose count is 0.
     """
     directory = tree.find_node(_inside(path))
     children = {} if directory is None else directory.children or {}
@@ -44,7 +48,10 @@ def list_page(tree: Tree, path: bytes, start: bytes, offset: int, limit: int) ->
         if name.startswith(start) and name[:1] != b"_":
             if len(nodes) == min(limit, PAGE_NAMES_MAX):
                 break
-            nodes.append(_row(name, children[name]))
+            row = _row(name, children[name])
+            if row["count"] and not _can_list(readable, path.rstrip(b"/") + b"/" + name):
+                row["count"] = 0
+            nodes.append(row)
         offset += 1
     following = offset if offset < len(children) else None
     return {"nodes": nodes, "next": following, "is_sorted": is_sorted}
@@ -105,6 +112,10 @@ def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
 
 def _inside(path: bytes) -> bytes:
     return KEYS_ROOT + path.rstrip(b"/")
+
+
+def _can_list(readable: Patterns, path: bytes) -> bool:
+    return any(readable.match(form, is_recursive=False) for form in (path + b"/", path))
 
 
 def _row(name: bytes, node: Node) -> Document:
