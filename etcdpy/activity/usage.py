@@ -38,7 +38,7 @@ HISTORY_MAX: Final = 300
 LARGE_BYTES: Final = 16 * 1024
 
 #: The number of samples per interval that the gaps aim for, of requests and of events each.
-_SAMPLES_PER_TICK: Final = 128
+_SAMPLES_PER_TICK: Final = 96
 #: A client's first requests in an interval are all samples, up to a total for all clients, so that
 #: quiet clients are still counted exactly next to a busy one.
 _EXACT_PER_ACCOUNT: Final = 8
@@ -292,10 +292,15 @@ class WatchUsage:
 
     def count(self, size_bytes: int) -> None:
         """Count bytes that were sent to the watcher."""
-        usage = self.usage
-        usage.event_bytes_left -= size_bytes
-        if usage.event_bytes_left < 0:
-            usage.sample_event(cast(Client, self._by_client.key), cast(Prefix, self._by_prefix.key))
+        self.usage.event_bytes_left -= size_bytes
+        if self.usage.event_bytes_left < 0:
+            self.sample()
+
+    def sample(self) -> None:
+        """Count the watcher's event that has made `usage.event_bytes_left` negative."""
+        self.usage.sample_event(
+            cast(Client, self._by_client.key), cast(Prefix, self._by_prefix.key)
+        )
 
     def close(self) -> None:
         """Stop counting the watcher as open. Call this once."""

@@ -14,11 +14,12 @@ from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from etcdpy.activity.prefixes import Prefix
 from etcdpy.activity.usage import Usage
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.hpack import literal
 from etcdpy.pb import rpc_pb2 as rpc
-from tests.activity.metered import MeteredCaller, connect_v2
+from tests.activity.metered import ME, MeteredCaller, connect_v2
 from tests.http.backend import TreeBackend
 from tests.http.measure import GET, PUT, VALUE
 
@@ -84,7 +85,9 @@ async def serve(case: str, has_accounting: bool) -> None:
             metrics.request_meter = metrics.part_meter = metrics.end_meter = None
         run = v3_requests(case, caller)
     run(WATCHERS)
-    usage.current.requests = PER_TICK  # sample as after a whole tick, which is slow to run
+    # Sample as after a whole tick, which is slow to run.
+    usage.current.requests = PER_TICK
+    usage.open_watch(ME, Prefix("v3", b"")).count(PER_TICK * len(VALUE))
     usage.tick(0)
     os.getppid()
     run(PER_TICK)

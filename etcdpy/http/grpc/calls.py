@@ -215,8 +215,12 @@ class Call:
         """Send one message of a response stream."""
         if self.is_over or self._ending is not None:
             return
-        size = len(message)
-        self._begin_message(size)
+        size = self.response_bytes = len(message)
+        self.metrics.sent += 1
+        if self.metrics.part_meter is not None:
+            self.metrics.part_meter.count_part(self, size)
+        if not self.is_begun:  # saves a call for each watch event
+            self.begin()
         if size < _SHORT_MAX and self.head.has_default_headers and self._reserve_window(size + 5):
             self.sender.put(b"".join([_DATA[size], self.stream, _PREFIXES[size], message]))
             return
@@ -230,19 +234,15 @@ class Call:
         """Send one message of `size` bytes, drawn from `parts` as the client reads it."""
         if self.is_over or self._ending is not None:
             return
-        self._begin_message(size)
+        self.metrics.sent += 1
+        if self.metrics.part_meter is not None:
+            self.metrics.part_meter.count_part(self, size)
+        self.begin()
+        self.response_bytes = size
         self._enqueue(b"\x00" + size.to_bytes(4, "big"))
         assert self._send_queue is not None
         self._send_queue.add_parts(size, parts)
         self.waiting_bytes += size
-
-    def _begin_message(self, size: int) -> None:
-        self.metrics.sent += 1
-        self.response_bytes = size
-        if self.metrics.part_meter is not None:
-            self.metrics.part_meter.count_part(self, size)
-        if not self.is_begun:
-            self.begin()
 
     def begin(self) -> None:
         """Send the response headers, unless they have been sent."""

@@ -199,12 +199,15 @@ class Subscription:
         batch, memory = delivery.batch, self._blocked.memory
         if delivery.size_bytes <= PIECE_BYTES:
             self._metrics.events_count += len(batch.events)
-            # Every event passes here, so this saves a call to `send`.
+            # `send` and `WatchUsage.count` are inlined; see `tests.activity.measure`.
             self._call.send(
                 self._context.headers.at(batch.revision) + self.id_field + delivery.body
             )
             if self._usage is not None:
-                self._usage.count(delivery.size_bytes)
+                usage = self._usage.usage
+                usage.event_bytes_left -= delivery.size_bytes
+                if usage.event_bytes_left < 0:
+                    self._usage.sample()
             if self._call.waiting_bytes:
                 memory.charge_copied_response(delivery.size_bytes)
             return
