@@ -123,12 +123,15 @@ def main() -> None:
         busy_cluster() as cluster,
     ):
         browser = playwright.chromium.connect_over_cdp(devtools_url)
-        page = browser.new_page(viewport=DESKTOP, device_scale_factor=1.5)
+        page = browser.new_page(viewport=DESKTOP, device_scale_factor=4 / 3)
         page.goto(f"{cluster.client_urls[0]}/ui/")
         page.get_by_label("User name").fill("root")
         page.get_by_label("Password").fill("root")
         time.sleep(LOAD_S)  # before the login, so that drawing does not compete for the CPU
-        page.keyboard.press("Enter")
+        with page.expect_request(lambda request: "/api/report" in request.url):
+            page.keyboard.press("Enter")
+        # A hidden tab stops polling, so the picture does not show the delays that drawing causes.
+        page.evaluate("Object.defineProperty(document, 'hidden', { value: true }) && null")
         page.get_by_role("heading", name="The cluster is healthy").wait_for()
         page.wait_for_timeout(200)  # lets the charts adapt to their final size
         page.screenshot(path=TARGET, full_page=True, animations="disabled")
