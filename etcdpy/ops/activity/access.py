@@ -66,10 +66,7 @@ class V2Access(NamedTuple):
 
     def can_read(self, prefix: bytes) -> bool:
         """Return whether the caller may list every key that starts with `prefix`."""
-        if self.sees_all:
-            return True
-        is_hidden = b"/_" in prefix  # no listing reveals such a directory
-        return not is_hidden and any(
+        return self.sees_all or any(
             role.allow(prefix, is_write=False, is_recursive=True) for role in self.roles
         )
 
@@ -83,7 +80,11 @@ class Viewer(NamedTuple):
 
     def can_see_prefix(self, api: str, path: bytes) -> bool:
         """Return whether the caller may see a prefix of an API."""
-        return (self.v2 if api == V2 else self.v3).can_read(path)
+        if api != V2:
+            return self.v3.can_read(path)
+        if b"/_" in path:  # no listing reveals such a directory
+            return self.v2.sees_all and (self.v2.has_auth or self.is_operator)
+        return self.v2.can_read(path)
 
     def can_see_client(self, kind: str, name: bytes, api: str) -> bool:
         """Return whether the caller may see a client. Only a user has an `api`."""

@@ -82,7 +82,7 @@ def test_an_alarm_or_a_missing_leader_makes_a_member_unhealthy():
     [
         (Viewer(), "bob ann vic ann ::1 cn vic bob", "/s/ /a/ /a/x/ / /s/ /a/ /a/_h/ /b/"),
         (Viewer(V3_ROOT), "bob ann vic ann ::1 cn vic bob", "/s/ /a/ /a/x/ / /s/ /a/ /a/_h/ /b/"),
-        (Viewer(ANN), "ann vic ann", "/a/ /a/x/ /s/ /a/ /a/_h/ /b/"),
+        (Viewer(ANN), "ann vic ann", "/a/ /a/x/ /s/ /a/ /b/"),
         (Viewer(v2=V2_GUEST), "bob ann ::1 cn bob", "/s/ /a/ /a/x/ / /a/"),
         (Viewer(V3_ROOT, V2_GUEST), "bob ann ::1 cn bob", "/s/ /a/ /a/x/ / /a/"),
         (Viewer(ANN, V2_ROOT), "ann vic ann ::1 cn vic", "/a/ /a/x/ /s/ /a/ /a/_h/ /b/"),

@@ -5,6 +5,7 @@ import json
 from contextlib import closing
 
 from etcdpy.base.grpc_codes import Code
+from etcdpy.ops.activity.access import V3Access, Viewer
 from etcdpy.pb.snapshot_v2 import v2_metadata
 from etcdpy.testing import Etcd
 from tests.ctl.here import run
@@ -49,6 +50,13 @@ def check_rows(url, make_requests, expected, **credentials):
 def top(url, *words):
     code, out, err = run(["top", "-w", "json", *words], {"ETCDCTL_ENDPOINTS": url}, b"", "/")
     return json.loads(out)["v2_user"] if code == 0 else err.decode()
+
+
+def test_only_an_operator_sees_the_hidden_directories_of_an_open_v2_api():
+    ann = Viewer(V3Access(has_auth=True, user=b"ann", sees_all=False))
+    assert ann.can_see_prefix("v2", b"/app/")
+    assert not ann.can_see_prefix("v2", b"/app/_secret/")
+    assert Viewer().can_see_prefix("v2", b"/app/_secret/")
 
 
 def test_with_v3_authentication_and_then_with_both():
