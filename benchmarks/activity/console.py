@@ -81,8 +81,10 @@ def measure(bench: Bench) -> None:
             bench.record(f"{2 * half:,} keys: {view.name}", "ms to view", Kind.ETCDPY, took_ms)
         _measure_idle(bench, pages, server)
         with bench.prepared(Kind.ETCDPY, "--enable-console") as twin:
+            server.stop()  # both then start from the same files, and so with the same memory
             shutil.copytree(server.data_dir, twin.data_dir)
-            twin.start(DEADLINE_S).wait_until_idle(bench.quiet_s)
+            for member in (server, twin):
+                member.start(DEADLINE_S).wait_until_idle(bench.quiet_s)
             _measure_under_load(bench, pages, server, twin, half)
         if pages.problems:
             raise ServerError("\n".join(pages.problems))
