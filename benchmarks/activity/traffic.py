@@ -24,7 +24,7 @@ from tests.harness.process import Member, ServerError, wait_until
 VALUE = b"v" * 256
 OTHER_COUNT = 49
 #: The address of the hammer sorts after the others, so a tie does not put it first.
-HAMMER_ADDRESS, HAMMER_PREFIX = "127.0.9.1", "/work/queue/"
+HAMMER_ADDRESS, HAMMER_PREFIX = "127.0.9.1", "/jobs/queue/"
 HAMMER_CONNECTIONS = 64
 #: A real hammer runs on another machine, so this one must not take the CPU from the others.
 HAMMER_NICENESS = 10
