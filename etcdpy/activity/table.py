@@ -5,8 +5,8 @@ that has been evicted, because it may have been evicted itself. A key that has m
 1/`ROWS_KEPT` of the total load is therefore in the table, in whatever order the keys arrive. The
 counts of a row are those since it was last added, so they are never too high.
 
-Source: Metwally, Agrawal and El Abbadi, "Efficient Computation of Frequent and Top-k Elements in
-Data Streams".
+Source: https://doi.org/10.1007/978-3-540-30570-5_27 (Metwally, Agrawal and El Abbadi, "Efficient
+Computation of Frequent and Top-k Elements in Data Streams").
 """
 
 from typing import Final

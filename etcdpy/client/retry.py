@@ -144,6 +144,13 @@ class CallRetry:
             if status.code not in (Code.DEADLINE_EXCEEDED, Code.CANCELED):
                 self._balancer.on_response(endpoint, now_s)
             return 0.0 if self._should_reauthenticate(status) else None
+        return self._delay_after_outage_s(endpoint, response, is_new=is_new)
+
+    def _delay_after_outage_s(
+        self, endpoint: str, response: CallResult, *, is_new: bool
+    ) -> float | None:
+        """Fail over, and back off once every endpoint has failed."""
+        status = response.status
         self._cause = f"{endpoint}: {status.text}"
         if status == NO_LEADER and self._prefers_leader and self._is_serializable():
             self._prefers_leader = False

@@ -12,7 +12,7 @@ import pytest
 from tests.harness.optional_names import OPTIONAL
 from tests.style.files import name_of, nodes_of, python_files
 
-#: What Python always defines, and what POSIX.1-2008 (with XSI and IPv6) requires of the system.
+#: What Python always defines, and what POSIX.1-2024 (with XSI and IPv6) requires of the system.
 ALWAYS = {
     "errno": """
         EACCES EAGAIN EBADF EDQUOT EINPROGRESS EINVAL EIO EMFILE ENFILE ENOBUFS ENOMEM ENOSPC
@@ -25,6 +25,7 @@ ALWAYS = {
         PathLike
         SEEK_END _exit chmod close cpu_count devnull dup dup2 environ environb fdopen fsdecode
         fsencode fstat fsync ftruncate getpgrp getpid getppid isatty kill listdir lstat mkdir open
+        get_terminal_size pathsep
         path pipe pread pwrite read register_at_fork rename replace rmdir sched_yield set_blocking
         stat statvfs strerror sync sysconf tcgetpgrp uname unlink urandom write
     """,
@@ -32,6 +33,7 @@ ALWAYS = {
     "select": "PIPE_BUF POLLIN POLLNVAL POLLOUT poll select",
     "signal": """
         SIGCHLD SIGHUP SIGINT SIGKILL SIGPIPE SIGQUIT SIGTERM SIGUSR1 SIG_DFL SIG_IGN SIG_SETMASK
+        SIGALRM SIGCONT SIGTSTP SIGUSR2 SIGWINCH
         SIG_UNBLOCK Signals getsignal pthread_sigmask raise_signal set_wakeup_fd signal strsignal
     """,
     "socket": """

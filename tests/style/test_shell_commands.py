@@ -26,13 +26,16 @@ from etcdpy.settings.config import Config
 from tests.style.files import ROOT, name_of, prose_files
 
 _BLOCK = re.compile(r"^```sh\n(.*?)^```", re.MULTILINE | re.DOTALL)
+#: An argument in single quotes, which may span lines.
+_QUOTED = re.compile(r"(?<= )'[^']*'")
 _SUBCOMMANDS = {"gateway": gateway.COMMAND, "grpc-proxy": grpc_proxy_command.COMMAND}
 
 
 def commands(block: str) -> Iterator[tuple[list[str], bool]]:
     """Yield the words of each line, and whether `ETCDCTL_API=2` is in effect for it."""
     exported = ""
-    for line in block.replace("\\\n", " ").splitlines():
+    joined = _QUOTED.sub(lambda found: found[0].replace("\n", " "), block)
+    for line in joined.replace("\\\n", " ").splitlines():
         match shlex.split(line, comments=True):
             case ["export", setting] if setting.startswith("ETCDCTL_API="):
                 exported = setting

@@ -34,6 +34,7 @@ class Client:
         self.is_writing_paused = self.is_half_closed = False
         self.server = self
         self.cors = b""
+        self.on_response = None
         self.unwatched: list[Watcher] = []
         fields = read_fields(b"\r\n", is_http10=False, needs_host=False)
         self.exchange = Exchange(
