@@ -12,9 +12,11 @@ from urllib.parse import unquote_to_bytes
 
 from etcdpy.activity.audit import fields, reasons
 from etcdpy.activity.audit.log import AuditLog
+from etcdpy.activity.origin import Origin
 from etcdpy.http.exchange import Exchange
 from etcdpy.v2 import keys
 from etcdpy.v2.audit.keys import METHODS
+from etcdpy.v2.auth.access import read_basic
 
 _READS: Final = ("GET", "HEAD", "OPTIONS")
 #: The console serves both APIs below this path.
@@ -84,6 +86,18 @@ class RouteAudit:
             self._log.add_change(self._describe(exchange, path, is_done=True) + added + fields.OK)
         elif is_change and not 300 <= status < 400:
             self._record_unknown(exchange, path, status)
+
+    def record_wrong_password(self, origin: Origin, authorization: bytes) -> None:
+        """Record wrong v2 credentials, which the response to their request does not show."""
+        reason = reasons.UNAUTHENTICATED
+        if not self._log.admit_rejection(reason):
+            return
+        body = fields.client(origin) + fields.operation(b"v2", b"Authenticate")
+        credentials = read_basic(authorization)
+        name = b"" if credentials is None else credentials.name.encode("utf-8", "surrogateescape")
+        if name and self._identities.is_v2_user(name):  # any other name may be a password
+            body += fields.text(b"target_user", name)
+        self._log.add_rejection(reason, body + fields.rejected(reason, _PHRASES[401]))
 
     def _record_rejection(self, exchange: Exchange, path: bytes, status: int) -> None:
         reason = _REASONS.get(status, reasons.INVALID)

@@ -17,6 +17,7 @@ from etcdpy.testing import Etcd, EtcdCluster
 from tests.activity.audit.rig import SECRET, Audited, b64, basic, brief, read_lines
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import Launcher, wait_until
+from tests.ops.activity import reports
 from tests.style.files import ROOT
 
 pytest_plugins = ("tests.harness.plugin",)
@@ -131,6 +132,27 @@ def test_v2_rejections_name_only_users_that_exist(audited: Audited) -> None:
         ("root", "invalid"),
         ("bob", "permission_denied"),
     ]
+
+
+def test_a_wrong_v2_password_for_the_report_is_recorded(tmp_path: Path) -> None:
+    with Etcd(audit_log=tmp_path / "audit.log", enable_console=True) as server:
+        url = server.client_url
+        audited = Audited(url, tmp_path / "audit.log")
+        reports.fetch(url, v2_user=(b"root", b"ignored without authentication"))
+        audited.enable_v2_auth()
+        assert [line["operation"] for line in audited.take()] == ["UserSet", "AuthEnable"]
+        for name, password in (("root", SECRET), ("root", "wrong"), (SECRET, SECRET)):
+            reports.fetch(url, v2_user=(name.encode(), password.encode()))
+            headers = {"X-Etcdpy-Console": "1", "X-Etcdpy-V2-Authorization": basic(name, password)}
+            with closing(HTTPConnection(audited.address, timeout=30)) as connection:
+                connection.request("GET", "/ui/api/report", headers=headers)
+                assert connection.getresponse().status == 200
+        reports.fetch(url)
+        lines = audited.take()
+    assert [line.get("target_user") for line in lines] == ["root", "root", None, None]
+    assert {(one["client"], one["api"], one["operation"], one["reason"]) for one in lines} == {
+        ("127.0.0.1", "v2", "Authenticate", "unauthenticated")
+    }
 
 
 def test_v3_rejections_name_only_users_that_exist(tmp_path: Path) -> None:
