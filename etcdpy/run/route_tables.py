@@ -22,7 +22,7 @@ _FOR_CLIENTS = {
     **_FOR_METRICS,
     b"/version": Route(ops.get_version, b"GET"),
     b"/debug/vars": Route(ops.get_vars, b"GET"),
-    ops.LOG_LEVEL_PATH: Route(ops.put_log_level, b"PUT"),
+    ops.LOG_LEVEL_PATH: Route(ops.put_log_level, b"PUT", is_metered=True),
     b"/v2/machines": Route(members.get_machines, b"GET,HEAD"),
     b"/v2/stats/self": Route(stats.get_self, b"GET"),
     b"/v2/stats/leader": Route(stats.get_leader, b"GET"),
@@ -37,7 +37,7 @@ _CLIENT_SUBTREES = {
     auth.ROLES_PATH: Route(auth.serve_roles, b""),
 }
 _GATEWAY = {prefix: Route(ExchangeRoute.GATEWAY, b"") for prefix in GATEWAY_PREFIXES}
-_DISCOVERY = {discovery_service.PATH: Route(discovery_service.make_token, b"GET")}
+_DISCOVERY = {discovery_service.PATH: Route(discovery_service.make_token, b"GET", is_metered=True)}
 _FOR_PEERS = {
     b"/version": Route(ops.get_peer_version, b"GET"),
     b"/members": Route(members.get_peer_members, b"GET"),

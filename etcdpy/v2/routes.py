@@ -39,6 +39,9 @@ class Route(NamedTuple):
 
     handler: Handler | ExchangeRoute
     allowed: bytes
+    #: Whether its requests are counted and limited like those under `/v2/`. A route that checks
+    #: passwords must be, because each check costs a hash.
+    is_metered: bool = False
 
 
 class Match(NamedTuple):

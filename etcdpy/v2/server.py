@@ -145,21 +145,22 @@ class HttpServer(Server):
     def serve_with(self, exchange: Exchange, handler: Handler) -> None:
         """Handle a request outside the routing table, counted and limited like a v2 request."""
         if self._is_within_limit(exchange):
-            self.spawn(exchange, self._handle(exchange, handler))
+            self.spawn(exchange, self._handle(exchange, handler, is_metered=True))
 
     def _dispatch(self, exchange: Exchange, match: Match | Response) -> None:
         if isinstance(match, Response):
             exchange.respond(match)
             return
         exchange.path, exchange.query = match.path, match.raw_query
-        if match.path.startswith(API_PREFIX) and not self._is_within_limit(exchange):
+        is_metered = match.route.is_metered or match.path.startswith(API_PREFIX)
+        if is_metered and not self._is_within_limit(exchange):
             return
         handler = match.route.handler
         if handler is ExchangeRoute.KEYS_API:
             assert self._keys_api is not None
             self._keys_api.serve(exchange)
         elif not isinstance(handler, ExchangeRoute):
-            self.spawn(exchange, self._handle(exchange, handler))
+            self.spawn(exchange, self._handle(exchange, handler, is_metered=is_metered))
         elif handler in self._others:
             self.spawn(exchange, self._others[handler].serve(exchange))
         else:
@@ -186,9 +187,9 @@ class HttpServer(Server):
         """Return whether to serve a v2 request; one that is over its client's limit is rejected."""
         return self._metering is None or self._metering.admit(exchange)
 
-    async def _handle(self, exchange: Exchange, handler: Handler) -> None:
+    async def _handle(self, exchange: Exchange, handler: Handler, *, is_metered: bool) -> None:
         response = await handler(self._backend, exchange)
-        if self._metering is not None and exchange.path.startswith(API_PREFIX):
+        if self._metering is not None and is_metered:
             self._metering.count_response(exchange, response.status, len(response.body))
         exchange.respond(response)
 

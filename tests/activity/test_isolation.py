@@ -44,3 +44,15 @@ def test_the_report_checks_v2_passwords_only_within_the_rate_limit(tmp_path: Pat
         assert get_report(root) == 200
         wait_until(lambda: get_report(basic("root", "wrong")) == 429, 10, "the limit applies")
         assert [get_report(header) for header in (root, "") * 4] == [200] * 8
+
+
+@pytest.mark.parametrize(("method", "path"), [("PUT", "/config/local/log"), ("GET", "/new")])
+def test_routes_outside_v2_check_passwords_only_within_the_rate_limit(
+    tmp_path: Path, method: str, path: str
+) -> None:
+    settings = {"client_rate_limit": 1, "client_rate_burst": 3, "discovery_service": True}
+    with Server(bcrypt_cost=4, **settings) as server:
+        audited, wrong = Audited(server.client_url, tmp_path), basic("root", "wrong")
+        audited.enable_v2_auth()
+        wait_until(lambda: audited.send(method, path, None, wrong)[0] == 429, 10, "a rejection")
+        assert audited.send("GET", "/version")[0] == 200
