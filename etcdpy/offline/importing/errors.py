@@ -1,4 +1,4 @@
-"""The error that ends an import because of its source."""
+"""The errors that end an import because of its source."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -11,6 +11,10 @@ from etcdpy.startup.backup_file import INVALID_BACKUP_ERRORS
 
 class SourceError(FatalError):
     """The source is damaged, incomplete or in use. The message names the file and the place."""
+
+
+class UnknownResultError(ValueError):
+    """A valid request has a result that depends on etcd's patch release, which is not recorded."""
 
 
 class DifferenceError(FatalError):

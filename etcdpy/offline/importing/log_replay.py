@@ -2,6 +2,7 @@
 
 from etcdpy.offline.importing import releases, requests
 from etcdpy.offline.importing.comparison import Change, list_changes
+from etcdpy.offline.importing.errors import UnknownResultError
 from etcdpy.offline.importing.releases import V3_6, Version
 from etcdpy.offline.importing.requests import RaftRequest
 from etcdpy.offline.importing.wal import NORMAL, EtcdLog
@@ -44,7 +45,7 @@ def replay_log(
 def _apply(
     request: RaftRequest, version: Version, replayer: Replayer, index: int, *, is_own: bool
 ) -> None:
-    """Raises: ValueError if the request is invalid, or if etcd's result cannot be known."""
+    """Raises: ValueError if the request is invalid; UnknownResultError."""
     store = replayer.store
     for translated in requests.translate(request):
         command = releases.adapt(store, translated, version, is_own=is_own)
@@ -52,9 +53,9 @@ def _apply(
         if isinstance(error, V3Error) and releases.is_result_unknown(
             store, command, error, version
         ):
-            raise ValueError(
+            raise UnknownResultError(
                 f'some patch releases of etcd accept this request, and others respond "{error}":'
-                " start etcd again, write or delete any key, stop etcd and repeat the import"
+                " start etcd again, write or delete any key, stop etcd and repeat the command"
             )
 
 

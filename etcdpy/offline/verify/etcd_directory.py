@@ -5,7 +5,7 @@ from pathlib import Path
 
 from etcdpy.base.levels import LATEST
 from etcdpy.offline.importing.directory import EtcdDirectory
-from etcdpy.offline.importing.errors import SourceError, reading
+from etcdpy.offline.importing.errors import SourceError, UnknownResultError, reading
 from etcdpy.offline.importing.log_replay import replay_log
 from etcdpy.offline.replay import Replayer
 from etcdpy.offline.verify import snapshot_file
@@ -34,7 +34,7 @@ def check_etcd_directory(member: Path, wal_dir: str, report: Report) -> None:
                     _check_content(directory, report)
     except SourceError as error:
         text = str(error).replace("--source-wal-dir", "--wal-dir")
-        if isinstance(error.__cause__, PermissionError):
+        if isinstance(error.__cause__, PermissionError | UnknownResultError):
             raise CannotCheckError(text) from error
         report.add_problem(text)
 

@@ -13,6 +13,7 @@ from etcdpy.offline.importing import requests
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.offline.importing.etcd_files import message, put, request, save_database, save_directory
 from tests.offline.importing.running import imported, rejected
+from tests.offline.verify.checking import verify
 
 #: Creates root, and alice who may write `a`. The auth revision is then 7.
 AUTH = [
@@ -70,6 +71,13 @@ def test_a_write_is_checked_with_the_user_and_auth_revision_in_its_header(
 def test_a_result_that_depends_on_the_patch_release_is_not_guessed(tmp_path, release, entries):
     error = rejected(save_directory(tmp_path / "old", entries, release), tmp_path / "new")
     assert f"entry {len(entries)}: some patch releases of etcd accept this request" in error
+
+
+def test_verify_does_not_report_such_a_result_as_damage(tmp_path):
+    code, _, errors = verify(save_directory(tmp_path / "old", OLD_REVOKE, "3.5.0"))
+    assert code == 2
+    assert errors.startswith("Error: ")
+    assert f"entry {len(OLD_REVOKE)}: some patch releases of etcd" in errors
 
 
 def test_etcd_3_7_always_checks_nested_transactions(tmp_path):
