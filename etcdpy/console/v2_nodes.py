@@ -23,6 +23,10 @@ PAGE_NAMES_MAX: Final = 1000
 SORTED_NAMES_MAX: Final = 10_000
 #: One request compares at most this many names with a prefix, which takes about 3 ms.
 SCANNED_NAMES_MAX: Final = 50_000
+#: One request counts the entries of directories up to this total, which takes about 3 ms.
+COUNTED_NAMES_MAX: Final = 100_000
+#: Beyond that total, this many entries of each directory are still counted.
+COUNTED_NAMES_MIN: Final = 100
 #: A history ends when its values exceed this size.
 HISTORY_BYTES_MAX: Final = 4 << 20
 HISTORY_VERSIONS_MAX: Final = 100
@@ -44,14 +48,16 @@ def list_page(
     is_sorted = len(children) <= SORTED_NAMES_MAX
     names: Iterable[bytes] = sorted(children) if is_sorted else children
     nodes: list[Document] = []
+    counter = _EntryCounter()
     for name in islice(names, offset, offset + SCANNED_NAMES_MAX):
         if name.startswith(start) and name[:1] != b"_":
             if len(nodes) == min(limit, PAGE_NAMES_MAX):
                 break
-            row = _row(name, children[name])
-            if row["count"] and not _can_list(readable, path.rstrip(b"/") + b"/" + name):
-                row["count"] = 0
-            nodes.append(row)
+            node = children[name]
+            if node.children and not _can_list(readable, path.rstrip(b"/") + b"/" + name):
+                nodes.append({**_row(name, node), "count": 0})
+            else:
+                nodes.append({**_row(name, node), **counter.count(node)})
         offset += 1
     following = offset if offset < len(children) else None
     return {"nodes": nodes, "next": following, "is_sorted": is_sorted}
@@ -62,12 +68,13 @@ def list_roots(tree: Tree, patterns: Sequence[str]) -> Document:
     requested = {pattern.encode().removesuffix(b"*") for pattern in patterns}
     prefixes = {pattern.encode()[:-1] for pattern in patterns if pattern.endswith("/*")}
     rows: dict[bytes, Document] = {}
+    counter = _EntryCounter()
     for path in sorted(requested):
         node = tree.find_node(_inside(path)) if path.startswith(b"/") else None
         is_covered = any(path != prefix and path.startswith(prefix) for prefix in prefixes)
         if node is not None and not is_covered:
             name = path.rstrip(b"/")
-            rows[name] = {**_row(name, node), "readable_as": _text(path)}
+            rows[name] = {**_row(name, node), **counter.count(node), "readable_as": _text(path)}
     return {"nodes": list(rows.values())}
 
 
@@ -119,15 +126,25 @@ def _can_list(readable: Patterns, path: bytes) -> bool:
 
 
 def _row(name: bytes, node: Node) -> Document:
-    count = None if node.children is None else _count_visible(node.children)
-    return {"name": _text(name), "index": str(node.modified_index), "count": count}
+    return {"name": _text(name), "index": str(node.modified_index)}
 
 
-def _count_visible(children: dict[bytes, Node]) -> int:
-    """Count a directory's children. Hidden ones are left out only where that is cheap."""
-    if len(children) > 100:
-        return len(children)
-    return sum(name[:1] != b"_" for name in children)
+class _EntryCounter:
+    """Counts the visible entries of the directories in one response, with limited work."""
+
+    def __init__(self) -> None:
+        self._names_left = COUNTED_NAMES_MAX
+
+    def count(self, node: Node) -> Document:
+        """Return `count`, which is None for a file, and `has_more` if it is only a minimum."""
+        if node.children is None:
+            return {"count": None}
+        names = list(islice(node.children, max(self._names_left, COUNTED_NAMES_MIN)))
+        self._names_left -= len(names)
+        # No name contains a slash. This is several times as fast as testing each name.
+        count = len(names) - (b"/" + b"/".join(names)).count(b"/_")
+        has_more = len(names) < len(node.children)
+        return {"count": count, "has_more": True} if has_more else {"count": count}
 
 
 def _version(node: NodeView, now_ns: int) -> Document:

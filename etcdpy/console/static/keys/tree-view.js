@@ -24,12 +24,13 @@ function labelOf(entry) {
 
 function entryContent({ entry, child }) {
   entry.text ??= labelOf(entry);
+  const count = formatCount(entry.count) + (entry.hasMore ? "+" : "");
   return html`
     <span class="keys-twisty">${entry.isFolder && html`<${Icon} name="right" />`}</span>
     ${entry.isFolder ? html`<${Icon} name="folder" />` : html`<${Icon} d=${FILE_ICON} />`}
     ${entry.text ? html`<${Name} text=${entry.text} />` : html`<em class="muted">(empty name)</em>`}
     ${entry.isFolder && html`
-      <span class="keys-count num">${child?.isLoading ? "…" : formatCount(entry.count)}</span>
+      <span class="keys-count num">${child?.isLoading ? "…" : count}</span>
     `}
     ${highlight(entry.changedMs)}
   `;

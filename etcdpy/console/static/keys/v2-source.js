@@ -29,7 +29,7 @@ function entryOf(directory, node) {
   const label = atob(node.name) + (node.count === null ? "" : "/");
   const path = directory + label;
   if (node.count === null) return { path, label, revision: BigInt(node.index) };
-  return { path, label, isFolder: true, low: path, count: node.count };
+  return { path, label, isFolder: true, low: path, count: node.count, hasMore: node.has_more };
 }
 
 function absolute(path) {
@@ -107,7 +107,7 @@ export const v2Source = {
       }
       if (page.next === null) todo.pop();
       current.offset = page.next;
-      const folders = page.entries.filter((entry) => entry.count).reverse();
+      const folders = page.entries.filter((entry) => entry.count || entry.hasMore).reverse();
       todo.push(...folders.map((entry) => ({ path: entry.low, offset: 0 })));
       const keys = page.entries.filter((entry) => !entry.isFolder);
       return { keys, total: null, isDone: !todo.length };
