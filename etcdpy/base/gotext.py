@@ -1,4 +1,4 @@
-"""Quote text as Go's `%q` does, for messages that must match etcd's."""
+"""Quotes and escapes text as Go's `%q` does, for etcd's messages and for the terminal."""
 
 from collections.abc import Iterable
 
@@ -30,9 +30,19 @@ def go_strings(texts: Iterable[str]) -> str:
     return f"[{' '.join(map(go_quote, texts))}]"
 
 
+def escape_unprintable(text: str, kept: str = "") -> str:
+    r"""Replace unprintable characters with escapes such as `\x1b`, except for those in `kept`."""
+    if text.isprintable():
+        return text
+    return "".join([c if c.isprintable() or c in kept else _escaped(c) for c in text])
+
+
 def _escaped(char: str) -> str:
-    if char in _ESCAPES:
-        return _ESCAPES[char]
+    return _ESCAPES.get(char) or escape_by_number(char)
+
+
+def escape_by_number(char: str) -> str:
+    r"""Return a printable character as it is, and any other as `\xNN`, `\uNNNN` or `\UNNNNNNNN`."""
     if char.isprintable():
         return char
     code = ord(char)

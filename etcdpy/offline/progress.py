@@ -5,22 +5,16 @@ import sys
 import time
 from typing import Final
 
+from etcdpy.base.gotext import escape_unprintable
+from etcdpy.base.sizes import size_text
+
 #: The time between two progress lines.
 INTERVAL_S: Final = 2.0
 
 
 def printable(text: str) -> str:
     """Escape the characters, other than line breaks, that a terminal would not show as text."""
-    return "".join(c if c.isprintable() or c == "\n" else ascii(c)[1:-1] for c in text)
-
-
-def format_size(size_bytes: float) -> str:
-    """Format a size with a decimal unit, as in `12.3 MB`."""
-    for unit in ("B", "kB", "MB", "GB"):
-        if size_bytes < 999.95:
-            return f"{size_bytes:.0f} B" if unit == "B" else f"{size_bytes:.1f} {unit}"
-        size_bytes /= 1000
-    return f"{size_bytes:.1f} TB"
+    return escape_unprintable(text, kept="\n")
 
 
 def say(text: str) -> None:
@@ -57,4 +51,4 @@ class Progress:
             print(printable(f"{self._step}: {text}"), file=sys.stderr, flush=True)
 
     def _format(self, amount: int) -> str:
-        return f"{amount:,} {self._unit}" if self._unit else format_size(amount)
+        return f"{amount:,} {self._unit}" if self._unit else size_text(amount)

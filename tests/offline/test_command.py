@@ -60,7 +60,7 @@ def test_an_error_is_printed_as_text(capsys):
         raise FatalError("key \x1b[2J\udcff is damaged")
 
     assert invoke("do it a", fail) == 1
-    assert capsys.readouterr().err == "Error: key \\x1b[2J\\udcff is damaged\n"
+    assert capsys.readouterr().err == "Error: key \\x1b[2J\\xff is damaged\n"
 
 
 def test_only_a_long_step_reports_progress(capsys, monkeypatch):

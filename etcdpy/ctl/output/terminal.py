@@ -7,7 +7,7 @@ bytes, as they do there.
 import os
 import sys
 
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.gotext import escape_unprintable
 
 
 def is_terminal() -> bool:
@@ -17,12 +17,7 @@ def is_terminal() -> bool:
 
 def escape_text(data: bytes, kept: str = "") -> bytes:
     r"""Replace unprintable characters with escapes such as `\\x1b`, except for those in `kept`."""
-    text = data.decode("utf-8", "surrogateescape")
-    if text.isprintable():
-        return data
-    return "".join(
-        [char if char.isprintable() or char in kept else go_quote(char)[1:-1] for char in text]
-    ).encode()
+    return escape_unprintable(data.decode("utf-8", "surrogateescape"), kept).encode()
 
 
 def printable(text: bytes | str) -> str:

@@ -9,7 +9,7 @@ from etcdpy.offline.importing.directory import EtcdDirectory, find_member_direct
 from etcdpy.offline.importing.errors import SourceError, reading
 from etcdpy.offline.importing.releases import V3_6
 from etcdpy.offline.importing.wal import EtcdLog
-from etcdpy.offline.progress import format_size
+from etcdpy.base.sizes import size_text
 from etcdpy.startup.backup_file import last_revision
 from etcdpy.startup.backup_v2 import read_v2
 from etcdpy.startup.from_backup import check_digest
@@ -58,7 +58,7 @@ class Source:
         leases, users = (sum(1 for _ in database.items(name)) for name in (b"lease", b"authUsers"))
         release = "" if database.version is None else " of etcd {}.{}".format(*database.version)
         return (
-            f"the database {database.path}{release}: {format_size(database.size_bytes)},"
+            f"the database {database.path}{release}: {size_text(database.size_bytes)},"
             f" revision {self.revision}, {count(leases, 'lease')}, {count(users, 'user')}"
         )
 

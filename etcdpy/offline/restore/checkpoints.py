@@ -16,7 +16,8 @@ from etcdpy.mvcc.engine.scanning import read_batches
 from etcdpy.mvcc.engine.version_file import index_name, versions_name
 from etcdpy.mvcc.snapshot.restorer import Restorer
 from etcdpy.mvcc.store import Store
-from etcdpy.offline.progress import Progress, format_size
+from etcdpy.offline.progress import Progress
+from etcdpy.base.sizes import size_text
 from etcdpy.offline.replay import Replayer
 from etcdpy.offline.restore.downloads import download_ahead
 from etcdpy.offline.restore.timelines import Moment
@@ -148,7 +149,7 @@ class CheckpointLoader:
         if free_bytes < needed_bytes:
             raise FatalError(
                 f"no space left for the checkpoint in {folder}: it needs"
-                f" {format_size(needed_bytes)}, and {format_size(free_bytes)} are free"
+                f" {size_text(needed_bytes)}, and {size_text(free_bytes)} are free"
             )
 
     def _write(self, piece: _Piece, content: bytes) -> int:

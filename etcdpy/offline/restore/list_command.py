@@ -8,7 +8,8 @@ from etcdpy.backup.archive import Archive
 from etcdpy.backup.catalog import Catalog
 from etcdpy.backup.opening import open_target
 from etcdpy.offline.command import Command, Flag, Invocation
-from etcdpy.offline.progress import format_size, say
+from etcdpy.offline.progress import say
+from etcdpy.base.sizes import size_text
 from etcdpy.offline.restore.downloads import OBJECT_ERRORS
 from etcdpy.offline.restore.listing import read_catalogs
 from etcdpy.offline.restore.timelines import Moment, first_of, gaps_of, last_of
@@ -57,7 +58,7 @@ def _rows_of(summary: _Summary) -> list[tuple[str, ...]]:
         for first, last, state in spans
     ] or [("no checkpoint", "-", "-", "-")]
     encryption = "unknown" if key_id is None else f"key {key_id.hex()}" if key_id else "none"
-    first_row = (catalog.timeline, *cells[0], format_size(size_bytes), encryption)
+    first_row = (catalog.timeline, *cells[0], size_text(size_bytes), encryption)
     return [first_row, *((catalog.timeline, *row, "", "") for row in cells[1:])]
 
 

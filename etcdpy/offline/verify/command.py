@@ -11,7 +11,8 @@ from etcdpy.backup.objects import is_timeline_id
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.os_errors import reason_of
 from etcdpy.offline.command import Command, Flag, Invocation
-from etcdpy.offline.progress import format_size, printable
+from etcdpy.offline.progress import printable
+from etcdpy.base.sizes import size_text
 from etcdpy.offline.restore.verification import verify_backup
 from etcdpy.offline.verify.data_directory import check_data_directory
 from etcdpy.offline.verify.etcd_directory import check_etcd_directory
@@ -89,7 +90,7 @@ def _check_backup(url: str, key_path: str, report: Report) -> None:
         report.note(warning)
     for problem in verdict.problems:
         report.add_problem(problem)
-    report.show(f"checked: {verdict.object_count} objects, {format_size(verdict.size_bytes)}")
+    report.show(f"checked: {verdict.object_count} objects, {size_text(verdict.size_bytes)}")
 
 
 COMMAND: Final = Command(

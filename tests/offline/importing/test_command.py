@@ -100,7 +100,7 @@ def test_it_says_what_it_copies_and_what_it_has_compared(old, new):
     assert (outcome.code, outcome.err) == (0, "")
     assert outcome.out.splitlines() == [
         f"Copying into {new}:",
-        f"  the database {old}/member/snap/db of etcd 3.5: 24.6 kB, revision 3, 0 leases, 0 users",
+        f"  the database {old}/member/snap/db of etcd 3.5: 25 kB, revision 3, 0 leases, 0 users",
         f"  the log {old}/member/wal: 1 entry after the database, last term 1, last index 3",
         "Compared 3 versions with the source: all are equal.",
         "  v3: 3 keys at revision 4, 0 leases, 0 users, authentication off",

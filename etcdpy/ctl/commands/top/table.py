@@ -4,7 +4,7 @@ import unicodedata
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.gotext import escape_unprintable
 
 #: No name or prefix is this long, even if it is escaped.
 TEXT_LENGTH_MAX: Final = 1024
@@ -30,7 +30,7 @@ def safe_text(text: str) -> str:
 def _safe_character(char: str) -> str:
     if "\ufe00" <= char <= "\ufe0f" or "\ud800" <= char <= "\udfff":
         return f"\\u{ord(char):04x}"
-    return char if char.isprintable() else go_quote(char)[1:-1]
+    return escape_unprintable(char)
 
 
 def width_of(text: str) -> int:

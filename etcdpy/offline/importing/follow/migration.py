@@ -20,7 +20,8 @@ from etcdpy.offline.importing.follow.switch import Switch
 from etcdpy.offline.importing.follow.trigger import Trigger
 from etcdpy.offline.importing.follow.v2_copy import V2Copy, V2Options
 from etcdpy.offline.importing.source import count, describe_v2
-from etcdpy.offline.progress import Progress, format_size, say
+from etcdpy.offline.progress import Progress, say
+from etcdpy.base.sizes import size_text
 from etcdpy.settings.config import Config
 from etcdpy.startup.backup_file import BackupReader
 from etcdpy.startup.new_member import NewMember, open_new_member
@@ -79,7 +80,7 @@ def _announce(source: Source, options: Options) -> V2Copy:
     status, own_status = source.status(), source.find_api_status()
     say(
         f"Source: {'etcd' if own_status is None else 'etcdpy as etcd'} {status.version}, cluster"
-        f" {source.cluster_id:x}, revision {revision}, {format_size(status.dbSize)}"
+        f" {source.cluster_id:x}, revision {revision}, {size_text(status.dbSize)}"
     )
     say(f"v3: will copy {count(key_count, 'key')} with history, and all leases, users and roles")
     v2 = V2Copy(options.access, options.v2, own_status)
