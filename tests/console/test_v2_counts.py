@@ -25,7 +25,9 @@ def list_directories(**sizes: int) -> list[tuple[int, bool]]:
     """Return the counts of directories of these sizes, in which every second entry is hidden."""
     tree, file = Tree(), Node(b"", None, 1)
     for name, size in sizes.items():
-        children = {(b"_%d" if number % 2 == 0 else b"%d_") % number: file for number in range(size)}
+        children = {
+            (b"_%d" if number % 2 == 0 else b"%d_") % number: file for number in range(size)
+        }
         tree.find_node(KEYS_ROOT).children[name.encode()] = Node(b"", children, 1)
     nodes = list_page(tree, b"/", b"", 0, 10, readable=Patterns(["/*"]))["nodes"]
     roots = list_roots(tree, [f"/{name}/*" for name in sizes])["nodes"]

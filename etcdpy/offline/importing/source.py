@@ -4,12 +4,12 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from etcdpy.base.sizes import size_text
 from etcdpy.offline.importing.database import Database, open_database
 from etcdpy.offline.importing.directory import EtcdDirectory, find_member_directory
 from etcdpy.offline.importing.errors import SourceError, reading
 from etcdpy.offline.importing.releases import V3_6
 from etcdpy.offline.importing.wal import EtcdLog
-from etcdpy.base.sizes import size_text
 from etcdpy.startup.backup_file import last_revision
 from etcdpy.startup.backup_v2 import read_v2
 from etcdpy.startup.from_backup import check_digest

@@ -10,6 +10,7 @@ from etcdpy.backup.archive import Archive, DamagedObjectError
 from etcdpy.backup.objects import CHUNK_BYTES, Checkpoint, CheckpointInfo, StoredFile
 from etcdpy.base.errors import ConfigError, ContentError, FatalError
 from etcdpy.base.levels import LATEST
+from etcdpy.base.sizes import size_text
 from etcdpy.mvcc import machine as keys_machine
 from etcdpy.mvcc.engine.core import Engine
 from etcdpy.mvcc.engine.scanning import read_batches
@@ -17,7 +18,6 @@ from etcdpy.mvcc.engine.version_file import index_name, versions_name
 from etcdpy.mvcc.snapshot.restorer import Restorer
 from etcdpy.mvcc.store import Store
 from etcdpy.offline.progress import Progress
-from etcdpy.base.sizes import size_text
 from etcdpy.offline.replay import Replayer
 from etcdpy.offline.restore.downloads import download_ahead
 from etcdpy.offline.restore.timelines import Moment

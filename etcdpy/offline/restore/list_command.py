@@ -7,9 +7,9 @@ from etcdpy.backup import objects
 from etcdpy.backup.archive import Archive
 from etcdpy.backup.catalog import Catalog
 from etcdpy.backup.opening import open_target
+from etcdpy.base.sizes import size_text
 from etcdpy.offline.command import Command, Flag, Invocation
 from etcdpy.offline.progress import say
-from etcdpy.base.sizes import size_text
 from etcdpy.offline.restore.downloads import OBJECT_ERRORS
 from etcdpy.offline.restore.listing import read_catalogs
 from etcdpy.offline.restore.timelines import Moment, first_of, gaps_of, last_of

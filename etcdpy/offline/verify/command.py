@@ -10,9 +10,9 @@ from etcdpy.backup.envelope import read_key_file
 from etcdpy.backup.objects import is_timeline_id
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.os_errors import reason_of
+from etcdpy.base.sizes import size_text
 from etcdpy.offline.command import Command, Flag, Invocation
 from etcdpy.offline.progress import printable
-from etcdpy.base.sizes import size_text
 from etcdpy.offline.restore.verification import verify_backup
 from etcdpy.offline.verify.data_directory import check_data_directory
 from etcdpy.offline.verify.etcd_directory import check_etcd_directory

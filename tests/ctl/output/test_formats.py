@@ -2,8 +2,8 @@
 
 import pytest
 
-from etcdpy.ctl.output.formats import table, to_json
 from etcdpy.base.sizes import size_text
+from etcdpy.ctl.output.formats import table, to_json
 from etcdpy.ctl.parsing.quoting import split_words
 from etcdpy.pb.messages.kv import KeyValue, PutResponse, ResponseOp
 

@@ -3,13 +3,13 @@
 import os
 from collections.abc import Iterator
 
+from etcdpy.base.sizes import size_text
 from etcdpy.ctl.client.connection import Client
 from etcdpy.ctl.client.pages import fetch_range, pages
 from etcdpy.ctl.client.prefixes import directory_in
 from etcdpy.ctl.commands.kv.keys import range_fields
 from etcdpy.ctl.errors import ArgumentsError
 from etcdpy.ctl.invocation import Invocation
-from etcdpy.base.sizes import size_text
 from etcdpy.ctl.output.rows import Row, show_rows, text_for
 from etcdpy.pb.interval import prefix_end
 from etcdpy.pb.requests import RangeRequest

@@ -11,10 +11,10 @@ from typing import Final, NamedTuple
 
 from etcdpy.base.durations import format_duration
 from etcdpy.base.gotext import go_quote
+from etcdpy.base.sizes import size_text
 from etcdpy.ctl.errors import CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.formats import Lines, header_fields, table, to_json
-from etcdpy.base.sizes import size_text
 from etcdpy.pb.errors import PERMISSION_DENIED
 from etcdpy.pb.messages.cluster import MemberListRequest, MemberListResponse
 from etcdpy.pb.messages.kv import RangeResponse

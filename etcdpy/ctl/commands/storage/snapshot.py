@@ -17,13 +17,13 @@ from etcdpy.base.durability import fsync
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.grpc_codes import Code
 from etcdpy.base.os_errors import reason_of
+from etcdpy.base.sizes import size_text
 from etcdpy.ctl.client.api_status import warn_of_omitted_v2_data
 from etcdpy.ctl.commands.storage.file_lock import shared_lock
 from etcdpy.ctl.commands.timeouts import stream_responses
 from etcdpy.ctl.errors import INTERRUPTED, ArgumentsError, CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.formats import table
-from etcdpy.base.sizes import size_text
 from etcdpy.ctl.output.progress import Progress
 from etcdpy.pb.messages.maintenance import SnapshotResponse
 from etcdpy.pb.snapshot_v2 import V2Content, content_of, v2_metadata

@@ -4,9 +4,9 @@ from collections.abc import Callable, Sequence
 from enum import Enum
 from typing import Final, NamedTuple
 
+from etcdpy.base.sizes import size_text
 from etcdpy.ctl.commands.top.source import Document
 from etcdpy.ctl.commands.top.table import Column, lay_out, safe_text
-from etcdpy.base.sizes import size_text
 
 #: Larger numbers cannot come from a member, and would not convert to a float.
 _NUMBER_MAX: Final = 2**64

@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 
 from etcdpy.base.collector import gc_paused
 from etcdpy.base.errors import ConfigError
+from etcdpy.base.sizes import size_text
 from etcdpy.mvcc.alarms import Alarms, format_alarm
 from etcdpy.mvcc.engine.core import Engine
 from etcdpy.offline.importing.errors import SourceError
@@ -21,7 +22,6 @@ from etcdpy.offline.importing.follow.trigger import Trigger
 from etcdpy.offline.importing.follow.v2_copy import V2Copy, V2Options
 from etcdpy.offline.importing.source import count, describe_v2
 from etcdpy.offline.progress import Progress, say
-from etcdpy.base.sizes import size_text
 from etcdpy.settings.config import Config
 from etcdpy.startup.backup_file import BackupReader
 from etcdpy.startup.new_member import NewMember, open_new_member
