@@ -73,7 +73,8 @@ def test_long_folders_are_read_and_rendered_in_pages(etcd: Etcd, page: Page) -> 
     page.locator(".is-earlier").click()
     expect(page.locator(".is-key").first).to_have_text("000200")
     bodies = [json.loads(request.post_data or "") for request in ranges]
-    assert all(body["keys_only"] and 0 < body["limit"] <= 200 for body in bodies)
+    listings = [body for body in bodies if not body.get("count_only")]
+    assert all(body["keys_only"] and 0 < body["limit"] <= 200 for body in listings)
 
     keys.click("Contains")
     keys.search.fill("B/05499")
@@ -90,6 +91,40 @@ def test_long_folders_are_read_and_rendered_in_pages(etcd: Etcd, page: Page) -> 
     page.unroute("**/kv/range")
     expect(page.get_by_role("button", name="Continue")).to_be_visible()
     expect(progress).to_have_text("0 found in the first 2,000 of 110,000 keys")
+
+
+@pytest.mark.parametrize("is_numbered", [True, False])
+def test_large_folders_do_not_cost_a_request_each(
+    etcd: Etcd, page: Page, is_numbered: bool
+) -> None:
+    generator = random.Random(35)
+    names = sorted(
+        b"ns-%02d" % number if is_numbered else generator.randbytes(8).hex().encode()
+        for number in range(100)
+    )
+    fill(etcd, (b"/%s/%03d" % (name, i) for name in names for i in range(210)))
+    page.goto(f"{etcd.client_url}/ui/#/users")
+    requests = record_requests(page, "/v3/kv/")
+    counts = page.evaluate("""async () => {
+        const {v3Source} = await import("./keys/v3-source.js");
+        const {entries} = await v3Source.listPage(v3Source.top("/"), null);
+        return entries.map(entry => [entry.path, entry.count]);
+    }""")
+    assert len(counts) >= 32
+    assert counts == [[f"/{name.decode()}/", 210] for name in names[: len(counts)]]
+    assert len(requests) <= 14
+
+
+def test_a_view_that_is_too_large_to_keep_current_says_so(etcd: Etcd, page: Page) -> None:
+    fill(etcd, (b"%04d" % number for number in range(1000)))
+    keys = KeysPage(page, etcd).open()
+    for number in range(1, 5):
+        expect(keys.row(f"{number * 200 - 1:04}")).to_be_attached()
+        page.locator(".is-more").click()
+    for _ in range(5):
+        etcd.client.put("0000", "")
+        page.wait_for_event("request", lambda request: request.post_data == "{}")
+    expect(page.locator(".keys-live")).to_have_attribute("data-mode", "slow")
 
 
 def test_v2_is_searched_and_listed_in_pages(etcd: Etcd, page: Page) -> None:

@@ -35,6 +35,18 @@ def test_our_scripts_never_turn_text_into_markup_or_code() -> None:
     assert [path.name for path in scripts if sinks.search(path.read_text())] == []
 
 
+def test_the_page_preloads_exactly_the_modules_that_it_starts_with() -> None:
+    imported, unread = set(), [STATIC / "main.js"]
+    while unread:
+        module = unread.pop()
+        names = re.findall(r'from "(\.[^"]+)"', module.read_text())
+        found = {(module.parent / name).resolve() for name in names}
+        unread += found - imported
+        imported |= found
+    preloaded = re.findall(r'"modulepreload" href="(.+?)"', (STATIC / "index.html").read_text())
+    assert {(STATIC / name).resolve() for name in preloaded} == imported
+
+
 def luminance(color: str) -> float:
     channels = [byte / 255 for byte in bytes.fromhex(color)]
     red, green, blue = (

@@ -28,7 +28,8 @@ export async function callV3(path, json) {
   totalMs += REQUEST_MS;
   const response = await v3(path, json);
   const { kvs = [], responses = [] } = response;
-  totalMs += (kvs.length + 4 * responses.length) * V3_ROW_MS;
+  const rows = responses.reduce((sum, each) => sum + (each.response_range?.kvs?.length ?? 0), 0);
+  totalMs += (kvs.length + rows + 4 * responses.length) * V3_ROW_MS;
   totalMs += (kvs[0]?.value?.length ?? 0) / VALUE_BYTES_PER_MS;
   return response;
 }

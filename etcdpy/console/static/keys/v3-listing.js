@@ -2,18 +2,24 @@
 //
 // A span is the keys in [low, high), where a `high` of null means no limit. An entry is a row of
 // the tree: {path, label, revision} for a key, and {path, label, isFolder, low, high, count} for a
-// folder.
+// folder. A gap is a span of a folder that has not been read yet: {isGap, low, high, limit, after},
+// where `after` is the path of an earlier row.
 
 import { folderOf, prefixEnd } from "./bytes.js";
 import { INVALID_ARGUMENT, callV3, v3UserName } from "./transport.js";
 
 export const PAGE_ROWS = 200;
-// Skipping a large folder takes a round trip, so a page of large folders ends after a screenful.
+// Skipping a large folder takes several reads, so a page of large folders ends after a screenful.
+const PAGE_SKIPPED_MAX = 32;
 const PAGE_REQUESTS_MAX = 32;
-// Reading through a folder of this many keys costs about as much as a request that skips it.
+// Reading through a folder of this many keys costs about as much as skipping it.
 const SMALL_FOLDER_KEYS = 32;
 const SKIPPING_LIMIT = 4;
-const COUNTS_PER_TXN = 100;
+// The gap after a large folder is split this many times, which is enough for all decimal digits.
+const GAP_SPLITS = 9;
+// One request reads gaps until their limits add up to this many keys.
+const REQUEST_KEYS = 160;
+const RANGES_PER_TXN = 100;
 const SCAN_STEP_KEYS = 2000;
 
 export function spanOf(prefix) {
@@ -28,77 +34,131 @@ function folder(path, label, span = spanOf(path)) {
   return { path, label, isFolder: true, ...span, count: null };
 }
 
-async function readKeys(span, limit) {
-  const request = { ...rangeOf(span), limit, keys_only: true, serializable: true };
-  const { kvs = [], count = 0, more = false } = await callV3("kv/range", request);
-  const keys = kvs.map((kv) => ({ path: atob(kv.key), revision: BigInt(kv.mod_revision) }));
-  return { keys, count: Number(count), more };
+/** Return the responses to range requests, which are sent together. */
+async function readRanges(requests, batchSize = RANGES_PER_TXN) {
+  if (requests.length === 1) return [await callV3("kv/range", requests[0])];
+  const results = [];
+  for (let at = 0; at < requests.length; at += batchSize) {
+    const batch = requests.slice(at, at + batchSize);
+    try {
+      const success = batch.map((request) => ({ request_range: request }));
+      const { responses } = await callV3("kv/txn", { success });
+      results.push(...responses.map((response) => response.response_range));
+    } catch (error) {
+      if (error.code !== INVALID_ARGUMENT || batch.length === 1) throw error;
+      // --max-txn-ops is lower than the default.
+      results.push(...(await readRanges(batch, Math.ceil(batch.length / 4))));
+    }
+  }
+  return results;
+}
+
+/** Return {keys, count, more} for each span, with at most the span's `limit` of keys. */
+async function readKeys(spans) {
+  const requests = spans.map((span) => (
+    { ...rangeOf(span), limit: span.limit, keys_only: true, serializable: true }
+  ));
+  return (await readRanges(requests)).map(({ kvs = [], count = 0, more = false }) => ({
+    keys: kvs.map((kv) => ({ path: atob(kv.key), revision: BigInt(kv.mod_revision) })),
+    count: Number(count),
+    more,
+  }));
 }
 
 /** Set the `count` of each folder. */
-async function countKeys(folders, batchSize = COUNTS_PER_TXN) {
-  for (let at = 0; at < folders.length; at += batchSize) {
-    const batch = folders.slice(at, at + batchSize);
-    const success = batch.map((entry) => ({
-      request_range: { ...rangeOf(entry), count_only: true, serializable: true },
-    }));
-    try {
-      const { responses } = await callV3("kv/txn", { success });
-      batch.forEach((entry, i) => (entry.count = Number(responses[i].response_range.count ?? 0)));
-    } catch (error) {
-      if (error.code !== INVALID_ARGUMENT || batchSize === 1) throw error;
-      await countKeys(batch, Math.ceil(batchSize / 4)); // --max-txn-ops is lower than the default
-    }
-  }
+async function countKeys(folders) {
+  const responses = await readRanges(
+    folders.map((entry) => ({ ...rangeOf(entry), count_only: true, serializable: true })),
+  );
+  folders.forEach((entry, at) => (entry.count = Number(responses[at].count ?? 0)));
 }
 
-/** Add the rows for `keys` to `entries` until the page is full. Return how many keys were used. */
-function addRows(entries, parent, keys) {
+function rowsOf(parent, keys) {
   const start = folderOf(parent.path).length;
-  for (const [used, key] of keys.entries()) {
-    const last = entries.at(-1);
+  const rows = [];
+  for (const key of keys) {
+    const last = rows.at(-1);
     if (last?.isFolder && key.path.startsWith(last.path)) {
       last.count++;
       continue;
     }
-    if (entries.length === PAGE_ROWS) return used;
     const path = key.path.slice(0, key.path.indexOf("/", parent.path.length) + 1);
     const span = path && intersect(spanOf(path), parent);
-    if (path) entries.push({ ...folder(path, path.slice(start), span), count: 1 });
-    else entries.push({ ...key, label: key.path.slice(start) });
+    if (path) rows.push({ ...folder(path, path.slice(start), span), count: 1 });
+    else rows.push({ ...key, label: key.path.slice(start) });
   }
-  return keys.length;
+  return rows;
+}
+
+/**
+ * Guess where the rows after two consecutive ones begin: after "a7/" and "b2/", at "c", "d" and so
+ * on. No guess is inside a folder, and a wrong one only costs reading an empty gap.
+ */
+function guessStarts(previous, path) {
+  let shared = 0;
+  while (previous[shared] === path[shared]) shared++;
+  return Array.from({ length: GAP_SPLITS }, (_, step) => path.charCodeAt(shared) + step + 1)
+    .filter((byte) => byte <= 0xff)
+    .map((byte) => path.slice(0, shared) + String.fromCharCode(byte));
+}
+
+/** Return what replaces a gap that has been read: its first rows, and the gaps that remain. */
+function fillGap(parent, gap, { keys, more }) {
+  const rows = rowsOf(parent, keys);
+  if (!more) return rows;
+  const last = rows.at(-1);
+  if (last.isFolder) last.count = null;
+  const low = last.isFolder ? last.high : `${last.path}\0`;
+  const { high } = gap;
+  if (low === null || (high !== null && low >= high)) return rows;
+  const isDense = rows.length > 2 && keys.length < rows.length * SMALL_FOLDER_KEYS;
+  const previous = rows.at(-2)?.path ?? gap.after;
+  const guesses = isDense || previous === null ? [] : guessStarts(previous, last.path);
+  const starts = [low, ...guesses.filter((at) => at > low && (high === null || at < high))];
+  const shared = { isGap: true, limit: isDense ? PAGE_ROWS : SKIPPING_LIMIT, after: last.path };
+  const gaps = starts.map((start, at) => ({ ...shared, low: start, high: starts[at + 1] ?? high }));
+  return [...rows, ...gaps];
+}
+
+/** Return the gaps that the next request reads. There are none once the page is complete. */
+function nextGaps(items) {
+  const gaps = [];
+  let [rows, skipped, keys] = [0, 0, 0];
+  for (const item of items) {
+    if (rows === PAGE_ROWS || skipped === PAGE_SKIPPED_MAX || keys >= REQUEST_KEYS) break;
+    if (item.isGap) {
+      gaps.push(item);
+      keys += item.limit;
+    } else {
+      rows++;
+      if (item.count === null) skipped++;
+    }
+  }
+  return gaps;
 }
 
 /**
  * Return one page of a folder as {entries, next, total}. `next` is the cursor of the following
  * page or null, and `total` counts the keys from `cursor` on.
+ *
+ * Only a read that starts after a large folder finds the next row. Reading many gaps in each
+ * request avoids one round trip per folder.
  */
 export async function listPage(parent, cursor) {
-  const entries = [];
-  const skipped = [];
-  let low = cursor ?? parent.low;
-  let limit = PAGE_ROWS;
+  const low = cursor ?? parent.low;
+  let items = [{ isGap: true, low, high: parent.high, limit: PAGE_ROWS, after: null }];
   let total = null;
-  let previous = null;
-  for (let step = 0; step < PAGE_REQUESTS_MAX && low !== null; step++) {
-    if (entries.length === PAGE_ROWS) break;
-    const { keys, count, more } = await readKeys({ low, high: parent.high }, limit);
-    const before = entries.length;
-    const isCut = addRows(entries, parent, keys) < keys.length;
-    const last = entries.at(-1);
-    total ??= count;
-    if (more && !isCut && last.isFolder) skipped.push(last);
-    if (!more && !isCut) low = null;
-    else low = last.isFolder ? last.high : `${last.path}\0`;
-    if (low !== null && parent.high !== null && low >= parent.high) low = null;
-    const rows = entries.length - before;
-    const wasSmall = previous && previous.count - count < previous.rows * SMALL_FOLDER_KEYS;
-    limit = rows > 2 || wasSmall ? PAGE_ROWS : SKIPPING_LIMIT;
-    previous = { count, rows };
+  for (let step = 0, gaps; step < PAGE_REQUESTS_MAX && (gaps = nextGaps(items)).length; step++) {
+    const results = await readKeys(gaps);
+    total ??= results[0].count;
+    items = items.flatMap((item) =>
+      gaps.includes(item) ? fillGap(parent, item, results[gaps.indexOf(item)]) : [item],
+    );
   }
-  await countKeys(skipped);
-  return { entries, next: low, total };
+  const end = items.findIndex((item, at) => item.isGap || at === PAGE_ROWS);
+  const entries = end < 0 ? items : items.slice(0, end);
+  await countKeys(entries.filter((entry) => entry.count === null));
+  return { entries, next: end < 0 ? null : (items[end].low ?? items[end].path), total };
 }
 
 /** Return the keys that two spans share, or null if there are none. */
@@ -148,7 +208,7 @@ export async function listRoots(prefix) {
     const span = intersect(readable, spanOf(prefix));
     if (span === null) continue;
     if (span.high === `${span.low}\0`) {
-      const { keys } = await readKeys(span, 1);
+      const [{ keys }] = await readKeys([{ ...span, limit: 1 }]);
       entries.push(...keys.map((key) => ({ ...key, label: key.path })));
     } else {
       entries.push(spanFolder(span));
@@ -175,7 +235,7 @@ export async function startScan() {
   const total = spans.reduce((sum, span) => sum + span.count, 0);
   return async () => {
     if (!spans.length) return { keys: [], total, isDone: true };
-    const { keys, more } = await readKeys(spans[0], SCAN_STEP_KEYS);
+    const [{ keys, more }] = await readKeys([{ ...spans[0], limit: SCAN_STEP_KEYS }]);
     if (more) spans[0].low = `${keys.at(-1).path}\0`;
     else spans.shift();
     return { keys, total, isDone: !spans.length };

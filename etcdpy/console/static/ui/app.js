@@ -2,7 +2,9 @@
 
 import { target } from "../lib/api.js";
 import { useLoad } from "../lib/polling.js";
-import { html, useEffect, useErrorBoundary, useRef, useState } from "../lib/preact.js";
+import {
+  html, useEffect, useErrorBoundary, useLayoutEffect, useRef, useState,
+} from "../lib/preact.js";
 import { useRoute } from "../lib/router.js";
 import { needsLogin, useSession } from "../lib/session.js";
 import { useStore } from "../lib/store.js";
@@ -51,6 +53,10 @@ export function App() {
   const route = findRoute(path);
   const routes = offeredRoutes(info);
   useShortcuts(routes, () => setDialog("shortcuts"));
+  useLayoutEffect(() => {
+    // The page's modules load while the session does. `Page` reports a failure.
+    if (route) loadPage(route).catch(() => {});
+  }, [route]);
   useEffect(() => {
     document.title = [route?.title, info?.name, "etcdpy"].filter(Boolean).join(" · ");
   }, [route, info]);
