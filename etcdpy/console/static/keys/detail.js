@@ -37,7 +37,7 @@ function DeleteDialog({ openKey, onDeleted, onClose }) {
   async function remove() {
     try {
       const { isDone, record } = await openKey.source.remove(openKey.key, base);
-      openKey.update(record);
+      openKey.updateAfterWrite(record);
       if (isDone || !record) return onDeleted();
       const changed = "Not deleted, because another client has changed this key. Delete it anyway?";
       setState({ base: record, problem: changed });
@@ -97,7 +97,7 @@ export function KeyDetail({ openKey, drafts, onWritten, onBack }) {
     onWritten();
   }
   function saved(_, stored) {
-    openKey.update(stored);
+    openKey.updateAfterWrite(stored);
     onWritten();
   }
   function body() {

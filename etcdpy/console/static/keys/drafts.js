@@ -17,10 +17,28 @@ window.addEventListener("beforeunload", (event) => {
   if ([...store.state.drafts.values()].some(isChanged)) event.preventDefault();
 });
 
+function ownerOf(api, user = null) {
+  return JSON.stringify([api, user]);
+}
+
+// A guest often logs in because saving was denied, so the guest's drafts pass to that user.
+session.subscribe((state) => {
+  const drafts = new Map(store.state.drafts);
+  for (const api of ["v2", "v3"].filter((name) => state[name])) {
+    for (const [id, draft] of store.state.drafts) {
+      const adopted = ownerOf(api, state[api].user) + JSON.stringify(draft.key);
+      if (!id.startsWith(ownerOf(api)) || drafts.has(adopted)) continue;
+      drafts.delete(id);
+      drafts.set(adopted, draft);
+    }
+  }
+  store.update({ drafts });
+});
+
 /** Return the current user's drafts for one API, as {all, find, set}. Setting null discards one. */
 export function useDrafts(api) {
   const { drafts } = useStore(store);
-  const owner = JSON.stringify([api, session.state[api]?.user ?? null]);
+  const owner = ownerOf(api, session.state[api]?.user);
   const idOf = (key) => owner + JSON.stringify(key);
   return {
     all: [...drafts].filter(([id]) => id.startsWith(owner)).map(([, draft]) => draft),

@@ -46,12 +46,19 @@ function conflictText({ theirs }, draft, revisionName) {
   return `Another client changed this key at ${where}.`;
 }
 
+/** The second click of a double click must not confirm what the first one has just revealed. */
+function onFirstClick(action) {
+  return (event) => event.detail <= 1 && action();
+}
+
 function Conflict({ conflict, draft, source, onOverwrite }) {
   const { theirs } = conflict;
   const mine = useMemo(() => maybeBytesOf(draft), [draft]);
   return html`
     <${Notice} tone="bad" actions=${html`
-      <${Button} kind="danger" onClick=${onOverwrite}>${theirs ? "Overwrite" : "Create again"}<//>
+      <${Button} kind="danger" onClick=${onFirstClick(onOverwrite)}>
+        ${theirs ? "Overwrite" : "Create again"}
+      <//>
     `}>
       <strong>Not saved.</strong> ${conflictText(conflict, draft, source.revisionName)}
     <//>
@@ -71,7 +78,7 @@ export function Confirm({ title, action, onConfirm, onClose, children }) {
         ${children}
         <div class="row keys-actions">
           <${Button} onClick=${onClose}>Cancel<//>
-          <${Button} kind="danger" onClick=${onConfirm}>${action}<//>
+          <${Button} kind="danger" onClick=${onFirstClick(onConfirm)}>${action}<//>
         </div>
       </div>
     <//>

@@ -23,8 +23,8 @@ const BUSY_MS = 15_000;
 
 /** Something to refresh, with a token bucket of the member's time. */
 class Job {
-  constructor(run) {
-    this.run = run;
+  constructor({ run, needsRetry = () => false }) {
+    Object.assign(this, { run, needsRetry });
     this.revision = null;
     this.creditMs = BURST_MS;
     this.creditedMs = performance.now();
@@ -34,6 +34,7 @@ class Job {
     const now = performance.now();
     this.creditMs = Math.min(BURST_MS, this.creditMs + (now - this.creditedMs) * CORE_SHARE);
     this.creditedMs = now;
+    if (this.needsRetry()) this.revision = null;
     if (revision === this.revision || this.creditMs <= 0 || signal.aborted) return;
     const before = spentMs();
     await this.run(signal);
@@ -45,12 +46,13 @@ class Job {
 
 export class LiveUpdates {
   /**
-   * `refreshers` are async functions, and `targets` returns what to watch as {key, spans}.
+   * `refreshers` are {run, needsRetry}: an async function, and optionally whether to call it
+   * although the revision is unchanged. `targets` returns what to watch as {key, spans}.
    * `onMode` receives "live", "slow" or "offline" after each round.
    */
   constructor(source, refreshers, targets, onMode) {
     Object.assign(this, { source, targets, onMode });
-    this.jobs = refreshers.map((run) => new Job(run));
+    this.jobs = refreshers.map((refresher) => new Job(refresher));
     this.busyUntilMs = 0;
     this.retryWatchMs = 0;
     this.hasPolled = false;
@@ -109,8 +111,9 @@ export class LiveUpdates {
         last = now;
         // The page has just loaded what it shows, so the first round refreshes nothing.
         for (const job of this.hasPolled ? this.jobs : []) await job.runIfDue(now.revision, signal);
+        const isBehind = this.hasPolled && this.jobs.some((job) => job.revision !== now.revision);
         this.hasPolled = true;
-        if (!signal.aborted) this.onMode(this.isBusy ? "slow" : "live");
+        if (!signal.aborted) this.onMode(this.isBusy || isBehind ? "slow" : "live");
       } catch (error) {
         if (error.isDenied) pauseMs = DENIED_RETRY_MS;
         if (!signal.aborted) this.onMode("offline");

@@ -20,19 +20,31 @@ export class OpenKey {
     this.updates = 0;
   }
 
+  /** Whether the last read failed in a way that reading again can resolve. */
+  get needsRetry() {
+    return this.error !== null && this.error.status !== 400;
+  }
+
   async refresh() {
     if (this.error?.isDenied && Date.now() - this.failedMs < DENIED_RETRY_MS) return;
     const updates = this.updates;
     try {
       const record = await this.source.read(this.key, this.record);
-      // A save that finished meanwhile has the newer state.
+      // If another response arrived meanwhile, either of the two can be the newer one.
       if (updates === this.updates) this.update(record);
+      else await this.refresh();
     } catch (error) {
       Object.assign(this, { error, failedMs: Date.now() });
       this.onChange();
       // A rejected key, such as an invalid path in a link, must not stop updates of the tree.
       if (!error.isDenied && error.status !== 400) throw error;
     }
+  }
+
+  /** Show the record that a write returned. A slow response can be older than what is shown. */
+  updateAfterWrite(record) {
+    this.update(record);
+    this.refresh().catch(() => {}); // the next round of updates tries again
   }
 
   update(record) {

@@ -1,6 +1,7 @@
 // The key browser. Its parameters are `api`, `new`, and in base64 `prefix`, `contains` and `key`.
 
 import { html, useEffect, useMemo, useReducer, useRef, useState } from "../lib/preact.js";
+import { useReport } from "../lib/report.js";
 import { href, navigate } from "../lib/router.js";
 import { useSession } from "../lib/session.js";
 import { Badge, Button, Empty, Name, Notice, PageHeader, Segmented } from "../ui/components.js";
@@ -20,6 +21,7 @@ const MODES = {
   live: null,
   slow: { tone: "warn", icon: "clock", text: "Busy cluster: slower updates" },
   offline: { tone: "bad", icon: "bad", text: "Not updating" },
+  leaderless: { tone: "bad", icon: "bad", text: "No leader: this may be out of date" },
 };
 
 /** Return the tree and the open key, and keep both up to date. `mode` is one of `MODES`. */
@@ -39,8 +41,11 @@ function useKeys(source, prefix, key) {
   }, [openKey]);
   useEffect(() => {
     const refreshers = [
-      () => latest.current.openKey?.refresh(),
-      (signal) => latest.current.model.refresh(signal),
+      {
+        run: () => latest.current.openKey?.refresh(),
+        needsRetry: () => latest.current.openKey?.needsRetry,
+      },
+      { run: (signal) => latest.current.model.refresh(signal) },
     ];
     const targets = () => ({
       key: latest.current.openKey?.error ? null : latest.current.openKey?.key,
@@ -54,6 +59,19 @@ function useKeys(source, prefix, key) {
     }).start();
   }, [source]);
   return { model, openKey, mode };
+}
+
+/** Reads come from one member's own copy, which stops changing if the member is cut off. */
+function LiveStatus({ mode: polled }) {
+  const { report } = useReport();
+  const member = report?.members.find(({ id }) => id === report.member_id);
+  const mode = polled !== "offline" && member && !member.leader ? "leaderless" : polled;
+  const status = MODES[mode];
+  return html`
+    <span class="keys-live" data-mode=${mode} role="status">
+      ${status && html`<${Badge} tone=${status.tone} icon=${status.icon}>${status.text}<//>`}
+    </span>
+  `;
 }
 
 function UnsavedNotice({ drafts, linkTo }) {
@@ -130,12 +148,9 @@ export default function KeysPage({ params }) {
   }
   const shown = isNew ? null : (key ?? undefined);
   const unsaved = drafts.all.filter((draft) => draft.key !== shown && isChanged(draft));
-  const status = MODES[mode];
   return html`
     <${PageHeader} title="Keys" subtitle="Browse, watch and edit the data in this cluster.">
-      <span class="keys-live" data-mode=${mode} role="status">
-        ${status && html`<${Badge} tone=${status.tone} icon=${status.icon}>${status.text}<//>`}
-      </span>
+      <${LiveStatus} mode=${mode} />
       ${hasV2 && html`
         <${Segmented} label="API" value=${api} options=${[["v3", "v3"], ["v2", "v2"]]}
           onChange=${(chosen) => navigate("/keys", { api: chosen })} />

@@ -56,14 +56,16 @@ async function listRoots(prefix) {
 async function compareAnd(method, key, condition, form) {
   const problem = v2Source.checkKey(key);
   if (problem) throw new Error(problem);
-  let isDone = true;
+  let failure = null;
   try {
     await callV2(method, `keys${percentEncode(key)}?${condition}&noValueOnSuccess=true`, form);
   } catch (error) {
     if (![KEY_NOT_FOUND, COMPARE_FAILED, NODE_EXISTS].includes(error.code)) throw error;
-    isDone = false;
+    failure = error.code;
   }
-  return { isDone, record: await v2Source.read(key) };
+  const record = await v2Source.read(key);
+  if (failure === NODE_EXISTS && !record) throw new Error("A directory has this name.");
+  return { isDone: failure === null, record };
 }
 
 export const v2Source = {

@@ -42,6 +42,11 @@ async function loadSession(options) {
   if (!info.v3.has_auth && (v3 || isExpired)) setCredentials({ v3: null });
 }
 
+/** The password has changed. Sending it again would cost the member a hash each time. */
+function expireV2Login() {
+  setCredentials({ v2: null, isExpired: true });
+}
+
 async function refresh(signal) {
   const options = { signal, timeoutMs: TIMEOUT_MS };
   const { report: last, history, error: lastError, updatedMs } = reports.state;
@@ -61,10 +66,13 @@ async function refresh(signal) {
     const query = new URLSearchParams({ history: count, ...rowQuery.state });
     const report = await request(`report?${query}`, options);
     if (signal.aborted) return;
+    if (session.state.v2 && report.v2_user === "") return expireV2Login();
     const merged = mergeHistory(history, report.history ?? []);
     reports.update({ report, history: merged, error: null, updatedMs: Date.now() });
   } catch (error) {
-    if (!signal.aborted) reports.update(error.isDenied ? { ...EMPTY, error } : { error });
+    if (signal.aborted) return;
+    if (error.status === 401 && session.state.v2 && !session.state.v3) return expireV2Login();
+    reports.update(error.isDenied ? { ...EMPTY, error } : { error });
   }
 }
 

@@ -9,7 +9,7 @@ export const session = new Store({
   info: null, // The response of api/session.
   v3: recall("sessionStorage", "v3"), // {user, token} or null.
   v2: null, // {user, authorization} or null.
-  isExpired: false, // Whether the member rejected a token that it had issued.
+  isExpired: false, // Whether the member rejected credentials that it had accepted.
   isGuest: false, // Whether the user chose to continue without logging in.
   epoch: 0, // Increases when the credentials change, which discards all data on the page.
 });

@@ -40,7 +40,9 @@ function Banner() {
 
 function Identity({ onLogIn }) {
   const state = useSession();
-  if (needsLogin(state)) return null;
+  // When one API's login expires, the other's remains, and the user must be able to end it.
+  if (needsLogin(state) && !state.v2 && !state.v3) return null;
+  const canLogIn = !needsLogin(state) && apisWithoutLogin(state).length > 0;
   const users = [...new Set([state.v3?.user, state.v2?.user].filter(Boolean))];
   const name = users.join(", ") || state.info?.certificate_name;
   return html`
@@ -50,7 +52,7 @@ function Identity({ onLogIn }) {
         <span class="sr-only">Logged in as</span><${Name} value=${name} />
       </span>
     `}
-    ${apisWithoutLogin(state).length > 0 && html`<${Button} onClick=${onLogIn}>Log in<//>`}
+    ${canLogIn && html`<${Button} onClick=${onLogIn}>Log in<//>`}
     ${users.length > 0 && html`
       <${Button} kind="quiet" icon="logout" label="Log out" onClick=${logOut} />
     `}
