@@ -97,6 +97,7 @@ _PATTERNS = (
     "peers/stats",
     "peers/stream",
     "peers/transport",
+    "play/server",
     "proxy/grpc/server",
     "proxy/v2/server",
     "replica/apply",

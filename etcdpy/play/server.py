@@ -128,8 +128,8 @@ class PlayServer(Server):
                 await self._act(action, _parse(body))
         except _InvalidRequestError as error:
             return _error(HTTPStatus.BAD_REQUEST, str(error))
-        except ActionError as error:
-            return _error(HTTPStatus.CONFLICT, str(error))
+        except ActionError as conflict:  # mypyc allows one type per name in a coroutine
+            return _error(HTTPStatus.CONFLICT, str(conflict))
         state = self._playground.render(_column_count(exchange.query)) | {
             "has_load": self._load.is_on
         }

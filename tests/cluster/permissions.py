@@ -107,6 +107,7 @@ RPCS = {
     "/grpc.health.v1.Health/Check": [Rpc(Needs.NOTHING, {})],
     "/grpc.health.v1.Health/List": [Rpc(Needs.NOTHING, {})],
     "/grpc.health.v1.Health/Watch": [Rpc(Needs.NOTHING, {})],
+    "/etcdpy.Maintenance/Activity": [Rpc(Needs.USER, {})],  # its rows are filtered by permission
     "/etcdpy.Maintenance/ApiStatus": [Rpc(Needs.NOTHING, {})],
 }
 
@@ -150,6 +151,7 @@ ROUTES = {
     "peer": {
         "/version": _GET,
         "/members": _GET,
+        "/members/activity": {"GET": Needs.PEER},
         "/members/hashkv": _GET,
         "/raft/probing": dict.fromkeys(
             ("GET", "POST", "PUT", "DELETE", "HEAD", "PATCH", "OPTIONS"), Needs.NOTHING

@@ -28,7 +28,8 @@ DEADLINE_S = 30.0
 
 def test_every_limit_is_a_setting_and_the_defaults_are_one() -> None:
     flags = {field.flag for field in FIELDS if field.section == LIMITS}
-    assert set(Limit) == flags
+    rates = {"client-rate-burst", "client-rate-limit", "client-rate-limit-overrides"}
+    assert {*Limit, *rates} == flags  # the rate limits have metrics of their own
     assert DEFAULT_LIMITS.head_bytes_max == HEADER_BYTES_MAX
     assert DEFAULT_LIMITS.body_bytes_max == BODY_BYTES_MAX
 

@@ -59,7 +59,7 @@ def test_a_failed_read_is_repeated_although_nothing_changes(etcd: Etcd, page: Pa
 def test_a_member_without_a_leader_does_not_claim_to_be_current(page: Page) -> None:
     with EtcdCluster(enable_console=True) as cluster:
         shown, *others = cluster.members
-        shown.client.put("k", "value")
+        cluster.client.put("k", "value")
         page.set_viewport_size(PHONE)
         expect(KeysPage(page, shown).open(key=b"k").value).to_have_text("value")
         for member in others:

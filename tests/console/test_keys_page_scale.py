@@ -84,7 +84,14 @@ def test_long_folders_are_read_and_rendered_in_pages(etcd: Etcd, page: Page) -> 
     expect(progress).to_have_text("10 found in all 110,000 keys")
 
     held = []
-    page.route("**/kv/range", lambda route: held.append(route))  # noqa: PLW0108
+
+    def hold_scan(route) -> None:
+        if "count_only" in route.request.post_data:
+            route.continue_()
+        else:
+            held.append(route)
+
+    page.route("**/kv/range", hold_scan)
     with page.expect_request(lambda request: '"limit":2000' in (request.post_data or "")):
         keys.search.fill("nothing")
     keys.click("Stop")

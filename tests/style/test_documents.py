@@ -58,6 +58,7 @@ OTHER_FLAGS = {
     "seconds",
     "server",
     "storage",
+    "activity",
     "ca-file",
     "data-urlencode",
     "env-file",

@@ -12,6 +12,7 @@ from random import Random
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, cast
 
+from etcdpy.http.grpc.metrics import CallMetrics
 from etcdpy.pb import rpc_pb2
 from etcdpy.v3.watch.memory import WatchMemory
 from etcdpy.v3.watch.service import WatchStream
@@ -45,6 +46,7 @@ class Connection:
     #: It has no token: its certificate names a user who may hear everything.
     head = SimpleNamespace(token=None)
     certificate_names = ("root",)
+    metrics = CallMetrics()  # without accounting or an audit log
 
     def __init__(self, watching: "Watching", services: "Services") -> None:
         self.is_over = False
