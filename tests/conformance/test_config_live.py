@@ -29,7 +29,19 @@ from tests.harness.reference import Trait, as_plain, comparable, lacks
 DEADLINE_S = 30.0
 SPEC = ROOT / "docs" / "spec" / "v2" / "config.md"
 #: What etcdpy has and etcd has not.
-OWN = {"client-cert-allowed-cn", "discovery-service", "proxy-coalesce"}
+OWN = {
+    "audit-log-max-backups",
+    "audit-log-max-bytes",
+    "audit-log-rejection-rate",
+    "auto-disarm-nospace",
+    "backup-retention",
+    "client-cert-allowed-cn",
+    "discovery-service",
+    "enable-console",
+    "max-feature-level",
+    "proxy-coalesce",
+    "value-cache-bytes",
+}
 #: What came with etcd 3.6, which is not available to compare with.
 FROM_3_6 = {
     "experimental-warning-unary-request-duration",
