@@ -7,6 +7,7 @@ leader in the same term, every write acknowledged, and one line in the log for e
 import contextlib
 import functools
 import random
+import re
 import socket
 import struct
 import threading
@@ -185,8 +186,8 @@ def test_garbage_unknown_peers_and_half_open_connections_are_harmless(cluster: C
 
 def check_lines(lines: list[str]) -> None:
     """Check that each trouble was said once, and nothing else of who made it."""
-    marks = ("rejected", "refused", "bad", "127.0.0.1:1:")
-    said = [line for line in lines if any(mark in line for mark in marks)]
+    marks = re.compile(r"rejected|refused|\bbad|127\.0\.0\.1:1:")  # an ID can contain "bad"
+    said = list(filter(marks.search, lines))
     assert {words: sum(words in line for line in said) for words in LINES} == LINES
     others = [line for line in said if not any(words in line for words in LINES)]
     assert len(others) <= 1
