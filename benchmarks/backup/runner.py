@@ -1,16 +1,12 @@
 """Runs the selected backup cases.  A case that fails does not stop the others."""
 
-import time
-import traceback
 from collections.abc import Callable, Iterator
 
-import pytest
-
 from benchmarks.backup import offline, throughput, uploads
+from benchmarks.cases import run_cases
 from benchmarks.plan import Plan
 from benchmarks.samples import Sample
 from benchmarks.storage.bench import Bench
-from tests.harness.process import Kind
 
 CASES: dict[str, Callable[[Bench], None]] = {
     "throughput": throughput.measure,
@@ -22,15 +18,4 @@ CASES: dict[str, Callable[[Bench], None]] = {
 
 def run(plan: Plan) -> Iterator[Sample]:
     """Yield the samples of the cases in `plan.backup`, and one of "errors" for each failure."""
-    for name in plan.backup:
-        print(f"{name}:", flush=True)
-        bench, began_s = Bench(plan), time.perf_counter()
-        try:
-            CASES[name](bench)
-        except pytest.skip.Exception as reason:
-            print(f"  skipped, because SeaweedFS could not be installed: {reason}")
-        except Exception:
-            traceback.print_exc()
-            bench.record(f"{name}: did not finish", "errors", Kind.ETCDPY, 1)
-        print(f"  {name} took {time.perf_counter() - began_s:.0f} s", flush=True)
-        yield from bench.samples
+    return run_cases(plan, CASES, plan.backup, "skipped, because SeaweedFS could not be installed")
