@@ -8,6 +8,7 @@ import re
 import socket
 import ssl
 from dataclasses import FrozenInstanceError
+from queue import SimpleQueue
 
 import pytest
 
@@ -225,16 +226,16 @@ def test_a_malformed_response_raises(connect):
 def test_a_write_that_is_interrupted_by_close_may_have_applied(connect):
     class Closing(Scripted):
         def on_message(self, call, message):
-            closed.append(in_background(client.close))
+            closing.put(in_background(client.close))
 
-    closed = []
+    closing = SimpleQueue()  # the put can fail before the server's thread has stored the future
     with Closing() as server:
         client = connect(server.address, timeout=WAIT_S)
         for may_have_applied in (True, False):
             with pytest.raises(etcdpy.ClientClosedError) as error:
                 client.put("a", "1")
             assert error.value.may_have_applied is may_have_applied
-        closed[0].result(WAIT_S)
+        closing.get(timeout=WAIT_S).result(WAIT_S)
 
 
 @pytest.mark.soak

@@ -67,22 +67,23 @@ def test_a_crowd_is_one_watch_and_survives_its_member(
         receive(sockets, b"\r\n\r\n")
         each = (psutil.Process(proxy.pid).memory_info().rss - before) / COUNT
         record_property("tally", f"{each / 1000:.1f} kB for each of {COUNT:,} watchers")
-        watched = [member for member in members if watching(member)]
-        assert [watching(member) for member in watched] == [1]
+        # The proxy authorizes clients with short watches, and the last may still be closing.
+        wait_until(lambda: sum(map(watching, members)) == 1, DEADLINE_S, "one watch remains")
+        (watched,) = filter(watching, members)
 
         proxy.request("PUT", KEY, {"value": "1"})
         told = receive(sockets, b"}\n\r\n")
         first = json.loads(told[0].split(b"\r\n")[1])["node"]["modifiedIndex"]
         assert len(set(told)) == 1
 
-        watched[0].kill()
+        watched.kill()
         writer = next(member for member in members if member.is_running)
         wait_until(lambda: is_written(writer), DEADLINE_S, "the others have a leader")
         told = receive(sockets, b"}\n\r\n")
         assert len({line.split(b"\r\n")[1] for line in told}) == 1
         second = json.loads(told[0].split(b"\r\n")[1])["node"]["modifiedIndex"]
         assert second > first
-        watched[0].start()
+        watched.start()
 
 
 def is_written(member: ClusterMember) -> bool:
