@@ -38,6 +38,7 @@ DEV_STAMP := $(VENV)/.ready-to-develop
 ACCEPT_STAMP := $(VENV)/.ready-to-accept
 WHEEL_STAMP := $(VENV)/.ready-to-wrap
 PYTEST := $(BIN)/python -m pytest
+SOAK = $(PYTEST) -n $(JOBS) --hypothesis-profile=soak
 # With COMPILED, recipes run in a copy of the project that contains the compiled modules. The style
 # tests are skipped there. Without COMPILED, recipes run in this directory.
 COPY := build/compiled
@@ -118,8 +119,9 @@ bench: $(DEV_STAMP) $(BUILT)
 # A version of `make test` that runs for hours, with more rounds, seeds and examples.
 # ETCDPY_SOAK_S sets how long faults are injected into the clusters, in seconds (default 1800).
 soak: $(DEV_STAMP) $(BUILT)
-	$(IN) $(PYTEST) -n $(JOBS) --dist worksteal -m soak $(ARGS)
-	$(IN) ETCDPY_SOAK_EXAMPLES=$(SOAK_EXAMPLES) $(PYTEST) -n $(JOBS) -m "not soak" tests/tree tests/mvcc $(ARGS)
+	$(IN) $(SOAK) --dist worksteal -m soak $(ARGS)
+	$(IN) $(SOAK) -m "hypothesis and not soak" $(ARGS)
+	$(IN) ETCDPY_SOAK_EXAMPLES=$(SOAK_EXAMPLES) $(SOAK) -m "not soak" tests/tree tests/mvcc $(ARGS)
 
 # Runs serially, because timings on etcdpy and etcd are compared. Takes about 25 minutes.
 acceptance: $(ACCEPT_STAMP)

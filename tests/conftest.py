@@ -12,6 +12,7 @@ from pathlib import Path
 
 import psutil
 import pytest
+from hypothesis import HealthCheck, settings
 
 from etcdpy.base.collector import gc_paused
 from etcdpy.base.system import is_compiled
@@ -20,6 +21,12 @@ TESTS = Path(__file__).parent
 # What helps the tests shows what differed, as the tests themselves do.
 HELPERS = (path.parent for path in TESTS.glob("*/__init__.py"))
 pytest.register_assert_rewrite(*(f"tests.{helpers.name}" for helpers in HELPERS))
+
+# Hypothesis's defaults fail a test on a busy machine, and draw new examples in each run.
+_UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)
+settings.register_profile("seeded", _UNTIMED, derandomize=True, database=None)
+settings.register_profile("soak", _UNTIMED, derandomize=False, max_examples=2_000)
+settings.load_profile("seeded")
 
 #: How long a process that was told to end may take to be gone.
 END_DEADLINE_S = 5.0

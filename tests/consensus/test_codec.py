@@ -66,13 +66,13 @@ SNAPSHOT = Message(
 HEARTBEAT = Message(MessageKind.HEARTBEAT, 1, 2, 3)
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 @given(changes)
 def test_a_change_is_read_back(change: ConfChange) -> None:
     assert decode_conf_change(encode_conf_change(change)) == change
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 @given(st.lists(st.one_of(appends, answers, st.just(PROPOSAL), st.just(SNAPSHOT)), max_size=4))
 def test_messages_are_read_back(messages: list[Message]) -> None:
     read = decode_messages(encode_messages(messages))
@@ -80,7 +80,7 @@ def test_messages_are_read_back(messages: list[Message]) -> None:
     assert all(isinstance(message.kind, MessageKind) for message in read)
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 @given(st.binary(max_size=200))
 def test_bytes_of_anything_are_read_or_refused(data: bytes) -> None:
     for decode in (decode_messages, decode_conf_change):
@@ -90,7 +90,7 @@ def test_bytes_of_anything_are_read_or_refused(data: bytes) -> None:
             continue
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=60)
 @given(st.binary(max_size=3), st.integers(0, 60))
 def test_a_damaged_batch_is_read_or_refused(junk: bytes, at: int) -> None:
     data = encode_messages([PROPOSAL, SNAPSHOT])

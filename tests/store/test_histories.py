@@ -171,5 +171,5 @@ def test_entries_near_the_size_thresholds_survive(seed: int) -> None:
 
 @pytest.mark.parametrize("examples", [20, pytest.param(60, marks=pytest.mark.soak)])
 def test_lives(examples: int) -> None:
-    chosen = settings(max_examples=examples, stateful_step_count=30, deadline=None, print_blob=True)
+    chosen = settings(max_examples=examples, stateful_step_count=30)
     run_state_machine_as_test(Lives, settings=chosen)

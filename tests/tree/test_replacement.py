@@ -265,7 +265,7 @@ def live_counts(
     return counts
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=150)
 @given(
     before=st.lists(COMMANDS, max_size=15),
     after=st.lists(COMMANDS, max_size=25),

@@ -381,8 +381,6 @@ def test_tree_agrees_with_naive_model() -> None:
         settings=settings(
             max_examples=25 if SOAK_FACTOR == 1 else 80 * SOAK_FACTOR,
             stateful_step_count=80,
-            deadline=None,
             suppress_health_check=list(HealthCheck),
-            print_blob=True,
         ),
     )

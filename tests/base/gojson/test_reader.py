@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpy.base.gojson.reader import DEPTH_MAX, JsonError, Number, Object, Value, kind_of, parse
@@ -210,7 +210,6 @@ _VALUES = st.recursive(
 )
 
 
-@settings(suppress_health_check=[HealthCheck.too_slow])  # no test may fail on time
 @given(_VALUES, st.booleans(), st.sampled_from([None, 1]))
 def test_what_json_writes_is_read_back(value: object, is_ascii: bool, indent: int | None) -> None:
     text = json.dumps(value, ensure_ascii=is_ascii, indent=indent)
