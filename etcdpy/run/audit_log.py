@@ -66,7 +66,7 @@ def attach_audit(
     keys = servers.clients.keys_audit = KeysAudit(log, users.of_keys_request)
     routes = RouteAudit(log, Identities(users.of_exchange, users.is_v2_user, users.has_auth))
     servers.clients.on_response = log.guard(routes.record)
-    servers.reporter.on_wrong_password = log.guard(routes.record_wrong_password)
+    v2.authorizer.on_wrong_password = log.guard(routes.record_wrong_password)
     proposals = v3.audit = ProposalAudit(log, replica.kv_machine, users.of_call)
     calls = CallAudit(log, v3, users.of_call)
     assert servers.clients.grpc is not None

@@ -91,6 +91,7 @@ class _V2Source:
         caller, authorizer = v2_caller(call), self._v2.authorizer
         if caller.authorization and await authorizer.is_root(caller, call.head.path):
             return True
+        authorizer.report_if_wrong(call.sender.origin, caller.authorization)
         # etcdctl also offers its v3 password, which must not hide a client certificate.
         names = caller.certificate_names
         return bool(names) and await authorizer.is_root(Caller(b"", names), call.head.path)

@@ -65,7 +65,6 @@ class Servers:
     ) -> None:
         """`services` maps the path of each gRPC method to its implementation."""
         self._tls = tls
-        self.reporter = reporter
         limits = Limits.of(config)
         grpc, port = complete_services(services, _grpc_limits_of(config))
         self.local = port.server

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.activity.audit.rig import read_lines
 from tests.cluster.test_backup_v2 import v2_of
 from tests.cluster.test_cross_api_auth import FAST_HASHES, etcdctl, succeed
 from tests.harness.process import Kind, Member
@@ -13,8 +14,8 @@ pytestmark = [
 
 
 def test_only_a_root_user_of_v2_is_accepted(tmp_path):
-    path = tmp_path / "backup.db"
-    with Member(Kind.ETCDPY, tmp_path, *FAST_HASHES) as member:
+    path, audit = tmp_path / "backup.db", tmp_path / "audit.log"
+    with Member(Kind.ETCDPY, tmp_path, *FAST_HASHES, f"--audit-log={audit}") as member:
         member.start()
         for words in ("user add root:two", "user add bob:bob", "auth enable"):
             succeed(member, *words.split(), api="2")
@@ -24,4 +25,10 @@ def test_only_a_root_user_of_v2_is_accepted(tmp_path):
             assert "did not accept --v2-user" in err
             assert list(tmp_path.glob("backup.db*")) == []
         succeed(member, "snapshot", "save", path, "--v2-user=root:two")
+        member.stop()
     assert not v2_of(path).is_omitted
+    logins = [line for line in read_lines(audit) if line["operation"] == "Authenticate"]
+    assert [(line["api"], line.get("target_user"), line["reason"]) for line in logins] == [
+        ("v2", "root", "unauthenticated"),
+        ("v2", None, "unauthenticated"),
+    ]

@@ -3,9 +3,7 @@
 import asyncio
 import json
 import time
-from collections.abc import Callable
 
-from etcdpy.activity.origin import Origin
 from etcdpy.activity.prefixes import V2
 from etcdpy.activity.usage import Usage
 from etcdpy.base.error_texts import RATE_LIMITED
@@ -31,8 +29,6 @@ class Reporter:
     ) -> None:
         """`tls` is what the member dials its peers with."""
         self.peer_route = SampleRoute(sources, usage)
-        #: Called with a wrong v2 Authorization header whose request is served nevertheless.
-        self.on_wrong_password: Callable[[Origin, bytes], None] | None = None
         self._usage = usage
         self._sources = sources
         self._v3 = v3
@@ -46,9 +42,9 @@ class Reporter:
         """
         await self._admit_login(credentials)
         viewer = await authenticate(credentials, self._v3, self._sources.authorizer)
-        header = credentials.v2.authorization
-        if header and viewer.v2.has_auth and not viewer.v2.user and self.on_wrong_password:
-            self.on_wrong_password(credentials.origin, header)
+        if not viewer.v2.user:
+            header = credentials.v2.authorization
+            self._sources.authorizer.report_if_wrong(credentials.origin, header)
         count = query.history_count and min(query.history_count + TRAILING_COUNT, HISTORY_COUNT_MAX)
         outcomes = await self._collector.collect(count)
         own = outcomes[self._sources.member_id] = take_sample(self._sources, self._usage, count)

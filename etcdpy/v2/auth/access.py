@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import NamedTuple, Protocol
 
+from etcdpy.activity.origin import Origin
 from etcdpy.base.error_texts import INSUFFICIENT_CREDENTIALS, UNAUTHORIZED
 from etcdpy.base.errors import EtcdError
 from etcdpy.credentials.passwords import Passwords, new_keyed_hasher
@@ -133,6 +134,8 @@ class Authorizer:
         self.changes = AuthChanges(storage, self.store, self.passwords)
         #: Guards cluster-wide routes while v2 authentication is disabled; set before serving.
         self.v3_root: V3RootChecker | None = None
+        #: Receives what `report_if_wrong` finds; set before serving, if there is an audit log.
+        self.on_wrong_password: Callable[[Origin, bytes], None] | None = None
         self._storage = storage
 
     async def check_key(
@@ -270,6 +273,15 @@ class Authorizer:
         if known is None or not self.store.is_current(known):
             return None
         return known.name.encode("utf-8", "surrogateescape")
+
+    def report_if_wrong(self, origin: Origin, header: bytes) -> None:
+        """Report an Authorization header that has just failed its check.
+
+        This is for requests that are served in part without v2 credentials, so that no rejection
+        would show that somebody is guessing passwords.
+        """
+        if header and self.on_wrong_password is not None and self.peek_user(header) is None:
+            self.on_wrong_password(origin, header)
 
     def _identify(self, caller: Caller) -> User | UnverifiedCredentials | None:
         """Return the caller's user, or None if the caller is not authenticated.
