@@ -2,7 +2,6 @@
 
 import asyncio
 import random
-import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass, field, replace
@@ -29,6 +28,7 @@ from etcdpy.run.route_tables import PEER_ROUTES
 from etcdpy.store.snapshot_file import PackedRows
 from etcdpy.v2.routes import ExchangeRoute
 from etcdpy.v2.server import HttpServer
+from tests.harness.ports import free_port
 from tests.http.backend import TreeBackend
 from tests.http.server import listen
 
@@ -351,9 +351,7 @@ async def raw_server(
 
 def closed_port_url() -> str:
     """Return a URL at which nothing listens."""
-    with socket.socket() as sock:
-        sock.bind(("127.0.0.1", 0))
-        return f"http://127.0.0.1:{sock.getsockname()[1]}"
+    return f"http://127.0.0.1:{free_port()}"
 
 
 def handshake(sender: int, to: int, **changed: str) -> dict[str, str]:

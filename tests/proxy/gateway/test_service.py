@@ -6,7 +6,6 @@ Source: spec/v2/cluster.md section 10.
 import asyncio
 import logging
 import random
-import socket
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Any
@@ -19,6 +18,7 @@ from etcdpy.http.acceptor import Listener
 from etcdpy.proxy.gateway import tunnel
 from etcdpy.proxy.gateway.endpoints import Endpoints
 from etcdpy.proxy.gateway.service import Gateway
+from tests.harness.ports import free_port
 from tests.http.server import listen
 
 DEADLINE_S = 60.0
@@ -96,14 +96,6 @@ def answering(name: bytes) -> Serve:
             writer.close()
 
     return serve
-
-
-def free_port() -> int:
-    """Return a port on which nobody listens: it is bound, and stays so until it is collected."""
-    with socket.socket() as sock:
-        sock.bind(("127.0.0.1", 0))
-        port: int = sock.getsockname()[1]
-        return port
 
 
 def test_members_take_turns_and_hear_all_that_is_said() -> None:

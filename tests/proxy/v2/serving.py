@@ -17,6 +17,7 @@ from etcdpy.run import v2_proxy
 from etcdpy.settings.config import Config
 from etcdpy.tls.contexts import ClientTls
 from tests.harness.loop_thread import DEADLINE_S, LoopThread
+from tests.harness.ports import free_port
 from tests.http.server import listen
 
 FAILURE_WAIT_S = 60.0
@@ -71,8 +72,7 @@ def url_of(port: int) -> str:
 
 def dead_url() -> str:
     """Return the URL of a member that is down."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        return url_of(probe.getsockname()[1])
+    return url_of(free_port())
 
 
 class ScriptedMember:
