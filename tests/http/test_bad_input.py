@@ -30,15 +30,27 @@ SHORT = Limits(head_timeout_s=0.2, body_timeout_s=0.2)
 
 @pytest.fixture(scope="module")
 def shared() -> Iterator[ServerThread]:
-    with ServerThread(limits=SHORT) as server:
+    with ServerThread() as server:
         yield server
 
 
 @pytest.fixture
 def server(shared: ServerThread, caplog: pytest.LogCaptureFixture) -> Iterator[ServerThread]:
     yield shared
-    assert exchange(shared.port, request()).status == 200
-    assert shared.errors == []
+    check_unharmed(shared, caplog)
+
+
+@pytest.fixture
+def impatient(caplog: pytest.LogCaptureFixture) -> Iterator[ServerThread]:
+    """A server for the tests of timeouts. It would cut off other tests on a busy machine."""
+    with ServerThread(limits=SHORT) as server:
+        yield server
+        check_unharmed(server, caplog)
+
+
+def check_unharmed(server: ServerThread, caplog: pytest.LogCaptureFixture) -> None:
+    assert exchange(server.port, request()).status == 200
+    assert server.errors == []
     assert [record for record in caplog.get_records("call") if record.exc_info] == []
 
 
@@ -51,7 +63,6 @@ def cause_of(data: bytes) -> str:
     "data",
     [
         b"garbage\r\n\r\n",
-        b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
         b"GET /v2/keys/a\r\n\r\n",
         b"GET /v2/keys/a b HTTP/1.1\r\nHost: x\r\n\r\n",
         b"GET /v2/keys/a HTTP/2.0\r\nHost: x\r\n\r\n",
@@ -299,32 +310,39 @@ def test_a_path_of_10000_levels_is_written_listed_and_removed(server: ServerThre
     assert exchange(server.port, request(target=path)).status == 404
 
 
-def test_stalled_request_headers_close_the_connection(server: ServerThread) -> None:
-    with connect(server.port) as sock:
-        sock.sendall(b"GET /v2/keys/ HTTP/1.1\r\nHos")
+@pytest.mark.parametrize(
+    "data",
+    [
+        b"GET /v2/keys/ HTTP/1.1\r\nHos",
+        b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",  # TLS, which has no line end
+    ],
+)
+def test_stalled_request_headers_close_the_connection(impatient: ServerThread, data: bytes) -> None:
+    with connect(impatient.port) as sock:
+        sock.sendall(data)
         assert sock.recv(100) == b""
 
 
-def test_a_slow_head_after_a_served_request_is_cut(server: ServerThread) -> None:
-    with connect(server.port) as sock:
+def test_a_slow_head_after_a_served_request_is_cut(impatient: ServerThread) -> None:
+    with connect(impatient.port) as sock:
         sock.sendall(request(is_last=False))
         read_response(sock)
         sock.sendall(b"GET /v2")
         assert sock.recv(100) == b""
 
 
-def test_a_stalled_request_body_closes_the_connection(server: ServerThread) -> None:
-    with connect(server.port) as sock:
+def test_a_stalled_request_body_closes_the_connection(impatient: ServerThread) -> None:
+    with connect(impatient.port) as sock:
         sock.sendall(put(b"/v2/keys/a", b"value=12345")[:-3])
         assert sock.recv(100) == b""
 
 
-def test_an_idle_connection_is_kept(server: ServerThread) -> None:
-    with connect(server.port) as first, connect(server.port) as second:
+def test_an_idle_connection_is_kept(impatient: ServerThread) -> None:
+    with connect(impatient.port) as first, connect(impatient.port) as second:
         second.sendall(request(is_last=False))
         read_response(second)
         for _ in range(2):  # the time that a half sent head is given, twice
-            with connect(server.port) as slow:
+            with connect(impatient.port) as slow:
                 slow.sendall(b"GET")
                 assert slow.recv(100) == b""
         for sock in (first, second):

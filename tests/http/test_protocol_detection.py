@@ -30,9 +30,7 @@ def services() -> Services:
 
 @pytest.fixture
 def server(services: Services) -> Iterator[ServerThread]:
-    with ServerThread(
-        grpc=GrpcConfig(services.by_path()), limits=Limits(head_timeout_s=0.2)
-    ) as one:
+    with ServerThread(grpc=GrpcConfig(services.by_path())) as one:
         yield one
         assert one.errors == []
 
@@ -102,10 +100,12 @@ def test_half_a_method_is_judged_as_ever(server: ServerThread) -> None:
 
 
 @pytest.mark.parametrize("size", [2, 8, len(PREFACE) - 1])
-def test_who_stops_within_the_first_letters_is_cut(size: int, server: ServerThread) -> None:
-    with connect(server.port) as sock:
+def test_who_stops_within_the_first_letters_is_cut(size: int) -> None:
+    limits = Limits(head_timeout_s=0.2)
+    with ServerThread(grpc=GrpcConfig({}), limits=limits) as server, connect(server.port) as sock:
         sock.sendall(PREFACE[:size])
         assert read_all(sock) == b""
+    assert server.errors == []
     assert server.backend.monitor.traffic.reached[Limit.HEAD_TIMEOUT] == 1
 
 

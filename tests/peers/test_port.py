@@ -613,7 +613,7 @@ def test_an_older_release_is_only_answered_on_the_stream_that_it_dialled() -> No
 
 def test_a_dialler_that_does_not_read_holds_no_more_than_the_bounds_then_is_cut() -> None:
     async def test() -> None:
-        limits = {"write_bytes_max": 64 << 10, "queue_bytes_max": 256 << 10, "read_timeout_s": 0.5}
+        limits = {"write_bytes_max": 64 << 10, "queue_bytes_max": 256 << 10}
         async with lone(**limits) as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             dialled.send(heartbeat(2, 1, 1))
@@ -628,6 +628,7 @@ def test_a_dialler_that_does_not_read_holds_no_more_than_the_bounds_then_is_cut(
             assert peer.counters.dropped_messages > 200
             assert 0 < peer.queued_count <= 5
             assert 2 in node.driver.unreachable
+            peer.limits = faster(**limits, read_timeout_s=0.1)  # a cut empties the queue
             await until(lambda: node.transport.counters.rejected[Cause.TIMEOUT], "cut")
 
     run(test)

@@ -172,6 +172,7 @@ def test_a_damaged_file_is_a_failure_and_leaves_nothing(
             one.disk.damaged_at = 1
             one.transport.send_snapshot(REQUEST)
             await until(lambda: one.driver.reports == [(2, False)], "reported")
+            await until(lambda: two.disk.received, "begun")  # the sender does not wait for that
             await until(lambda: two.disk.received[0].state == "aborted", "given up")
             assert two.driver.messages == []
             assert one.disk.open_readers == 0

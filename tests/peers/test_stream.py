@@ -44,8 +44,8 @@ async def accept_and_hold(reader: asyncio.StreamReader, writer: asyncio.StreamWr
 
 def test_a_peer_that_reads_nothing_holds_no_more_than_the_bounds_then_is_cut() -> None:
     async def test() -> None:
-        limits = faster(write_bytes_max=64 << 10, queue_bytes_max=256 << 10, read_timeout_s=1.0)
-        one = Node(1, limits)
+        limits = {"write_bytes_max": 64 << 10, "queue_bytes_max": 256 << 10}
+        one = Node(1, faster(**limits))
         async with raw_server(accept_and_hold) as url:
             one.transport.add_peer(2, [url])
             await one.start()
@@ -59,6 +59,7 @@ def test_a_peer_that_reads_nothing_holds_no_more_than_the_bounds_then_is_cut() -
             assert peer.counters.dropped_messages > 300
             assert 0 < peer.queued_count <= 5
             assert 2 in one.driver.unreachable
+            peer.limits = faster(**limits, read_timeout_s=0.1)  # a cut empties the queue
             await until(lambda: one.transport.counters.failed[Cause.TIMEOUT], "cut")
             await one.stop()
 

@@ -15,17 +15,23 @@ from etcdpy.http.grpc.client import Client, Stream
 from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, Status
 from etcdpy.http.grpc.keepalive import KeepaliveParams
 from etcdpy.http.grpc.server import GrpcConfig, GrpcLimits
+from etcdpy.http.listeners import open_listeners
+from etcdpy.run.route_tables import CLIENT_ROUTES
 from etcdpy.tls.contexts import ServerTls
 from etcdpy.tls.settings import TlsSettings
+from etcdpy.v2.server import HttpServer
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.certificates import Authority
 from tests.harness.process import wait_until
+from tests.harness.virtual_time import run_virtual
+from tests.http.backend import TreeBackend
 from tests.http.grpc.services import CHAT, ECHO, LARGE, Services
 from tests.http.grpc.services import LATE as LATE_PATH
 from tests.http.server import ServerThread
 
 DEADLINE_S = 10.0
 OK = Status(0)
+PINGS = KeepaliveParams(interval_s=0.02, ping_timeout_s=0.1)
 
 Call = Callable[..., CallResult]
 
@@ -172,21 +178,33 @@ def test_grpcios_server(call: Call) -> None:
         server.stop(None)
 
 
-def test_a_server_that_is_silent_is_asked_and_then_left() -> None:
-    """One that answers is kept, however long a call takes."""
+def test_a_server_that_responds_to_pings_is_kept(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A Unix socket delivers at once, so virtual time never passes while a ping is on its way."""
+    monkeypatch.chdir(tmp_path)
 
     async def run() -> None:
-        pings = KeepaliveParams(interval_s=0.02, ping_timeout_s=0.1)
-        with ServerThread(grpc=GrpcConfig(Services().by_path())) as server:
-            client = Client(f"127.0.0.1:{server.port}", keepalive=pings)
-            waiting = asyncio.create_task(client.call(LATE_PATH, b""))
-            await asyncio.sleep(0.3)
-            assert not waiting.done()
-            await client.close()
+        server = HttpServer(TreeBackend(), CLIENT_ROUTES, grpc=GrpcConfig(Services().by_path()))
+        await server.start(open_listeners(["unix://server:1"]))
+        server.set_ready()
+        client = Client("unix://server:1", keepalive=PINGS)
+        waiting = asyncio.create_task(client.call(LATE_PATH, b""))
+        await asyncio.sleep(0.3)
+        assert not waiting.done()
+        await client.close()
+        await waiting
+        await server.stop()
+
+    run_virtual(run)
+
+
+def test_a_server_that_is_silent_is_asked_and_then_left() -> None:
+    async def run() -> None:
         with closing(socket.socket()) as silent:
             silent.bind(("127.0.0.1", 0))
             silent.listen()  # the system takes connections, and nobody reads
-            client = Client(f"127.0.0.1:{silent.getsockname()[1]}", keepalive=pings)
+            client = Client(f"127.0.0.1:{silent.getsockname()[1]}", keepalive=PINGS)
             async with asyncio.timeout(DEADLINE_S):
                 assert (await client.call(ECHO, b"x")).status.code == 14
             await client.close()

@@ -67,7 +67,8 @@ class Setup:
         """Check that the connection still works, and that no request has left anything behind."""
         assert self.client.request("GET", "/version").status == 200
         sender = self.sender()
-        wait_until(lambda: not sender.calls, DEADLINE_S, "all streams are closed")
+        # In the server's loop, so that the callback that closes the last stream has returned.
+        wait_until(lambda: self.thread.call(lambda: not sender.calls), DEADLINE_S, "no open stream")
         assert (self.server.serving_count, sender.unread_bytes, sender.buffered_bytes) == (0, 0, 0)
         assert self.thread.backend.store_stats()["watchers"] == 0
 

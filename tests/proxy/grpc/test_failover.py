@@ -25,11 +25,11 @@ async def client_of(proxy: GrpcProxy) -> AsyncIterator[Client]:
         await client.close()
 
 
-async def write(client: Client, value: int) -> bool:
+async def write(client: Client, value: int, timeout_s: float) -> bool:
     """Set the key; tell whether that was acknowledged soon: what was lost is refused much later."""
     request = rpc_pb2.PutRequest(key=b"a", value=b"%d" % value)
     path = "/etcdserverpb.KV/Put"
-    return (await client.call(path, request.SerializeToString(), timeout_s=2)).status.is_ok
+    return (await client.call(path, request.SerializeToString(), timeout_s=timeout_s)).status.is_ok
 
 
 async def listen(stream: Stream, last: bytes) -> list[tuple[int, bytes]]:
@@ -62,7 +62,8 @@ def test_watches_go_on_without_a_gap_when_the_member_behind_them_is_killed(tmp_p
                 for value in range(WRITES_COUNT):
                     if value == WRITES_COUNT // 2:
                         members[0].kill()  # that which the proxy asks
-                    while not await write(client, value):
+                    timeout_s = 2.0 if value >= WRITES_COUNT // 2 else DEADLINE_S
+                    while not await write(client, value, timeout_s):
                         assert value >= WRITES_COUNT // 2
                     acknowledged.append(b"%d" % value)
                 first, *others = await asyncio.gather(*listening)

@@ -5,7 +5,7 @@ import pytest
 from etcdpy.http.grpc.client import Stream
 from etcdpy.pb import rpc_pb2
 from etcdpy.proxy.grpc import keep_alives
-from tests.proxy.grpc.proxied import Proxied, run
+from tests.proxy.grpc.proxied import DEADLINE_S, Proxied, run
 
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 
@@ -78,8 +78,12 @@ def test_a_member_that_is_silent_is_left_before_leases_end(monkeypatch: pytest.M
         await proxied.ask("Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
         open_call = proxied.member.open
 
+        async def open_healthy(path: str, **_: object) -> Stream:
+            monkeypatch.setattr(keep_alives, "RESPONSE_TIMEOUT_S", DEADLINE_S)
+            return await open_call(path)
+
         async def open_silent(path: str, **_: object) -> Stream:
-            monkeypatch.setattr(proxied.member, "open", open_call)
+            monkeypatch.setattr(proxied.member, "open", open_healthy)
             silent = await open_call("/etcdserverpb.Watch/Watch")
             monkeypatch.setattr(silent, "send", lambda *_, **__: None)
             return silent

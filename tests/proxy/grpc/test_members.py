@@ -2,13 +2,14 @@
 
 import asyncio
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 
 import pytest
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.client import aio as module
+from etcdpy.client import balancer
 from etcdpy.client.aio import AsyncChannel
 from etcdpy.client.options import ChannelOptions
 from etcdpy.http.grpc.calls import Call
@@ -16,7 +17,7 @@ from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult
 from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.http.grpc.server import GrpcConfig
 from tests.http.server import ServerThread
-from tests.proxy.grpc.proxied import until
+from tests.proxy.grpc.proxied import DEADLINE_S, until
 
 GET = "/etcdserverpb.KV/Range"
 PUT = "/etcdserverpb.KV/Put"
@@ -55,6 +56,19 @@ def places() -> Iterator[list[Place]]:
     found = [Place(b"one"), Place(b"two")]
     with found[0].thread, found[1].thread:
         yield found
+
+
+@pytest.fixture(autouse=True)
+def in_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep a busy machine from letting the second endpoint overtake the first."""
+    monkeypatch.setattr(balancer, "DIAL_STAGGER_S", DEADLINE_S)
+
+
+@pytest.fixture
+def on_silence(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], None]:
+    """Shorten health checks until one has timed out, so that a healthy member has enough time."""
+    monkeypatch.setattr(module, "RESPONSE_TIMEOUT_S", 0.1)
+    return lambda _: monkeypatch.setattr(module, "RESPONSE_TIMEOUT_S", DEADLINE_S)
 
 
 def ask(endpoints: list[str], *paths: str, **options: int) -> list[CallResult]:
@@ -106,12 +120,10 @@ def test_nobody_is_waited_for_only_for_a_while(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_a_member_that_is_silent_is_left_once_somebody_has_waited_in_vain(
-    places: list[Place], monkeypatch: pytest.MonkeyPatch
+    places: list[Place], on_silence: Callable[[str], None]
 ) -> None:
-    monkeypatch.setattr(module, "RESPONSE_TIMEOUT_S", 0.1)
-
     async def run(silent: str) -> None:
-        members = AsyncChannel([silent, places[0].address])
+        members = AsyncChannel([silent, places[0].address], on_silence=on_silence)
         waiting = asyncio.create_task(members.call(GET, b""))  # for as long as it takes
         assert (await members.call(PUT, b"", timeout_s=0.05)).status == TIMED_OUT
         assert (await asyncio.wait_for(waiting, 10)).message == b"one"
@@ -143,12 +155,10 @@ def test_endpoints_can_be_replaced(places: list[Place]) -> None:
 
 
 def test_a_member_is_left_whose_dial_takes_longer_than_callers_wait(
-    places: list[Place], monkeypatch: pytest.MonkeyPatch
+    places: list[Place], on_silence: Callable[[str], None]
 ) -> None:
-    monkeypatch.setattr(module, "RESPONSE_TIMEOUT_S", 0.1)
-
     async def run(silent: str) -> None:
-        members = AsyncChannel([silent, places[0].address])
+        members = AsyncChannel([silent, places[0].address], on_silence=on_silence)
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(members.call(GET, b""), 0.05)
         await until(lambda: members.endpoints[0] != silent)

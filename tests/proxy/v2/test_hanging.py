@@ -23,12 +23,16 @@ def responding(body, gate=None):
 
 
 def test_a_hanging_member_is_avoided_until_it_responds_again(monkeypatch):
-    monkeypatch.setattr(failover, "HEALTH_CHECK_AFTER_S", 0.02)
-    monkeypatch.setattr(failover, "RESPONSE_TIMEOUT_S", 0.5)
     runs = threading.Event()
     runs.set()
+
+    def gate(head):
+        if head.startswith(b"GET /version "):  # the short timeout is for this check alone
+            monkeypatch.setattr(failover, "RESPONSE_TIMEOUT_S", DEADLINE_S)
+        runs.wait(DEADLINE_S)
+
     with (
-        ScriptedMember(responding(b"one", lambda _: runs.wait(DEADLINE_S))) as one,
+        ScriptedMember(responding(b"one", gate)) as one,
         ScriptedMember(responding(b"two")) as two,
         ProxyThread([one.url, two.url]) as proxy,
     ):
@@ -38,6 +42,8 @@ def test_a_hanging_member_is_avoided_until_it_responds_again(monkeypatch):
             return proxy.call(proxy.members.available)[0].url
 
         assert get(proxy.port) == (200, b"one")
+        monkeypatch.setattr(failover, "HEALTH_CHECK_AFTER_S", 0.02)
+        monkeypatch.setattr(failover, "RESPONSE_TIMEOUT_S", 0.5)
         runs.clear()
         assert get(proxy.port) == (200, b"two")
         assert first_after_a_refresh() == two.url

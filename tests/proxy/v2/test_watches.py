@@ -69,10 +69,12 @@ def test_many_watches_are_one_and_all_are_told() -> None:
         put(proxy.port)
         assert {index_of(wire.read_chunk()) for wire in wires[50:]} == {5}
         stats = proxy.members.stats
-        assert (stats.shared_events_count, stats.shared_sent_count) == (2, 150)
+        # The proxy counts an event after it has sent it, so read between its callbacks.
+        assert proxy.call(lambda: (stats.shared_events_count, stats.shared_sent_count)) == (2, 150)
 
 
-def test_a_long_poll_that_comes_back_misses_nothing() -> None:
+def test_a_long_poll_that_comes_back_misses_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(groups, "AUTH_CACHE_TTL_S", DEADLINE_S)  # each expiry opens a watch
     with serving() as (_, proxy), ExitStack() as stack:
         wire = watch(stack, proxy.port)
         begun(wire)
@@ -89,7 +91,7 @@ def test_a_long_poll_that_comes_back_misses_nothing() -> None:
             assert wire.read_chunk() == b""
         assert seen == list(range(4, 24))
         opened = proxy.members.stats.shared_opened_count
-        assert opened <= 2 + 1  # the stream, and looks at the member that are a second apart
+        assert opened == 1
 
 
 def test_a_watch_from_now_on_begins_at_the_members_index() -> None:
@@ -109,7 +111,9 @@ def test_a_past_that_the_member_knows_is_asked_once_for_all() -> None:
     with serving() as (server, proxy), ExitStack() as stack:
         for number in range(10):
             put(server.port, b"value=%d" % number)
-        wires = [watch(stack, proxy.port, "&stream=true&waitIndex=7") for _ in range(20)]
+        # In the proxy's loop, so that they arrive together however slowly they are sent.
+        query = "&stream=true&waitIndex=7"
+        wires = proxy.call(lambda: [watch(stack, proxy.port, query) for _ in range(20)])
         for wire in wires:
             assert begun(wire).headers["X-Etcd-Index"] == "13"
             assert [index_of(wire.read_chunk()) for _ in range(7)] == list(range(7, 14))
@@ -211,8 +215,8 @@ def test_when_its_member_dies_the_watch_goes_on_at_another_without_a_gap() -> No
             read_head(connection)
             head = ADMITTED.replace(b": 7", b": 3")
             event = b'{"action":"set","node":{"key":"/a","value":"0","modifiedIndex":4}}\n'
+            streams.append(connection)  # before the test can see the event
             connection.sendall(head + b"%x\r\n%b\r\n" % (len(event), event))
-            streams.append(connection)
             connection.recv(1)
 
         dying = stack.enter_context(ScriptedMember(first_member))
