@@ -32,14 +32,16 @@ class Source:
         self.log = None if directory is None else directory.log
         self.version = database.version or (3, 0)
         self.term = max(database.term, 0 if self.log is None else self.log.last.term)
-        self.tree = Tree() if directory is None else directory.tree
         self.warnings = [] if directory is None else list(directory.warnings)
         self.revision = max(last_revision(database), 1)
         self.plan = [self._describe_database()]
         self.position = b"%d %d" % (database.consistent_index, self.revision)
         if directory is not None:
             self._add_log(directory.log, directory.member_count)
-        self._choose_v2_store()
+        self.tree, v2_warnings = choose_v2_store(database, directory)
+        self.warnings += v2_warnings
+        if has_v2_data(self.tree):
+            self.plan.append(f"the v2 store: {describe_v2(self.tree)}")
         self._stamps = self._read_stamps()
 
     def check_unchanged(self) -> None:
@@ -78,26 +80,6 @@ class Source:
                 " advanced one: the highest last term, then the highest last index"
             )
 
-    def _choose_v2_store(self) -> None:
-        """Take etcd's own v2 store, or else the one that a snapshot of etcdpy has brought along."""
-        saved = read_v2(self.database)
-        if saved is not None and has_v2_data(self.tree):
-            self.warnings.append(
-                f"{self.database.path} was restored from a snapshot of etcdpy, whose v2 data etcd"
-                " never served: copying etcd's own v2 store instead"
-            )
-        elif saved is not None:
-            self.tree = saved.tree
-            if saved.needs_warning:
-                self.warnings.append(saved.describe())
-        elif self.log is None and self.version < V3_6:
-            self.warnings.append(
-                "the file has no v2 keys or users, which etcd never puts into a snapshot: if you"
-                " use etcd's v2 API, import its data directory instead"
-            )
-        if has_v2_data(self.tree):
-            self.plan.append(f"the v2 store: {describe_v2(self.tree)}")
-
 
 @contextmanager
 def open_source(path: Path, wal_path: Path | None, *, verify_hash: bool) -> Iterator[Source]:
@@ -115,6 +97,28 @@ def open_source(path: Path, wal_path: Path | None, *, verify_hash: bool) -> Iter
                 check_digest(path)
             source = Source(database, directory)
         yield source
+
+
+def choose_v2_store(database: Database, directory: EtcdDirectory | None) -> tuple[Tree, list[str]]:
+    """Return etcd's own v2 store, or else the one that a snapshot of etcdpy has brought along.
+
+    The list has the warnings about that choice. Raises: the errors of reading the database.
+    """
+    own = Tree() if directory is None else directory.tree
+    saved = read_v2(database)
+    if saved is not None and has_v2_data(own):
+        return own, [
+            f"{database.path} was restored from a snapshot of etcdpy, whose v2 data etcd never"
+            " served: using etcd's own v2 store instead"
+        ]
+    if saved is not None:
+        return saved.tree, [saved.describe()] if saved.needs_warning else []
+    if directory is None and (database.version is None or database.version < V3_6):
+        return own, [
+            "the file has no v2 keys or users, which etcd never puts into a snapshot: if you use"
+            " etcd's v2 API, import its data directory instead"
+        ]
+    return own, []
 
 
 def describe_v2(tree: Tree) -> str:

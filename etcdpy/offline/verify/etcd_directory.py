@@ -7,6 +7,7 @@ from etcdpy.base.levels import LATEST
 from etcdpy.offline.importing.directory import EtcdDirectory
 from etcdpy.offline.importing.errors import SourceError, UnknownResultError, reading
 from etcdpy.offline.importing.log_replay import replay_log
+from etcdpy.offline.importing.source import choose_v2_store
 from etcdpy.offline.replay import Replayer
 from etcdpy.offline.verify import snapshot_file
 from etcdpy.offline.verify.files import ScratchVersions, accessing
@@ -42,12 +43,15 @@ def check_etcd_directory(member: Path, wal_dir: str, report: Report) -> None:
 def _check_content(directory: EtcdDirectory, report: Report) -> None:
     """Raises: SourceError, or any of `INVALID_BACKUP_ERRORS`."""
     database, index = directory.database, snapshot_file.LOG_INDEX
+    tree, warnings = choose_v2_store(database, directory)
+    for warning in warnings:
+        report.note(warning)
     with closing(ScratchVersions()) as scratch:
         write = scratch.write_versions
         store, bumped = BackupReader(database, index).read(scratch.new_engine, write)
-        replayer = Replayer(store, directory.tree, LATEST, write)
+        replayer = Replayer(store, tree, LATEST, write)
         with report.hiding_progress(), reading(directory.log.directory):
             replay_log(directory.log, database.consistent_index, directory.version, replayer, index)
         replayer.sweep()
         report.show(f"log index: {directory.log.last.index}")
-        show_summary(report, store, directory.tree, bumped)
+        show_summary(report, store, tree, bumped)

@@ -19,6 +19,7 @@ from tests.harness.process import Kind, Member, wait_until
 from tests.offline.importing.etcd_files import fingerprint
 from tests.offline.importing.running import Outcome, imported, rejected, run_import
 from tests.offline.importing.workload import Client, enable_auth, read_v2, read_v3, write_keys
+from tests.offline.verify.checking import verify
 
 pytestmark = pytest.mark.live
 soak = pytest.mark.soak
@@ -92,10 +93,10 @@ def test_a_killed_etcd_comes_in_whole(
             write_keys(old, client, key_count, large_bytes)
             enable_auth(old, client)
             expected = read_v3(client), read_v2(old)
+            wait_until(lambda: any(database.parent.glob("*.snap")), 60, "a v2 snapshot")
             assert "locked by a running etcd: stop it first" in rejected(old.data_dir, new.data_dir)
     if has_old_database:
         shutil.copy(tmp_path / "db", database)
-    assert list(database.parent.glob("*.snap"))
     tear(old.data_dir / "member/wal")
     before = fingerprint(old.data_dir)
     outcome = import_into(new, old.data_dir)
@@ -184,7 +185,9 @@ def test_our_snapshot_keeps_its_v2_data_unless_etcd_has_its_own(tmp_path, new, h
         if has_own_v2_key:
             old.request("PUT", "/v2/keys/theirs", {"value": "2"})
     outcome = import_into(new, old.data_dir)
-    assert ("copying etcd's own v2 store instead" in outcome.err) == has_own_v2_key
+    checked = verify(old.data_dir)
+    assert (checked.code, "v2 nodes: 1\n" in checked.out) == (0, True), checked
+    assert ("using etcd's own v2 store instead" in outcome.err) == has_own_v2_key
     (node,) = new.start().request("GET", "/v2/keys/").json()["node"]["nodes"]
     assert node["key"] == ("/theirs" if has_own_v2_key else "/ours")
 
