@@ -15,10 +15,9 @@ from google.protobuf.message import DecodeError
 
 from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.base.grpc_codes import Code
-from etcdpy.client.retry import is_transient
 from etcdpy.http.grpc.client_connection import Status
 from etcdpy.offline.importing.errors import SourceError
-from etcdpy.offline.importing.follow.source import CALL_TIMEOUT_S, Source
+from etcdpy.offline.importing.follow.source import CALL_TIMEOUT_S, Source, is_outage
 from etcdpy.offline.progress import Progress, say
 from etcdpy.pb import rpc_pb2
 from etcdpy.startup.backup_file import INVALID_BACKUP_ERRORS
@@ -58,9 +57,8 @@ def _download(source: Source, file: IO[bytes]) -> None:
         status = _receive(source, file)
         if status.is_ok:
             return
-        is_outage = is_transient(status) or status.code == Code.DEADLINE_EXCEEDED
         is_expired = source.channel.credentials.expire_on(status.text)
-        if attempt == ATTEMPTS_MAX or not (is_outage or is_expired):
+        if attempt == ATTEMPTS_MAX or not (is_outage(status) or is_expired):
             raise source.error_of(_METHOD, status)
         say(f"the download of the snapshot has failed ({status.text}); trying again")
         source.channel.balancer.fail_over(source.channel.balancer.current)

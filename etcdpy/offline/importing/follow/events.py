@@ -12,11 +12,11 @@ from google.protobuf.message import DecodeError
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.client.blocking import BlockingStream
-from etcdpy.client.retry import REQUIRE_LEADER, StreamRetry, is_transient
+from etcdpy.client.retry import REQUIRE_LEADER, StreamRetry
 from etcdpy.client.watches import WATCH_PATH
 from etcdpy.http.grpc.client_connection import Status
 from etcdpy.offline.importing.errors import SourceError
-from etcdpy.offline.importing.follow.source import ALL_KEYS, CALL_TIMEOUT_S, Source
+from etcdpy.offline.importing.follow.source import ALL_KEYS, CALL_TIMEOUT_S, Source, is_outage
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import INVALID_TOKEN, PERMISSION_DENIED
 from etcdpy.pb.kv_pb2 import Event
@@ -128,6 +128,6 @@ class EventStream:
         self.reconnect()
         if self._retry.should_reauthenticate(status.text):
             return
-        if not is_transient(status) and status.code != Code.DEADLINE_EXCEEDED:
+        if not is_outage(status):
             raise self._source.error_of(_METHOD, status)
         self._reopen_s = monotonic() + self._retry.on_loss(monotonic())

@@ -111,7 +111,7 @@ class Source:
     def find_api_status(self) -> ApiStatusResponse | None:
         """Return what etcdpy reports of its v2 store, or None for etcd, which lacks this call."""
         result = self.channel.call(API_STATUS_PATH, b"", timeout_s=CALL_TIMEOUT_S)
-        if _is_outage(result.status):
+        if not result.status.is_ok and is_outage(result.status):
             # Taking the source for etcd would leave out its hidden v2 keys and its v2 users.
             raise SourceError(f"{self.name} does not respond: {result.status.text}")
         try:
@@ -184,7 +184,7 @@ class Source:
                 f"/etcdserverpb.{method}", request, timeout_s=timeout_s, is_idempotent=True
             )
             status = result.status
-            if not _is_outage(status):
+            if status.is_ok or not is_outage(status):
                 if is_reported:
                     say("the source responds again")
                 return result
@@ -221,5 +221,10 @@ class Source:
         return response
 
 
-def _is_outage(status: Status) -> bool:
-    return not status.is_ok and (is_transient(status) or status.code == Code.DEADLINE_EXCEEDED)
+def is_outage(status: Status) -> bool:
+    """Return whether a call without a result may succeed later, or on another member.
+
+    That includes OK, with which a member that shuts down ends a watch. A caller for which OK means
+    success must therefore check for that first.
+    """
+    return is_transient(status) or status.code == Code.DEADLINE_EXCEEDED

@@ -6,6 +6,7 @@ from pathlib import Path
 from random import Random
 from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 
 import pytest
 
@@ -16,7 +17,7 @@ from etcdpy.offline.importing.command import COMMAND
 from etcdpy.offline.importing.errors import SourceError
 from etcdpy.offline.importing.follow.access import Access
 from etcdpy.offline.importing.follow.download import ATTEMPTS_MAX, open_snapshot
-from etcdpy.offline.importing.follow.events import RevisionAssembler
+from etcdpy.offline.importing.follow.events import EventStream, RevisionAssembler
 from etcdpy.offline.importing.follow.source import Source
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.kv_pb2 import Event, KeyValue
@@ -43,6 +44,26 @@ def test_revisions_are_returned_whole_wherever_fragments_end(seed: int) -> None:
         found += assembler.feed(rpc_pb2.WatchResponse(events=part, fragment=bool(events)))
         assert found == revisions[: len(found)]
     assert found == revisions
+
+
+def watch_that_ends_with(code: int) -> EventStream:
+    source: Any = Source(Access((URL,)))
+    real = source.channel
+    stream = mock.Mock(endpoint=URL, next_message=lambda: None, status=Status(code, "reason"))
+    source.channel = SimpleNamespace(
+        open=lambda *_, **__: stream, balancer=real.balancer, credentials=real.credentials
+    )
+    return EventStream(source, 1)
+
+
+@pytest.mark.parametrize("code", [Code.OK, Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED])
+def test_a_watch_that_a_stopping_or_silent_member_ends_is_no_error(code: int) -> None:
+    assert watch_that_ends_with(code).poll(0) == []
+
+
+def test_a_watch_that_is_rejected_ends_the_import() -> None:
+    with pytest.raises(SourceError, match="Watch/Watch failed: reason"):
+        watch_that_ends_with(Code.PERMISSION_DENIED).poll(0)
 
 
 @pytest.mark.parametrize(
