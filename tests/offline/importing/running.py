@@ -1,6 +1,7 @@
 """Runs `etcdpy import` in the test's process, and loads the directory that it has created."""
 
 import io
+import math
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, redirect_stderr, redirect_stdout
 from functools import partial
@@ -14,7 +15,7 @@ from etcdpy import cli
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.mvcc import machine as keys_machine
 from etcdpy.mvcc.store import Store
-from etcdpy.offline import command
+from etcdpy.offline import command, progress
 from etcdpy.offline.importing.command import COMMAND
 from etcdpy.startup import new_member
 from etcdpy.startup.bootstrap import restorers_of
@@ -39,6 +40,7 @@ def run_import(source: Path, new: Path, *flags: str) -> Outcome:
         redirect_stderr(io.StringIO()) as err,
         mock.patch.object(new_member, "claim_gc"),  # the collector belongs to pytest
         mock.patch.object(cli.log_outputs, "setup"),  # and so do the loggers
+        mock.patch.object(progress, "INTERVAL_S", math.inf),  # a slow step would write to stderr
     ):
         code = command.run(COMMAND, words, partial(cli._load, environ={}))
     return Outcome(code, out.getvalue(), err.getvalue())

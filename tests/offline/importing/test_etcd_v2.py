@@ -63,6 +63,9 @@ def write_randomly(member: Member, chance: random.Random, count: int) -> None:
 
 def change_members(member: Member) -> None:
     def call(name: str, **body: Any) -> Any:
+        # etcd 3.4 responds to a membership change before Raft counts it as applied, and drops one
+        # that comes in between. A later entry is committed only after that.
+        assert member.request("GET", "/v2/keys/?quorum=true").status == 200
         return request_json(member.client_url, "POST", f"/v3/cluster/member/{name}", body).json()
 
     def urls() -> list[str]:

@@ -1,11 +1,15 @@
 """Runs `etcdpy verify` in this process, and fills members with data to check."""
 
 import io
+import math
+from collections.abc import Callable
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 from typing import NamedTuple
+from unittest import mock
 
 from etcdpy import Client
+from etcdpy.offline import progress
 from etcdpy.offline.command import run
 from etcdpy.offline.verify.command import COMMAND
 from tests.ctl.cluster import Etcdctl
@@ -26,7 +30,14 @@ class Result(NamedTuple):
 def verify(source, *flags) -> Result:
     """Run the command, and check that it leaves the source unchanged."""
     before = _state_of(Path(source))
-    with redirect_stdout(io.StringIO()) as out, redirect_stderr(io.StringIO()) as err:
+    # Progress goes to stderr, so it must not depend on the machine's speed. A quiet check has to
+    # print none even if every step is slow.
+    interval_s = 0 if {"--quiet", "-q"} & set(flags) else math.inf
+    with (
+        redirect_stdout(io.StringIO()) as out,
+        redirect_stderr(io.StringIO()) as err,
+        mock.patch.object(progress, "INTERVAL_S", interval_s),
+    ):
         code = run(COMMAND, ["verify", str(source), *map(str, flags)], None)
     assert "Traceback" not in err.getvalue(), err.getvalue()
     assert _state_of(Path(source)) == before
@@ -44,8 +55,11 @@ def flip(path: Path, offset: int, mask: int = 0x10) -> None:
     path.write_bytes(data)
 
 
-def fill(member: Member) -> dict[str, str]:
-    """Write both APIs, with history and a compaction; return the totals that the member reports."""
+def fill(member: Member, pace: Callable[[Client], None] = lambda _: None) -> dict[str, str]:
+    """Write both APIs, with history and a compaction; return the totals that the member reports.
+
+    `pace` is called after every few writes, and after the last.
+    """
     ctl = Etcdctl(member)
     with Client(member.client_url) as client:
         for number in range(110):
@@ -56,6 +70,7 @@ def fill(member: Member) -> dict[str, str]:
                 ctl("del", "/k/1", "--prefix")
                 ctl("put", "/leased", "v", "--ttl=9999")
                 ctl("compaction", "20")
+            pace(client)
     return {
         "revision": str(ctl.json("get", "/k", "-w", "json")["header"]["revision"]),
         "keys": ctl("count").strip(),

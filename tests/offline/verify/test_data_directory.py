@@ -3,11 +3,13 @@
 import errno
 import os
 import random
+import re
 import shutil
 import subprocess
 import sys
 import tempfile
 from contextlib import closing
+from functools import partial
 
 import pytest
 
@@ -26,6 +28,9 @@ from tests.offline.verify.checking import fill, flip, verify
 
 pytestmark = LEAVES_SOCKETS
 
+#: `fill` then leaves three version files, and writes in the log after the newest snapshot.
+SNAPSHOT_COUNT = 32
+
 
 def append(path, *datas):
     """Append entries to the log, one record each, in segments of a few records."""
@@ -39,15 +44,28 @@ def append(path, *datas):
                 storage.mark_persisted(None, entries)
 
 
+def wait_for_due_snapshot(member, client):
+    """Keep the writes from overtaking the snapshots, each of which adds a version file.
+
+    A member takes one snapshot at a time, and only a later write starts the next.
+    """
+    index = client.maintenance.status().raft_index
+
+    def is_saved():
+        saved = re.findall(r"saved snapshot at index (\d+)", member.log_text())
+        return index - max(map(int, saved), default=0) <= SNAPSHOT_COUNT
+
+    wait_until(is_saved, 30, "the snapshot that is due")
+
+
 @pytest.fixture(scope="module")
 def original(tmp_path_factory):
     """A killed member's directory with several files of each kind, and the member's totals."""
-    flags = ("--snapshot-count=30", "--max-snapshots=2")
+    flags = (f"--snapshot-count={SNAPSHOT_COUNT}", "--max-snapshots=2")
     with Member(Kind.ETCDPY, tmp_path_factory.mktemp("member"), *flags) as member:
         set_file_bytes(member, 10_000)
-        totals = fill(member.start())
-        snapshots = member.data_dir / "member/snapshots"
-        wait_until(lambda: len(list(snapshots.glob("*.snapshot"))) >= 2, 30, "two snapshots")
+        totals = fill(member.start(), partial(wait_for_due_snapshot, member))
+        wait_until(lambda: len(files_of(member.data_dir, ".snapshot")) == 2, 30, "two snapshots")
         member.kill()
     append(member.data_dir, *[b""] * 16)
     return member.data_dir, totals
