@@ -42,8 +42,12 @@ def test_a_restricted_user_browses_edits_and_sees_another_clients_changes(
     expect(keys.names).to_have_text(["/app/", "mode", "new", "/docs/"])
 
     keys.edit("mine")
+    # The change arrives in the middle of a click, which is lost if the button moves.
+    page.get_by_role("button", name="Save").hover()
+    page.mouse.down()
     other.put(b"/app/mode", b"theirs")
-    keys.click("Save")
+    expect(page.get_by_text("has changed since you began editing")).to_be_visible()
+    page.mouse.up()
     expect(keys.removed).to_have_text(["theirs"])
     expect(keys.added).to_have_text(["mine"])
     expect(keys.editor).to_have_value("mine")
