@@ -77,6 +77,7 @@ class Plan:
     strikes: tuple[Strike, ...]
     awaits_v3: bool = True  # before the first strike: else the level may be raised amid faults
     has_leases: bool = True
+    work_min: int = 0  # after the faults, clients go on until `Clients.work_count` is this much
     pause_s: float = PAUSE_S  # the longest between two requests of a session
     tail_count: int = DEFAULT_CATCH_UP_COUNT  # what of the log its options keep behind a snapshot
     padding: Padding = NO_PADDING  # of the sessions' values, during the faults
@@ -217,6 +218,15 @@ class Clients:
                 self.revisions, targets, self.record.ending, 2, plan.label
             )
 
+    def work_count(self) -> int:
+        """Return the fewest acknowledged requests or watch events that either API has had."""
+        return min(
+            self.record.outcomes["acknowledged"],
+            self.revisions.outcomes["v3 acknowledged"],
+            sum(len(watch.seen) for watch in self.watches),
+            sum(len(told.events) for told in self.revisions.watches),
+        )
+
     def end_sessions(self) -> None:
         """Ask no more, and wait for the last answers."""
         self.record.ending.set()
@@ -269,6 +279,8 @@ class Round:
         for strike in self._plan.strikes:
             time.sleep(strike.peace_s)
             self._nemesis.strike(strike.faults, strike.hold_s)
+        work_count, work_min = self._clients.work_count, self._plan.work_min
+        wait_until(lambda: work_count() >= work_min, SETTLE_DEADLINE_S, "enough work to judge")
         return self.end()
 
     def begin(self) -> None:

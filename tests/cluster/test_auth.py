@@ -20,7 +20,7 @@ KEY = "/v2/keys/app/x"
 
 @pytest.fixture
 def three(tmp_path: Path) -> Iterator[Cluster]:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, steady=True) as cluster:
         yield cluster.start()
 
 

@@ -24,9 +24,8 @@ from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.link_proxy import Rule
 from tests.harness.process import Kind, wait_until
 
-# Nobody is to take the leader for dead because the machine is busy.
 SNAPSHOT_COUNT = 200
-OPTIONS = ("--election-timeout", "2000", "--snapshot-count", str(SNAPSHOT_COUNT), *SHORT_TAIL)
+OPTIONS = ("--snapshot-count", str(SNAPSHOT_COUNT), *SHORT_TAIL)
 #: A snapshot can come when twice as much was written as it is due after.
 PAST_THE_TAIL = TAIL_COUNT + 2 * SNAPSHOT_COUNT + 200
 #: The snapshot stays below `snapshot_taking.SMALL_BYTES`, so the entry count alone makes one due.
@@ -41,7 +40,7 @@ COMPACTED = re.compile(r"compacted raft log at (\d+)")
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, links=True) as three:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, links=True, steady=True) as three:
         yield three.start()
 
 
@@ -54,6 +53,7 @@ def test_one_snapshot_is_enough_however_much_is_written_meanwhile(cluster: Clust
     cluster.links.heal()
     cluster.links.set_rules({(leader.name, follower.name): SLOW})
     wait_until(lambda: RECEIVING in follower.log_text(), DEADLINE_S, "a snapshot on its way")
+    wait_until(lambda: found(leader, SENDING) > 0, DEADLINE_S, "the leader logs the transfer")
     write_many(leader, "/v2/keys/meanwhile", PAST_THE_TAIL, 200, 201)
     wait_until(lambda: found(leader, SAVED) > found(leader, SENDING), DEADLINE_S, "a new snapshot")
     cluster.links.heal()
@@ -61,11 +61,12 @@ def test_one_snapshot_is_enough_however_much_is_written_meanwhile(cluster: Clust
     wait_until(
         lambda: follower.request("GET", "/v2/keys/last").index >= last, DEADLINE_S, "catching up"
     )
-    assert (leader.log_text().count(SENT), follower.log_text().count(INSTALLED)) == (1, 1)
+    assert leader.wait_for_log(SENT).count(SENT) == 1
+    assert follower.wait_for_log(INSTALLED).count(INSTALLED) == 1
     write_many(leader, "/v2/keys/after", 600, 200, 201)  # one more snapshot
     wait_until(lambda: found(leader, COMPACTED) > found(leader, SENDING), DEADLINE_S, "compaction")
 
 
 def found(member: ClusterMember, pattern: re.Pattern[str]) -> int:
-    """Return the last index that the member's log tells so."""
-    return int(pattern.findall(member.log_text())[-1])
+    """Return the last index that the member's log tells so, or 0."""
+    return int([0, *pattern.findall(member.log_text())][-1])

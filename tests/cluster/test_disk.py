@@ -159,8 +159,7 @@ def test_a_torn_end_is_cut_and_said(
     rest = written(path)[:-cut_bytes]
     path.write_bytes(rest.ljust(path.stat().st_size, b"\0") if has_zeros else rest)
     found = read_tree(member.start().client_url)
-    assert str(path) in member.log_text()
-    assert "torn" in member.log_text()
+    assert str(path) in member.wait_for_log("torn")
     assert {**tree.files, **found.files} == tree.files
     assert len(tree.files) - 1 <= len(found.files)
     member.request("PUT", "/v2/keys/after", {"value": "1"})
@@ -174,7 +173,7 @@ def test_garbage_after_the_end_is_cut_and_said(stopped: tuple[Member, Tree]) -> 
     path = last_segment(member)
     path.write_bytes(path.read_bytes() + b"garbage" * 100)
     assert read_tree(member.start().client_url) == Tree(tree.index + 1, tree.files)
-    assert str(path) in member.log_text()
+    member.wait_for_log(str(path))
 
 
 def test_a_later_format_is_refused(stopped: tuple[Member, Tree]) -> None:
@@ -214,5 +213,5 @@ def test_a_rotten_snapshot_is_said_and_nothing_is_lost(launch_etcdpy: Launcher) 
     except ServerError:
         assert str(newest) in critical_line(member)
     else:
-        assert newest.name in member.log_text()
+        member.wait_for_log(newest.name)
         assert read_tree(member.client_url) == Tree(tree.index + 1, tree.files)

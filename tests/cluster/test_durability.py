@@ -23,7 +23,7 @@ from tests.cluster.revisions import History
 from tests.cluster.sessions import Target
 from tests.cluster.v3_sessions import read_all, start_keys_sessions
 from tests.harness.client import Connection, query
-from tests.harness.process import Kind, Launcher, Member
+from tests.harness.process import Kind, Launcher, Member, wait_until
 
 pytest_plugins = ("tests.harness.plugin",)
 
@@ -73,9 +73,16 @@ def write_until_ended(member: Member, plan: Round, history: History) -> list[Wri
     """
     ending = threading.Event()
     target = Target(member.name, member.client_url)
+    v3_count = history.outcomes["v3 acknowledged"]
     writers = start_writers(member.client_url, WRITERS, plan.label, ending)
     sessions = start_keys_sessions(history, lambda: [target], ending, V3_SESSIONS, plan.label)
+
+    def has_load() -> bool:
+        count = sum(len(writer.writes) for writer in writers)
+        return count > WRITERS and history.outcomes["v3 acknowledged"] > v3_count + 1
+
     time.sleep(plan.load_s)
+    wait_until(has_load, JOIN_DEADLINE_S, "writes of both APIs")
     ending.set()
     assert member.stop(plan.ending) == -plan.ending
     for thread in (*writers, *sessions):
@@ -83,9 +90,7 @@ def write_until_ended(member: Member, plan: Round, history: History) -> list[Wri
         assert not thread.is_alive(), f"{thread.name} still waits for an answer"
     faults = [fault for writer in writers for fault in writer.faults]
     assert not faults, faults[:10]
-    writes = [write for writer in writers for write in writer.writes]
-    assert len(writes) > WRITERS, "hardly any load: the round shows nothing"
-    return writes
+    return [write for writer in writers for write in writer.writes]
 
 
 def come_back(member: Member, plan: Round) -> range:

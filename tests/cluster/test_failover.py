@@ -78,4 +78,4 @@ def test_a_leader_that_is_killed_is_replaced_at_once(
     before = early_elections(cluster, leader)
     leader.kill()
     write_in_time(others)
-    assert early_elections(cluster, leader) > before
+    wait_until(lambda: early_elections(cluster, leader) > before, DEADLINE_S, "the log line")

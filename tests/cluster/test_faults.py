@@ -93,7 +93,8 @@ def test_promises_are_kept(tmp_path: Path, group: str) -> None:
     seed = draw_seed()
     with again(seed):
         plan = with_short_tail(short_plan(seed, *GROUPS[group]))
-        tally = run_round(Kind.ETCDPY, tmp_path, replace(plan, padding=PADDING, sizes=SHORT_SIZES))
+        plan = replace(plan, padding=PADDING, sizes=SHORT_SIZES, work_min=11)
+        tally = run_round(Kind.ETCDPY, tmp_path, plan)
         assert tally.outcomes["acknowledged"] > 10, tally
         assert tally.outcomes["v3 acknowledged"] > 10, tally
         assert min(tally.events, tally.v3_events) > 10, tally

@@ -19,5 +19,5 @@ def test_the_first_election_is_hurried_once_a_majority_is_connected(
     times = ["--heartbeat-interval=300", "--election-timeout=3000"]
     with Cluster(Kind.ETCDPY, tmp_path, 3, flag, *times) as cluster:
         cluster.start()
-        hurried = [member for member in cluster.members if HURRIED in member.log_text()]
-        assert bool(hurried) is is_hurried
+        logs = [member.wait_for_log("ready to serve client requests") for member in cluster.members]
+        assert any(HURRIED in log for log in logs) is is_hurried

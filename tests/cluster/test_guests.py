@@ -41,6 +41,12 @@ MESSAGES = 150
 
 
 @pytest.fixture
+def steady(tmp_path: Path) -> Iterator[Cluster]:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, steady=True) as cluster:
+        yield cluster.start()
+
+
+@pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
         cluster.start()
@@ -150,17 +156,17 @@ CASES: dict[str, Case] = {
 }
 
 
-def test_an_invalid_peer_message_closes_only_its_stream(cluster: Cluster) -> None:
-    leader = cluster.leader()
+def test_an_invalid_peer_message_closes_only_its_stream(steady: Cluster) -> None:
+    leader = steady.leader()
     leader.request("PUT", "/v2/keys/before", {"value": "kept"})
     terms = set()
     for name, say in CASES.items():
         with Guest(leader) as guest:
             terms.add(guest.term)
             assert not guest.say(say(guest)), name
-        assert cluster.leader() is leader, name
+        assert steady.leader() is leader, name
     assert len(terms) == 1
-    check_all_live(cluster)
+    check_all_live(steady)
 
 
 @pytest.mark.parametrize(
@@ -198,8 +204,8 @@ def snapshot_of(guest: Guest, term: int, rows: Sequence[Any]) -> bytes:
     return body
 
 
-def test_invalid_snapshots_from_a_guest_peer_are_rejected(cluster: Cluster) -> None:
-    follower = cluster.followers()[0]
+def test_invalid_snapshots_from_a_guest_peer_are_rejected(steady: Cluster) -> None:
+    follower = steady.followers()[0]
     follower.request("PUT", "/v2/keys/before", {"value": "kept"})
     snapshots = follower.data_dir / "member/snapshots"
     before = sorted(snapshots.iterdir())
@@ -218,4 +224,4 @@ def test_invalid_snapshots_from_a_guest_peer_are_rejected(cluster: Cluster) -> N
             assert (answer.status, complaint in answer.read().decode()) == (status, True)
             connection.close()
     assert sorted(snapshots.iterdir()) == before
-    check_all_live(cluster)
+    check_all_live(steady)

@@ -62,7 +62,7 @@ def test_a_killed_member_has_its_keys(tmp_path: Path) -> None:
 
 
 def test_a_member_that_was_away_gets_the_keys_by_snapshot(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, steady=True) as cluster:
         leader = start(cluster).leader()
         away = cluster.followers()[0]
         away.kill()
@@ -75,4 +75,4 @@ def test_a_member_that_was_away_gets_the_keys_by_snapshot(tmp_path: Path) -> Non
             return shown(away) == expected and index_of(away) == index_of(leader)
 
         wait_until(has_caught_up, 20, "the keys are there")
-        assert "finished applying incoming snapshot" in away.log_text()
+        away.wait_for_log("finished applying incoming snapshot")

@@ -73,7 +73,7 @@ def test_a_directory_that_lost_a_value_opens_whole(tmp_path, release, count, opt
             member.start(90)
         member.sources = ROOT
         assert contents(member.start(90)) == before
-        assert line in member.log_text()
+        member.wait_for_log(line)
         member.kill()
         assert contents(member.start(90)) == before
 

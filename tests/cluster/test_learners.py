@@ -46,7 +46,7 @@ def promote(player: Player, member_id: int) -> str:
 
 
 def test_a_learner_reads_for_itself_and_is_promoted_through_a_follower(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 2, "--strict-reconfig-check=false") as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 2, "--strict-reconfig-check=false", steady=True) as cluster:
         start(cluster).leader()
         follower = cluster.followers()[0]
         with Player(follower.client_url) as player:
@@ -74,7 +74,7 @@ def _can_vote(player: Player) -> bool:
 
 
 def test_leadership_is_moved_by_the_leader_alone(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, steady=True) as cluster:
         leader, follower = start(cluster).leader(), cluster.followers()[0]
         request = rpc.MoveLeaderRequest(targetID=int(follower.id, 16)).SerializeToString()
         refused = pytest.raises(grpc.RpcError, match="etcdserver: not leader")

@@ -108,8 +108,10 @@ def check_what_was_said(member: Member) -> None:
 
 def test_keys_that_expire_make_room_by_themselves(tmp_path: Path) -> None:
     with running(tmp_path, "--quota-bytes=100") as (member, url):
-        assert write(member, "k", "v" * 100, ttl="1")["status"] == 201
+        assert write(member, "k", "v" * 100, ttl="1000")["status"] == 201
         assert write(member, "more")["cause"] == "101 bytes of 100"
+        refresh = {"ttl": "1", "refresh": "true", "prevExist": "true"}
+        assert member.request("PUT", "/v2/keys/k", refresh).status == 200
         wait_until(lambda: health(member)[0] == 200, DEADLINE_S, "the key has expired")
         assert metrics(url)["etcdpy_store_bytes", ""] == 0
         assert write(member, "more")["status"] == 201

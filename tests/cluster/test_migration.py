@@ -131,7 +131,7 @@ def test_the_flag_postpones_the_migration_and_allows_going_back(tmp_path: Path, 
         member.kill()
         member.sources = ROOT
         assert keys_of(member.start()) == [b"a", b"b"]
-        assert RAISED in member.log_text()
+        member.wait_for_log(RAISED)
         member.kill()
         member.options = POSTPONED
         check_exits(member, "is at feature level 5, above --max-feature-level=4")

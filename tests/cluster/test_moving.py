@@ -11,13 +11,12 @@ from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
 
-OPTIONS = ("--heartbeat-interval", "50", "--election-timeout", "500")
 DEADLINE_S = 60.0
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, links=True) as three:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, links=True, steady=True) as three:
         yield three.start()
 
 

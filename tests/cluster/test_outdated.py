@@ -6,7 +6,6 @@ from pathlib import Path
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind
 
-OPTIONS = ("--heartbeat-interval", "50", "--election-timeout", "500")
 WRITES = 50
 WORDS = (
     "is past the log's end",
@@ -16,7 +15,7 @@ WORDS = (
 
 
 def test_an_older_copy_is_refused_in_words_and_replaced(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, steady=True) as cluster:
         cluster.start()
         outdated, copy = cluster.followers()[0], tmp_path / "copy"
         outdated.stop()

@@ -50,7 +50,7 @@ DIALLED = "peer bad01 at http://127.0.0.1:1: "
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, steady=True) as cluster:
         cluster.start()
         yield cluster
 
@@ -181,6 +181,8 @@ def test_garbage_unknown_peers_and_half_open_connections_are_harmless(cluster: C
         after = leader.request("GET", "/v2/keys/")
         assert after.headers["x-raft-term"] == term
     for member in cluster.members:
+        for words in LINES:
+            member.wait_for_log(words)
         check_lines(member.log_text().splitlines())
 
 

@@ -20,7 +20,8 @@ DEADLINE_S = 30.0
 
 @contextmanager
 def three(kind: Kind, directory: Path) -> Iterator[Cluster]:
-    with Cluster(kind, directory, 3, *FAST) as cluster:
+    is_ours = kind is Kind.ETCDPY
+    with Cluster(kind, directory, 3, *(() if is_ours else FAST), steady=is_ours) as cluster:
         cluster.members[-1].hide()
         yield cluster.start()
 
@@ -103,7 +104,7 @@ def test_its_address_is_mended_while_it_serves(cluster: Cluster) -> None:
 
 
 def test_it_joins(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 1, *FAST) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 1, steady=True) as cluster:
         cluster.start()
         write_through_all(cluster, "before")
         joining = cluster.add(is_hidden=True)

@@ -18,7 +18,7 @@ from tests.harness.process import Kind, wait_until
 SNAPSHOT_COUNT = 20
 SAVED = re.compile(r"saved snapshot at index (\d+)")
 OPTIONS = (
-    *("--election-timeout", "2000", "--snapshot-count", str(SNAPSHOT_COUNT)),
+    *("--snapshot-count", str(SNAPSHOT_COUNT)),
     *("--experimental-snapshot-catchup-entries", "5", "--max-request-bytes", str(8 << 20)),
 )
 EVERYTHING = rpc.RangeRequest(key=b"\0", range_end=b"\0", serializable=True)
@@ -26,7 +26,7 @@ EVERYTHING = rpc.RangeRequest(key=b"\0", range_end=b"\0", serializable=True)
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, links=True) as three:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, links=True, steady=True) as three:
         yield start(three)
 
 
@@ -101,7 +101,7 @@ def test_reads_and_watches_continue_across_an_installation(cluster: Cluster) -> 
         while len(seen) < len(values):
             seen += [event.kv.value for event in watch.receive().events]
         assert seen == values
-        assert follower.log_text().count(INSTALLED) > installed_count
+        follower.wait_for_log(INSTALLED, installed_count + 1)
         wait_until(lambda: not old_files & files_of(follower), DEADLINE_S, "the old files' removal")
     follower.kill()
     cluster.restart([follower])

@@ -25,8 +25,7 @@ from tests.harness.process import Kind, ServerError, wait_until
 #: With a short tail a follower need not miss much.
 TAIL_COUNT = 300
 SHORT_TAIL = ("--experimental-snapshot-catchup-entries", str(TAIL_COUNT))
-TIMERS = ("--heartbeat-interval", "50", "--election-timeout", "500")
-OPTIONS = (*TIMERS, "--snapshot-count", "200", *SHORT_TAIL)
+OPTIONS = ("--snapshot-count", "200", *SHORT_TAIL)
 DEADLINE_S = 60.0
 CONNECTIONS = 16
 HISTORY_COUNT = 1000
@@ -41,7 +40,7 @@ RECEIVING = "receiving database snapshot"
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, links=True) as three:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, links=True, steady=True) as three:
         yield three.start()
 
 
@@ -229,7 +228,7 @@ def test_a_follower_killed_while_it_receives_a_snapshot_comes_back(cluster: Clus
     assert INSTALLED not in follower.log_text()
     cluster.links.heal()
     cluster.restart([follower])
-    assert INSTALLED in follower.log_text()
+    follower.wait_for_log(INSTALLED)
     last = put(leader, "/filler", "last")
     wait_until(
         lambda: follower.request("GET", "/v2/keys/filler").index >= last, DEADLINE_S, "catching up"

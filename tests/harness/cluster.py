@@ -5,8 +5,9 @@
         cluster.leader().kill()
 
 With `links` the members reach each other through a proxy that can cut (`cluster.links`); with
-`clocks` each has a wall clock that can be moved (etcdpy only).  Members die with the test; start
-them from the main thread.
+`clocks` each has a wall clock that can be moved (etcdpy only).  With `steady` (etcdpy only) a stall
+of a few seconds causes no election, for tests that need the leader to stay; a leader that ends is
+still replaced at once.  Members die with the test; start them from the main thread.
 """
 
 import json
@@ -35,6 +36,11 @@ LEADER_DEADLINE_S = 30.0
 #: A change of the members, with etcd's rule that all have been connected for five seconds.
 CHANGE_DEADLINE_S = 30.0
 START_TRIES = 5
+#: The timers of a steady cluster.
+STEADY_TICKS = 100
+STEADY = ("--heartbeat-interval=50", f"--election-timeout={50 * STEADY_TICKS}")
+#: Skips the longest wait for the first election.  Two members that did so could split the vote.
+CAMPAIGN_AT_ONCE = {"etcdpy.clustering.first_election.TICKS_LEFT": -STEADY_TICKS}
 #: What a request raises that was not answered.
 UNANSWERED = (NotSentError, OSError, HTTPException)
 
@@ -113,12 +119,13 @@ class Cluster:
         *options: str,
         links: bool = False,
         clocks: bool = False,
+        steady: bool = False,
         seed: str = "0",
     ) -> None:
         """`options` are given to every member; `seed` is for what the proxy draws."""
         self.kind = kind
         self.directory = directory
-        self.options = options
+        self.options = (*STEADY, *options) if steady else options
         self.links = Links(seed) if links else None
         self.members: list[ClusterMember] = []
         self.removed: list[ClusterMember] = []  # they may still run until they have noticed
@@ -126,6 +133,8 @@ class Cluster:
         self._count = 0
         for _ in range(size):
             self.members.append(self.prepare())
+        if steady:
+            self.members[0].constants |= CAMPAIGN_AT_ONCE
 
     def prepare(self) -> ClusterMember:
         """Return a new member that nobody knows yet."""

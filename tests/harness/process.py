@@ -302,7 +302,7 @@ class Member:
             text = log.read().decode(errors="replace")
         return as_plain(text) if self.kind is Kind.ETCD else text
 
-    def wait_for_log(self, text: str, count: int = 1, deadline_s: float = 10.0) -> str:
+    def wait_for_log(self, text: str, count: int = 1, deadline_s: float = READY_DEADLINE_S) -> str:
         """Wait until `text` was written so many times, for a thread does that; return the log."""
         is_there = lambda: self.log_text().count(text) >= count  # noqa: E731
         wait_until(is_there, deadline_s, f"{text!r} is in the log of {self.name}")

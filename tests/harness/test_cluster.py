@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.cluster import Cluster
+from tests.harness.cluster import CHANGE_DEADLINE_S, Cluster
 from tests.harness.plugin import ORIGINAL_FIRST, present
-from tests.harness.process import Kind
+from tests.harness.process import Kind, wait_until
 
 pytest_plugins = ("tests.harness.plugin",)
 
@@ -39,7 +39,11 @@ def test_a_member_joins_and_the_leader_leaves(cluster: Cluster) -> None:
     leader = cluster.leader()
     cluster.remove(leader)
     assert leader.wait_exit() == 0
-    assert len(cluster.ask("GET", "/v2/members").json()["members"]) == 3
+
+    def is_removal_applied() -> bool:
+        return len(cluster.ask("GET", "/v2/members").json()["members"]) == 3
+
+    wait_until(is_removal_applied, CHANGE_DEADLINE_S, "three members are listed")
     assert cluster.leader() in cluster.members
 
 

@@ -34,7 +34,7 @@ def write(member: ClusterMember, value: str) -> None:
 
 
 def shows(member: ClusterMember, value: str) -> bool:
-    answer = member.look("/v2/keys/a")
+    answer = member.try_request("GET", "/v2/keys/a", deadline_s=DEADLINE_S)
     return answer is not None and answer.json().get("node", {}).get("value") == value
 
 

@@ -40,7 +40,7 @@ def is_alive(pid: int) -> bool:
     """Tell whether a process runs (a dead one that nobody has waited for does not)."""
     try:
         status = Path(f"/proc/{pid}/stat").read_text()
-    except FileNotFoundError:
+    except (FileNotFoundError, ProcessLookupError):  # the latter if it goes while being read
         return False
     return status.rpartition(")")[2].split()[0] != "Z"
 

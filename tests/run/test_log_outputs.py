@@ -11,6 +11,7 @@ import re
 import socket
 import stat
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -293,9 +294,16 @@ def test_lines_are_counted_by_level_and_go_on_being_counted() -> None:
 def write_in_turns(path: Path, rotation: LogRotation, count: int) -> None:
     """Write so many lines to a file that has room for one, each when the one before is out."""
     log_outputs.setup("zap", "info", [str(path)], rotation=rotation)
+
+    def is_written(number: int) -> bool:
+        try:
+            return f"line {number}" in path.read_text()
+        except FileNotFoundError:  # a rotation has renamed it, and not yet created the next
+            return False
+
     for number in range(count):
         log.info("line %d", number)
-        wait_until(lambda: f"line {number}" in path.read_text(), 10, "a line")  # noqa: B023
+        wait_until(partial(is_written, number), 10, "a line")
 
 
 def aside(path: Path) -> list[Path]:

@@ -1,6 +1,7 @@
 """One member in this process, on real files and sockets: life, snapshots, expiry, faults."""
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -9,6 +10,7 @@ import pytest
 
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError, FatalError
+from etcdpy.clustering.clocks import WallClock
 from etcdpy.http.listeners import open_listeners
 from etcdpy.run.member import Member
 from etcdpy.run.servers import Listeners
@@ -32,12 +34,14 @@ async def until(condition: Callable[[], bool]) -> None:
 
 
 @asynccontextmanager
-async def running(path: Path, **settings: object) -> AsyncIterator[Member]:
+async def running(
+    path: Path, clock: WallClock | None = None, **settings: object
+) -> AsyncIterator[Member]:
     """A member that has started, stopped in the end."""
     config = Config(data_dir=str(path), **settings)
     data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir)
     try:
-        member = Member(config, await start_up(config, data_dir))
+        member = Member(config, await start_up(config, data_dir), clock=clock)
         try:
             await member.start(Listeners(open_listeners(ANY_PORT), open_listeners(ANY_PORT)))
             await until(lambda: member.v2.cluster_version is not None)
@@ -165,11 +169,13 @@ class Reader:
 @pytest.mark.parametrize("path", [b"/1", b"/1/d/k7"])
 def test_a_stream_that_is_read_survives_a_flood_of_expiries(tmp_path: Path, path: bytes) -> None:
     async def test() -> None:
-        async with running(tmp_path / "d") as member:
+        now_ns = time.time_ns()  # the clock stands still until the watcher is registered
+        async with running(tmp_path / "d", WallClock(lambda: now_ns)) as member:
             results = [member.v2.propose(put(member, f"d/k{n}", ttl_ns=10**9)) for n in range(500)]
             await asyncio.gather(*results)
             watcher = member.v2.watch(path, is_recursive=True, is_stream=True, since=0)
             reader = Reader(watcher)
+            now_ns += 2 * 10**9
             await until(lambda: member.v2.store_stats()["expireCount"] == 500)
             assert watcher.is_registered
             # One event each; where a watched node itself is removed, etcd tells of it twice.
