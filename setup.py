@@ -190,7 +190,7 @@ def _options() -> dict[str, object]:
         # mypyc type-checks the code, so all imported packages must be installed.
         types = ["types-PyYAML>=6.0", "types-protobuf>=6.32"]
         libraries = [*project["dependencies"], *project["optional-dependencies"]["websocket"]]
-        return {"setup_requires": ["mypy>=1.13,<3", *types, *libraries]}
+        return {"setup_requires": ["mypy>=2.5,<3", *types, *libraries]}
     if "dist_info" in sys.argv:  # pip's separate metadata step needs no compilation
         return {}
     gc.disable()  # mypyc's objects live until exit, so garbage collection only wastes seconds

@@ -1,13 +1,17 @@
 """The list of what is compiled names files that exist; a wheel without it has plain Python."""
 
 import ast
+import os
 import pkgutil
 import runpy
+import shutil
+import subprocess
 import sys
 import tomllib
 from fnmatch import fnmatch
 from importlib import import_module
 from importlib.metadata import packages_distributions
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -77,3 +81,25 @@ def test_an_isolated_build_installs_every_library_whose_types_mypyc_needs(
     packages = packages_distributions()
     needed = {packages[name][0].lower() for name in libraries - untyped - {"etcdpy"}}
     assert needed - installed == set()
+
+
+@pytest.mark.timeout(600)
+def test_mypyc_accepts_the_source(tmp_path: Path) -> None:
+    """`make check` cannot tell: mypyc checks modules in another order, and has rules of its own.
+
+    This stops before the C compiler, which takes minutes.
+    """
+    shutil.copytree(ROOT / "etcdpy", tmp_path / "etcdpy", ignore=shutil.ignore_patterns("*.pyc"))
+    for name in ("setup.py", "pyproject.toml"):
+        shutil.copy(ROOT / name, tmp_path)
+    program = "import runpy, setuptools; setuptools.setup = dict; runpy.run_path('setup.py')"
+    result = subprocess.run(
+        [sys.executable, "-c", program],
+        cwd=tmp_path,
+        env=os.environ | {"ETCDPY_COMPILE": "1"},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert (tmp_path / "build/bundle0.c").read_text().startswith("#include")

@@ -11,7 +11,7 @@ from etcdpy.backup.shipping.context import Context, Source
 from etcdpy.backup.shipping.reporting import Reporter
 from etcdpy.backup.shipping.resuming import find_timeline_id
 from etcdpy.backup.shipping.session import Session
-from etcdpy.backup.shipping.status import ShippingStatus
+from etcdpy.backup.shipping.status import Counters, ShippingStatus
 from etcdpy.base.loops import running_loop
 from etcdpy.base.timers import Timers
 
@@ -35,7 +35,7 @@ class Shipper:
     def __init__(self, source: Source, archive: Archive, retention_s: float) -> None:
         """A `retention_s` of 0 keeps everything."""
         self._context = Context(source, archive, retention_s)
-        self.counters = self._context.counters
+        self.counters: Counters = self._context.counters  # mypyc cannot infer it in time
         self._timers = Timers()
         self._reporter = Reporter()
         self._session: Session | None = None
