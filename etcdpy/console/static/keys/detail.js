@@ -19,7 +19,8 @@ function Facts({ openKey: { source, record, expiresMs, changedMs } }) {
     [`Created at ${source.revisionName}`, String(record.created)],
     record.version !== null && ["Version", String(record.version)],
     lease && ["Lease", html`<a class="mono" href=${href("/leases", { id: lease })}>${lease}</a>`],
-    left ? ["Expires in", left] : !lease && ["Expires", "Never"],
+    // Not "never": a v2 key without a TTL still expires with its directory.
+    left ? ["Expires in", left] : !lease && ["TTL", "None"],
   ].filter(Boolean);
   return html`
     <div class="keys-facts">
