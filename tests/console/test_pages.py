@@ -129,7 +129,8 @@ def test_a_restricted_user_is_told_what_needs_root_and_when_the_login_expires(pa
         expect(page.get_by_text("Listing leases needs root")).to_be_visible()
         go_to(page, "Overview")
         page.reload()
-        expect(page.get_by_text("You see only your own requests")).to_be_visible()
+        with etcd.client.watch("/b/key"):  # unlike a request, it stays in the report
+            expect(page.get_by_text("You see only your own requests")).to_be_visible()
 
         etcd.client.auth.change_password("alice", "new")
         expect(page.get_by_text("Your session has expired")).to_be_visible()
