@@ -84,4 +84,6 @@ def test_users_are_managed_as_with_etcdctl(launch_etcdpy: Launcher) -> None:
     for wanted, found in zip(theirs, ours, strict=True):
         if not wanted.startswith("user passwd nobody"):  # makes one, and shows an empty line
             expected = without_help(_ONLY_THEIRS.sub("", wanted))
+            if wanted.startswith("auth enable -> 0"):
+                expected += f"Warning: {V3_IS_OPEN}.\n"
             assert _INDEX.sub("", without_help(found)) == _INDEX.sub("", expected)
