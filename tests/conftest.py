@@ -3,6 +3,7 @@
 A test that has something to show says `record_property("tally", text)`.
 """
 
+import gc
 import logging
 from collections import defaultdict
 from collections.abc import Generator, Iterator
@@ -95,6 +96,14 @@ REFERENCE_IN_SOAK = {
     "conformance/v3/test_space.py",
     "tls/test_kinds.py::test_a_member_accepts_the_clients_that_go_accepts",
 }
+
+
+@pytest.fixture(scope="module", autouse=True)
+def survivors_are_frozen() -> Iterator[None]:
+    """Hide what outlives a module from the collector, or caches slow down every `gc.collect`."""
+    yield
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.fixture(scope="module", autouse=True)
