@@ -2,9 +2,7 @@
 
 import asyncio
 import os
-import signal
 import subprocess
-import threading
 from contextlib import closing
 from queue import SimpleQueue
 
@@ -13,6 +11,7 @@ import pytest
 import etcdpy
 from etcdpy import Put
 from tests.api.contenders import WAIT_S, Relay, in_background, queue_of, revoke, wait_for_queue
+from tests.harness.interrupts import interrupted
 from tests.harness.originals import find_original
 
 
@@ -90,19 +89,9 @@ def test_a_failed_attempt_leaves_no_key_or_lease(client, name, holder):
 
 def test_keyboard_interrupt_leaves_no_key(server, name, holder):
     with etcdpy.Client(server.client_url) as client:
-        lock, main = client.lock(name), threading.get_ident()
-        previous = signal.signal(signal.SIGUSR1, signal.default_int_handler)
-        try:
-            with pytest.raises(KeyboardInterrupt):  # noqa: PT012 - the signal may come at once
-                in_background(
-                    lambda: (
-                        wait_for_queue(client, name, 2)
-                        and signal.pthread_kill(main, signal.SIGUSR1)
-                    )
-                )
-                lock.acquire()
-        finally:
-            signal.signal(signal.SIGUSR1, previous)
+        lock = client.lock(name)
+        with interrupted(lambda: wait_for_queue(client, name, 2)):
+            lock.acquire()
         assert len(queue_of(client, name)) == 1
         holder.release()
         assert lock.acquire(blocking=False)

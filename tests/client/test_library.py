@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import signal
 import socket
 import ssl
 import threading
@@ -33,6 +32,7 @@ from etcdpy.tls.contexts import ServerTls
 from etcdpy.tls.settings import TlsSettings
 from tests.client.servers import GET, PUT, Scripted, silent_address
 from tests.harness.certificates import Authority
+from tests.harness.interrupts import interrupted
 from tests.harness.process import wait_until
 from tests.http.server import ServerThread
 
@@ -279,19 +279,10 @@ def test_a_closed_pool_leaves_no_descriptors(refusing):
 
 
 def test_the_pool_is_usable_after_a_keyboard_interrupt(echo):
-    def interrupt():
-        wait_until(lambda: bool(echo.held), DEADLINE_S, "the call has arrived")
-        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
-
-    previous = signal.signal(signal.SIGUSR1, signal.default_int_handler)
-    try:
-        with pool_for(echo.address) as pool, ThreadPoolExecutor(1) as thread:
-            thread.submit(interrupt)
-            with pytest.raises(KeyboardInterrupt):
-                pool.call(PUT, b"hold", timeout_s=DEADLINE_S)
-            assert pool.call(GET, b"next", timeout_s=DEADLINE_S).message == b"next"
-    finally:
-        signal.signal(signal.SIGUSR1, previous)
+    with pool_for(echo.address) as pool:
+        with interrupted(lambda: wait_until(lambda: bool(echo.held), DEADLINE_S, "the call")):
+            pool.call(PUT, b"hold", timeout_s=DEADLINE_S)
+        assert pool.call(GET, b"next", timeout_s=DEADLINE_S).message == b"next"
 
 
 def test_a_forked_child_leaves_the_connections_of_its_parent_alone(echo):
