@@ -12,7 +12,7 @@ from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.http.grpc.server import GrpcConfig
 from etcdpy.pb.messages.maintenance import SnapshotResponse
 from tests.api.contenders import WAIT_S
-from tests.harness.cluster import Cluster
+from tests.harness.cluster import Cluster, wait_until_reconfigurable
 from tests.harness.originals import find_original
 from tests.harness.ports import free_port
 from tests.harness.process import wait_until
@@ -20,26 +20,30 @@ from tests.http.server import ServerThread
 
 
 def test_members_are_added_updated_and_removed(server, client):
+    def members():
+        wait_until_reconfigurable(server)
+        return client.members
+
     (first,) = client.members.list()
     assert (first.name, first.client_urls) == (server.name, (server.client_url,))
     urls = [f"http://127.0.0.1:{free_port()}" for _ in range(2)]
-    added = client.members.add(urls[0], learner=True)
+    added = members().add(urls[0], learner=True)
     assert (added.name, added.peer_urls, added.is_learner) == ("", (urls[0],), True)
     with pytest.raises(etcdpy.RequestError, match="in sync with leader"):
-        client.members.promote(added.id)
+        members().promote(added.id)
     with pytest.raises(etcdpy.AlreadyExistsError):
-        client.members.update(added, first.peer_urls)
-    client.members.update(first, [*first.peer_urls, urls[1]])
+        members().update(added, first.peer_urls)
+    members().update(first, [*first.peer_urls, urls[1]])
     updated = {one.id: one for one in client.members.list(serializable=True)}
     assert (updated[added.id], set(updated[first.id].peer_urls)) == (
         added,
         {*first.peer_urls, urls[1]},
     )
-    client.members.update(first, first.peer_urls)
-    client.members.remove(added)
+    members().update(first, first.peer_urls)
+    members().remove(added)
     assert client.members.list() == [first]
     with pytest.raises(etcdpy.NotFoundError):
-        client.members.remove(added)
+        members().remove(added)
     with pytest.raises(TypeError, match="int"):
         client.members.remove("8e9e05c52164694d")
 

@@ -29,6 +29,7 @@ from tests.conformance.cluster_side_by_side import (
     wait_until_long_connected,
 )
 from tests.harness.client import Connection
+from tests.harness.cluster import wait_until_reconfigurable
 from tests.harness.link_proxy import Cut
 from tests.harness.process import Kind, wait_until
 from tests.harness.reference import is_at_least
@@ -305,6 +306,7 @@ def _assert_updates_alike(sides: Sides) -> None:
         (404, "abc", ELSEWHERE),
         (204, "@new", ["@new"]),
     ):
+        wait_until_reconfigurable(sides.theirs["a"])
         answer = sides.ask("a", "PUT", f"{MEMBERS}/{target}", peers=peers)
         assert answer.startswith(f"{status} ")
         sides.assert_faces_alike()

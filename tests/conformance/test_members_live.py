@@ -11,6 +11,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.conformance.side_by_side import Pair, normal, running_pair
+from tests.harness.cluster import wait_until_reconfigurable
 from tests.harness.process import Kind, Member
 from tests.harness.reference import Trait, is_at_least, lacks
 from tests.harness.together import together
@@ -58,12 +59,15 @@ class Ask(NamedTuple):
 class Asker:
     """Asks both members of a pair the same thing, each in its own name."""
 
-    def __init__(self, pair: Pair) -> None:
+    def __init__(self, pair: Pair, *, keeps_quorum: bool = True) -> None:
+        self._keeps_quorum = keeps_quorum
         self.members = (pair.etcdpy, pair.etcd)
         self._ids = [str(listed(member)[0]["id"]).encode() for member in self.members]
 
     def __call__(self, ask: Ask) -> tuple[str, str]:
         """Return what etcdpy and etcd answer."""
+        if self._keeps_quorum:
+            wait_until_reconfigurable(self.members[1])
         ours, theirs = (
             _answer(member, ask._replace(target=ask.target.replace(b"@id", own_id)))
             for member, own_id in zip(self.members, self._ids, strict=True)
@@ -255,6 +259,7 @@ def test_an_answer_without_a_body_keeps_an_old_connection(asker: Asker) -> None:
         own_id = str(listed(member)[0]["id"]).encode()
         head = b"PUT /v2/members/%b HTTP/1.0\r\nConnection: keep-alive\r\n%b" % (own_id, JSON)
         data = head + b"Content-Length: %d\r\n\r\n%b" % (len(body), body)
+        wait_until_reconfigurable(member)
         reply = exchange(member.client_port, data + b"GET /v2/members/x HTTP/1.0\r\n\r\n")
         answers.append(normal(reply.data))
     ours, theirs = answers
@@ -380,7 +385,7 @@ def test_mutated_bodies_are_judged_alike(asker: Asker, seed: int) -> None:
 def test_an_addition_is_answered_alike(tmp_path_factory: pytest.TempPathFactory) -> None:
     _skip_without_etcd()
     with running_pair(tmp_path_factory.mktemp("added")) as fresh:
-        asker = Asker(fresh)
+        asker = Asker(fresh, keeps_quorum=False)
         body = b'{"name":"x","peerURLs":["http://z.example:1","http://b.example:1"]}'
         ours, theirs = asker(Ask(b"POST", MEMBERS + b"/anything", body=body))
         assert theirs.startswith("HTTP/1.1 201 ")

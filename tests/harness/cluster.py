@@ -11,13 +11,16 @@ still replaced at once.  Members die with the test; start them from the main thr
 """
 
 import json
+import re
 import shutil
 from collections.abc import Collection, Iterable, Sequence
+from functools import partial
 from http.client import HTTPException
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
+from etcdpy.base.levels import LATEST
 from tests.harness import clock
 from tests.harness.client import Answer, Connection, NotSentError
 from tests.harness.links import Links
@@ -125,6 +128,7 @@ class Cluster:
         """`options` are given to every member; `seed` is for what the proxy draws."""
         self.kind = kind
         self.directory = directory
+        self._is_steady = steady
         self.options = (*STEADY, *options) if steady else options
         self.links = Links(seed) if links else None
         self.members: list[ClusterMember] = []
@@ -190,8 +194,15 @@ class Cluster:
                 self._start_over()
             else:
                 self.identify()
+                if self._is_steady:  # its leader is elected before every member has connected
+                    self._wait_for_latest_level()
                 return self
         raise ServerError(f"no ports were free {START_TRIES} times in a row")
+
+    def _wait_for_latest_level(self) -> None:
+        for member in self.members:
+            is_raised = partial(_has_latest_level, member)
+            wait_until(is_raised, READY_DEADLINE_S, f"the latest level on {member.name}")
 
     def _start_over(self) -> None:
         for member in self.members:
@@ -399,6 +410,21 @@ def request_json(url: str, method: str, path: str, body: Any = None) -> Answer:
     with Connection(url) as connection:
         data = None if body is None else json.dumps(body)
         return connection.request(method, path, data, {"Content-Type": "application/json"})
+
+
+def wait_until_reconfigurable(member: Member) -> None:
+    """Wait until the real etcd accepts another membership change. This needs a quorum.
+
+    It responds to a change before Raft counts that as applied, and drops one that comes in between.
+    Raft confirms a linearizable read only afterwards.
+    """
+    if member.kind is Kind.ETCD:
+        answer = request_json(member.client_url, "POST", "/v3/kv/range", {"key": "AA=="})
+        assert answer.status == 200, answer.body
+
+
+def _has_latest_level(member: ClusterMember) -> bool:
+    return bool(re.search(rf"level of the cluster from \d+ to {LATEST}\b", member.log_text()))
 
 
 def _has_lost_a_port(member: ClusterMember) -> bool:

@@ -20,7 +20,7 @@ from etcdpy.tree.node import walk_paths
 from etcdpy.tree.tree import Tree
 from etcdpy.v2.auth.store import AuthStore
 from etcdpy.v2.events import render_event
-from tests.harness.cluster import request_json
+from tests.harness.cluster import request_json, wait_until_reconfigurable
 from tests.harness.originals import preferring
 from tests.harness.plugin import present
 from tests.harness.ports import free_port
@@ -63,9 +63,7 @@ def write_randomly(member: Member, chance: random.Random, count: int) -> None:
 
 def change_members(member: Member) -> None:
     def call(name: str, **body: Any) -> Any:
-        # etcd 3.4 responds to a membership change before Raft counts it as applied, and drops one
-        # that comes in between. A later entry is committed only after that.
-        assert member.request("GET", "/v2/keys/?quorum=true").status == 200
+        wait_until_reconfigurable(member)
         return request_json(member.client_url, "POST", f"/v3/cluster/member/{name}", body).json()
 
     def urls() -> list[str]:
