@@ -27,16 +27,16 @@ class Nameless(Player):
 
     def expected(self, step: dict[str, Any]) -> list[Any]:
         """Keys are denied to it in other words than to who has none: spec/v3/auth.md section 6."""
-        text = json.dumps(step["answer"])
+        text = json.dumps([step["answer"], *step.get("or", ())])
         if step.get("method") == "Cluster/MemberList":
-            return [json.loads(text.replace("1 items", "3 items")), *step.get("or", ())]
+            return [json.loads(text.replace("1 items", "3 items"))[0], *step.get("or", ())]
         if step.get("method") == "Maintenance/MoveLeader":  # asked of a follower
             text = text.replace("bad leader transferee", "not leader")
         if "user name is empty" in text:
             text = text.replace("user name is empty", "permission denied")
             text = text.replace("INVALID_ARGUMENT", "PERMISSION_DENIED")
             text = text.replace("InvalidArgument", "PermissionDenied")
-        return [*super().expected(step), json.loads(text)]
+        return [*super().expected(step), *json.loads(text)]
 
 
 class Root(Player):

@@ -9,7 +9,7 @@ import random
 import socket
 from base64 import b64encode
 from collections.abc import Iterator
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -39,6 +39,17 @@ def etcdpy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
 @pytest.fixture(scope="module")
 def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
     yield from start(Kind.ETCD, tmp_path_factory)
+
+
+@pytest.fixture
+def new_pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Member]]:
+    """Members at the same revision, unlike those that other tests have written to."""
+    started = contextmanager(start)
+    with (
+        started(Kind.ETCDPY, tmp_path_factory) as ours,
+        started(Kind.ETCD, tmp_path_factory) as theirs,
+    ):
+        yield [ours, theirs]
 
 
 @pytest.fixture(params=KINDS)
@@ -242,7 +253,8 @@ def outcome(member: Member, body: str) -> Any:
 
 @pytest.mark.live
 @pytest.mark.parametrize("count", [100, pytest.param(2000, marks=pytest.mark.soak)])
-def test_random_requests_have_the_same_outcome(count: int, etcdpy: Member, etcd: Member) -> None:
+def test_random_requests_have_the_same_outcome(count: int, new_pair: list[Member]) -> None:
+    etcdpy, etcd = new_pair
     different = []
     for seed in range(count):
         source = random.Random(seed)
