@@ -340,6 +340,8 @@ class Peer:
     async def _run(self) -> None:
         dialer = self._owner.dialer
         while True:
+            if self._urls_changed.done():  # this dial uses the new URLs
+                self._urls_changed = self._loop.create_future()
             try:
                 stream = await dialer.open_stream(self.member_id, self.current_url, self)
                 self._opened(stream)
@@ -359,8 +361,6 @@ class Peer:
         """Wait until the stream closes or the peer's URLs change."""
         ends: list[asyncio.Future[Any]] = [stream.closed, self._urls_changed]
         await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
-        if self._urls_changed.done():
-            self._urls_changed = self._loop.create_future()
 
     def _dial_failed(self, cause: Cause, message: str) -> None:
         self.counters.dials_failed += 1

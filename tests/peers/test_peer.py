@@ -181,7 +181,7 @@ def test_a_peer_that_moved_unbeknown_is_answered_where_it_says_it_is() -> None:
         try:
             await one.start()
             await two.start()
-            await until(lambda: one.has(two) and two.has(one), "connected both ways")
+            await until(lambda: one.has_dialled(two) and two.has(one), "connected both ways")
             one.transport.add_peer(2, [closed_port_url()])  # an old place comes up in the log
             peer = one.find_peer(2)
             assert peer is not None

@@ -145,3 +145,15 @@ def test_a_removed_peer_is_told_on_the_stream_that_it_dialled() -> None:
             assert two.driver.contexts == [1]
 
     run(test)
+
+
+def test_a_corrected_address_is_dialled_once() -> None:
+    async def test() -> None:
+        async with hidden() as (one, two):
+            one.transport.add_peer(2, [two.url])
+            await until(lambda: one.has_dialled(two), "found")
+            peer = one.find_peer(2)
+            await asyncio.sleep(2 * peer.limits.backoff_max_s)
+            assert peer.counters.streams_opened == 1
+
+    run(test)
