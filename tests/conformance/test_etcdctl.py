@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import psutil
 import pytest
 
 from tests.harness.originals import find_original
@@ -278,6 +279,10 @@ class TestWatch:
                 ctl("set", prefix, value)
             assert watching.stdout is not None
             assert [watching.stdout.readline() for _ in range(3)] == ["1\n", "2\n", "3\n"]
+            # Python handles a signal that comes just before a blocking read only after that read.
+            process = psutil.Process(watching.pid)
+            wait_until(ctl.watchers, DEADLINE_S, "the next watch")
+            wait_until(lambda: process.status() == psutil.STATUS_SLEEPING, DEADLINE_S, "its read")
             watching.send_signal(signal.SIGINT)
             assert finish(watching) == Outcome(0, "", "")
 
