@@ -270,6 +270,27 @@ discovery-config:
       # Password of --discovery-user.
       password: ''
 
+# --- Self-healing (specific to etcdpy) ---
+
+# Let a member whose data is lost, damaged or rolled back replace itself under a new member ID,
+# rebuild a member that has diverged, and move leadership off a slow disk. Set it on every member.
+# --join implies it.
+auto-repair: false
+
+# Peer URLs of the cluster's members, or one URL whose DNS name resolves to all of them. A member
+# without data joins the cluster that it finds there, or founds it together with the others.
+# Replaces --initial-cluster; set the same value on every member.
+join: ''
+
+# Number of voting members of a cluster that --join founds or adopts. Further members become
+# standbys. Change it later with `etcdctl cluster resize`.
+# (from 1 to 9; required with --join)
+cluster-size: 0
+
+# File with a secret that members must know to join or to replace themselves. Without it or
+# --peer-client-cert-auth, only members on loopback may join.
+join-token-file: ''
+
 # --- Proxy ---
 
 # Run as a v2 proxy for the members of --initial-cluster instead of as a member. `readonly` forwards

@@ -53,6 +53,7 @@ _PATTERNS = (
     "base/machine",
     "base/idle_time",
     "consensus/*",
+    "healing/waiting_server",
     "http/body_buffer",
     "http/busy_wait",
     "http/chunks",

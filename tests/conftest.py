@@ -54,6 +54,7 @@ BUDGETS_S = {
     "client": 1,
     "cluster": 104,
     "clustering": 2,
+    "healing": 25,
     "conformance": 75,
     "consensus": 2,
     "console": 8,

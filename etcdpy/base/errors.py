@@ -50,6 +50,10 @@ class StartFailedError(ConfigError):
     """A configuration error that etcd detects during startup and reports as a failed start."""
 
 
+class AlreadyBootstrappedError(ConfigError):
+    """The data directory is empty, but this member's ID belongs to an earlier store."""
+
+
 class PeerError(Exception):
     """A peer violated the protocol or has an incompatible version.
 
@@ -70,6 +74,18 @@ class RolledBackError(FatalError):
 
     The leader has those entries, so replacing the member loses nothing.
     """
+
+
+class RejectedStoreError(FatalError):
+    """Like `AlreadyBootstrappedError`, but found only while the new store waited for admission."""
+
+
+class InterruptedFoundingError(FatalError):
+    """A founder was killed before it had stored the other founders, so it must start over."""
+
+
+class RemovedError(FatalError):
+    """The member has been removed from its cluster."""
 
 
 class UnreadableVersionError(FatalError):

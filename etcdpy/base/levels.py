@@ -19,7 +19,8 @@ V3_ALARMS: Final = 4
 #: every copy of a duplicated permission.
 V3_ENGINE: Final = 5
 #: Protection against lost, old and full disks: member IDs are bound to stores, and each leader's
-#: first entry is unique. A member whose disk is full notifies its peers.
+#: first entry is unique. A member whose disk is full notifies its peers. Members can replace
+#: themselves, and the cluster can have a size.
 DISK_SAFETY: Final = 6
 
 LATEST: Final = DISK_SAFETY

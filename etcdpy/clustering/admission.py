@@ -112,7 +112,8 @@ def find_unbound(change: ConfChange, members: Iterable[Member], bindings: Bindin
     """
     unbound = [one.id for one in members if not one.name and one.id in bindings.records.stores]
     keeps_voters = change.kind in (ConfChangeKind.ADD_LEARNER, ConfChangeKind.UPDATE)
-    return 0 if keeps_voters or not unbound or change.member_id in unbound else unbound[0]
+    is_own = (change.replaces or change.member_id) in unbound
+    return 0 if (keeps_voters and not change.replaces) or not unbound or is_own else unbound[0]
 
 
 def peer_urls(members: Iterable[Member], but: int) -> tuple[str, ...]:

@@ -1,7 +1,8 @@
 """Encodes configuration changes and applies them to the member list in the v2 tree.
 
 Raft knows only a member's ID. The change's context carries the peer URLs and a token. The token is
-a request ID that lets the proposer recognize its own change. Whether a change takes effect depends
+a request ID that lets the proposer recognize its own change. An automatic change has further
+fields: a `_Joiner`, or the reason for a removal. Whether a change takes effect depends
 only on the tree, so every member reaches the same result.
 
 Source: spec/v2/members.md sections 1 and 3.2.
@@ -9,6 +10,7 @@ Source: spec/v2/members.md sections 1 and 3.2.
 
 import logging
 from collections.abc import Sequence
+from typing import Any, NamedTuple
 
 import msgpack
 
@@ -16,10 +18,33 @@ from etcdpy.base.urls import parse_urls
 from etcdpy.consensus.codec import decode_conf_change
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.tree import members
-from etcdpy.tree.members import Member, MembershipFailure
+from etcdpy.tree.members import Member, MembershipFailure, Removal
 from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver.membership")
+
+
+class _Joiner(NamedTuple):
+    """The attributes of a learner that the cluster adds by itself."""
+
+    store_id: bytes
+    name: str
+    client_urls: tuple[str, ...]
+    repairs: tuple[int, ...]
+
+
+def change_to_join(member: Member, store_id: bytes) -> ConfChange:
+    """Return the change that adds a managed learner, and binds its ID to a store."""
+    joiner = _Joiner(store_id, member.name, member.client_urls, member.repairs)
+    return ConfChange(
+        ConfChangeKind.ADD_LEARNER, member.id, _context(member.peer_urls, b"", *joiner)
+    )
+
+
+def with_token(change: ConfChange, token: bytes) -> ConfChange:
+    """Return `change` with another token."""
+    peer_urls, _, others = _fields(change)
+    return change._replace(context=_context(peer_urls, token, *others))
 
 
 def change_to_add(member: Member, token: bytes = b"") -> ConfChange:
@@ -33,9 +58,12 @@ def change_to_update(member_id: int, peer_urls: Sequence[str], token: bytes = b"
     return ConfChange(ConfChangeKind.UPDATE, member_id, _context(peer_urls, token))
 
 
-def change_to_remove(member_id: int, token: bytes = b"") -> ConfChange:
-    """Return the change that removes a member."""
-    return ConfChange(ConfChangeKind.REMOVE, member_id, _context((), token))
+def change_to_remove(
+    member_id: int, token: bytes = b"", reason: Removal | None = None
+) -> ConfChange:
+    """Return the change that removes a member. An operator's has no `reason`."""
+    context = _context((), token) if reason is None else _context((), token, reason.value)
+    return ConfChange(ConfChangeKind.REMOVE, member_id, context)
 
 
 def peer_urls_of(change: ConfChange) -> tuple[str, ...]:
@@ -54,13 +82,15 @@ def check_data(data: bytes) -> None:
     Raises: PeerError or ValueError if the change is malformed or has no valid peer URLs.
     """
     change = decode_conf_change(data)
-    peer_urls, token = _fields(change)
+    peer_urls, token, _ = _fields(change)
     if type(token) is not bytes or type(peer_urls) is not tuple:
         raise ValueError("the configuration change lacks peer URLs or a token")
     if not all(type(url) is str for url in peer_urls):
         raise ValueError("a peer URL is not a string")
     if change.kind != ConfChangeKind.REMOVE and not parse_urls(peer_urls):
         raise ValueError("the member has no peer URLs")
+    if _find_joiner(change) is None and change.replaces:
+        raise ValueError("a replacement lacks its attributes")
 
 
 def apply_change(tree: Tree, change: ConfChange, cluster_id: int) -> MembershipFailure | None:
@@ -73,6 +103,8 @@ def apply_change(tree: Tree, change: ConfChange, cluster_id: int) -> MembershipF
     elif change.kind == ConfChangeKind.REMOVE:
         log.info("removed member %x from cluster %x", change.member_id, cluster_id)
     else:
+        if change.replaces:
+            log.info("removed member %x from cluster %x", change.replaces, cluster_id)
         verb = "updated" if change.kind == ConfChangeKind.UPDATE else "added"
         urls = " ".join(peer_urls_of(change))
         log.info("%s member %x [%s] to cluster %x", verb, change.member_id, urls, cluster_id)
@@ -93,7 +125,11 @@ def apply_silently(tree: Tree, change: ConfChange) -> MembershipFailure | None:
     # The members' nodes in the v2 tree have no TTL, so the time does not matter.
     now_ns = 0
     if change.kind == ConfChangeKind.REMOVE:
-        return members.remove_member(tree, change.member_id, now_ns)
+        return members.remove_member(tree, change.member_id, now_ns, _find_reason(change))
+    if joiner := _find_joiner(change):
+        urls, (store_id, name, client_urls, repairs) = peer_urls_of(change), joiner
+        member = Member(change.member_id, urls, name, client_urls, True, True, repairs)
+        return members.join_member(tree, member, store_id, change.replaces, now_ns)
     if change.kind == ConfChangeKind.UPDATE:
         return members.update_member_urls(tree, change.member_id, peer_urls_of(change), now_ns)
     is_learner = change.kind == ConfChangeKind.ADD_LEARNER
@@ -107,18 +143,36 @@ def _is_learner(tree: Tree, member_id: int) -> bool:
     return any(m.id == member_id and m.is_learner for m in members.list_members(tree))
 
 
-def _context(peer_urls: Sequence[str], token: bytes) -> bytes:
-    packed: bytes = msgpack.packb((tuple(peer_urls), token))
+def _find_reason(change: ConfChange) -> str:
+    """Return why the cluster removes a member by itself, or ""."""
+    others = _fields(change)[2]
+    return str(others[0]) if others and others[0] in tuple(Removal) else ""
+
+
+def _find_joiner(change: ConfChange) -> _Joiner | None:
+    """Raises: ValueError if the change has malformed attributes."""
+    others = _fields(change)[2][: len(_Joiner._fields)]
+    if not others or change.kind != ConfChangeKind.ADD_LEARNER:
+        return None
+    if [*map(type, others)] != [bytes, str, tuple, tuple] or not (
+        {*map(type, others[2])} <= {str} and {*map(type, others[3])} <= {int}
+    ):
+        raise ValueError("the new member's attributes are malformed")
+    return _Joiner(*others)
+
+
+def _context(peer_urls: Sequence[str], token: bytes, *others: object) -> bytes:
+    packed: bytes = msgpack.packb((tuple(peer_urls), token, *others))
     return packed
 
 
-def _fields(change: ConfChange) -> tuple[Sequence[str], bytes]:
-    """Return the context's peer URLs and token. Newer releases may only append further fields.
+def _fields(change: ConfChange) -> tuple[Sequence[str], bytes, list[Any]]:
+    """Return the context's peer URLs, token and further fields. Newer releases may only append.
 
     Raises: ValueError if the context is malformed.
     """
     try:
-        peer_urls, token, *_ = msgpack.unpackb(change.context, use_list=False)
+        peer_urls, token, *others = msgpack.unpackb(change.context, use_list=False)
     except (TypeError, msgpack.UnpackException) as error:
         raise ValueError(f"malformed configuration change context: {error}") from error
-    return peer_urls, token
+    return peer_urls, token, others

@@ -95,6 +95,8 @@ class Cluster:
         failure = apply_change(self._tree, change, self._transport.identity.cluster_id)
         if failure is not None:
             return failure
+        if change.replaces:
+            self._transport.remove_peer(change.replaces)
         if change.kind != ConfChangeKind.REMOVE:
             self._set_urls(change.member_id, peer_urls_of(change))
         elif change.member_id != self._member_id:

@@ -20,6 +20,7 @@ from etcdpy.clustering.conf_changes import (
     change_to_update,
     format_member,
     token_of,
+    with_token,
 )
 from etcdpy.clustering.identity import derive_member_id
 from etcdpy.consensus.messages import ConfChange
@@ -73,15 +74,14 @@ class Reconfiguration:
         if is_learner:
             self._proposed_learners.add(member_id)
         try:
-            await self._propose(change_to_add(member, secrets.token_bytes(_TOKEN_BYTES)))
+            await self.propose(change_to_add(member))
         finally:
             self._proposed_learners.discard(member_id)
         return member
 
     async def update(self, member_id: int, peer_urls: Sequence[str]) -> None:
         """Change a member's peer URLs. Raises: ReconfigurationError."""
-        token = secrets.token_bytes(_TOKEN_BYTES)
-        await self._propose(change_to_update(member_id, sorted(peer_urls), token))
+        await self.propose(change_to_update(member_id, sorted(peer_urls)))
 
     def get_learner(self, member_id: int) -> Member:
         """Return the learner with this ID. Raises: ReconfigurationError if there is none."""
@@ -100,13 +100,13 @@ class Reconfiguration:
         member = replace(self.get_learner(member_id), is_learner=False)
         if self.is_strict:
             self._check_promotion(member)
-        await self._propose(change_to_add(member, secrets.token_bytes(_TOKEN_BYTES)))
+        await self.propose(change_to_add(member))
 
     async def remove(self, member_id: int) -> None:
         """Permanently remove a member. Raises: ReconfigurationError."""
         if self.is_strict:
             self._check_removal(member_id)
-        await self._propose(change_to_remove(member_id, secrets.token_bytes(_TOKEN_BYTES)))
+        await self.propose(change_to_remove(member_id))
 
     def applied(self, change: ConfChange, failure: MembershipFailure | None) -> None:
         """Resolve the request that is waiting for `change`, if there is one."""
@@ -114,16 +114,17 @@ class Reconfiguration:
         if result is not None and not result.done():
             result.set_result(failure)
 
-    async def _propose(self, change: ConfChange) -> None:
+    async def propose(self, change: ConfChange) -> None:
+        """Commit a change whose effect on the quorum is checked. Raises: ReconfigurationError."""
         if change.member_id == 0:  # not a valid ID, and it cannot be encoded in the log
             raise ReconfigurationError(MembershipFailure.ID_NOT_FOUND.value, 0)
         if self.is_strict:
             self._check_bound(change)
-        token = token_of(change)
+        token = secrets.token_bytes(_TOKEN_BYTES)
         result = self._waiting[token] = asyncio.get_running_loop().create_future()
         began_s = asyncio.get_running_loop().time()
         try:
-            self.submit(change)
+            self.submit(with_token(change, token))
             failure = await asyncio.wait_for(result, self.timeout_s)
         except TimeoutError:
             cause = self.explain_timeout(began_s).decode()
@@ -143,7 +144,8 @@ class Reconfiguration:
         """
         known = members.list_members(self.tree)
         used = {url for one in known for url in one.peer_urls}
-        count = len({one.id for one in known if one.is_learner} | self._proposed_learners)
+        learner_ids = {one.id for one in known if one.is_learner and not one.is_managed}
+        count = len(learner_ids | self._proposed_learners)
         if count >= self.learners_max and used.isdisjoint(member.peer_urls):
             raise ReconfigurationError(TOO_MANY_LEARNERS, member.id)
 

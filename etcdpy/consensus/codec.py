@@ -57,9 +57,9 @@ def encode_conf_change(change: ConfChange) -> bytes:
     """Return the data of a CONF_CHANGE entry."""
     assert change.kind in _CONF_CHANGE_KINDS
     assert 0 < change.member_id <= NUMBER_MAX
-    packed: bytes = msgpack.packb(
-        (int(change.kind), change.member_id, change.context), use_bin_type=True
-    )
+    # Releases below feature level 6 accept only the first three fields.
+    fields = change if change.replaces or change.term else change[:3]
+    packed: bytes = msgpack.packb((int(change.kind), *fields[1:]), use_bin_type=True)
     return packed
 
 
@@ -69,12 +69,19 @@ def decode_conf_change(data: bytes) -> ConfChange:
     Raises: PeerError if the data is malformed, which must never be true of the local log.
     """
     fields = _unpack(data, ENTRY_BYTES_MAX)
-    _require(isinstance(fields, tuple) and len(fields) == 3, "conf change must have three fields")
-    kind, member_id, context = fields
+    _require(
+        isinstance(fields, tuple) and len(fields) in (3, 5),
+        "conf change must have three or five fields",
+    )
+    kind, member_id, context = fields[:3]
+    replaces, term = fields[3:] or (0, 0)
     _require(type(kind) is int and kind in _CONF_CHANGE_KINDS, "unknown conf change kind")
     _require(_is_number(member_id) and member_id > 0, "invalid member ID in a conf change")
     _require(type(context) is bytes, "conf change context is not bytes")
-    return ConfChange(ConfChangeKind(kind), member_id, context)
+    _require(_is_number(replaces) and _is_number(term), "invalid number in a conf change")
+    is_replacement = kind == ConfChangeKind.ADD_LEARNER and replaces != member_id
+    _require(not replaces or is_replacement, "only a new learner can replace a member")
+    return ConfChange(ConfChangeKind(kind), member_id, context, replaces, term)
 
 
 def encode_messages(messages: Sequence[Message]) -> bytes:

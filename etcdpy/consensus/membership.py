@@ -64,9 +64,10 @@ def may_propose(state: State) -> bool:
 
 
 def append_change(state: State, data: bytes) -> None:
-    """Append an encoded change as leader, unless it would leave the cluster without voters."""
+    """Append an encoded change as leader, unless it is outdated or would leave no voter."""
     assert may_propose(state)
-    if not changed(state.conf, decode_conf_change(data)).voters:
+    change = decode_conf_change(data)
+    if change.term not in (0, state.term) or not changed(state.conf, change).voters:
         state.counters.changes_refused += 1
         return
     replication.append_own(state, EntryKind.CONF_CHANGE, [data])
@@ -112,6 +113,8 @@ def applicable_prefix(state: State, entries: list[Entry]) -> list[Entry]:
 
 def apply_change(state: State, change: ConfChange) -> None:
     """Put an applied change into effect."""
+    if change.replaces:
+        apply_change(state, ConfChange(ConfChangeKind.REMOVE, change.replaces))
     before = state.conf
     after = changed(before, change)
     if after == before or not after.voters:
@@ -132,9 +135,8 @@ def changed(conf: ConfState, change: ConfChange) -> ConfState:
     """Return the configuration that results from applying `change` to `conf`."""
     if change.kind == ConfChangeKind.UPDATE:
         return conf
-    voters, learners = set(conf.voters), set(conf.learners)
-    voters.discard(change.member_id)
-    learners.discard(change.member_id)
+    leaving = {change.member_id, change.replaces}
+    voters, learners = set(conf.voters) - leaving, set(conf.learners) - leaving
     if change.kind == ConfChangeKind.ADD_VOTER:
         voters.add(change.member_id)
     elif change.kind == ConfChangeKind.ADD_LEARNER:

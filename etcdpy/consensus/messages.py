@@ -97,6 +97,8 @@ class ConfChange(NamedTuple):
     kind: int
     member_id: int
     context: bytes = b""
+    replaces: int = 0  # a member that the addition of a learner removes in the same step
+    term: int = 0  # if set, only the leader of this term may append the change
 
 
 class Role(IntEnum):

@@ -15,6 +15,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import ExitStack, suppress
 from contextvars import Context
 from enum import IntEnum
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 import uvloop
@@ -45,6 +46,7 @@ from etcdpy.startup.file_permissions import explaining_denied_access
 from etcdpy.startup.tls_setup import MemberTls
 from etcdpy.store.datadir import DataDir, DataDirInUseError
 from etcdpy.store.layout import Layout
+from etcdpy.store.reserve import ReservingFiles
 
 if TYPE_CHECKING:
     from etcdpy.activity.audit.file import AuditFile
@@ -185,16 +187,19 @@ class Instance:
         tls, self._archive = startup.build_tls(config), startup.open_backup(config)
         self._audit_file = startup.open_audit_file(config, stack)
         files = MeasuredUnsyncedFiles() if config.unsafe_no_fsync else _ThreadSyncedFiles()
-        startup.check_directories(config)
-        data_dir = startup.open_data_dir(config, files)
-        self._locks = data_dir.locks
-        stack.callback(self._close, data_dir)
-        self._reach(Stage.LOCKED)
+        open_data_dir = partial(self._open_data_dir, files, stack)
+        data_dir = None if config.repairs_itself else open_data_dir()
         own_loop = uvloop.new_event_loop()
         stack.callback(own_loop.close)
         stack.callback(self._executor.shutdown)
         own_loop.set_exception_handler(self._on_own_loop_error)
-        recovering = startup.recover(config, data_dir, self.plan.listeners, tls)
+        if data_dir is None:
+            from etcdpy.run import repair  # noqa: PLC0415 - optional
+
+            directory = repair.Directory(files, open_data_dir, self._close)
+            recovering = repair.load(config, directory, self.plan.listeners, tls)
+        else:
+            recovering = startup.recover(config, data_dir, self.plan.listeners, tls)
         start = own_loop.run_until_complete(self._begin(own_loop, self._recover(recovering)))
         if start is None:
             return
@@ -210,11 +215,19 @@ class Instance:
                 serving = self._begin(host_loop, self._serve(start, tls, files.stats))
                 serving.add_done_callback(self._end_serving)
 
-        if "," in config.initial_cluster:
+        if "," in config.initial_cluster or config.join:
             preload.load()  # importing aiohttp to dial a peer would block the host's loop
         if not self.is_stopping:
             host_loop.call_soon_threadsafe(serve, context=self._context)
             self._served.wait()
+
+    def _open_data_dir(self, files: ReservingFiles, stack: ExitStack) -> DataDir:
+        startup.check_directories(self.plan.config)
+        data_dir = startup.open_data_dir(self.plan.config, files)
+        self._locks = data_dir.locks
+        stack.callback(self._close, data_dir)
+        self._reach(Stage.LOCKED)
+        return data_dir
 
     def _close(self, data_dir: DataDir) -> None:
         """Unlock explicitly, because a child that was just forked may still share the locks."""

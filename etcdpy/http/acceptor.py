@@ -57,9 +57,12 @@ class Listener(NamedTuple):
     is_plain: bool = True
     is_tls: bool = False
     file: SocketFile | None = None
+    is_borrowed: bool = False  # another server will use the socket, so `close` does nothing
 
     def close(self) -> None:
         """Stop listening, and remove the socket's file unless another socket has replaced it."""
+        if self.is_borrowed:
+            return
         if self.file is not None and self.socket.fileno() >= 0:
             with suppress(OSError):
                 if os.stat(self.file.path).st_ino == self.file.inode:

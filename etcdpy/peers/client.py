@@ -94,14 +94,18 @@ class PeerClient:
         self._connect_timeout_s = connect_timeout_s
         self._sessions: dict[bool, aiohttp.ClientSession] = {}  # keyed by `is_unix`
 
-    async def request(self, method: str, url: str, **options: Any) -> "aiohttp.ClientResponse":
+    async def request(
+        self, method: str, url: str, server_name: str = "", **options: Any
+    ) -> "aiohttp.ClientResponse":
         """Send a request and return the response, which the caller must close.
 
-        `options` are passed to aiohttp.
+        `server_name` replaces the URL's host for TLS. `options` are passed to aiohttp.
 
         Raises: TlsError if the TLS files cannot be used; any aiohttp error.
         """
         _check_reachable(url)
+        is_tls = url.partition("://")[0] in TLS_SCHEMES
+        options["server_hostname"] = self._tls.server_name or (is_tls and server_name) or None
         response = await self._request(method, url, options)
         try:
             _check_reachable(url)
@@ -129,7 +133,6 @@ class PeerClient:
             yarl.URL(url, encoded=is_unix),  # preserve the case of a socket's file name
             allow_redirects=False,
             ssl=self._tls.context() if is_tls else True,
-            server_hostname=self._tls.server_name,
             **options,
         )
 

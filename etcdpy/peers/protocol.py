@@ -317,7 +317,7 @@ def _build_handshake(
     store_id, expected = _store_id(headers, STORE_ID), _store_id(headers, EXPECTED_STORE_ID)
     if own.level_min >= DISK_SAFETY and not store_id:
         raise PeerConnectionError(Cause.PROTOCOL_ERROR, "the handshake has no store ID")
-    version, urls = headers.get(SERVER_VERSION, "")[:32], _peer_urls(headers)
+    version, urls = headers.get(SERVER_VERSION, "")[:32], read_peer_urls(headers)
     return Handshake(sender, own.member_id, version, urls, level, protocol, store_id, expected)
 
 
@@ -326,7 +326,8 @@ def _store_id(headers: Mapping[str, str], name: str) -> bytes:
     return bytes.fromhex(text) if _STORE_ID.fullmatch(text) else b""
 
 
-def _peer_urls(headers: Mapping[str, str]) -> tuple[str, ...]:
+def read_peer_urls(headers: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the URLs that a handshake advertises, or none if they are invalid."""
     texts = headers.get(PEER_URLS, "").split(",")
     if len(texts) > PEER_URLS_COUNT_MAX:
         return ()

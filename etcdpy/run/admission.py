@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from etcdpy.base.errors import FatalError
+from etcdpy.base.errors import RejectedStoreError
 from etcdpy.base.loops import is_embedded, running_loop, to_thread
 from etcdpy.base.tasks import spawn
 from etcdpy.clustering import admission
@@ -23,6 +23,7 @@ from etcdpy.startup.optional import joining
 from etcdpy.startup.standing import abandon, read_founders
 from etcdpy.store.files import fatal_on_os_error
 from etcdpy.store.peer_records import Standing
+from etcdpy.tree.members import Member
 
 log = logging.getLogger("etcdpy.etcdserver")
 
@@ -38,6 +39,12 @@ _CONTESTED: Final = (
     " its ID from another directory; to return to that cluster, correct --data-dir or replace this"
     " member; to keep the new cluster, restart once with --force-new-cluster"
 )
+
+
+def listening_s(config: Config) -> float:
+    """Return how long the peers of an earlier store get to dial. One for development has none."""
+    is_local = is_embedded() or config.initial_advertise_peer_urls == _DEFAULT_PEER_URLS
+    return 0.0 if is_local else LISTEN_MS / 1000
 
 
 class Admitter:
@@ -72,6 +79,15 @@ class Admitter:
         replica.transport.on_handshake = self._on_handshake
         replica.transport.on_claim = self._on_claim
 
+    @property
+    def peer_urls(self) -> tuple[str, ...]:
+        """The URLs of the peers that this store has learned of while it waited."""
+        return tuple(self._urls)
+
+    def blank_founders(self) -> tuple[Member, ...]:
+        """Return the initial members until this member's first election, and none afterwards."""
+        return self._founders if self._view().is_blank else ()
+
     async def wait(self, probes: Probes) -> None:
         """Return once this store may take part in Raft. Meanwhile, `probes` shows why it waits.
 
@@ -85,7 +101,9 @@ class Admitter:
             return
         is_sole_founder = len(self._founders) == 1
         if is_sole_founder:
-            await self._listen()
+            # A member that repairs itself has listened before it created the store.
+            if not self._config.repairs_itself and (listen_s := listening_s(self._config)):
+                await self._wait_for_news(listen_s)
         else:
             reason, probes.waiting_reason = probes.waiting_reason, _WAITING
             await self._claim()
@@ -93,9 +111,10 @@ class Admitter:
         if self._rejection:
             # Leave the directory fresh, so that the member can be added again with the same flags.
             await to_thread(abandon, self._data_dir)
-            raise FatalError(
+            raise RejectedStoreError(
                 f"member {self._member_id:x} has already been bootstrapped ({self._rejection});"
-                " if its data is lost, remove it from the cluster and add it again"
+                " if its data is lost, remove it from the cluster and add it again, or run all"
+                " members with --auto-repair"
             )
         self._bindings.set_standing(Standing.SOLE_FOUNDER if is_sole_founder else Standing.ADMITTED)
         await self._save()
@@ -106,20 +125,15 @@ class Admitter:
                 self._bindings.save()
             await self._bindings.persist()
 
-    async def _listen(self) -> None:
-        """Give the peers of an earlier store time to dial. A member for development has none."""
-        if not is_embedded() and self._config.initial_advertise_peer_urls != _DEFAULT_PEER_URLS:
-            await self._wait_for_news(LISTEN_MS / 1000)
-
     async def _claim(self) -> None:
         """Send claims to all known peers, in rounds, until this store is admitted or rejected."""
         limits, founder_ids = self._replica.transport.limits, [one.id for one in self._founders]
         delay_s = limits.backoff_min_s
         if not self._urls:  # a joining member that has restarted
             listed = self._config.initial_cluster_urls()
-            self._learn(
-                tuple(url for name in listed if name != self._config.name for url in listed[name])
-            )
+            urls = [url for name in listed if name != self._config.name for url in listed[name]]
+            own = self._config.initial_advertise_peer_urls
+            self._learn((*urls, *(url for url in self._config.join if url not in own)))
         while not self._rejection:
             self._has_news.clear()
             # Hear every peer before deciding, because a single one may know of an earlier store.
@@ -199,6 +213,7 @@ class Admitter:
                 self._has_news.set()
         elif is_waiting:
             self._rejection = f"member {handshake.sender:x} knows it from an earlier data directory"
+            self._learn(handshake.peer_urls)
             self._has_news.set()
         else:
             self._bindings.set_standing(Standing.CONTESTED)

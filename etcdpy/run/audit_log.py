@@ -3,10 +3,12 @@
 import os
 from functools import partial
 
+from etcdpy.activity.audit import fields
 from etcdpy.activity.audit.file import AuditFile, open_private
 from etcdpy.activity.audit.log import AuditLog
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.os_errors import reason_of
+from etcdpy.clustering.journal import Action, Journal
 from etcdpy.consensus.messages import Role
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.calls import Call
@@ -60,6 +62,7 @@ def attach_audit(
     v2: OwnMember,
     v3: V3Backend,
     lessor: Lessor,
+    journal: Journal,
 ) -> None:
     """Record a member's requests and expiries in `log`. Call this before the member starts."""
     users = _Users(v2, v3)
@@ -75,6 +78,12 @@ def attach_audit(
     expiries = _Expiries(replica, lessor, keys, proposals)
     replica.tree_machine.on_expired = log.guard(expiries.on_keys)
     replica.kv_machine.on_lease_expired = log.guard(expiries.on_lease)
+    journal.on_action = log.guard(partial(_record_action, log))
+
+
+def _record_action(log: AuditLog, action: Action, member_id: int, detail: str) -> None:
+    body = fields.operation(b"repair", action.encode()) + fields.hex_id(b"member_id", member_id)
+    log.add_change(body + fields.text(b"detail", detail.encode()) + fields.OK)
 
 
 class _Users:

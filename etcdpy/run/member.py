@@ -22,10 +22,12 @@ from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.base.timers import Timers
 from etcdpy.clustering.clocks import WallClock
 from etcdpy.clustering.handover import move_leader
+from etcdpy.clustering.journal import Journal
 from etcdpy.clustering.versions import VersionMonitor
 from etcdpy.consensus.messages import Role
 from etcdpy.credentials.password_service import PasswordService
 from etcdpy.credentials.tokens import open_tokens
+from etcdpy.healing import healer
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.server import CONNECTIONS_MAX
 from etcdpy.ops.activity.grpc_method import Activity
@@ -130,7 +132,7 @@ class Member:
             suspend=self.suspend,
         )
         self.cluster = ClusterManager(config, start, self.replica, self._clock, self._stats)
-        self._admitter = Admitter(config, start, self.replica, self.cluster.members, self.suspend)
+        self.admitter = Admitter(config, start, self.replica, self.cluster.members, self.suspend)
         self.removed = self.cluster.members.removed
         self.shipper = None if archive is None else self._make_shipper(archive)
         self._v2_bytes_max = choose_bytes_max(config, has_default=start.has_v2_quota)
@@ -143,6 +145,8 @@ class Member:
         self.usage = Usage()
         self._limiter = usage_wiring.make_limiter(config)
         self.v2 = self._make_v2(start)
+        self.journal = Journal()
+        self.healer = self._make_healer(start)
         self.v2.monitor = self.monitor = self._make_telemetry(disk)
         self._versions = self._make_version_monitor()
         services = self._make_v3(start.cluster_id)
@@ -153,6 +157,7 @@ class Member:
             tls,
             services=services,
             reporter=self.reporter,
+            joins=self.healer,
             others_max=others_max,
             idle_time=idle_time,
         )
@@ -176,6 +181,21 @@ class Member:
             fail=self._fail,
         )
 
+    def _make_healer(self, start: InitialState) -> healer.Healer:
+        replica = self.replica
+        parts = healer.HealerComponents(
+            start,
+            replica.driver.status,
+            replica.level,
+            replica.transport,
+            self.cluster.reconfiguration,
+            self._clock,
+            self.journal,
+            self.v2.propose,
+            self.admitter.blank_founders,
+        )
+        return healer.Healer(self._config, parts)
+
     def _make_shipper(self, archive: "Archive") -> "Shipper":
         from etcdpy.run.continuous_backup import attach_shipper  # noqa: PLC0415 - optional
 
@@ -190,7 +210,13 @@ class Member:
         from etcdpy.run.audit_log import FLUSH_INTERVAL_S, attach_audit  # noqa: PLC0415 - optional
 
         attach_audit(
-            audit_log, self._servers, self.replica, v2=self.v2, v3=self._v3, lessor=self.lessor
+            audit_log,
+            self._servers,
+            self.replica,
+            v2=self.v2,
+            v3=self._v3,
+            lessor=self.lessor,
+            journal=self.journal,
         )
         self._timers.repeat(FLUSH_INTERVAL_S, audit_log.tick)
 
@@ -293,6 +319,7 @@ class Member:
             repairs=self._data_dir.repairs,
             unreadable=self._data_dir.versions.unreadable,
             disk_space=self._space.disk,
+            journal=self.journal,
             clocks=self.cluster.clocks,
             quota=self._quota,
             authorizer=self.v2.authorizer,
@@ -335,7 +362,7 @@ class Member:
         self._space.start(self._v3)
         await self._servers.start(listeners)
         self.monitor.start(self._servers.local, **self._servers.by_name)
-        await self._admitter.wait(self.monitor.sources.probes)
+        await self.admitter.wait(self.monitor.sources.probes)
         self.cluster.start()
         self._timers.repeat(EXPIRY_INTERVAL_S, self.cluster.expire_requests)
         self._timers.repeat(TICK_S, lambda: self.usage.tick(self._clock.now_ns() // 1_000_000))
@@ -361,6 +388,7 @@ class Member:
         await self._serve_clients()
         log.info("ready to serve client requests")
         self._versions.start()
+        self._timers.repeat(healer.INTERVAL_S, self.healer.tick)
         # Started only now, because replaying the log passes through outdated auth states.
         self._timers.repeat(OPEN_API_INTERVAL_S, self._api_status.log_changes)
         if self._config.corruption_check_s:
@@ -415,5 +443,6 @@ class Member:
         self.replica.stop_sweeping()
         await self._corruption_checker.stop()
         await self.reporter.stop()
+        await self.healer.stop()
         self.monitor.stop()
         self.cluster.stop()

@@ -10,9 +10,11 @@ import logging
 import signal
 import time
 from contextlib import ExitStack
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpy.base.collector import tune_gc
+from etcdpy.base.errors import FatalError, RemovedError
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.readiness import notify_systemd
 from etcdpy.base.system import (
@@ -23,7 +25,7 @@ from etcdpy.base.system import (
     run_on_loop,
 )
 from etcdpy.base.tasks import spawn
-from etcdpy.ops.disk import DiskStats, MeasuredFiles, MeasuredUnsyncedFiles
+from etcdpy.ops.disk import MeasuredFiles, MeasuredUnsyncedFiles
 from etcdpy.run import preload
 from etcdpy.run.build_advice import recommend_compiled_build
 from etcdpy.run.heap_trimming import HeapTrimmer, find_malloc_trim
@@ -44,6 +46,7 @@ from etcdpy.run.member_startup import (
 from etcdpy.run.scheduler_tuning import tune_scheduling
 from etcdpy.run.servers import Listeners
 from etcdpy.settings.config import Config
+from etcdpy.startup.bootstrap import InitialState
 from etcdpy.startup.discovery_errors import DiscoveryError, Failure
 from etcdpy.startup.file_permissions import explaining_denied_access
 from etcdpy.startup.member_or_proxy import should_run_as_proxy
@@ -54,6 +57,7 @@ from etcdpy.store.layout import Layout
 if TYPE_CHECKING:
     from etcdpy.activity.audit.file import AuditFile
     from etcdpy.backup.archive import Archive
+    from etcdpy.run.repair import Need
 
 main_log = logging.getLogger("etcdpy.etcdmain")
 server_log = logging.getLogger("etcdpy.etcdserver")
@@ -82,51 +86,86 @@ def run(config: Config) -> int:
     return v2_proxy.run(config)
 
 
+class _Process(NamedTuple):
+    """What a member uses of its process, apart from the data directory."""
+
+    config: Config
+    listeners: Listeners
+    tls: MemberTls
+    files: MeasuredFiles
+    clients_max: int
+    archive: "Archive | None"
+    audit_file: "AuditFile | None"
+    stack: ExitStack  # closed after the event loop has ended
+
+
 def _run_member(config: Config) -> int:
     """Raises: ConfigError or FatalError."""
     clients_max = client_descriptors()
     tune_gc()
     tune_scheduling()
     log_settings(config)
-    with ExitStack() as stack:
-        tls, archive = build_tls(config), open_backup(config)
-        audit_file = open_audit_file(config, stack)
-        listeners = listen(config, stack)
-        files = MeasuredUnsyncedFiles() if config.unsafe_no_fsync else MeasuredFiles()
-        data_dir = _lock_data_dir(config, files)
-        stack.callback(data_dir.close)
-        received = run_on_loop(
-            _serve(
-                config,
-                listeners,
-                data_dir,
-                tls,
-                files.stats,
-                clients_max=clients_max,
-                archive=archive,
-                audit_file=audit_file,
+    need = None
+    while True:  # a repair starts a new member
+        with ExitStack() as stack:
+            tls, archive = build_tls(config), open_backup(config)
+            audit_file = open_audit_file(config, stack)
+            listeners = listen(config, stack)
+            files = MeasuredUnsyncedFiles() if config.unsafe_no_fsync else MeasuredFiles()
+            process = _Process(
+                config, listeners, tls, files, clients_max, archive, audit_file, stack
             )
-        )
-    return exit_by_signal(received)
+            if config.repairs_itself:
+                end = run_on_loop(_serve_with_repairs(process, need))
+            else:
+                end = run_on_loop(_serve(process, _lock_data_dir(process)))
+        if end is None or isinstance(end, signal.Signals):
+            return exit_by_signal(end)
+        need = end
 
 
-async def _serve(
-    config: Config,
-    listeners: Listeners,
-    data_dir: DataDir,
-    tls: MemberTls,
-    disk: DiskStats,
-    *,
-    clients_max: int,
-    archive: "Archive | None",
-    audit_file: "AuditFile | None",
-) -> signal.Signals | None:
+async def _serve(process: _Process, data_dir: DataDir) -> signal.Signals | None:
     """Start the member, run it and stop it. Return the signal that stopped it, if any.
 
     Raises: FatalError if the member failed.
     """
-    start = await recover(config, data_dir, listeners, tls)
-    member = Member(config, start, clients_max, tls, disk, archive=archive, audit_file=audit_file)
+    start = await recover(process.config, data_dir, process.listeners, process.tls)
+    return await _run(_make_member(process, start), process.listeners)
+
+
+async def _serve_with_repairs(
+    process: _Process, need: "Need | None"
+) -> "signal.Signals | Need | None":
+    """Like `_serve`, but return the repair that the member needs, if one can help."""
+    from etcdpy.run import repair  # noqa: PLC0415 - optional
+
+    config, listeners, tls, files, *_ = process
+    directory = repair.Directory(files, partial(_lock_data_dir, process), DataDir.close)
+    try:
+        start = await repair.load(config, directory, listeners, tls, need)
+    except RemovedError as error:
+        server_log.error("%s; to add this machine again, remove its data directory", error)
+        return None
+    member = _make_member(process, start)
+    find_need = partial(repair.find_need, config, files, start=start)
+    try:
+        received = await _run(member, listeners)
+    except FatalError as error:
+        if need := find_need(error, peer_urls=member.admitter.peer_urls):
+            return need
+        raise
+    removal = RemovedError(f"member {member.member_id:x} was removed")
+    return received or find_need(removal, peer_urls=member.admitter.peer_urls)
+
+
+def _make_member(process: _Process, start: InitialState) -> Member:
+    config, _, tls, files, clients_max, archive, audit_file, _ = process
+    return Member(
+        config, start, clients_max, tls, files.stats, archive=archive, audit_file=audit_file
+    )
+
+
+async def _run(member: Member, listeners: Listeners) -> signal.Signals | None:
     trimmer = HeapTrimmer(find_malloc_trim())
     member.replica.keys_sweeper.on_freed = trimmer.note_freed
     try:
@@ -154,17 +193,20 @@ async def _run_until_stopped(member: Member, listeners: Listeners) -> signal.Sig
     return stop_signal.result()
 
 
-def _lock_data_dir(config: Config, files: MeasuredFiles) -> DataDir:
+def _lock_data_dir(process: _Process) -> DataDir:
     """Open the data directory. As in etcd, wait while another process holds its lock."""
-    check_directories(config)
+    check_directories(process.config)
     began_s = time.monotonic()
     has_warned = False
     while True:
         try:
-            return open_data_dir(config, files)
+            data_dir = open_data_dir(process.config, process.files)
         except DataDirInUseError as error:
             if not has_warned and time.monotonic() - began_s > LOCK_WARN_S:
                 has_warned = True
                 server_log.warning("%s", error)
                 server_log.warning("waiting for it to exit before starting...")
             time.sleep(LOCK_RETRY_INTERVAL_S)
+        else:
+            process.stack.callback(data_dir.close)
+            return data_dir

@@ -27,6 +27,7 @@ from etcdpy.run.servers import Listeners
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import InitialState, start_up
 from etcdpy.startup.file_permissions import warn_if_directory_is_shared, warn_if_not_writable
+from etcdpy.startup.initial_cluster import Placement
 from etcdpy.startup.nesting import check_nesting
 from etcdpy.startup.tls_setup import MemberTls, build_client_tls, build_peer_tls
 from etcdpy.store.datadir import DataDir
@@ -119,13 +120,17 @@ def open_data_dir(config: Config, files: ReservingFiles) -> DataDir:
 
 
 async def recover(
-    config: Config, data_dir: DataDir, listeners: Listeners, tls: MemberTls
+    config: Config,
+    data_dir: DataDir,
+    listeners: Listeners,
+    tls: MemberTls,
+    placement: Placement | None = None,
 ) -> InitialState:
     """Create or load the member's state, blocking the loop. Raises: ConfigError or FatalError."""
     # New members ask each other whether the cluster already exists. Reject those requests while
     # starting, so that they do not wait for each other.
     with rejecting_connections(listeners.peers) if data_dir.is_fresh else nullcontext():
-        start = await start_up(config, data_dir, tls.dialing)
+        start = await start_up(config, data_dir, tls.dialing, placement)
     for note in start.findings:
         store_log.warning("%s", note)
     hard_state, meta = start.storage.initial_state()

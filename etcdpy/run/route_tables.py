@@ -45,6 +45,7 @@ _FOR_PEERS = {
     SAMPLE_PATH.encode(): Route(ExchangeRoute.ACTIVITY, b"GET"),
     b"/raft": Route(ExchangeRoute.PEERS, b"POST"),
     b"/raft/claim/etcdpy": Route(ExchangeRoute.PEERS, b"POST"),
+    b"/raft/join/etcdpy": Route(ExchangeRoute.JOIN, b"GET,POST"),
     b"/raft/probing": Route(ops.get_probing, b"GET,POST,PUT,DELETE,HEAD,PATCH,OPTIONS"),
     b"/raft/snapshot": Route(ExchangeRoute.PEERS, b"POST"),
     b"/raft/snapshot/etcdpy": Route(ExchangeRoute.PEERS, b"POST"),

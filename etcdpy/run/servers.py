@@ -31,7 +31,7 @@ from etcdpy.settings.config import Config
 from etcdpy.startup.tls_setup import MemberTls
 from etcdpy.v2.backend import Backend
 from etcdpy.v2.routes import ExchangeRoute, Routes
-from etcdpy.v2.server import HttpServer
+from etcdpy.v2.server import ExchangeHandler, HttpServer
 from etcdpy.v3.concurrency.election import election_methods
 from etcdpy.v3.concurrency.lock import lock_methods
 from etcdpy.v3.gateway.entry import LazyGateway
@@ -64,6 +64,7 @@ class Servers:
         *,
         services: dict[bytes, Method],
         reporter: Reporter,
+        joins: ExchangeHandler,
         others_max: int,
         idle_time: IdleTime,
     ) -> None:
@@ -95,7 +96,11 @@ class Servers:
             cors=b"",
             limits=limits,
             connections_max=others_max,
-            others={ExchangeRoute.PEERS: raft, ExchangeRoute.ACTIVITY: reporter.peer_route},
+            others={
+                ExchangeRoute.PEERS: raft,
+                ExchangeRoute.ACTIVITY: reporter.peer_route,
+                ExchangeRoute.JOIN: joins,
+            },
         )
         self._metrics = HttpServer(
             backend, METRICS_ROUTES, cors=b"", limits=limits, connections_max=others_max

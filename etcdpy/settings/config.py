@@ -21,6 +21,7 @@ from etcdpy.settings.flags.corruption_check import CorruptionCheckSettings
 from etcdpy.settings.flags.discovery import DiscoverySettings
 from etcdpy.settings.flags.gates import GateSettings, is_source_address
 from etcdpy.settings.flags.grpc import GrpcSettings
+from etcdpy.settings.flags.healing import HealingSettings
 from etcdpy.settings.flags.history import HistorySettings
 from etcdpy.settings.flags.limits import LimitSettings
 from etcdpy.settings.flags.logs import STREAMS, DeprecatedSettings, LoggingSettings
@@ -40,7 +41,7 @@ from etcdpy.settings.flags.tokens import TokenSettings
 from etcdpy.settings.flags.unsafe import UnsafeSettings
 
 #: Setting any of these makes the default of `initial_cluster` empty.
-DISCOVERY_SETTINGS = ("discovery", "discovery_srv", "discovery_srv_name", "discovery_token")
+DISCOVERY_SETTINGS = ("discovery", "discovery_srv", "discovery_srv_name", "discovery_token", "join")
 
 
 class Config(
@@ -52,6 +53,7 @@ class Config(
     GateSettings,
     ClusteringSettings,
     DiscoverySettings,
+    HealingSettings,
     ProxySettings,
     SecuritySettings,
     TokenSettings,
@@ -130,6 +132,12 @@ class Config(
         if self.initial_cluster_state not in ("new", "existing"):
             raise ConfigError(f'unexpected clusterState "{self.initial_cluster_state}"')
         self.check_discovery()
+        self.check_healing()
+        _check_hosts("join", self.join)
+        if self.join and (self.discovery or self.discovery_srv or self.discovery_token):
+            raise ConfigError("--join replaces the discovery flags; set only one of them")
+        if self.join and self.proxy != OFF:
+            raise ConfigError("--proxy cannot use --join; set --initial-cluster instead")
         others = sum(map(bool, (self.discovery, self.initial_cluster, self.discovery_srv)))
         if self.discovery_token and others:
             raise ConfigError(

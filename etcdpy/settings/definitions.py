@@ -21,6 +21,7 @@ T_co = TypeVar("T_co", covariant=True)
 # Section titles in the help and the documentation.
 MEMBER = "Member"
 CLUSTERING = "Clustering"
+HEALING = "Self-healing (specific to etcdpy)"
 PROXY = "Proxy"
 SECURITY = "Security"
 BACKUP = "Continuous backup (specific to etcdpy)"

@@ -15,7 +15,12 @@ from typing import Any, NamedTuple
 import msgpack
 
 from etcdpy.base.collector import gc_paused
-from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.errors import (
+    AlreadyBootstrappedError,
+    ConfigError,
+    FatalError,
+    InterruptedFoundingError,
+)
 from etcdpy.base.levels import LATEST, V2
 from etcdpy.clustering.conf_changes import change_to_add
 from etcdpy.consensus.membership import bootstrap_entries, bootstrap_hard_state
@@ -29,6 +34,7 @@ from etcdpy.replica.snapshot_restore import Restorers
 from etcdpy.settings.config import Config
 from etcdpy.startup.initial_cluster import (
     NewCluster,
+    Placement,
     discover,
     list_for_joining,
     plan_again,
@@ -39,7 +45,7 @@ from etcdpy.startup.optional import (
     joining,
     loading,
 )
-from etcdpy.startup.standing import load_bindings, new_bindings
+from etcdpy.startup.standing import abandon, load_bindings, new_bindings
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import fatal_on_os_error
 from etcdpy.store.findings import RecoveryWarning
@@ -96,11 +102,17 @@ class InitialState(NamedTuple):
     level_max: int = LATEST
 
 
-async def start_up(config: Config, data_dir: DataDir, tls: ClientTls | None = None) -> InitialState:
+async def start_up(
+    config: Config,
+    data_dir: DataDir,
+    tls: ClientTls | None = None,
+    placement: Placement | None = None,
+) -> InitialState:
     """Create or join the cluster that `config` describes, or restart from `data_dir`.
 
-    `tls` is used for requests to peers. Disk I/O blocks the event loop, on which nothing else runs
-    yet. Nothing is written until all settings and all responses from peers have been validated.
+    `tls` is used for requests to peers, and `placement` overrides the `initial-*` settings. Disk
+    I/O blocks the event loop, on which nothing else runs yet. Nothing is written until all settings
+    and all responses from peers have been validated.
 
     Raises: ConfigError if the settings do not allow creating or joining a cluster; FatalError if
         the disk is unusable or holds data that this release cannot read.
@@ -113,6 +125,8 @@ async def start_up(config: Config, data_dir: DataDir, tls: ClientTls | None = No
     data_dir.limit_format(config.max_feature_level)
     if not data_dir.is_fresh:
         start = await _restart(config, data_dir, limits)
+    elif placement is not None:
+        start = create_placed(placement, data_dir, limits)
     elif config.initial_cluster_state == "existing":
         start = await _join(config, data_dir, limits, tls)
     else:
@@ -134,7 +148,7 @@ async def _bootstrap(
         plan = await discover(config, plan)
     others = _other_peer_urls(config.name, plan.initial_members)
     if others and await joining.is_bootstrapped(plan.local_id, others, tls):
-        raise ConfigError(f"member {plan.local_id:x} has already been bootstrapped")
+        raise AlreadyBootstrappedError(f"member {plan.local_id:x} has already been bootstrapped")
     if config.discovery:
         plan = await discover(config, plan)
     data_dir.plan_creation(is_alone=len(plan.initial_members) == 1)
@@ -155,9 +169,10 @@ async def _join(
     if any(member.name for member in running.members if member.id == member_id):
         # This member has run before and has lost the votes and entries that it acknowledged.
         # Rejoining under the same ID would break the quorums that counted them.
-        raise ConfigError(
+        raise AlreadyBootstrappedError(
             f"member {member_id:x} has already been bootstrapped;"
-            " if its data is lost, remove it from the cluster and add it again"
+            " if its data is lost, remove it from the cluster and add it again, or run all"
+            " members with --auto-repair"
         )
     if running.level > config.max_feature_level:
         raise ConfigError(
@@ -177,6 +192,10 @@ async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> Initial
             data_dir.wal_path,
         )
     start = reopen(data_dir, limits)
+    if start.is_interrupted and config.join:
+        start.storage.close()
+        abandon(data_dir)
+        raise InterruptedFoundingError("the founding of the cluster was interrupted")
     if start.is_interrupted:
         write_initial_members(start.storage, await _plan_interrupted_bootstrap(config, start))
     if config.force_new_cluster:
@@ -227,6 +246,20 @@ def create(identity: "Identity", data_dir: DataDir, limits: Limits) -> InitialSt
         is_new=True,
         has_v2_quota=identity.has_v2_quota,
     )
+
+
+def create_placed(placement: Placement, data_dir: DataDir, limits: Limits) -> InitialState:
+    """Create the store of a founder or of a joiner. Raises: FatalError."""
+    store_id, member_id, cluster_id, members, has_v2_quota = placement
+    data_dir.plan_store_id(store_id)
+    data_dir.plan_creation(is_alone=len(members) == 1)
+    if cluster_id:
+        start = create(Identity(member_id, cluster_id, True, has_v2_quota), data_dir, limits)
+        return start._replace(remotes=tuple(one for one in members if one.id != member_id))
+    plan = NewCluster(member_id, tuple(sorted(members, key=lambda member: member.id)))
+    start = create(Identity(member_id, plan.cluster_id), data_dir, limits)
+    write_initial_members(start.storage, plan)
+    return start
 
 
 def reopen(data_dir: DataDir, limits: Limits, others: Restorers | None = None) -> InitialState:

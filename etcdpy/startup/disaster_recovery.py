@@ -122,7 +122,8 @@ def _is_removal_of(member_id: int, entry: Entry) -> bool:
     if entry.kind != EntryKind.CONF_CHANGE:
         return False
     change = decode_conf_change(entry.data)
-    return change.kind == ConfChangeKind.REMOVE and change.member_id == member_id
+    is_removal = change.kind == ConfChangeKind.REMOVE and change.member_id == member_id
+    return is_removal or change.replaces == member_id
 
 
 def _members_after(conf: ConfState, entries: Iterable[Entry]) -> ConfState:

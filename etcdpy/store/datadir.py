@@ -98,7 +98,7 @@ class DataDir:
     def __init__(self, files: Files, layout: Layout, lock: int) -> None:
         """Internal; use `DataDir.open` instead."""
         self._files = files
-        self._layout = layout
+        self.layout = layout
         self._moving_files = MovingFiles(files, layout.legacy_directories)
         self._found: Format | None = None  # the format file, as the directory was opened
         self._store = Format(CREATING, b"", V2)
@@ -169,12 +169,12 @@ class DataDir:
     @property
     def wal_path(self) -> str:
         """The directory of the write-ahead log."""
-        return self._layout.directories(self._store).wal_path
+        return self.layout.directories(self._store).wal_path
 
     @property
     def snapshots_path(self) -> str:
         """The directory of the snapshot files."""
-        return self._layout.directories(self._store).snapshots_path
+        return self.layout.directories(self._store).snapshots_path
 
     def owns(self, path: str) -> bool:
         """Return whether `path` is one of the store's files or directories, or a parent of one.
@@ -201,6 +201,11 @@ class DataDir:
                 f" --max-feature-level={version_max}: the feature level cannot be lowered"
             )
         self._version_max = version_max
+
+    def plan_store_id(self, store_id: bytes) -> None:
+        """Give the store of a fresh directory the random ID that its cluster already expects."""
+        assert self.is_fresh
+        self._store = self._store._replace(store_id=store_id)
 
     def plan_creation(self, *, is_alone: bool) -> None:
         """Choose the layout of a new member's store, which `is_alone` in its cluster or not.
@@ -251,7 +256,7 @@ class DataDir:
         Raises: ConfigError if another store's WAL has appeared meanwhile; DataDirInUseError if
             another process has locked the WAL; FatalError on a disk error.
         """
-        files, layout = self._files, self._layout
+        files, layout = self._files, self.layout
         with fatal_on_os_error("create a store in", self.path):
             # Sync even existing directories: their creator may have been killed before syncing
             # them.
@@ -293,7 +298,7 @@ class DataDir:
             store = self._store
             if store.version < V3_ENGINE <= version:
                 users = self._moving_files
-                self._store = move.move(self._files, users, self._layout, store, version)
+                self._store = move.move(self._files, users, self.layout, store, version)
             elif store.version < version:
                 with fatal_on_os_error("write", join(self.path, FORMAT_NAME)):
                     self._mark_ready(store._replace(version=version))
@@ -301,12 +306,12 @@ class DataDir:
     def close(self) -> None:
         """Close the version files, and unlock the directory and the log."""
         self.versions.close()
-        for lock in reversed(self.locks):
-            self._files.close(lock)
+        while self.locks:
+            self._files.close(self.locks.pop())
 
     def _find_store(self, names: list[str], *, is_read_only: bool) -> Format | None:
         """Return the complete store in the directory, which holds `names`, if there is one."""
-        files, layout = self._files, self._layout
+        files, layout = self._files, self.layout
         found, store, self.patches = read_descriptions(files, self.path, names)
         self._found = found
         if store is not None and found != store._replace(state=MOVING):
@@ -325,7 +330,7 @@ class DataDir:
         return found if is_legacy else None
 
     def _open_store(self, store: Format, *, is_read_only: bool) -> None:
-        files, layout = self._files, self._layout
+        files, layout = self._files, self.layout
         is_new_here = store != self._found  # `member/` was copied or swapped in
         if is_new_here or store.version < V3_ENGINE:
             reject_other_layout(files, layout, store)
@@ -358,20 +363,20 @@ class DataDir:
             )
         if found is not None and found.state == READY:
             reject_unmounted(self._files, self.path, names)
-        check_fresh(self._files, self._layout, found)
+        check_fresh(self._files, self.layout, found)
         self._store = Format(CREATING, self._files.random_bytes(_ID_BYTES), V2)
 
     def _plan_format(self, version: int) -> None:
         """Choose the format in which a fresh directory is created. Raises: OSError."""
         outside: tuple[str, ...] = ()
         if version >= V3_ENGINE:
-            outside = self._layout.find_immovable(self._files, self.path)
+            outside = self.layout.find_immovable(self._files, self.path)
             self.files = self._files  # nothing will move
         self._store = self._store._replace(version=version, outside=outside)
 
     def _clear_interrupted(self) -> None:
         """Remove the files of an interrupted creation, restore or backup. Raises: OSError."""
-        files, layout = self._files, self._layout
+        files, layout = self._files, self.layout
         for path in dict.fromkeys((layout.legacy_directories.wal_path, join(self.path, LOG_NAME))):
             remove_files(files, path, own.SEGMENT, own.UNFINISHED_SEGMENT)
         if self.is_incomplete:
@@ -410,6 +415,14 @@ def _make_configured_dir(files: Files, path: str, kind: str) -> None:
         raise ConfigError(
             f"cannot access {kind} directory: mkdir {path}: {reason_of(error)}"
         ) from error
+
+
+def lock_directory(files: Files, path: str) -> int:
+    """Lock a data directory that may be too damaged to open, and return the lock's handle.
+
+    Raises: DataDirInUseError or ConfigError.
+    """
+    return _lock(files, path, LOCK_NAME)
 
 
 def _lock(files: Files, path: str, name: str, kind: str = "data") -> int:

@@ -8,9 +8,10 @@ import json
 from contextlib import suppress
 from os.path import basename, join
 
+from etcdpy.base.errors import FatalError
 from etcdpy.consensus.messages import Withdrawal
 from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import fatal_on_os_error, make_dirs, parent, read_whole, write_whole
+from etcdpy.store.files import Files, fatal_on_os_error, make_dirs, parent, read_whole, write_whole
 from etcdpy.store.layout import WITHDRAWAL_NAME
 
 
@@ -39,6 +40,18 @@ def find_withdrawal(data_dir: DataDir) -> Withdrawal | None:
     except (ValueError, TypeError, LookupError):
         # The file is written atomically, so there was a withdrawal. Assume the one that keeps data.
         return Withdrawal(False, f"the details are lost, because {path} is damaged")
+
+
+def has_conflict(files: Files, data_path: str) -> bool:
+    """Return whether a directory, which may be too damaged to open, records a log conflict."""
+    path = join(data_path, WITHDRAWAL_NAME)
+    try:
+        is_there = basename(path) in files.list_names(parent(path))
+        return is_there and json.loads(read_whole(files, path))["is_rolled_back"] is not True
+    except (FileNotFoundError, NotADirectoryError):
+        return False
+    except (OSError, FatalError, ValueError, TypeError, LookupError):
+        return True
 
 
 def remove_withdrawal(data_dir: DataDir) -> None:

@@ -11,7 +11,7 @@ import json
 import re
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from enum import Enum
+from enum import Enum, StrEnum
 from typing import Any
 
 from etcdpy.base.errors import ContentError, EtcdError
@@ -25,11 +25,13 @@ MEMBERS = b"/0/members"
 REMOVED_MEMBERS = b"/0/removed_members"
 CLUSTER_VERSION = b"/0/version"
 BUMPED_REVISION = b"/0/bumped_revision"
+CLUSTER_SIZE = b"/0/size"
 RAFT_ATTRIBUTES = b"raftAttributes"
 ATTRIBUTES = b"attributes"
 
 _ATTRIBUTES_PATH = re.compile(MEMBERS + rb"/[0-9a-f]{1,16}/" + ATTRIBUTES)
 _VERSION = re.compile(rb"\d{1,6}\.\d{1,6}\.\d{1,6}")
+_SIZE = re.compile(rb"[1-9]")
 _REVISION = re.compile(rb"\d{1,18}|[1-8]\d{18}")  # fits in an int64
 
 
@@ -42,6 +44,15 @@ class Member:
     name: str = ""
     client_urls: tuple[str, ...] = ()  # ascending
     is_learner: bool = False
+    is_managed: bool = False  # the cluster has added it, and promotes it, by itself
+    repairs: tuple[int, ...] = ()  # when its predecessors were replaced, in Unix seconds
+
+
+class Removal(StrEnum):
+    """Why the cluster has removed a member by itself. Its machine may return under a new ID."""
+
+    REPLACED = "replaced"
+    EVICTED = "evicted"
 
 
 class MembershipFailure(Enum):
@@ -72,6 +83,18 @@ def list_members(tree: Tree) -> list[Member]:
 def removed_ids(tree: Tree) -> set[int]:
     """Return the IDs of all removed members. These IDs are never reused."""
     return {int(name, 16) for name in _children_at(tree, REMOVED_MEMBERS)}
+
+
+def removals(tree: Tree) -> dict[int, str]:
+    """Return the `Removal` of each removed member, or "" if an operator has removed it."""
+    found = _children_at(tree, REMOVED_MEMBERS)
+    return {int(name, 16): node.value.decode() for name, node in found.items()}
+
+
+def cluster_size(tree: Tree) -> int:
+    """Return the number of voters that the cluster keeps, or 0 if it has no size."""
+    node = tree.find_node(CLUSTER_SIZE)
+    return 0 if node is None else int(node.value)
 
 
 def _children_at(tree: Tree, path: bytes) -> dict[bytes, Node]:
@@ -130,8 +153,10 @@ def _member_of(member_id: int, raft_attributes: bytes, attributes: bytes) -> Mem
             name=name,
             client_urls=client_urls,
             is_learner=bool(raft_fields.get("isLearner", False)),
+            is_managed=bool(raft_fields.get("isManaged", False)),
+            repairs=tuple(map(int, raft_fields.get("repairs", ()))),
         )
-    except ValueError as error:
+    except (ValueError, TypeError) as error:
         raise ContentError(f"the rows of member {member_id:x} are damaged: {error}") from error
 
 
@@ -185,15 +210,25 @@ def set_cluster_version(version: str, now_ns: int) -> Command:
     return Command(CommandKind.SET, now_ns, CLUSTER_VERSION, version.encode())
 
 
+def set_cluster_size(size: int, now_ns: int, *, is_first: bool = False) -> Command:
+    """Return the command that sets the size. With `is_first`, it fails if there is one already."""
+    kind = CommandKind.CREATE if is_first else CommandKind.SET
+    return Command(kind, now_ns, CLUSTER_SIZE, b"%d" % size)
+
+
 def check_command(command: Command) -> None:
-    """Check that under `/0`, `command` only sets valid member attributes or the cluster version.
+    """Check that under `/0`, `command` only sets valid attributes, the version or the size.
 
     Raises: ValueError otherwise, because the membership data could become unreadable.
     """
     path, value = command.path, command.value
     if path != CLUSTER_ROOT and not path.startswith(CLUSTER_ROOT + b"/"):
         return
-    if command.kind == CommandKind.SET and not command.is_dir and command.expiration_ns is None:
+    is_plain = not (command.is_dir or command.is_unique) and command.expiration_ns is None
+    is_write = command.kind in (CommandKind.SET, CommandKind.CREATE)
+    if is_plain and is_write and path == CLUSTER_SIZE and _SIZE.fullmatch(value):
+        return
+    if is_plain and command.kind == CommandKind.SET:
         if path == CLUSTER_VERSION and _VERSION.fullmatch(value):
             return
         if _ATTRIBUTES_PATH.fullmatch(path):
@@ -214,7 +249,8 @@ def check_membership(tree: Tree) -> None:
             raise ValueError("the bumped revision is not a number")
         if version is not None and not _VERSION.fullmatch(version.value):
             raise ValueError("the cluster version is invalid")
-        removed_ids(tree)
+        removals(tree)
+        cluster_size(tree)
         for member in list_members(tree):
             if not 0 < member.id < 2**64 or not member.peer_urls:
                 raise ValueError(f"member {member.id:x} has an invalid ID or no peer URLs")
@@ -233,6 +269,24 @@ def add_member(tree: Tree, member: Member, now_ns: int) -> MembershipFailure | N
     if _shares_a_url(tree, member):
         return MembershipFailure.PEER_URL_EXISTS
     _write(tree, CommandKind.CREATE, member, now_ns)
+    return None
+
+
+def join_member(
+    tree: Tree, member: Member, store_id: bytes, replaces: int, now_ns: int
+) -> MembershipFailure | None:
+    """Add `member` with its attributes and its store, and remove the member `replaces`, if any."""
+    others = [other for other in list_members(tree) if other.id != replaces]
+    if member.id in removed_ids(tree):
+        return MembershipFailure.ID_REMOVED
+    if any(other.id == member.id for other in others):
+        return MembershipFailure.ID_EXISTS
+    if any(url in member.peer_urls for other in others for url in other.peer_urls):
+        return MembershipFailure.PEER_URL_EXISTS
+    if replaces and (failure := remove_member(tree, replaces, now_ns, Removal.REPLACED)):
+        return failure
+    _write(tree, CommandKind.CREATE, member, now_ns)
+    apply(tree, publish(member.id, member.name, member.client_urls, now_ns, store_id))
     return None
 
 
@@ -261,13 +315,16 @@ def promote_member(tree: Tree, member_id: int, now_ns: int) -> MembershipFailure
     return None
 
 
-def remove_member(tree: Tree, member_id: int, now_ns: int) -> MembershipFailure | None:
+def remove_member(
+    tree: Tree, member_id: int, now_ns: int, reason: str = ""
+) -> MembershipFailure | None:
     """Remove a member and record its ID permanently. This increments the store index twice."""
     found = _member_or_failure(tree, member_id)
     if not isinstance(found, Member):
         return found
     apply(tree, Command(CommandKind.DELETE, now_ns, _path_of(member_id), is_recursive=True))
-    apply(tree, Command(CommandKind.CREATE, now_ns, REMOVED_MEMBERS + b"/%x" % member_id))
+    path = REMOVED_MEMBERS + b"/%x" % member_id
+    apply(tree, Command(CommandKind.CREATE, now_ns, path, reason.encode()))
     return None
 
 
@@ -296,6 +353,8 @@ def _write(tree: Tree, kind: CommandKind, member: Member, now_ns: int) -> None:
     fields: dict[str, Any] = {"peerURLs": sorted(member.peer_urls)}
     if member.is_learner:
         fields["isLearner"] = True
+    if member.is_managed:
+        fields |= {"isManaged": True, "repairs": member.repairs}
     path = _path_of(member.id) + b"/" + RAFT_ATTRIBUTES
     apply(tree, Command(kind, now_ns, path, _to_json(fields)))
 

@@ -29,6 +29,7 @@ class ExchangeRoute(Enum):
     PEERS = 1  # traffic between members
     GATEWAY = 2  # the v3 API as JSON
     ACTIVITY = 4  # a member's part of the activity report
+    JOIN = 5  # requests of members that have no data
 
 
 class Route(NamedTuple):

@@ -95,5 +95,5 @@ def test_a_change_that_could_not_be_applied_is_refused_before(context: bytes) ->
 
 
 def test_what_is_no_change_is_refused() -> None:
-    with pytest.raises(PeerError, match="must have three fields"):
+    with pytest.raises(PeerError, match="must have three or five fields"):
         check_data(msgpack.packb(()))

@@ -27,7 +27,14 @@ from etcdpy.consensus.messages import (
 numbers = st.integers(0, 2**64 - 1)
 places = st.integers(0, 2**62)
 ids = st.integers(1, 2**64 - 1)
-changes = st.builds(ConfChange, st.sampled_from(ConfChangeKind), ids, st.binary(max_size=20))
+changes = st.builds(
+    ConfChange,
+    st.sampled_from(ConfChangeKind),
+    ids,
+    st.binary(max_size=20),
+    st.just(0),
+    st.just(0) | ids,
+) | st.just(ConfChange(ConfChangeKind.ADD_LEARNER, 1, b"", replaces=2))
 
 
 def append(index: int, log_term: int, terms: list[int], data: bytes) -> Message:

@@ -382,6 +382,13 @@ EXEMPT: Mapping[str, Table] = {
         "offline.restore.list_command": "_PROBES_MAX",
         "offline.restore.listing": "RUN_SEGMENTS_MAX SKEW_MS_MAX",
     },
+    "It limits the members or their join requests, which the tests of self-healing reach.": {
+        "healing.join_client": "TOKEN_BYTES_MIN TOKEN_FILE_BYTES_MAX",
+        "healing.join_protocol": "BODY_BYTES_MAX URLS_MAX TEXT_CHARS_MAX",
+        "healing.join_rules": "REPAIRS_MAX MEMBERS_MAX",
+        "healing.waiting_server": "CONNECTIONS_MAX",
+        "settings.flags.healing": "CLUSTER_SIZE_MAX",
+    },
     "It is free disk space or a quota, which the tests of full disks and of quotas reach.": {
         "persistence.disk_space": "RESERVE_BYTES_MIN TOMBSTONE_BYTES TRICKLE_BYTES EXHAUSTED_BYTES"
         " UNLIMITED_BYTES_MIN",

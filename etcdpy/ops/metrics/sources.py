@@ -9,6 +9,7 @@ from etcdpy.activity.limits import RateLimiter
 from etcdpy.base.histograms import Histogram
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.clustering.clocks import ClockDriftMonitor
+from etcdpy.clustering.journal import Journal
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.status import Status
 from etcdpy.http.grpc.server import GrpcServer
@@ -77,6 +78,7 @@ class MetricSources:
     repairs: Counter[RepairKind]
     unreadable: Sized  # the damaged versions that could not be repaired
     disk_space: DiskSpace
+    journal: Journal
     clocks: ClockDriftMonitor
     quota: Quota
     authorizer: Authorizer

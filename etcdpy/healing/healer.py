@@ -1,0 +1,226 @@
+"""A running member's part in self-healing: it responds to joiners, and runs the planner."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from etcdpy.base.errors import EtcdError, FatalError, PeerError, ReconfigurationError
+from etcdpy.base.loops import running_loop, to_thread
+from etcdpy.base.tasks import spawn
+from etcdpy.clustering.clocks import WallClock
+from etcdpy.clustering.conf_changes import peer_urls_of
+from etcdpy.clustering.journal import Action, Journal
+from etcdpy.clustering.reconfiguration import Reconfiguration
+from etcdpy.consensus.status import Status
+from etcdpy.healing import join_rules
+from etcdpy.healing.join_client import Credentials, fetch_response, read_incoming, send_response
+from etcdpy.healing.join_protocol import JoinRequest, JoinResponse, Verdict
+from etcdpy.healing.planner import Decision, Planner, View
+from etcdpy.http.exchange import Exchange
+from etcdpy.peers.transport import PeerTransport
+from etcdpy.replica.level import Level
+from etcdpy.settings.config import Config
+from etcdpy.startup.bootstrap import InitialState
+from etcdpy.store.set_aside import delete_set_aside, has_set_aside
+from etcdpy.tree import members
+from etcdpy.tree.command import Command
+from etcdpy.tree.members import Member
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: How often `Healer.tick` is to be called.
+INTERVAL_S = 0.5
+#: A joiner counts as waiting for this long after its last request.
+JOINER_EXPIRY_S = 10.0
+
+
+class HealerComponents(NamedTuple):
+    """The parts of a member that the healer uses."""
+
+    start: InitialState
+    status: Status
+    level: Level
+    transport: PeerTransport
+    reconfiguration: Reconfiguration
+    clock: WallClock
+    journal: Journal
+    propose: Callable[[Command], Awaitable[object]]
+    founders: Callable[[], Sequence[Member]]  # as for `join_rules.respond`
+
+
+class WaitingJoiner(NamedTuple):
+    """A joiner whose request this member could not grant."""
+
+    request: JoinRequest
+    reason: str
+    asked_s: float  # on the loop's clock
+
+
+class Healer:
+    """Create it on the loop. Once the member is ready, call `tick` every `INTERVAL_S`."""
+
+    def __init__(self, config: Config, parts: HealerComponents) -> None:
+        """Raises: ConfigError if the join token cannot be read."""
+        self._config = config
+        self._parts = parts
+        self._credentials = Credentials.of(config)
+        self._planner = Planner()
+        self._changing: asyncio.Task[None] | None = None
+        self._problem = ""  # why the last change failed
+        self._joiners: dict[str, WaitingJoiner] = {}  # by first peer URL
+        self._has_compared_size = False
+        data_dir = parts.start.data_dir
+        self._has_old_data = config.repairs_itself and has_set_aside(
+            data_dir.files, data_dir.layout
+        )
+        self._deleting: asyncio.Task[None] | None = None
+
+    @property
+    def joiners(self) -> list[WaitingJoiner]:
+        """The joiners that have asked this member recently and still wait."""
+        oldest_s = running_loop().time() - JOINER_EXPIRY_S
+        return [joiner for joiner in self._joiners.values() if joiner.asked_s > oldest_s]
+
+    def explain(self) -> dict[int, str]:
+        """Return, on the leader, what each member that is not a working voter waits for."""
+        return self._planner.explain(self._observe())
+
+    def tick(self) -> None:
+        """Start the change that is due, if any."""
+        view, size = self._observe(), self._config.cluster_size
+        is_voter = any(voter.id == view.own_id for voter in view.voters)
+        if self._has_old_data and (is_voter or 0 < view.size <= len(view.voters)):
+            self._has_old_data = False  # the cluster has as many copies as before
+            self._deleting = spawn(self._delete_old_data(view.own_id), "deleting old data")
+        if self._is_changing:
+            return
+        if size and not view.size and not self._planner.find_obstacle(view):
+            self._changing = spawn(self._set_size(size), "setting the cluster size")
+        elif decision := self._planner.plan(view):
+            self._changing = spawn(self._commit(decision), "automatic membership change")
+        if size and view.size and view.leader_id and not self._has_compared_size:
+            self._has_compared_size = True
+            if size != view.size:
+                message = "ignoring --cluster-size=%d: the cluster has size %d (cluster resize)"
+                log.warning(message, size, view.size)
+
+    async def stop(self) -> None:
+        """Stop waiting for a change. It may still be committed."""
+        if self._changing is not None:
+            self._changing.cancel()
+            await asyncio.gather(self._changing, return_exceptions=True)
+        if self._deleting is not None:
+            await self._deleting  # it must not outlast the directory's lock
+
+    async def serve(self, exchange: Exchange) -> None:
+        """Handle a request on the join route."""
+        incoming = await read_incoming(exchange, self._credentials)
+        if incoming is None:
+            return
+        response = JoinResponse(Verdict.WAIT, "a member runs here")
+        if incoming.request is not None:
+            config = self._config
+            consent = join_rules.Consent(
+                config.repairs_itself, bool(config.join), incoming.is_trusted
+            )
+            response = await self._respond(incoming.request, consent)
+            self._remember(incoming.request, response)
+        response = response._replace(has_v2_quota=self._parts.start.has_v2_quota)
+        send_response(exchange, incoming, response, self._credentials)
+
+    async def _respond(self, request: JoinRequest, consent: join_rules.Consent) -> JoinResponse:
+        def decide() -> JoinResponse | Decision:
+            view, founders = self._observe(), self._parts.founders()
+            return join_rules.respond(request, view, self._planner, consent, founders)
+
+        outcome, problem = decide(), "the leader is making another change"
+        if isinstance(outcome, Decision) and not self._is_changing:
+            urls = peer_urls_of(outcome.change)
+            if error := await self._confirm(request, urls):
+                return JoinResponse(Verdict.WAIT, error, is_final=True)
+            outcome = decide()  # the cluster may have changed meanwhile
+            is_confirmed = isinstance(outcome, Decision) and peer_urls_of(outcome.change) == urls
+            if isinstance(outcome, Decision) and is_confirmed and not self._is_changing:
+                self._changing = spawn(self._commit(outcome), "automatic membership change")
+                await asyncio.wait([self._changing])
+                outcome, problem = decide(), self._problem or problem
+        if isinstance(outcome, Decision):
+            return JoinResponse(Verdict.WAIT, problem, is_final=True)
+        return outcome
+
+    async def _confirm(self, request: JoinRequest, urls: Sequence[str]) -> str:
+        """Dial the new member's URLs; return why the joiner is not there, or ""."""
+        problem, client = "", self._parts.transport.dialer.client
+        for url in urls:
+            try:
+                found = await fetch_response(client, url, self._credentials, None)
+            except PeerError as error:
+                problem = f"the leader cannot reach it at {url}: {error}"
+                continue
+            if found.request is not None and found.request.store_id == request.store_id:
+                return ""
+            problem = f"the leader finds another process at {url}"
+        return problem
+
+    def _remember(self, request: JoinRequest, response: JoinResponse) -> None:
+        url = request.peer_urls[0]
+        self._joiners = {one.request.peer_urls[0]: one for one in self.joiners}
+        self._joiners.pop(url, None)
+        if response.verdict is Verdict.WAIT and len(self._joiners) < join_rules.MEMBERS_MAX:
+            self._joiners[url] = WaitingJoiner(request, response.reason, running_loop().time())
+
+    @property
+    def _is_changing(self) -> bool:
+        return self._changing is not None and not self._changing.done()
+
+    async def _commit(self, decision: Decision) -> None:
+        try:
+            await self._parts.reconfiguration.propose(decision.change)
+        except ReconfigurationError as error:
+            self._problem = f"the membership change failed: {error}"
+            log.warning("%s (%s, member %x)", self._problem, decision.action, error.member_id)
+        else:
+            self._problem = ""
+            self._parts.journal.record(decision.action, decision.change.member_id, decision.detail)
+
+    async def _delete_old_data(self, own_id: int) -> None:
+        data_dir = self._parts.start.data_dir
+        try:
+            await to_thread(delete_set_aside, data_dir.files, data_dir.layout)
+        except FatalError as error:
+            log.warning("%s; remove it by hand, or restart the member to try again", error)
+        else:
+            detail = "deleted the data that was set aside before the repair"
+            self._parts.journal.record(Action.DELETE_SET_ASIDE, own_id, detail)
+
+    async def _set_size(self, size: int) -> None:
+        parts = self._parts
+        with suppress(EtcdError):  # the next tick tries again
+            await parts.propose(members.set_cluster_size(size, parts.clock.now_ns(), is_first=True))
+            own_id = parts.transport.identity.member_id
+            parts.journal.record(Action.SET_SIZE, own_id, f"set the cluster size to {size}")
+
+    def _observe(self) -> View:
+        tree, status, transport = self._parts.start.tree, self._parts.status, self._parts.transport
+        identity, listed = transport.identity, members.list_members(tree)
+        view = View(
+            own_id=identity.member_id,
+            cluster_id=identity.cluster_id,
+            leader_id=status.leader_id,
+            term=status.term,
+            commit=status.commit,
+            is_current=status.has_applied_term_start and not status.has_unapplied_change,
+            level=self._parts.level.current,
+            members=listed,
+            removals=members.removals(tree),
+            size=members.cluster_size(tree),
+            stores={one.id: transport.bindings.expected(one.id) for one in listed},
+            connected={identity.member_id, *(m.id for m in listed if transport.is_active(m.id))},
+            match={member_id: each.match for member_id, each in status.progress.items()},
+            now_s=running_loop().time(),
+            unix_s=self._parts.clock.now_ns() // 1_000_000_000,
+        )
+        self._planner.observe(view)
+        return view

@@ -1,0 +1,140 @@
+"""Sends join requests, and checks and signs the ones that arrive."""
+
+import asyncio
+import ipaddress
+from typing import NamedTuple
+
+from etcdpy.base.errors import ConfigError, PeerError
+from etcdpy.base.libraries import aiohttp
+from etcdpy.base.os_errors import reason_of
+from etcdpy.healing.join_protocol import (
+    BODY_BYTES_MAX,
+    JOIN_PATH,
+    PROOF,
+    JoinRequest,
+    JoinResponse,
+    is_proven,
+    prove,
+)
+from etcdpy.http import wire
+from etcdpy.http.body_buffer import BodyError
+from etcdpy.http.exchange import Exchange
+from etcdpy.peers.client import PeerClient, read_body
+from etcdpy.peers.failures import describe_request_error
+from etcdpy.settings.config import Config
+
+#: A shorter token could be guessed from a recorded proof.
+TOKEN_BYTES_MIN = 16
+TOKEN_FILE_BYTES_MAX = 4096
+#: The leader responds only after its change is committed.
+TIMEOUT_S = 3.0
+
+
+class NoJoinRouteError(PeerError):
+    """The server does not know join requests. It may be a member of an older release."""
+
+
+class Credentials(NamedTuple):
+    """How this process and its peers prove that they belong to the same cluster."""
+
+    token: bytes  # empty without --join-token-file
+    verifies_certificates: bool
+
+    @classmethod
+    def of(cls, config: Config) -> "Credentials":
+        """Read the join token, if there is one. Raises: ConfigError."""
+        path, token = config.join_token_file, b""
+        if path:
+            try:
+                with open(path, "rb") as file:
+                    token = file.read(TOKEN_FILE_BYTES_MAX + 1)
+            except OSError as error:
+                raise ConfigError(
+                    f"cannot read --join-token-file {path}: {reason_of(error)}"
+                ) from None
+            is_too_long = len(token) > TOKEN_FILE_BYTES_MAX
+            token = token.removeprefix(b"\xef\xbb\xbf").strip()
+            if is_too_long or len(token) < TOKEN_BYTES_MIN:
+                raise ConfigError(
+                    f"--join-token-file {path} must hold a secret of {TOKEN_BYTES_MIN} to"
+                    f" {TOKEN_FILE_BYTES_MAX} bytes; create one with: openssl rand -hex 32"
+                )
+        return cls(token, config.peer_client_cert_auth)
+
+
+class Incoming(NamedTuple):
+    """A request on the join route that has passed the token's check."""
+
+    body: bytes
+    request: JoinRequest | None  # None for a GET
+    is_trusted: bool  # the sender may become a new member
+
+
+async def read_incoming(exchange: Exchange, credentials: Credentials) -> Incoming | None:
+    """Return the request, or None after rejecting it. Raises: ConnectionError."""
+    try:
+        body = await exchange.read_whole(BODY_BYTES_MAX)
+        if credentials.token and not is_proven(exchange.header(PROOF), credentials.token, body):
+            exchange.respond(wire.text(403, b"the join token is missing or wrong\n"))
+            return None
+        request = JoinRequest.decode(body) if exchange.head.method == "POST" else None
+    except (BodyError, PeerError) as error:
+        text = (
+            error.cause if isinstance(error, BodyError) else str(error).encode("ascii", "replace")
+        )
+        exchange.respond(wire.text(400, text + b"\n"))
+        return None
+    connection = exchange.connection
+    is_verified = credentials.verifies_certificates and connection.info.is_tls
+    is_trusted = bool(credentials.token) or is_verified or _is_loopback(connection.client_host)
+    return Incoming(body, request, is_trusted)
+
+
+def send_response(
+    exchange: Exchange, incoming: Incoming, response: JoinResponse, credentials: Credentials
+) -> None:
+    """Respond to a request from `read_incoming`."""
+    body, headers = response.encode(), wire.JSON_TYPE
+    if credentials.token:
+        headers += f"{PROOF}: {prove(credentials.token, body, incoming.body)}\r\n".encode()
+    exchange.respond(wire.Response(200, headers, body))
+
+
+async def fetch_response(
+    client: PeerClient,
+    url: str,
+    credentials: Credentials,
+    request: JoinRequest | None,
+    server_name: str = "",
+) -> JoinResponse:
+    """Send `request` to a peer URL, or with None ask what runs there.
+
+    `server_name` replaces the URL's host when the server's certificate is verified.
+
+    Raises: PeerError.
+    """
+    token, sent = credentials.token, b"" if request is None else request.encode()
+    headers = {PROOF: prove(token, sent)} if token else {}
+    method, target = "GET" if request is None else "POST", url + JOIN_PATH
+    try:
+        asked = client.request(method, target, server_name, headers=headers, data=sent or None)
+        async with asyncio.timeout(TIMEOUT_S), await asked as response:
+            body = await read_body(response, BODY_BYTES_MAX)
+    except TimeoutError as error:
+        raise PeerError(f"no response within {TIMEOUT_S:g} s") from error
+    except (aiohttp.ClientError, OSError, ValueError) as error:
+        raise PeerError(describe_request_error(error)) from error
+    if response.status != 200:
+        text = body[:200].decode("ascii", "replace").strip()
+        kind = NoJoinRouteError if response.status == 404 else PeerError
+        raise kind(f"it responded {response.status} {text!r}")
+    if token and not is_proven(response.headers.get(PROOF, ""), token, body, sent):
+        raise PeerError("it runs without --join-token-file")
+    return JoinResponse.decode(body)
+
+
+def _is_loopback(host: str) -> bool:
+    if not host:  # a Unix socket
+        return True
+    address = ipaddress.ip_address(host)
+    return bool((getattr(address, "ipv4_mapped", None) or address).is_loopback)

@@ -1,0 +1,147 @@
+"""Decides a running member's response to a join request. No I/O and no clock.
+
+A joiner at the peer URL of a member has lost that member's votes and entries, so it gets a new
+member ID. To Raft, the old ID has simply crashed, and the other voters must commit its replacement.
+The same change binds the new ID to the joiner's store. A repeated request therefore changes
+nothing, and a joiner that restarts with another store is replaced again.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from etcdpy.clustering.conf_changes import change_to_join
+from etcdpy.clustering.journal import Action
+from etcdpy.healing.join_protocol import UNTRUSTED, JoinRequest, JoinResponse, Loss, Verdict
+from etcdpy.healing.planner import Decision, Planner, View, describe, find_level_obstacle
+from etcdpy.tree.members import Member
+
+#: A member that needs more repairs than this in `REPAIRS_PERIOD_S` has a lasting fault.
+REPAIRS_MAX = 3
+REPAIRS_PERIOD_S = 24 * 3600
+#: The leader sends every entry to every member, so the number of standbys needs a limit.
+MEMBERS_MAX = 16
+
+
+class Consent(NamedTuple):
+    """What the responding member's settings allow for this request."""
+
+    may_replace: bool  # --auto-repair
+    may_add: bool  # --join
+    is_trusted: bool  # the joiner has a peer certificate or the token, or is on loopback
+
+
+def respond(
+    request: JoinRequest,
+    view: View,
+    planner: Planner,
+    consent: Consent,
+    founders: Sequence[Member] = (),
+) -> JoinResponse | Decision:
+    """Return the response, or a change that the leader must confirm and commit first.
+
+    To confirm a change, dial its peer URLs and check that the joiner there has the same store ID.
+    `founders` are the initial members, as long as this member's cluster has had no election.
+    """
+    members = tuple(founders or view.members)
+
+    def response(verdict: Verdict, reason: str = "", member_id: int = 0) -> JoinResponse:
+        # The feature level holds for the leader too, which cannot respond if it is older.
+        is_final = view.leader_id == view.own_id or bool(find_level_obstacle(view))
+        return JoinResponse(verdict, reason, is_final, member_id, view.cluster_id, members)
+
+    if request.cluster_id not in (0, view.cluster_id):
+        reason = f"the peer belongs to cluster {view.cluster_id:x}, not {request.cluster_id:x}"
+        return JoinResponse(Verdict.WAIT, reason)
+    if view.removals.get(request.former_id) == "":
+        return response(Verdict.REJECTED, f"an operator has removed member {request.former_id:x}")
+    for member in view.members:
+        if member.is_managed and view.stores[member.id] == request.store_id:
+            return response(Verdict.ACCEPTED, member_id=member.id)
+    old = next((one for one in members if {*one.peer_urls} & {*request.peer_urls}), None)
+    if founders:
+        is_founder = old is not None and request.loss is Loss.NEW
+        verdict = Verdict.FOUND if is_founder else Verdict.WAIT
+        return response(verdict, "the cluster is being founded", old.id if old else 0)
+    if old is not None and request.level >= view.level and _is_unclaimed(old, request, view):
+        return response(Verdict.ACCEPTED, member_id=old.id)
+    outcome = _find_obstacle(request, view, planner) or (
+        _add(request, view, consent) if old is None else _replace(request, old, view, consent)
+    )
+    return outcome if isinstance(outcome, Decision) else response(Verdict.WAIT, outcome)
+
+
+def _is_unclaimed(member: Member, request: JoinRequest, view: View) -> bool:
+    """Return whether `member` is an initial or added member that waits for its first store.
+
+    The joiner then goes through admission, which rejects it if this view was stale. Without a
+    leader, any member may say so, because the cluster may need the newcomer's vote.
+    """
+    if member.name or view.stores[member.id] or member.id == request.former_id:
+        return False
+    return view.is_current or (not view.leader_id and request.loss in (Loss.NEW, Loss.EMPTY))
+
+
+def _find_obstacle(request: JoinRequest, view: View, planner: Planner) -> str:
+    """Return why this member cannot make the joiner a learner now, or ""."""
+    if request.level < view.level:
+        return f"the cluster is at feature level {view.level}, above this member's {request.level}"
+    if obstacle := find_level_obstacle(view):
+        return obstacle
+    if not view.leader_id:
+        return (
+            "the cluster has no leader; start its other members, or if a majority of them is lost,"
+            " run 'etcdpy recover' on a survivor"
+        )
+    if view.leader_id != view.own_id:
+        return f"the leader, member {view.leader_id:x}, has not responded"
+    if request.loss is Loss.REMOVED and request.former_id not in view.removals:
+        return f"the leader has not removed member {request.former_id:x}"
+    return planner.find_obstacle(view)
+
+
+def _add(request: JoinRequest, view: View, consent: Consent) -> Decision | str:
+    if not (request.size and consent.may_add):
+        return (
+            f"no member has the peer URL {request.peer_urls[0]}; add it with 'etcdctl member add',"
+            " or run this member and the leader with --join"
+        )
+    if not consent.is_trusted:
+        return UNTRUSTED
+    if not view.size:
+        return "the cluster has no size yet"
+    if len(view.members) >= MEMBERS_MAX:
+        return f"the cluster already has {MEMBERS_MAX} members and standbys"
+    new = _learner(request, request.peer_urls)
+    change = change_to_join(new, request.store_id)._replace(term=view.term)
+    return Decision(Action.ADD, change, f"added {describe(new)} as a learner")
+
+
+def _replace(request: JoinRequest, old: Member, view: View, consent: Consent) -> Decision | str:
+    if not consent.may_replace:
+        return "the leader runs without --auto-repair"
+    if old.id in view.connected:
+        return f"{describe(old)} has this peer URL and is still connected"
+    if old.is_learner and not old.is_managed:
+        # The tool that added it decides about its promotion, and knows it by its ID.
+        return f"{describe(old)} is a learner that was added by hand; remove it and add it again"
+    repairs = tuple(at_s for at_s in old.repairs if abs(view.unix_s - at_s) < REPAIRS_PERIOD_S)
+    # A learner that has stored nothing stands for a repair that was interrupted and is counted.
+    if not old.is_learner or view.match.get(old.id, 0):
+        if len(repairs) >= REPAIRS_MAX:
+            return (
+                f"{describe(old)} has been repaired {REPAIRS_MAX} times within a day; check its"
+                " disk, then replace it with 'etcdctl member remove'"
+            )
+        repairs += (view.unix_s,)
+    new = _learner(request, old.peer_urls, repairs)
+    change = change_to_join(new, request.store_id)._replace(replaces=old.id, term=view.term)
+    loss = Loss.EMPTY if request.loss is Loss.NEW else request.loss
+    detail = f"replaced {describe(old)} by learner {new.id:x}, because its store is {loss}"
+    return Decision(Action.REPLACE, change, detail)
+
+
+def _learner(
+    request: JoinRequest, peer_urls: tuple[str, ...], repairs: tuple[int, ...] = ()
+) -> Member:
+    member_id = int.from_bytes(request.store_id[:8], "big") or 1
+    return Member(member_id, peer_urls, request.name, request.client_urls, True, True, repairs)

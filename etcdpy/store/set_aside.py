@@ -1,0 +1,121 @@
+"""Moves a store out of the way when its member has been replaced, and deletes it later.
+
+The files go to `member/set-aside/N`, in the layout of a data directory, so that `etcdpy salvage`
+can read them. Those on another volume go to `set-aside/N` in their own directory instead. Files
+are moved one by one, because any of the directories may be a mount point or a link. A marker shows
+that the directory holds the remains of an interrupted move.
+
+The caller must hold the data directory's lock. All functions block, and raise FatalError.
+"""
+
+import re
+from contextlib import suppress
+from os.path import basename, join
+from typing import Final
+
+from etcdpy.store import names
+from etcdpy.store.files import Files, fatal_on_os_error, make_dirs, read_whole, write_whole
+from etcdpy.store.layout import (
+    FORMAT_NAME,
+    LEGACY_SNAPSHOTS_NAME,
+    LEGACY_WAL_NAME,
+    LOG_NAME,
+    MEMBER_NAME,
+    SNAPSHOTS_NAME,
+    STORE_NAME,
+    VERSIONS_NAME,
+    WITHDRAWAL_NAME,
+    Layout,
+)
+from etcdpy.store.peer_records import PEERS_NAME
+
+SET_ASIDE_NAME: Final = "set-aside"
+_MARKER_NAME: Final = "unfinished"
+_MEMBER_FILE: Final = re.compile(
+    "|".join(re.escape(basename(name)) for name in (STORE_NAME, PEERS_NAME, WITHDRAWAL_NAME))
+)
+
+
+def root_of(layout: Layout) -> str:
+    """Return the directory that holds the stores that were set aside."""
+    return join(layout.path, MEMBER_NAME, SET_ASIDE_NAME)
+
+
+def has_set_aside(files: Files, layout: Layout) -> bool:
+    """Return whether a store was set aside here, which proves that a member has run here."""
+    with fatal_on_os_error("read", root_of(layout)):
+        return bool(_list(files, root_of(layout)))
+
+
+def is_unfinished(files: Files, layout: Layout) -> bool:
+    """Return whether `set_aside` was interrupted."""
+    with fatal_on_os_error("read", root_of(layout)):
+        return _MARKER_NAME in _list(files, root_of(layout))
+
+
+def set_aside(files: Files, layout: Layout) -> str:
+    """Move the store's files, so that the data directory is fresh, and return their new place."""
+    root = root_of(layout)
+    with fatal_on_os_error("set aside the data in", layout.path):
+        found = _list(files, root)
+        last = max((int(name) for name in found if name.isascii() and name.isdigit()), default=0)
+        number = str(last if _MARKER_NAME in found else last + 1)
+        target = join(root, number)
+        make_dirs(files, target)
+        write_whole(files, join(root, _MARKER_NAME), b"")
+        for source, name, pattern in _parts(layout):
+            if moved := [one for one in _list(files, source) if pattern.fullmatch(one)]:
+                is_near = files.can_move(join(source, "."), target)
+                directory = join(target, name) if is_near else join(source, SET_ASIDE_NAME, number)
+                make_dirs(files, directory)
+                for one in moved:
+                    files.rename(join(source, one), join(directory, one))
+                files.fsync_dir(directory)
+                files.fsync_dir(source)
+        if FORMAT_NAME in files.list_names(layout.path):  # `member/` may be a volume of its own
+            format_path = join(layout.path, FORMAT_NAME)
+            write_whole(files, join(target, FORMAT_NAME), read_whole(files, format_path))
+            files.unlink(format_path)
+            files.fsync_dir(layout.path)
+        files.unlink(join(root, _MARKER_NAME))
+        files.fsync_dir(root)
+    return target
+
+
+def delete_set_aside(files: Files, layout: Layout) -> None:
+    """Delete all stores that were set aside."""
+    with fatal_on_os_error("remove", root_of(layout)):
+        for source, _, _ in _parts(layout):  # `member/` comes last, as the record of the others
+            if SET_ASIDE_NAME in _list(files, source):
+                _delete_tree(files, join(source, SET_ASIDE_NAME))
+                files.fsync_dir(source)
+
+
+def _parts(layout: Layout) -> list[tuple[str, str, re.Pattern[str]]]:
+    """Return each directory of a store in any format, its default name, and its files' names."""
+    parts = [
+        (LOG_NAME, names.LOG_FILE),
+        (LEGACY_WAL_NAME, names.LOG_FILE),
+        (SNAPSHOTS_NAME, names.SNAPSHOT_FILE),
+        (LEGACY_SNAPSHOTS_NAME, names.SNAPSHOT_FILE),
+        (VERSIONS_NAME, names.VERSION_FILE),
+        (MEMBER_NAME, _MEMBER_FILE),
+    ]
+    configured = [(layout.wal_dir, LOG_NAME, names.LOG_FILE)] if layout.wal_dir else []
+    return configured + [(join(layout.path, name), name, pattern) for name, pattern in parts]
+
+
+def _list(files: Files, path: str) -> list[str]:
+    with suppress(FileNotFoundError, NotADirectoryError):
+        return files.list_names(path)
+    return []
+
+
+def _delete_tree(files: Files, path: str) -> None:
+    for name in files.list_names(path):
+        child = join(path, name)
+        try:
+            files.unlink(child)  # first, so that no link is followed
+        except (IsADirectoryError, PermissionError):
+            _delete_tree(files, child)
+    files.rmdir(path)

@@ -1,0 +1,137 @@
+"""A cluster of real processes that repairs itself, and the faults to inject into it."""
+
+import shutil
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Self
+
+from etcdpy import Client
+from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.metrics import metrics
+from tests.harness.process import Kind, ServerError, wait_until
+
+DEADLINE_S = 60.0
+#: A learner is promoted as soon as it has caught up.
+QUICK = {"etcdpy.healing.planner.PROMOTE_AFTER_S": 0}
+TIMERS = ("--heartbeat-interval=50", "--election-timeout=1000")
+KEYS = [f"/key/{number:02}" for number in range(20)]
+
+
+class HealingCluster(Cluster):
+    """Members with `--join` and `--cluster-size`, or with `--auto-repair` if `size` is 0."""
+
+    def __init__(self, directory: Path, count: int, *options: str, size: int = 0) -> None:
+        self.size = size
+        self.seeds: list[str] = []
+        super().__init__(Kind.ETCDPY, directory, count, *TIMERS, *options)
+        self.seeds = [member.advertised_peer_url for member in self.members]
+        for member in self.members:
+            self.configure(member)
+            member.peers = [] if size else [f"{m.name}={m.peer_url}" for m in self.members]
+
+    def configure(self, member: ClusterMember) -> None:
+        """Give a member the flags that all machines have."""
+        joining = (f"--join={','.join(self.seeds)}", f"--cluster-size={self.size}")
+        member.options += joining if self.size else ("--auto-repair",)
+        member.constants |= QUICK
+
+    def start(self, deadline_s: float = DEADLINE_S) -> Self:
+        """Start all members, write `KEYS`, and wait until the cluster can repair itself."""
+        self.restart()
+        self.identify()
+        self._wait_for_latest_level()
+        write_keys(self.members[0])
+        return self
+
+    def launch_another(self) -> ClusterMember:
+        """Start a machine that the cluster does not know."""
+        member = self.prepare()
+        self.configure(member)
+        self.members.append(member)
+        member.launch()
+        return member
+
+    def listed(self) -> dict[str, dict[str, Any]]:
+        """Return the member list by name, as a running member reports it."""
+        return {one["name"]: one for one in self.ask("GET", "/v2/members").json()["members"]}
+
+    def wait_for_voters(self, voters: Iterable[ClusterMember], *, but: str = "") -> None:
+        """Wait until exactly these members vote and serve, none of them under the ID `but`."""
+        expected = {member.name: member for member in voters}
+
+        def is_healed() -> bool:
+            responses = [member.look("/readyz") for member in expected.values()]
+            if not all(one is not None and one.status == 200 for one in responses):
+                return False
+            with Client([member.client_url for member in expected.values()]) as client:
+                found = {
+                    one.name: f"{one.id:x}" for one in client.members.list() if not one.is_learner
+                }
+            for name in found.keys() & expected.keys():
+                expected[name].id = found[name]
+            return found.keys() == expected.keys() and but not in found.values()
+
+        try:
+            wait_until(lambda: _unless_unavailable(is_healed), DEADLINE_S, f"voters {[*expected]}")
+        except ServerError as error:
+            raise ServerError(f"{error}\n{self.log_tail()}") from None
+
+    def count_actions(self, action: str) -> int:
+        """Return how often the running members have taken an automatic action."""
+        name = ("etcdpy_repair_actions_total", action)
+        return int(sum(metrics(member.client_url).get(name, 0) for member in self.running))
+
+
+def _unless_unavailable(check) -> bool:
+    with suppress(ConnectionError, TimeoutError):  # during an election
+        return bool(check())
+    return False
+
+
+def write_keys(member: ClusterMember, keys: Iterable[str] = KEYS) -> None:
+    with Client(member.client_url, timeout=DEADLINE_S) as client:
+        for key in keys:
+            wait_until(partial(_unless_unavailable, partial(client.put, key, key)), DEADLINE_S, key)
+
+
+def keys_of(member: ClusterMember) -> list[str]:
+    found: list[list[str]] = []
+
+    def is_read() -> bool:
+        found.append([pair.key.decode() for pair in client.get_prefix("/key/")])
+        return True
+
+    with Client(member.client_url, timeout=DEADLINE_S) as client:
+        wait_until(lambda: _unless_unavailable(is_read), DEADLINE_S, f"the keys of {member.name}")
+    return found[0]
+
+
+def wipe(member: ClusterMember) -> None:
+    """Kill a member and remove its data directory."""
+    member.kill()
+    shutil.rmtree(member.data_dir)
+
+
+def damage_log(member: ClusterMember) -> None:
+    """Kill a member and flip a bit in the log record of an acknowledged write."""
+    member.kill()
+    (path,) = (member.data_dir / "member" / "log").glob("*.segment")
+    data = bytearray(path.read_bytes())
+    data[data.index(KEYS[0].encode())] ^= 1
+    path.write_bytes(data)
+
+
+def wait_for_reason(member: ClusterMember, reason: str) -> None:
+    """Wait until a member says why it is not ready, and check that it counts as alive."""
+
+    def gives_reason() -> bool:
+        response = member.look("/readyz")
+        return response is not None and response.status == 503 and reason in response.body.decode()
+
+    try:
+        wait_until(gives_reason, DEADLINE_S, f"/readyz of {member.name} says {reason!r}")
+    except ServerError as error:
+        raise ServerError(f"{error}\n{member.log_tail()}") from None
+    assert member.request("GET", "/livez").status == 200
