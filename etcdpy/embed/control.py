@@ -28,6 +28,8 @@ _T = TypeVar("_T")
 POLL_S: Final = 0.002
 #: How long a leader may take to confirm its role before another leader is looked for.
 _CONFIRM_TIMEOUT_S: Final = 0.25
+#: How long a member may take to load its data, or to rejoin its cluster, before it can be paused.
+_LOAD_TIMEOUT_S: Final = 30.0
 
 
 class Status(NamedTuple):
@@ -41,6 +43,8 @@ class Status(NamedTuple):
     term: int = 0
     applied: int = 0
     is_ready: bool = False  # it serves clients, which needs a quorum after each start
+    is_voter: bool = False  # as far as it has applied its log
+    is_learner: bool = False
 
 
 def status(server: Server) -> Status:
@@ -53,7 +57,8 @@ def status(server: Server) -> Status:
     raft = member.replica.driver.status
     is_paused, is_leader = not instance.resumed.is_set(), raft.role is Role.LEADER
     position = (member.member_id, raft.leader_id, raft.term, raft.applied)
-    return Status(True, is_paused, is_leader, *position, is_ready=instance.stage is Stage.READY)
+    is_ready, is_voter = instance.stage is Stage.READY, member.member_id in raft.conf.voters
+    return Status(True, is_paused, is_leader, *position, is_ready, is_voter, raft.is_learner)
 
 
 def call_soon(server: Server, callback: Callable[[Member], None]) -> bool:
@@ -94,6 +99,11 @@ def pause(server: Server) -> None:
     instance = slot_of(server).instance
     if instance is None or instance.plan.host_loop is not None:
         raise RuntimeError("only a server that is running in its own thread can be paused")
+    deadline_s = time.monotonic() + _LOAD_TIMEOUT_S
+    while instance.member is None and instance.stage is not Stage.ENDED:
+        if time.monotonic() > deadline_s:
+            raise ServerError(f"member {server.name!r} has no data, and waits for its cluster")
+        time.sleep(POLL_S)
     is_blocked = threading.Event()
 
     async def block(_: Member) -> None:
@@ -219,11 +229,9 @@ def _sleep(deadline_s: float) -> None:
 
 
 def _submit(server: Server, work: Callable[[Member], Coroutine[Any, Any, _T]]) -> "Future[_T]":
-    """Run `work` on the member's loop. The future is cancelled if the member is not running."""
+    """Run `work` on the member's loop. The future is cancelled unless its data is loaded."""
     result: Future[_T] = Future()
     instance = slot_of(server).instance
-    while instance and instance.member is None and instance.stage is not Stage.ENDED:
-        time.sleep(POLL_S)  # it is loading its data
     member, loop = (instance.member, instance.loop) if instance else (None, None)
     if member is None or loop is None:
         result.cancel()

@@ -72,6 +72,13 @@ class Conditions:
     def __init__(self) -> None:
         self.unreachable_urls: list[str] = []  # replaced in place, since the member holds it
         self.ahead_ns = 0
+        self.promote_after_s: float | None = None  # set once disk faults are injected
+
+    def apply_to(self, member: Member) -> None:
+        """Let a member repair its peers sooner and more often than a real cluster would."""
+        if self.promote_after_s is not None:
+            planner = member.healer.planner
+            planner.promote_after_s, planner.limits_repairs = self.promote_after_s, False
 
     def make_clock(self) -> WallClock:
         """Return a clock that is ahead by `ahead_ns`."""
@@ -315,6 +322,7 @@ class Instance:
                 archive=self._archive,
                 audit_file=self._audit_file,
             )
+            plan.conditions.apply_to(member)
             try:
                 await self._serve_until_stopped(member)
             except errors.FatalError as error:

@@ -83,6 +83,11 @@ class Healer:
         oldest_s = running_loop().time() - JOINER_EXPIRY_S
         return [joiner for joiner in self._joiners.values() if joiner.asked_s > oldest_s]
 
+    @property
+    def planner(self) -> Planner:
+        """The planner, whose waits a test cluster shortens."""
+        return self._planner
+
     def explain(self) -> dict[int, str]:
         """Return, on the leader, what each member that is not a working voter waits for."""
         return self._planner.explain(self._observe())

@@ -65,7 +65,9 @@ def respond(
     if old is not None and request.level >= view.level and _is_unclaimed(old, request, view):
         return response(Verdict.ACCEPTED, member_id=old.id)
     outcome = _find_obstacle(request, view, planner) or (
-        _add(request, view, consent) if old is None else _replace(request, old, view, consent)
+        _add(request, view, consent)
+        if old is None
+        else _replace(request, old, view, consent, planner.limits_repairs)
     )
     return outcome if isinstance(outcome, Decision) else response(Verdict.WAIT, outcome)
 
@@ -116,7 +118,9 @@ def _add(request: JoinRequest, view: View, consent: Consent) -> Decision | str:
     return Decision(Action.ADD, change, f"added {describe(new)} as a learner")
 
 
-def _replace(request: JoinRequest, old: Member, view: View, consent: Consent) -> Decision | str:
+def _replace(
+    request: JoinRequest, old: Member, view: View, consent: Consent, limits_repairs: bool
+) -> Decision | str:
     if not consent.may_replace:
         return "the leader runs without --auto-repair"
     if old.id in view.connected:
@@ -127,7 +131,7 @@ def _replace(request: JoinRequest, old: Member, view: View, consent: Consent) ->
     repairs = tuple(at_s for at_s in old.repairs if abs(view.unix_s - at_s) < REPAIRS_PERIOD_S)
     # A learner that has stored nothing stands for a repair that was interrupted and is counted.
     if not old.is_learner or view.match.get(old.id, 0):
-        if len(repairs) >= REPAIRS_MAX:
+        if limits_repairs and len(repairs) >= REPAIRS_MAX:
             return (
                 f"{describe(old)} has been repaired {REPAIRS_MAX} times within a day; check its"
                 " disk, then replace it with 'etcdctl member remove'"

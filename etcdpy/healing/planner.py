@@ -67,6 +67,9 @@ class Planner:
     """The timers of one member. Call `observe` regularly, and before each other method."""
 
     def __init__(self) -> None:
+        # Clusters for tests and demonstrations relax these two.
+        self.promote_after_s: float = PROMOTE_AFTER_S
+        self.limits_repairs = True
         self._term = 0  # the term that the timers belong to; 0 while this member does not lead
         self._conf: list[tuple[int, bool]] = []
         self._changed_index = 0  # at or after the last membership change
@@ -116,7 +119,7 @@ class Planner:
         if not self._term or self.find_obstacle(view):
             return None
         voters, learners = view.voters, _managed_learners(view)
-        ready = [one for one in learners if self._kept_up_s(one, view) >= PROMOTE_AFTER_S]
+        ready = [one for one in learners if self._kept_up_s(one, view) >= self.promote_after_s]
         if not view.size or len(voters) < view.size:
             # Whoever has waited longest comes first, so that the choice is stable.
             best = max(ready, key=lambda one: self._kept_up_s(one, view), default=None)
@@ -146,7 +149,7 @@ class Planner:
             elif is_full:
                 waits[learner.id] = "standby"
             else:
-                due = f"will be promoted after keeping up for {PROMOTE_AFTER_S} s"
+                due = f"will be promoted after keeping up for {self.promote_after_s:g} s"
                 waits[learner.id] = self.find_obstacle(view) or due
         has_standby = is_full and any(one.id in self._keeps_up_since_s for one in learners)
         for voter in view.voters:

@@ -34,7 +34,8 @@ HELP: Final = """Usage:
   etcdpy play [flags]
 
 Start three members on loopback, and a web page that shows their elections and logs and lets you
-kill, pause and isolate them. Ctrl-C stops the members and removes their data.
+kill, pause and isolate them, and wipe or damage their disks. Ctrl-C stops the members and removes
+their data.
 
 Flags:
   --no-browser

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from etcdpy.base.loops import to_thread
 from etcdpy.consensus.messages import Role
-from etcdpy.embed import control
+from etcdpy.embed import control, disk_faults
 from etcdpy.embed.server import Server
 from etcdpy.exceptions import Error
 from etcdpy.play import log_table, timeline
@@ -24,6 +24,8 @@ POLL_S: Final = 0.1
 #: A member that is this many committed entries behind is reported when it has caught up. A healthy
 #: follower can be one behind.
 _BEHIND_MIN: Final = 2
+#: How long a repaired member stays a learner: long enough to see it, and half the usual time.
+PROMOTE_AFTER_S: Final = 5
 
 
 class ActionError(Exception):
@@ -35,17 +37,25 @@ class _Fault(NamedTuple):
     allowed: tuple[State, ...]
     kind: Kind
     done: str
+    loses_data: bool = False
 
 
 def _restart(server: Server) -> None:
     control.restart(server, wait=False)  # becoming ready needs a quorum, which may not exist
 
 
+_STARTED: Final = (State.RUNNING, State.WAITING, State.PAUSED)
 _FAULTS: Final = {
-    "kill": _Fault(control.kill, (State.RUNNING, State.PAUSED), Kind.FAULT, "killed"),
-    "restart": _Fault(_restart, tuple(State), Kind.REPAIR, "restarted"),
-    "pause": _Fault(control.pause, (State.RUNNING,), Kind.FAULT, "paused"),
-    "resume": _Fault(control.resume, (State.PAUSED,), Kind.REPAIR, "resumed"),
+    "kill": _Fault(control.kill, _STARTED, Kind.FAULT, "was killed"),
+    "restart": _Fault(_restart, tuple(State), Kind.REPAIR, "was restarted"),
+    "pause": _Fault(control.pause, (State.RUNNING,), Kind.FAULT, "was paused"),
+    "resume": _Fault(control.resume, (State.PAUSED,), Kind.REPAIR, "was resumed"),
+    "wipe": _Fault(
+        disk_faults.wipe, tuple(State), Kind.FAULT, "restarted with an empty disk", True
+    ),
+    "damage": _Fault(
+        disk_faults.damage, tuple(State), Kind.FAULT, "restarted with a damaged log", True
+    ),
 }
 #: The actions of `Playground.act`, which need a member.
 MEMBER_ACTIONS: Final = (*_FAULTS, "isolate")
@@ -61,6 +71,7 @@ class Observed:
     overwritten: Overwritten = field(default_factory=Overwritten)
     is_isolated: bool = False
     is_behind: bool = False
+    is_repairing: bool = False  # from the loss of its data until it votes again
 
     @property
     def is_serving(self) -> bool:
@@ -79,6 +90,8 @@ class Playground:
         #: Called after each poll, when `serving` or a member's state may be new.
         self.on_change: Callable[[], None] = lambda: None
         self._cluster = cluster
+        self._names: dict[int, str] = {}  # by member ID, including those that were replaced
+        disk_faults.allow_repairs(cluster.members, PROMOTE_AFTER_S)
         # Serializes actions, and keeps a poll from reporting an effect before its cause.
         self._lock = asyncio.Lock()
         # Held by the thread that injects a fault, which continues if its request is cancelled.
@@ -122,7 +135,11 @@ class Playground:
         """Return the member that is most likely to serve a request, preferring `serving`."""
         return max(
             self.members.values(),
-            key=lambda one: (one.is_serving, not one.is_isolated, one is self.serving),
+            key=lambda one: (
+                one.is_serving and not one.is_repairing,
+                not one.is_isolated,
+                one is self.serving,
+            ),
         )
 
     def render(self, column_count: int) -> dict[str, Any]:
@@ -142,8 +159,8 @@ class Playground:
         }
 
     def _render_member(self, member: Observed, columns: list[int]) -> dict[str, Any]:
-        view = member.view
-        names = {one.view.member_id: name for name, one in self.members.items()}
+        view, names = member.view, self._names
+        is_learner = member.is_repairing and view.member_id != 0
         # This page needs no login, so it must not reveal keys that the API would protect.
         shows_keys = not any(one.view.has_auth for one in self.members.values())
         return {
@@ -151,7 +168,8 @@ class Playground:
             "client_url": member.server.client_url,
             "state": member.state,
             "is_isolated": member.is_isolated,
-            "role": view.role.name.lower().replace("_", "-"),
+            "role": "learner" if is_learner else view.role.name.lower().replace("_", "-"),
+            "repair": self._describe_repair(member) if member.is_repairing else None,
             "term": view.term,
             "vote": timeline.name_of(view.vote, names) if view.vote else None,
             "leader": timeline.name_of(view.leader_id, names) if view.leader_id else None,
@@ -161,6 +179,17 @@ class Playground:
             "received": {timeline.name_of(peer, names): n for peer, n in view.received.items()},
             "log": log_table.render_row(view, member.overwritten, columns, shows_keys=shows_keys),
         }
+
+    def _describe_repair(self, member: Observed) -> str:
+        """Return what a member without a vote waits for, as its peers explain it."""
+        name, others = member.server.name, self.members.values()
+        views = [one.view for one in others if one.state is State.RUNNING]
+        views.sort(key=lambda view: view.role is not Role.LEADER)
+        if member.state is State.WAITING:
+            reasons = [view.joiners[name] for view in views if name in view.joiners]
+            return f"No data: {reasons[0] if reasons else 'it looks for its cluster'}"
+        waits = [view.waits.get(member.view.member_id) for view in views]
+        return f"Learner: {next(filter(None, waits), 'it waits for a leader')}"
 
     async def _inject(self, work: Callable[[], None]) -> None:
         def run() -> None:
@@ -173,14 +202,23 @@ class Playground:
         fault, name = _FAULTS[action], member.server.name
         if member.state not in fault.allowed:
             raise ActionError(f"cannot {action} {name}, because it is {member.state}")
+        others = [one for one in self.members.values() if one is not member and one.is_repairing]
+        if fault.loses_data and others:
+            raise ActionError(
+                f"cannot {action} {name} until {others[0].server.name} is repaired, because the"
+                " cluster would lose its quorum permanently"
+            )
         try:
             await self._inject(partial(fault.apply, member.server))
         except Error as error:
             raise ActionError(f"cannot {action} {name}: {error}") from None
-        member.state = state_of(member.server)
+        if fault.loses_data:
+            member.view, member.overwritten = View(is_voter=False), Overwritten()
+            member.is_repairing, member.is_behind = True, False
+        member.state = state_of(member.server, is_repairing=member.is_repairing)
         if action == "restart":  # it starts as a follower, which is not a step down
             member.view = member.view._replace(role=Role.FOLLOWER, leader_id=0, received={})
-        self.timeline.add(fault.kind, f"{name} was {fault.done}")
+        self.timeline.add(fault.kind, f"{name} {fault.done}")
 
     async def _isolate(self, member: Observed) -> None:
         if member.is_isolated:
@@ -193,6 +231,12 @@ class Playground:
     async def _poll(self) -> None:
         before = {name: member.view for name, member in self.members.items()}
         after = before | await read_views(self._cluster.members)
+        self._names |= {view.member_id: name for name, view in after.items() if view.member_id}
+        repairing = [name for name, member in self.members.items() if member.is_repairing]
+        for name in repairing:
+            for text in timeline.describe_repair(name, before[name], after[name]):
+                self.timeline.add(Kind.REPAIR, text)
+            self.members[name].is_repairing = not after[name].is_voter
         for kind, text in timeline.describe_elections(before, after):
             self.timeline.add(kind, text)
         commit = max(view.commit for view in after.values())
@@ -203,7 +247,7 @@ class Playground:
 
     def _update(self, member: Observed, view: View, commit: int) -> None:
         """Store a member's new view. `commit` is the highest commit index of any member."""
-        name, state = member.server.name, state_of(member.server)
+        name, state = member.server.name, state_of(member.server, is_repairing=member.is_repairing)
         if state is State.STOPPED and member.state is not State.STOPPED:
             self.timeline.add(Kind.FAULT, f"{name} has stopped: it was removed or has failed")
         if dropped := log_table.find_overwritten(member.view, view):

@@ -3,7 +3,8 @@
 It serves the console's files behind the console's guard, and these routes under `/ui/api`:
 
     GET  /play/state[?columns=N]                     the members, their logs and the timeline
-    POST /play/ACTION  {"member"}                    kill, restart, pause, resume or isolate
+    POST /play/ACTION  {"member"}                    kill, restart, pause, resume, isolate, wipe
+                                                     or damage
     POST /play/heal    {}
     POST /play/load    {"is_on"}                     switch the background load
     POST /play/write   {"member", "key", "value"}    responds with {"outcome", "text"}

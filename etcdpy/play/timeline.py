@@ -84,6 +84,14 @@ def describe_elections(
             yield Kind.ELECTION, f"{name} follows {leader} in term {new.term}"
 
 
+def describe_repair(name: str, before: View, after: View) -> Iterator[str]:
+    """Yield the steps between two views of a member that has lost its data."""
+    if after.member_id != before.member_id:
+        yield f"{name} rejoined as a learner, with the new ID {after.member_id:x}"
+    if after.is_voter:
+        yield f"{name} has its data back, and was promoted to a voter"
+
+
 def describe_overwritten(name: str, entries: Sequence[Entry]) -> str:
     """Return the event for uncommitted entries that a member has dropped."""
     first, last = entries[0].index, entries[-1].index

@@ -22,6 +22,7 @@ class State(StrEnum):
     """Whether a member's thread is running."""
 
     RUNNING = "running"
+    WAITING = "waiting"  # it has lost its data, and asks the others for a new member ID
     PAUSED = "paused"
     STOPPED = "stopped"
 
@@ -40,6 +41,9 @@ class View(NamedTuple):
     timer: float = 0.0  # the elapsed part of the election timeout, from 0 to 1
     received: Mapping[int, int] = {}  # connected peer -> messages received since the start
     has_auth: bool = False  # in the v3 API
+    is_voter: bool = True
+    waits: Mapping[int, str] = {}  # on the leader: what each learner waits for, by member ID
+    joiners: Mapping[str, str] = {}  # why it could not grant a request to rejoin, by name
 
     def find_entry(self, index: int) -> Entry | None:
         """Return the entry at `index`, or None if it is not in this view."""
@@ -47,11 +51,13 @@ class View(NamedTuple):
         return self.entries[position] if 0 <= position < len(self.entries) else None
 
 
-def state_of(server: Server) -> State:
+def state_of(server: Server, *, is_repairing: bool = False) -> State:
     """Return a member's state, without waiting for its thread."""
     status = control.status(server)
     if not status.is_running:
         return State.STOPPED
+    if is_repairing and not status.member_id:
+        return State.WAITING
     return State.PAUSED if status.is_paused else State.RUNNING
 
 
@@ -93,4 +99,7 @@ def _view_of(member: Member) -> View:
             if transport.is_active(peer.member_id)
         },
         has_auth=replica.kv_machine.store.users.is_enabled,
+        is_voter=member.member_id in status.conf.voters,
+        waits=member.healer.explain(),
+        joiners={one.request.name: one.reason for one in member.healer.joiners},
     )

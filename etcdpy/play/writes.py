@@ -10,10 +10,13 @@ import aiohttp
 
 from etcdpy.play.playground import Observed
 from etcdpy.play.views import State, state_of
+from etcdpy.v3.errors import NOT_FOR_LEARNER
 
 #: Long enough for a busy machine, and short enough to wait for. The member itself waits longer.
 TIMEOUT_S: Final = 4.0
 _UNKNOWN: Final = "The write may still be committed, or be discarded."
+
+_NOT_ATTEMPTED: Final = ("no leader", NOT_FOR_LEARNER.removeprefix("etcdserver: "))
 
 
 class Outcome(StrEnum):
@@ -70,6 +73,6 @@ def _explain(name: str, status: int, body: Mapping[str, Any]) -> Result:
         text = f"{name} acknowledged the write as revision {revision}."
         return Result(Outcome.ACKNOWLEDGED, text)
     reason = str(body.get("message", status)).removeprefix("etcdserver: ")
-    if status < HTTPStatus.INTERNAL_SERVER_ERROR or reason == "no leader":
+    if status < HTTPStatus.INTERNAL_SERVER_ERROR or reason in _NOT_ATTEMPTED:
         return Result(Outcome.REJECTED, f"{name} rejected the write: {reason}.")
     return Result(Outcome.UNKNOWN, f"{name} responded with an error: {reason}. {_UNKNOWN}")

@@ -1,11 +1,11 @@
 """A cluster for a test, with faults."""
 
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from etcdpy.api.admin.auth_calls import Access
-from etcdpy.embed import control
+from etcdpy.embed import control, disk_faults
 from etcdpy.embed.cluster import Cluster
 from etcdpy.embed.server import Server
 from etcdpy.exceptions import ServerError
@@ -15,10 +15,12 @@ from etcdpy.testing.deployment import Deployment, to_span
 _TIMING: Final = {"heartbeat_interval": 50, "election_timeout": 500}
 _LEADER_TIMEOUT_S: Final = 30.0
 _POLL_S: Final = 0.005
+#: The others must be a majority, or they cannot replace a member that has lost its data.
+_REPAIRABLE_SIZE_MIN: Final = 3
 
 
 class EtcdCluster(Deployment):
-    """An empty cluster whose members can be killed, paused and partitioned.
+    """An empty cluster whose members can be killed, paused, partitioned, wiped and damaged.
 
     It takes the keywords of `Etcd`, and applies the settings to every member.
     """
@@ -41,6 +43,8 @@ class EtcdCluster(Deployment):
         self._size = size
         #: The sides of the current partition; empty if there is none.
         self._groups: list[list[Server]] = []
+        #: The members that have lost their data, and have not been seen as voters since.
+        self._repairing: set[Server] = set()
 
     @property
     def members(self) -> tuple[Server, ...]:
@@ -124,16 +128,59 @@ class EtcdCluster(Deployment):
         control.heal(self.members)
         self._groups = []
 
+    def wipe(self, member: Server) -> None:
+        """Kill a member, delete its data and start it again. It rejoins under a new member ID.
+
+        This turns on `auto_repair` for all members, and returns before the repair has finished.
+        """
+        self._lose_data(self._check(member), disk_faults.wipe)
+
+    def damage(self, member: Server) -> None:
+        """Like `wipe`, but corrupt the member's write-ahead log instead of deleting its data."""
+        self._lose_data(self._check(member), disk_faults.damage)
+
+    def wait_for_repair(self, member: Server, *, timeout: float = _LEADER_TIMEOUT_S) -> None:
+        """Wait until a wiped or damaged member has its data back, votes and serves clients.
+
+        Raises: ServerError after `timeout`, or at once if the faults rule out a repair.
+        """
+        deadline_s = time.monotonic() + to_span(timeout, "timeout")
+        while not _is_serving_voter(self._check(member)):
+            self._find_leader()  # raises if there is no quorum
+            member.join(0)  # raises if the member has failed
+            side = next((group for group in self._groups if member in group), self.members)
+            if not _is_active(member) or not {*side} & {*self._find_quorum()}:
+                raise ServerError(
+                    f"member {member.name!r} cannot be repaired while it is stopped, paused or cut"
+                    " off; call restart(), resume() or heal() first"
+                )
+            if time.monotonic() >= deadline_s:
+                raise ServerError(f"member {member.name!r} was not repaired within {timeout:g} s")
+            time.sleep(_POLL_S)
+        self._repairing.discard(member)
+
+    def _lose_data(self, member: Server, fault: Callable[[Server], None]) -> None:
+        if self._size < _REPAIRABLE_SIZE_MIN:
+            raise ValueError(f"a repair needs a cluster of at least {_REPAIRABLE_SIZE_MIN} members")
+        disk_faults.allow_repairs(self.members, promote_after_s=0)
+        self._repairing.add(member)
+        fault(member)
+
     def _create(self, settings: dict[str, Any]) -> Cluster:
         return Cluster(self._size, **settings)
 
     def _find_quorum(self) -> list[Server]:
-        """Return the majority of members that run and can reach each other, or an empty list."""
+        """Return the majority of voters that run and can reach each other, or an empty list."""
+        self._repairing = {one for one in self._repairing if not control.status(one).is_voter}
         for group in self._groups or [list(self.members)]:
-            active = [member for member in group if _is_active(member)]
-            if len(active) > self._size // 2:
+            active = [one for one in group if _is_active(one) and one not in self._repairing]
+            if len(active) >= self._count_majority():
                 return active
         return []
+
+    def _count_majority(self) -> int:
+        learner_count = sum(control.status(member).is_learner for member in self._repairing)
+        return (self._size - learner_count) // 2 + 1
 
     def _find_leader(self) -> Server | None:
         statuses = {member: control.status(member) for member in self._find_quorum()}
@@ -145,7 +192,10 @@ class EtcdCluster(Deployment):
         views = [(status.leader_id, status.term) for status in statuses.values()]
         for member, status in statuses.items():
             is_current = status.is_leader and status.term == max(term for _, term in views)
-            if is_current and views.count((status.member_id, status.term)) > self._size // 2:
+            if (
+                is_current
+                and views.count((status.member_id, status.term)) >= self._count_majority()
+            ):
                 return member
         return None
 
@@ -153,3 +203,8 @@ class EtcdCluster(Deployment):
 def _is_active(member: Server) -> bool:
     status = control.status(member)
     return status.is_running and not status.is_paused
+
+
+def _is_serving_voter(member: Server) -> bool:
+    status = control.status(member)
+    return status.is_ready and status.is_voter and not status.is_paused

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.console.browser import DESKTOP, PHONE, Pages, screenshot
-from tests.play.playing import Play, eventually
+from tests.play.playing import CONSOLE, Play, eventually
 
 if TYPE_CHECKING:
     from playwright.sync_api import Locator, Page
@@ -164,3 +164,28 @@ def test_the_other_pages_use_the_chosen_member(play: Play, page: "Page") -> None
         page.get_by_role("link", name="Leases").click()
     assert caught.value.request.headers["x-etcdpy-member"] == "m3"
     assert caught.value.ok
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(("action", "scheme"), [("Wipe", "light"), ("Damage", "dark")])
+def test_a_member_that_loses_its_disk_waits_for_a_quorum_and_then_repairs_itself(
+    play: Play, pages: Pages, action: str, scheme: str
+) -> None:
+    page = pages.open(color_scheme=scheme, reduced_motion="reduce")
+    page.goto(play.url)
+    play.act("load", is_on=False)
+    eventually(lambda: play.write("m1", "/kept")["outcome"] == "acknowledged")
+    play.act("kill", "m2")
+    button(page, f"{action} m1").click()
+    expect(card(page, "m1")).to_contain_text("No data: the cluster has no leader")
+    button(page, "Wipe m3").click()
+    expect(page.get_by_text("cannot wipe m3 until m1 is repaired")).to_be_visible()
+    photograph(page, f"play-{scheme}-waiting")
+
+    button(page, "Restart m2").click()
+    expect(page.get_by_role("log")).to_contain_text("m1 rejoined as a learner, with the new ID")
+    photograph(page, f"play-{scheme}-learner")
+    expect(page.get_by_role("log")).to_contain_text("m1 has its data back")
+    expect(page.get_by_text("with 3 of 3")).to_be_visible()
+    through_m1 = CONSOLE | {"X-Etcdpy-Member": "m1"}
+    assert play.send("v3/kv/range", {"key": "L2tlcHQ="}, through_m1)[1]["count"] == "1"

@@ -7,7 +7,7 @@ from etcdpy.mvcc import command, machine
 from etcdpy.pb.requests import PutRequest
 from etcdpy.play import log_table
 from etcdpy.play.log_table import Overwritten, choose_columns, describe, find_overwritten
-from etcdpy.play.timeline import EVENTS_MAX, Kind, Timeline, describe_elections
+from etcdpy.play.timeline import EVENTS_MAX, Kind, Timeline, describe_elections, describe_repair
 from etcdpy.play.views import View
 from etcdpy.replica.entries import HEADER
 
@@ -46,6 +46,17 @@ def test_a_minority_is_reported_without_an_election() -> None:
         "m1 stepped down as leader, because no majority responds",
         "m1 has no leader, and asks for pre-votes",
     ]
+
+
+def test_each_step_of_a_repair_is_reported_once_even_if_both_fall_between_two_views() -> None:
+    lost, learner, voter = View(is_voter=False), View(0xAB, is_voter=False), View(0xAB)
+    steps = [
+        "m1 rejoined as a learner, with the new ID ab",
+        "m1 has its data back, and was promoted to a voter",
+    ]
+    pairs = [(lost, lost), (lost, learner), (learner, learner), (learner, voter)]
+    assert [text for pair in pairs for text in describe_repair("m1", *pair)] == steps
+    assert list(describe_repair("m1", lost, voter)) == steps
 
 
 def test_the_timeline_drops_its_oldest_events() -> None:

@@ -3,6 +3,7 @@
 import pytest
 
 import etcdpy
+from etcdpy.healing.join_rules import REPAIRS_MAX
 from etcdpy.testing import EtcdCluster
 
 
@@ -74,3 +75,63 @@ def test_wrong_members_are_rejected(etcd_cluster: EtcdCluster) -> None:
     for groups in ((), (etcd_cluster.members,)):
         with pytest.raises(ValueError, match="name the members"):
             etcd_cluster.partition(*groups)
+
+
+def ids_of_voters(cluster: EtcdCluster) -> dict[str, int]:
+    listed = cluster.connect(member=cluster.leader).members.list()
+    return {one.name: one.id for one in listed if not one.is_learner}
+
+
+@pytest.mark.etcd(users={"alice": "a"}, snapshot_count=5)
+def test_a_wiped_leader_and_a_damaged_member_return_with_all_data_under_new_ids(
+    etcd_cluster: EtcdCluster,
+) -> None:
+    for number in range(10):
+        etcd_cluster.client.put(f"/{number}", "1")
+    for fault in (etcd_cluster.wipe, etcd_cluster.damage):
+        member, before = etcd_cluster.leader, ids_of_voters(etcd_cluster)
+        fault(member)
+        assert etcd_cluster.leader is not member
+        etcd_cluster.wait_for_repair(member)
+        after = ids_of_voters(etcd_cluster)
+        assert [name for name in before if before[name] != after[name]] == [member.name]
+        client = etcd_cluster.connect(member=member, user="alice")
+        assert len([*client.get_prefix("/")]) == 10
+
+
+def test_a_repair_waits_for_a_quorum_and_other_faults_still_work(etcd_cluster: EtcdCluster) -> None:
+    etcd_cluster.client.put("/a", "1")
+    first, second, _ = etcd_cluster.members
+    etcd_cluster.kill(second)
+    for _ in range(2):  # the second time must not undo the first
+        etcd_cluster.damage(first)
+    with pytest.raises(etcdpy.ServerError, match="no majority"):
+        etcd_cluster.wait_for_repair(first)
+    etcd_cluster.partition(first)
+    etcd_cluster.restart(second)
+    with pytest.raises(etcdpy.ServerError, match="cut off"):
+        etcd_cluster.wait_for_repair(first)
+    etcd_cluster.heal()
+    etcd_cluster.wait_for_repair(first)
+    assert etcd_cluster.connect(member=first).get("/a").value == b"1"
+
+
+@pytest.mark.soak
+@pytest.mark.etcd(client_certs=True)
+def test_one_member_can_be_repaired_more_often_than_the_daily_limit(
+    etcd_cluster: EtcdCluster,
+) -> None:
+    member = etcd_cluster.followers[0]
+    for number in range(REPAIRS_MAX + 2):
+        etcd_cluster.wipe(member)
+        etcd_cluster.client.put(f"/{number}", "1")
+        etcd_cluster.wait_for_repair(member)
+    assert len([*etcd_cluster.connect(member=member).get_prefix("/")]) == REPAIRS_MAX + 2
+
+
+@pytest.mark.etcd(size=1)
+def test_a_cluster_that_could_not_repair_itself_is_not_wiped(etcd_cluster: EtcdCluster) -> None:
+    etcd_cluster.client.put("/a", "1")
+    with pytest.raises(ValueError, match="at least 3 members"):
+        etcd_cluster.wipe(etcd_cluster.leader)
+    assert etcd_cluster.client.get("/a").value == b"1"

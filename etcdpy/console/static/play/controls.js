@@ -1,7 +1,7 @@
 // The buttons that inject faults into each member and write through it.
 
 import { request } from "../lib/api.js";
-import { html, useState } from "../lib/preact.js";
+import { html, useEffect, useState } from "../lib/preact.js";
 import { Badge, Button, Icon } from "../ui/components.js";
 import { ICONS, isRunning, roleText, termClass } from "./model.js";
 
@@ -11,7 +11,7 @@ const OUTCOMES = {
   unknown: { tone: "warn", icon: "warn" },
   pending: { tone: "", icon: "clock" },
 };
-const TONES = { leader: "accent", stopped: "bad", paused: "warn" };
+const TONES = { leader: "accent", stopped: "bad", paused: "warn", waiting: "warn", learner: "warn" };
 
 /** A button that keeps the keyboard focus when it becomes unavailable, unlike a disabled one. */
 export function Action({ isOff, onClick, children, ...rest }) {
@@ -25,6 +25,7 @@ export function Action({ isOff, onClick, children, ...rest }) {
 function Member({ member, act, pair }) {
   const [result, setResult] = useState(null);
   const { name, state } = member;
+  useEffect(() => setResult(null), [member.repair]); // the progress of a repair is newer
   async function write() {
     setResult({ outcome: "pending", text: `Waiting for ${name} to acknowledge the write…` });
     const written = request("play/write", { json: { member: name, ...pair } });
@@ -36,7 +37,8 @@ function Member({ member, act, pair }) {
       <${Icon} ...${icon} />${text}
     <//>
   `;
-  const outcome = OUTCOMES[result?.outcome];
+  const shown = result ?? (member.repair && { outcome: "pending", text: member.repair });
+  const outcome = OUTCOMES[shown?.outcome];
   return html`
     <div class="play-member" role="group" aria-label=${name}>
       <div class="row">
@@ -52,14 +54,16 @@ function Member({ member, act, pair }) {
           : fault("Kill", { d: ICONS.power }, { kind: "danger" })}
         ${state === "paused"
           ? fault("Resume", { name: "play" }, { kind: "primary" })
-          : fault("Pause", { name: "pause" }, { isOff: state === "stopped" })}
+          : fault("Pause", { name: "pause" }, { isOff: !isRunning(member) })}
         ${fault("Isolate", { d: ICONS.cut }, { isOff: member.is_isolated })}
+        ${fault("Wipe", { d: ICONS.wipe }, { title: "Delete its data and restart it" })}
+        ${fault("Damage", { d: ICONS.damage }, { title: "Corrupt its log and restart it" })}
         <${Action} label="Write through ${name}" isOff=${result?.outcome === "pending"} onClick=${write}>
           <${Icon} d=${ICONS.write} />Write
         <//>
       </div>
       <p class="play-result ${outcome?.tone ?? ""}" role="status">
-        ${result && html`<${Icon} name=${outcome.icon} /><span>${result.text}</span>`}
+        ${shown && html`<${Icon} name=${outcome.icon} /><span>${shown.text}</span>`}
       </p>
     </div>
   `;

@@ -1,7 +1,7 @@
 // The picture of the three members and the links between them.
 
 import { html, useRef } from "../lib/preact.js";
-import { follows, isRunning, linkState, roleText, termClass } from "./model.js";
+import { follows, isLoaded, isRunning, linkState, roleText, termClass } from "./model.js";
 
 const RADIUS = 38;
 const RING = RADIUS + 7;
@@ -80,6 +80,7 @@ function Link({ a, b, dots }) {
 }
 
 function voteText(member) {
+  if (member.repair) return member.role === "learner" ? "cannot vote yet" : "has no data";
   if (!isRunning(member)) return `was ${member.role}`;
   if (!member.vote) return "has not voted";
   return `voted for ${member.vote === member.name ? "itself" : member.vote}`;
@@ -88,7 +89,7 @@ function voteText(member) {
 function Node({ member }) {
   const { x, y, isTop } = member.place;
   const isLeader = member.role === "leader" && member.state !== "stopped";
-  const hasTimer = member.role !== "leader" && member.state !== "stopped";
+  const hasTimer = member.role !== "leader" && isLoaded(member) && !member.repair;
   const labelY = isTop ? -RING - 27 : RING + 21;
   return html`
     <g class="play-node ${member.role} ${member.state} ${termClass(member.term)}"

@@ -20,6 +20,11 @@ const EXPERIMENTS = [
     "It appends the entry, but cannot commit it without a majority. Heal the network, and the new " +
       "leader's log overwrites that entry.",
   ],
+  [
+    "Wipe or damage a disk",
+    "The member has forgotten its votes, so it rejoins under a new ID as a learner. It copies the " +
+      "leader's log and is then promoted.",
+  ],
 ];
 
 export function Timeline({ events }) {
