@@ -33,6 +33,47 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not serve clients and waits for an operator"
 
+      - alert: EtcdpyMemberWaits
+        expr: etcdpy_repair_waiting{job="etcdpy"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no usable data and cannot join its cluster"
+
+      - alert: EtcdpyVotersMissing
+        expr: |
+          max by (job) (etcdpy_cluster_size{job="etcdpy"})
+            - max by (job) (etcdpy_cluster_voters{job="etcdpy"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value }} voters fewer than its size"
+
+      - alert: EtcdpyLearnerNotPromoted
+        expr: etcd_server_is_learner{job="etcdpy"} == 1 and etcdpy_cluster_size{job="etcdpy"} == 0
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} has been a learner for 30 minutes"
+
+      - alert: EtcdpyMemberReplaced
+        expr: |
+          sum by (job, action) (
+            increase(etcdpy_repair_actions_total{job="etcdpy", action=~"replace|evict"}[1h])
+          ) > 0
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.job }} has replaced a member by itself ({{ $labels.action }})"
+
+      - alert: EtcdpyRepairsRepeat
+        expr: |
+          sum by (job) (
+            increase(etcdpy_repair_actions_total{job="etcdpy", action=~"replace|evict"}[1d])
+          ) > 2.5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has replaced members at least three times in a day"
+
       - alert: EtcdpyUnreadableValue
         expr: etcdpy_unreadable_versions{job="etcdpy"} > 0
         labels: {severity: critical}
