@@ -9,6 +9,8 @@ from typing import Final
 API_STATUS_PATH: Final = "/etcdpy.Maintenance/ApiStatus"
 #: The etcdpy-only gRPC method that returns the activity report.
 ACTIVITY_PATH: Final = "/etcdpy.Maintenance/Activity"
+#: The etcdpy-only gRPC method that changes the size of a cluster.
+RESIZE_PATH: Final = "/etcdpy.Cluster/Resize"
 
 V2_IS_OPEN: Final = (
     "v3 authentication is enabled, but the v2 API is open: any client can read and write /v2/keys."

@@ -91,6 +91,7 @@ class Peer:
         self.latency = self.outbox.latency
         self.round_trips = Histogram.of_durations(ROUND_TRIP_BUCKETS)  # ping round-trip times
         self.active_since_s: float | None = None  # on the loop's clock
+        self.dial_failure: tuple[Cause, str] | None = None  # the last since it was active
         self._owner = owner
         self._loop = running_loop()
         self._outgoing: list[OutgoingStream] = []  # newest last; the older ones are being replaced
@@ -314,7 +315,7 @@ class Peer:
         self._can_receive = bool(self._incoming) or is_two_way
         is_active = self._can_receive and send_stream is not None and send_stream.is_confirmed
         if is_active and self.active_since_s is None:
-            self.active_since_s = self._loop.time()
+            self.active_since_s, self.dial_failure = self._loop.time(), None
             if self._should_log("active"):
                 log.info("peer %x became active", self.member_id)
         elif not is_active and self.active_since_s is not None:
@@ -365,6 +366,7 @@ class Peer:
 
     def _dial_failed(self, cause: Cause, message: str) -> None:
         self.counters.dials_failed += 1
+        self.dial_failure = cause, message
         self._should_redial = cause in _UNREACHABLE or cause is Cause.UNKNOWN
         # A rejected certificate must not be hidden by an earlier "connection refused".
         event = "certificate" if message.startswith(REJECTED_CERTIFICATE) else cause

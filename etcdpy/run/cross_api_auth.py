@@ -36,7 +36,7 @@ _ALARM: Final = b"/etcdserverpb.Maintenance/Alarm"
 _SNAPSHOT: Final = b"/etcdserverpb.Maintenance/Snapshot"
 #: Services whose methods are all cluster-wide except `_OPEN`, so a new method is protected by
 #: default.
-_SERVICES: Final = (b"/etcdserverpb.Auth/", b"/etcdserverpb.Cluster/")
+_SERVICES: Final = (b"/etcdserverpb.Auth/", b"/etcdserverpb.Cluster/", b"/etcdpy.Cluster/")
 _OPEN: Final = (
     b"/etcdserverpb.Auth/Authenticate",
     b"/etcdserverpb.Auth/AuthStatus",

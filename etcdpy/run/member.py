@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpy.activity.usage import TICK_S, Usage
-from etcdpy.base.api_warnings import ACTIVITY_PATH, API_STATUS_PATH
+from etcdpy.base.api_warnings import ACTIVITY_PATH, API_STATUS_PATH, RESIZE_PATH
 from etcdpy.base.errors import FatalError
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.loops import running_loop
@@ -27,7 +27,7 @@ from etcdpy.clustering.versions import VersionMonitor
 from etcdpy.consensus.messages import Role
 from etcdpy.credentials.password_service import PasswordService
 from etcdpy.credentials.tokens import open_tokens
-from etcdpy.healing import healer
+from etcdpy.healing import healer, resize
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.server import CONNECTIONS_MAX
 from etcdpy.ops.activity.grpc_method import Activity
@@ -291,6 +291,7 @@ class Member:
         confirm_leader = replica.linearizer.confirm_leader if is_fast else None
         self.lessor = Lessor(own, running_loop())
         methods = methods_of(own, running_loop(), confirm_leader=confirm_leader, lessor=self.lessor)
+        methods[RESIZE_PATH.encode()] = resize.Resize(own, self.v2, replica.level)
         v3_root = RootCheck(own)
         guard_both_apis(self.v2, v3_root, methods)
         self._api_status = ApiStatus(self.v2, v3_root, serves_v2=config.enable_v2)
@@ -320,6 +321,7 @@ class Member:
             unreadable=self._data_dir.versions.unreadable,
             disk_space=self._space.disk,
             journal=self.journal,
+            healer=self.healer,
             clocks=self.cluster.clocks,
             quota=self._quota,
             authorizer=self.v2.authorizer,

@@ -107,6 +107,7 @@ RPCS = {
     "/grpc.health.v1.Health/Check": [Rpc(Needs.NOTHING, {})],
     "/grpc.health.v1.Health/List": [Rpc(Needs.NOTHING, {})],
     "/grpc.health.v1.Health/Watch": [Rpc(Needs.NOTHING, {})],
+    "/etcdpy.Cluster/Resize": [Rpc(Needs.CLUSTER, {})],
     "/etcdpy.Maintenance/Activity": [Rpc(Needs.USER, {})],  # its rows are filtered by permission
     "/etcdpy.Maintenance/ApiStatus": [Rpc(Needs.NOTHING, {})],
 }

@@ -11,12 +11,15 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import quote
+from urllib.request import urlopen
 
 import pytest
 
 import etcdpy
+from etcdpy.base.levels import LATEST
+from etcdpy.healing.join_protocol import JOIN_PATH, JoinRequest
 from etcdpy.testing import Etcd, EtcdCluster
-from tests.console.browser import PHONE, Pages, screenshot
+from tests.console.browser import DESKTOP, PHONE, Pages, screenshot
 from tests.console.requests import send
 
 if TYPE_CHECKING:
@@ -273,3 +276,27 @@ def test_only_one_page_of_100_000_leases_is_looked_up(page: "Page") -> None:
         page.get_by_label("Find by ID").fill(f"{lease.id:016x}"[:-1])
         page.get_by_role("button", name="25 keys").click()
         expect(page.get_by_role("dialog").get_by_role("link")).to_have_count(10)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(("scheme", "viewport"), [("light", DESKTOP), ("dark", PHONE)])
+def test_the_overview_explains_members_and_joiners_as_plain_text(
+    pages: Pages, scheme: str, viewport: dict[str, int]
+) -> None:
+    with EtcdCluster(enable_console=True) as cluster:
+        first, second, third = cluster.members
+        cluster.kill(second)
+        cluster.wipe(third)
+        page = pages.open(viewport=viewport, color_scheme=scheme)
+        page.goto(f"{first.client_url}/ui/")
+        members = page.locator(".member")
+        expect(members.filter(has_text="Waiting")).to_contain_text("the cluster has no leader")
+        expect(page.get_by_text("start or reconnect m2, m3")).to_be_visible()
+        request = JoinRequest(bytes(16), HOSTILE_USER, ("http://127.0.0.1:1",), (), LATEST)
+        urlopen(first.peer_url + JOIN_PATH, request.encode()).close()
+        expect(members.filter(has_text="Joining")).to_contain_text(MARKUP)
+        assert_is_plain_text_that_fits(page)
+        screenshot(page, f"overview-{scheme}-waiting", is_full_page=True)
+        cluster.restart(second)
+        cluster.wait_for_repair(third)
+        expect(page.get_by_role("heading", level=1)).to_have_text(HEALTHY)

@@ -36,7 +36,10 @@ _MODULES = {
         AuthRoleGetResponse AuthRoleListResponse AuthRoleDeleteRequest
         AuthRoleGrantPermissionRequest AuthRoleRevokePermissionRequest""",
     ),
-    "api_status": ("etcdpy's own calls", "ApiStatusResponse ActivityRequest ActivityResponse"),
+    "api_status": (
+        "etcdpy's own calls",
+        "ApiStatusResponse ActivityRequest ActivityResponse ResizeRequest ResizeResponse",
+    ),
     "kubernetes": ("objects that Kubernetes stores", "Envelope KubernetesObject ObjectMeta"),
 }
 #: The kind, the annotation and the default of each scalar type.

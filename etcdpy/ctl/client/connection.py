@@ -113,7 +113,7 @@ class Client:
         has_deadline: bool = True,
         is_idempotent: bool = False,
     ) -> _M:
-        """Call a method such as `KV/Range` and return its response. Raises: CallError.
+        """Call a method such as `KV/Range`, or a path, and return its response. Raises: CallError.
 
         If `has_deadline` is false, the timeout applies only to the wait for the first server.
         `is_idempotent` allows a write to be retried like a read.
@@ -245,7 +245,7 @@ def _is_etcd_error(status: Status) -> bool:
 
 
 def _path(method: str) -> str:
-    return f"/etcdserverpb.{method}"
+    return method if method.startswith("/") else f"/etcdserverpb.{method}"
 
 
 def _normalize(endpoint: str) -> str:

@@ -8,6 +8,7 @@ such as whether the server uses TLS.
 import socket
 import sys
 from collections.abc import Sequence
+from contextlib import closing
 from typing import Final, NamedTuple
 
 from etcdpy.base.lazy import ssl
@@ -21,6 +22,7 @@ _PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"
 _SETTINGS: Final = b"\x04"
 #: The timeout of each step of a probe.
 _TIMEOUT_S: Final = 1.0
+_READINESS_BYTES_MAX: Final = 4096
 
 #: Explanations of certificate errors, by OpenSSL verification code.
 _CERTIFICATE_ERRORS: Final = {
@@ -78,6 +80,27 @@ def are_failures_permanent(
 ) -> bool:
     """Return whether every endpoint fails with an error that retrying will not fix."""
     return all(_diagnose(text, tls, has_tls=has_tls).is_permanent for text in endpoints)
+
+
+def find_unready_reason(text: str, tls: "ssl.SSLContext | None", *, has_tls: bool) -> str:
+    """Return why an endpoint's `/readyz` fails at once, or "". The result is not escaped."""
+    from http.client import HTTPConnection, HTTPException
+
+    try:
+        endpoint = Endpoint.parse(text, has_tls=has_tls)
+        with closing(HTTPConnection(endpoint.host or "localhost")) as connection:
+            connection.sock = _dial(endpoint)
+            if endpoint.is_tls:
+                context = tls or ssl.create_default_context()
+                context.set_alpn_protocols(["http/1.1"])
+                name = endpoint.server_name
+                connection.sock = context.wrap_socket(connection.sock, server_hostname=name)
+            connection.request("GET", "/readyz")
+            with connection.getresponse() as response:
+                lines = response.read(_READINESS_BYTES_MAX).decode(errors="replace").split("\n")
+    except (OSError, ValueError, HTTPException):
+        return ""
+    return "; ".join(line.partition(" failed: ")[2] for line in lines if line.startswith("[-]"))
 
 
 def _diagnose(text: str, tls: "ssl.SSLContext | None", *, has_tls: bool) -> _Reason:

@@ -128,6 +128,18 @@ def _kv(name: str) -> ModuleType:
     raise KeyError(name)
 
 
+def _healing(name: str) -> ModuleType:
+    if name == "resize":
+        from etcdpy.ctl.commands.healing import resize
+
+        return resize
+    if name == "status":
+        from etcdpy.ctl.commands.healing import status
+
+        return status
+    raise KeyError(name)
+
+
 def _shell(name: str) -> ModuleType:
     if name == "candidates":
         from etcdpy.ctl.commands.shell import candidates
@@ -179,6 +191,7 @@ _FAMILIES = {
     "concurrency": _concurrency,
     "copy_v2": _copy_v2,
     "edit": _edit,
+    "healing": _healing,
     "kv": _kv,
     "shell": _shell,
     "storage": _storage,

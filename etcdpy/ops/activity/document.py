@@ -1,18 +1,17 @@
 """Merges the members' samples into the report's JSON document. `docs/top.md` lists its fields."""
 
 from collections.abc import Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from etcdpy.mvcc.alarms import ALARM_NAMES, NOSPACE
 from etcdpy.ops.activity.access import Viewer
-from etcdpy.ops.activity.collector import Outcome
 from etcdpy.ops.activity.display import display_text
 from etcdpy.ops.activity.load import Load
 from etcdpy.ops.activity.query import Query
 from etcdpy.ops.activity.rankings import rank_clients, rank_prefixes
 from etcdpy.ops.activity.sample import Alarm, Sample
+from etcdpy.ops.activity.situation import Part, describe_situation
 from etcdpy.ops.activity.totals import describe_history, describe_totals
-from etcdpy.tree.members import Member
 
 #: Replaces the backup's error, which may name its target, for a caller who may not see that.
 HIDDEN_BACKUP_ERROR: Final = "the backup is failing; only a root user can see why"
@@ -23,29 +22,33 @@ _STATE_NUMBERS: Final = (
 )
 
 
-class Part(NamedTuple):
-    """A member, with its sample or the reason why there is none."""
-
-    member: Member
-    outcome: Outcome
-
-
 def describe_cluster(
-    parts: Sequence[Part], own: Load, viewer: Viewer, query: Query
+    parts: Sequence[Part], own: Load, viewer: Viewer, query: Query, size: int = 0
 ) -> dict[str, Any]:
-    """Return the fields of the report that come from the samples. `own` is this member's load."""
-    samples = {member.id: outcome for member, outcome in parts if isinstance(outcome, Sample)}
+    """Return the fields of the report that come from the samples.
+
+    `own` is this member's load, and `size` the number of voters that the cluster keeps, if any.
+    """
+    samples = {member.id: outcome for member, outcome, _ in parts if isinstance(outcome, Sample)}
     leaders = [sample for sample in samples.values() if sample.state.role == "leader"]
     leader = max(leaders, key=lambda sample: sample.state.term, default=None)
     alarms = _merge_alarms(samples)
     loads = [sample.load for sample in samples.values()]
     clients, prefixes = rank_clients(loads, viewer, query), rank_prefixes(loads, viewer, query)
+    situation = describe_situation(parts, leader, size, is_operator=viewer.is_operator)
     return {
         "window_s": round(own.window_s, 3),
         "is_complete": clients.is_complete and prefixes.is_complete,
         "v2_user": display_text(viewer.v2.user) if viewer.v2.has_auth else None,
         "v3_user": display_text(viewer.v3.user) if viewer.v3.has_auth else None,
-        "members": [_describe_member(part, leader, has_alarm=bool(alarms)) for part in parts],
+        "members": [
+            _describe_member(part, leader, has_alarm=bool(alarms))
+            | situation.members[part.member.id]
+            for part in parts
+        ],
+        "size": size,
+        "joiners": situation.joiners,
+        "advice": situation.advice,
         "totals": describe_totals((load.window_s, load.totals) for load in loads)
         | {"watchers": sum(sample.state.watchers for sample in samples.values())},
         "history": describe_history(loads, own, query.history_count),
@@ -60,7 +63,7 @@ def describe_cluster(
 
 
 def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> dict[str, Any]:
-    member, outcome = part
+    member, outcome, _ = part
     row: dict[str, Any] = {
         "id": f"{member.id:x}",
         "name": display_text(member.name),
@@ -71,9 +74,10 @@ def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> d
         unknown = dict.fromkeys(("leader", *_STATE_NUMBERS, "version", "requests_per_s", "p99_ms"))
         return row | {"role": "unknown", "is_healthy": False, "error": outcome} | unknown
     state, totals = outcome.state, describe_totals([(outcome.load.window_s, outcome.load.totals)])
+    is_impaired = state.is_apply_stuck or has_alarm or outcome.readiness.is_suspended
     return row | {
         "role": state.role,
-        "is_healthy": bool(state.leader_id) and not state.is_apply_stuck and not has_alarm,
+        "is_healthy": bool(state.leader_id) and not is_impaired,
         "error": "",
         "leader": f"{state.leader_id:x}" if state.leader_id else "",
         **{name: getattr(state, name) for name in _STATE_NUMBERS},

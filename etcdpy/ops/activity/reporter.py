@@ -11,13 +11,15 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.ops.activity.access import Credentials, authenticate
 from etcdpy.ops.activity.collector import UNREACHABLE, Collector
-from etcdpy.ops.activity.document import Part, describe_cluster
+from etcdpy.ops.activity.document import describe_cluster
 from etcdpy.ops.activity.peer_route import SampleRoute
 from etcdpy.ops.activity.query import HISTORY_COUNT_MAX, Query
 from etcdpy.ops.activity.sampler import take_sample
+from etcdpy.ops.activity.situation import Part
 from etcdpy.ops.activity.totals import TRAILING_COUNT
 from etcdpy.ops.metrics.sources import MetricSources
 from etcdpy.tls.contexts import ClientTls
+from etcdpy.tree.members import cluster_size
 from etcdpy.v3.backend import Backend
 
 
@@ -48,12 +50,16 @@ class Reporter:
         count = query.history_count and min(query.history_count + TRAILING_COUNT, HISTORY_COUNT_MAX)
         outcomes = await self._collector.collect(count)
         own = outcomes[self._sources.member_id] = take_sample(self._sources, self._usage, count)
-        parts = [Part(each, outcomes.get(each.id, UNREACHABLE)) for each in self._v3.members()]
+        failures = {peer.member_id: peer.dial_failure for peer in self._sources.transport.peers}
+        parts = [
+            Part(each, outcomes.get(each.id, UNREACHABLE), failures.get(each.id))
+            for each in self._v3.members()
+        ]
         document = {
             "time_ms": time.time_ns() // 1_000_000,
             "cluster_id": f"{self._sources.transport.identity.cluster_id:x}",
             "member_id": self._sources.id,
-            **describe_cluster(parts, own.load, viewer, query),
+            **describe_cluster(parts, own.load, viewer, query, cluster_size(self._sources.tree)),
         }
         return json.dumps(document, separators=(",", ":")).encode()
 

@@ -4,6 +4,7 @@ The encoding is msgpack, with each named tuple as an array. A later release may 
 array, and the decoder ignores them.
 """
 
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgpack
@@ -66,6 +67,28 @@ class Backup(NamedTuple):
     error: str
 
 
+class Readiness(NamedTuple):
+    """Why a member does not serve clients. `reason` is empty while it does."""
+
+    reason: str = ""
+    is_suspended: bool = False
+
+
+class Wait(NamedTuple):
+    """The leader's explanation of a member that is not a working voter."""
+
+    member_id: int
+    text: str
+
+
+class Joiner(NamedTuple):
+    """A process without a store, and why a member could not grant its request."""
+
+    name: str
+    peer_url: str
+    reason: str
+
+
 class Sample(NamedTuple):
     """One member's part of a report. It is not filtered for any caller."""
 
@@ -74,15 +97,22 @@ class Sample(NamedTuple):
     matches: list[Match]  # empty unless the member is the leader
     backup: Backup | None
     load: Load
+    # Older releases do not send the remaining fields.
+    readiness: Readiness = Readiness()
+    waits: Sequence[Wait] = ()  # empty unless the member is the leader
+    joiners: Sequence[Joiner] = ()
 
 
-_Record = TypeVar("_Record", State, Alarm, Match, Backup)
+_Record = TypeVar("_Record", State, Alarm, Match, Backup, Readiness, Wait, Joiner)
 
 _TYPES: Final[dict[type, tuple[type, ...]]] = {
     State: (str, *[int] * 12, bool, bool, str),
     Alarm: (int, int),
     Match: (int, int),
     Backup: (bool, str, str, int, int, float, str),
+    Readiness: (str, bool),
+    Wait: (int, str),
+    Joiner: (str, str, str),
 }
 
 
@@ -96,13 +126,17 @@ def decode_sample(data: bytes) -> Sample:
     """Decode and validate a peer's sample. Raises: ValueError."""
     try:
         unpacked = msgpack.unpackb(data, strict_map_key=False)
-        state, alarms, matches, backup, load, *_ = read_array(unpacked)
+        state, alarms, matches, backup, load, *newer = read_array(unpacked)
+        readiness, waits, joiners, *_ = newer or (["", False], [], [])
         sample = Sample(
             _read_record(State, state),
             [_read_record(Alarm, alarm) for alarm in read_array(alarms, ALARMS_MAX)],
             [_read_record(Match, match) for match in read_array(matches, MEMBERS_MAX)],
             None if backup is None else _read_record(Backup, backup),
             read_load(load),
+            _read_record(Readiness, readiness),
+            [_read_record(Wait, wait) for wait in read_array(waits, MEMBERS_MAX)],
+            [_read_record(Joiner, joiner) for joiner in read_array(joiners, MEMBERS_MAX)],
         )
     except (msgpack.UnpackException, TypeError) as error:
         raise ValueError(f"the sample is malformed: {error}") from error

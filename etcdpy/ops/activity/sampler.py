@@ -10,9 +10,12 @@ from etcdpy.ops.activity.sample import (
     TEXT_LENGTH_MAX,
     Alarm,
     Backup,
+    Joiner,
     Match,
+    Readiness,
     Sample,
     State,
+    Wait,
 )
 from etcdpy.ops.metrics.sources import MetricSources
 
@@ -22,6 +25,7 @@ def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sam
     raft = sources.raft
     progress = raft.progress if raft.role is Role.LEADER else {}
     alarms = sources.kv_machine.store.alarms.find()
+    probes, healer = sources.probes, sources.healer
     return Sample(
         _read_state(sources),
         # A client can raise an alarm of any kind, including a negative one.
@@ -29,7 +33,17 @@ def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sam
         [Match(member_id, known.match) for member_id, known in progress.items()],
         _find_backup(sources),
         load_of(usage.snapshot(history_count)),
+        Readiness(_cut(probes.waiting_reason), probes.is_suspended),
+        [Wait(member_id, _cut(text)) for member_id, text in healer.explain().items()],
+        [
+            Joiner(_cut(one.request.name), _cut(one.request.peer_urls[0]), _cut(one.reason))
+            for one in healer.joiners
+        ],
     )
+
+
+def _cut(text: str) -> str:
+    return text[:TEXT_LENGTH_MAX]
 
 
 def _read_state(sources: MetricSources) -> State:
@@ -67,10 +81,10 @@ def _find_backup(sources: MetricSources) -> Backup | None:
     shipped = status.shipped
     return Backup(
         status.is_shipping,
-        status.url[:TEXT_LENGTH_MAX],
+        _cut(status.url),
         status.timeline,
         0 if shipped is None else shipped.revision,
         0 if shipped is None else shipped.time_ms,
         float(status.lag_s),
-        status.error[:TEXT_LENGTH_MAX],
+        _cut(status.error),
     )

@@ -1,9 +1,9 @@
 """The components of a member from which the metrics are read."""
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sized
+from collections.abc import Callable, Mapping, Sequence, Sized
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from etcdpy.activity.limits import RateLimiter
 from etcdpy.base.histograms import Histogram
@@ -56,6 +56,31 @@ class Probes:
         self.checks[name, "success" if has_passed else "error", page] += 1
 
 
+class _JoinRequest(Protocol):
+    @property
+    def name(self) -> str: ...
+    @property
+    def peer_urls(self) -> tuple[str, ...]: ...
+
+
+class _WaitingJoiner(Protocol):
+    @property
+    def request(self) -> _JoinRequest: ...
+    @property
+    def reason(self) -> str: ...
+
+
+class HealerView(Protocol):
+    """What the activity report reads of `healing.healer.Healer`, which is in a higher layer."""
+
+    @property
+    def joiners(self) -> Sequence[_WaitingJoiner]:
+        """The joiners that have asked this member recently and still wait."""
+
+    def explain(self) -> Mapping[int, str]:
+        """Return, on the leader, what each member that is not a working voter waits for."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False, repr=False)
 class MetricSources:
     """The sources of a member's metrics. Fields with a default exist only for monitoring."""
@@ -79,6 +104,7 @@ class MetricSources:
     unreadable: Sized  # the damaged versions that could not be repaired
     disk_space: DiskSpace
     journal: Journal
+    healer: HealerView
     clocks: ClockDriftMonitor
     quota: Quota
     authorizer: Authorizer

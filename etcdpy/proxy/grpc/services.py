@@ -4,7 +4,7 @@ As on a member, locks and elections are built on other calls. Their keys are the
 namespace too, and waiting clients share a watch.
 """
 
-from etcdpy.base.api_warnings import ACTIVITY_PATH, API_STATUS_PATH
+from etcdpy.base.api_warnings import ACTIVITY_PATH, API_STATUS_PATH, RESIZE_PATH
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method, RpcError
@@ -50,7 +50,7 @@ def methods_of(shared: ProxyState, registry: Registry | None) -> dict[bytes, Met
         if target.path.startswith(_ETCD):
             kind = ForwardedStream if target.is_server_stream else ForwardedMethod
             forwarded[target.path.encode()] = kind(shared.cluster, target.path)
-    for path in API_STATUS_PATH, ACTIVITY_PATH:
+    for path in API_STATUS_PATH, ACTIVITY_PATH, RESIZE_PATH:
         forwarded[path.encode()] = ForwardedMethod(shared.cluster, path)
     monitor = LeaderMonitor(shared.cluster)
     own = kv_methods(shared.cluster, shared.cache, shared.watches.observe_revision)

@@ -17,6 +17,7 @@ from etcdpy.mvcc.auth.users import Users
 from etcdpy.mvcc.lease.requests import LeaseGrant
 from etcdpy.pb.base import Request
 from etcdpy.pb.generated import election_pb2, lock_pb2, rpc_pb2
+from etcdpy.pb.messages.api_status import ResizeRequest
 from etcdpy.pb.requests import (
     RangeRequest,
     read_compaction,
@@ -105,6 +106,10 @@ def _updated_member(message: bytes, _users: Users) -> bytes:
     return fields.hex_id(b"target_member", request.ID) + fields.peer_urls(request.peerURLs)
 
 
+def _size(message: bytes, _users: Users) -> bytes:
+    return b',"size":%d' % ResizeRequest.read(message).size
+
+
 def _auth(kind: str, user: str = "", role: str = "") -> Describe:
     """Return the function for a request whose fields `user` and `role` hold those names."""
 
@@ -171,6 +176,7 @@ OPERATIONS: Final[dict[str, Operation]] = {
     "MemberRemove": _direct(_member("MemberRemoveRequest")),
     "MemberUpdate": _direct(_updated_member),
     "MemberPromote": _direct(_member("MemberPromoteRequest")),
+    "Resize": _direct(_size),
     "MoveLeader": _direct(_member("MoveLeaderRequest", "targetID")),
     "Alarm": _proposed(_alarm),
     "Defragment": _direct(),

@@ -4,10 +4,11 @@ from etcdpy.activity.clients import Client
 from etcdpy.activity.prefixes import Prefix
 from etcdpy.activity.snapshot import ClientUsage, Counts, PrefixUsage, Second, Snapshot, Totals
 from etcdpy.ops.activity.access import Viewer
-from etcdpy.ops.activity.document import Part, describe_cluster
+from etcdpy.ops.activity.document import describe_cluster
 from etcdpy.ops.activity.load import load_of
 from etcdpy.ops.activity.query import Query
 from etcdpy.ops.activity.sample import Backup, Sample, State
+from etcdpy.ops.activity.situation import Part
 from etcdpy.tree.members import Member
 
 STATE = State("follower", 2, 1, 10, 10, 10, 5, 20480, 1 << 30, 4, 0, 0, 3, False, False, "1.0")

@@ -12,7 +12,7 @@ from etcdpy.ops.activity.access import V2Access, V3Access, Viewer
 from etcdpy.ops.activity.display import display_text
 from etcdpy.ops.activity.document import HIDDEN_BACKUP_ERROR
 from etcdpy.ops.activity.query import ROWS_MAX, SORT_ORDERS, Query
-from etcdpy.ops.activity.sample import Alarm, Match, decode_sample, encode_sample
+from etcdpy.ops.activity.sample import Alarm, Joiner, Match, Wait, decode_sample, encode_sample
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.v2.auth.rules import Permissions, RolePermissions
 from tests.ops.activity.samples import BACKUP, client, counts, merge, prefix, sample
@@ -22,7 +22,13 @@ FULL = sample(
     [prefix(b"/a/", counts(4))],
     seconds=[1, 2],
     role="leader",
-)._replace(alarms=[Alarm(1, 2)], matches=[Match(2, 9)], backup=BACKUP)
+)._replace(
+    alarms=[Alarm(1, 2)],
+    matches=[Match(2, 9)],
+    backup=BACKUP,
+    waits=[Wait(2, "standby")],
+    joiners=[Joiner("m9", "http://m9", "why")],
+)
 ANN = V3Access(True, b"ann", False, KeyRangeSet([KeyInterval(b"/a/", b"/a0")]), {b"ann", b"bob"})
 V3_ROOT = V3Access(True, b"root")
 V2_GUEST = V2Access(True, b"", False, (RolePermissions(Permissions(("/a/*", "/b/"))),), {b"vic"})
@@ -140,6 +146,11 @@ def test_a_sample_survives_its_encoding_and_fields_of_a_later_release():
     state, *others = msgpack.unpackb(encode_sample(FULL), strict_map_key=False)
     for data in encode_sample(FULL), msgpack.packb([[*state, "new"], *others, "new"]):
         assert merge(decode_sample(data), history_count=2) == merge(FULL, history_count=2)
+
+
+def test_the_sample_of_a_release_without_self_healing_is_accepted():
+    older = msgpack.packb(msgpack.unpackb(encode_sample(FULL), strict_map_key=False)[:5])
+    assert merge(decode_sample(older)) == merge(FULL._replace(waits=[], joiners=[]))
 
 
 def test_a_damaged_sample_is_rejected_or_yields_a_valid_report():

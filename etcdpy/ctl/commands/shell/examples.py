@@ -30,6 +30,8 @@ It is stopped if the lock is lost.""",
 Keys that expire in the same second share a lease, and none expires earlier than in v2.
 Empty directories are not copied. Hidden keys, whose names start with _, are copied only
 if they are named as the prefix.""",
+    "cluster resize": """The members must run with --join. To shrink the cluster, give the names
+or IDs of the voters to remove. If the command is interrupted, repeat it.""",
     "auth enable": "The user `root` must exist first. The v2 API has separate authentication.",
     "snapshot save": """Give exactly one endpoint. Use `-` as the file name to write to stdout.
 If v2 authentication is enabled, only v2's root user gets the v2 keys and users.""",
@@ -130,6 +132,10 @@ etcdctl import app.yml --dest-prefix=/staging/""",
     "copy-v2": """etcdctl copy-v2 /app --dry-run
 etcdctl copy-v2 /app --dest-prefix=/config/app --overwrite
 etcdctl --user=root copy-v2 / --v2-user=admin""",
+    "cluster resize": """etcdctl cluster resize 5
+etcdctl cluster resize 3 etcd-3 etcd-4""",
+    "cluster status": """etcdctl cluster status
+etcdctl cluster status -w json""",
     "top": """etcdctl top
 etcdctl top --sort=writes --limit=5 --count=1
 etcdctl top -w json --interval=10s --count=6""",

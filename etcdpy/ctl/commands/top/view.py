@@ -30,7 +30,8 @@ class Line(NamedTuple):
     style: Style = Style.PLAIN
 
 
-def _text(row: Document, name: str) -> str:
+def text_of(row: Document, name: str) -> str:
+    """Return a text field, escaped for a terminal, or ""."""
     value = row.get(name)
     return safe_text(value) if isinstance(value, str) else ""
 
@@ -40,7 +41,8 @@ def _find_number(row: Document, name: str) -> float | None:
     return value if isinstance(value, int | float) and 0 <= value < _NUMBER_MAX else None
 
 
-def _count(row: Document, name: str) -> str:
+def count_of(row: Document, name: str) -> str:
+    """Return a whole number, or "-" if the field is unknown."""
     number = _find_number(row, name)
     return "-" if number is None else str(round(number))
 
@@ -56,21 +58,21 @@ def _size(row: Document, name: str) -> str:
 
 
 def _prefix(row: Document, name: str) -> str:
-    return _text(row, name) or "(no prefix)"
+    return text_of(row, name) or "(no prefix)"
 
 
 def _kind(row: Document, name: str) -> str:
-    return f"{_text(row, 'api')} {_text(row, name)}".strip()
+    return f"{text_of(row, 'api')} {text_of(row, name)}".strip()
 
 
 def _member_name(row: Document, name: str) -> str:
-    return _text(row, name) or _text(row, "id")
+    return text_of(row, name) or text_of(row, "id")
 
 
 def _health(row: Document, name: str) -> str:
     if row.get(name):
         return "healthy"
-    return _text(row, "error") or ("unhealthy" if row.get("leader") else "no leader")
+    return text_of(row, "error") or ("unhealthy" if row.get("leader") else "no leader")
 
 
 class _Field(NamedTuple):
@@ -84,15 +86,15 @@ class _Field(NamedTuple):
 
 _MEMBERS: Final = (
     _Field(Column("MEMBER", is_text=True), "name", _member_name),
-    _Field(Column("ID", 10, is_text=True), "id", _text),
-    _Field(Column("ROLE", is_text=True), "role", _text),
-    _Field(Column("TERM", 4), "term", _count),
-    _Field(Column("LAG", 2), "lag", _count),
-    _Field(Column("REVISION", 8), "revision", _count),
+    _Field(Column("ID", 10, is_text=True), "id", text_of),
+    _Field(Column("ROLE", is_text=True), "role", text_of),
+    _Field(Column("TERM", 4), "term", count_of),
+    _Field(Column("LAG", 2), "lag", count_of),
+    _Field(Column("REVISION", 8), "revision", count_of),
     _Field(Column("DB", 5), "db_bytes", _size),
-    _Field(Column("KEYS", 6), "keys", _count),
-    _Field(Column("LEASES", 9), "leases", _count),
-    _Field(Column("WATCHERS", 7), "watchers", _count),
+    _Field(Column("KEYS", 6), "keys", count_of),
+    _Field(Column("LEASES", 9), "leases", count_of),
+    _Field(Column("WATCHERS", 7), "watchers", count_of),
     _Field(Column("REQ/S", 1), "requests_per_s", _decimal),
     _Field(Column("P99 MS", 3), "p99_ms", _decimal),
     _Field(Column("STATUS", is_text=True), "is_healthy", _health),
@@ -103,33 +105,33 @@ _RATES: Final = (
     _Field(Column("IN/S", 6), "bytes_in_per_s", _size, "bytes"),
     _Field(Column("OUT/S", 5), "bytes_out_per_s", _size, "bytes"),
     _Field(Column("MS/S", 7), "time_ms_per_s", _decimal, "time"),
-    _Field(Column("WATCHERS", 4), "watchers", _count, "watchers"),
+    _Field(Column("WATCHERS", 4), "watchers", count_of, "watchers"),
     _Field(Column("LIMITED/S", 8), "limited_per_s", _decimal, "limited"),
 )
 _CLIENTS: Final = (
-    _Field(Column("CLIENT", is_text=True), "name", _text),
+    _Field(Column("CLIENT", is_text=True), "name", text_of),
     _Field(Column("KIND", 9, is_text=True), "kind", _kind),
     *_RATES,
-    _Field(Column("BUSIEST PREFIX", 3, is_text=True), "prefix", _text),
+    _Field(Column("BUSIEST PREFIX", 3, is_text=True), "prefix", text_of),
 )
 _PREFIXES: Final = (
     _Field(Column("PREFIX", is_text=True), "prefix", _prefix),
-    _Field(Column("API", 1, is_text=True), "api", _text),
+    _Field(Column("API", 1, is_text=True), "api", text_of),
     *_RATES[:-1],
 )
 
 
 def render_text(report: Document, sort: str) -> list[Line]:
     """Return the whole report, with nothing cut."""
-    clients = _table(_CLIENTS, _rows(report, "clients"), sort, None)
-    prefixes = _table(_PREFIXES, _rows(report, "prefixes"), sort, None)
+    clients = _table(_CLIENTS, rows_of(report, "clients"), sort, None)
+    prefixes = _table(_PREFIXES, rows_of(report, "prefixes"), sort, None)
     return [*_overview(report, None), Line(), *clients, Line(), *prefixes]
 
 
 def render_screen(report: Document, sort: str, width: int, height: int) -> list[Line]:
     """Return at most `height` lines. Clients and prefixes share what the members leave."""
     lines = _overview(report, width)
-    clients, prefixes = _rows(report, "clients"), _rows(report, "prefixes")
+    clients, prefixes = rows_of(report, "clients"), rows_of(report, "prefixes")
     rows_count = max(0, height - len(lines) - 4)  # each table has a blank line and its titles
     clients_count = min(len(clients), max((rows_count + 1) // 2, rows_count - len(prefixes)))
     lines += [Line(), *_table(_CLIENTS, clients[:clients_count], sort, width)]
@@ -137,7 +139,8 @@ def render_screen(report: Document, sort: str, width: int, height: int) -> list[
     return lines[:height]
 
 
-def _rows(report: Document, name: str) -> list[Document]:
+def rows_of(report: Document, name: str) -> list[Document]:
+    """Return the objects in a list field."""
     rows = report.get(name)
     return [row for row in rows if isinstance(row, dict)] if isinstance(rows, list) else []
 
@@ -164,14 +167,17 @@ def _overview(report: Document, width: int | None) -> list[Line]:
     totals, backup = report.get("totals"), report.get("backup")
     lines = _summary(report, totals if isinstance(totals, dict) else {})
     lines += [
-        Line(f"Alarm {_text(alarm, 'alarm')} on member {_text(alarm, 'member_id')}", Style.PROBLEM)
-        for alarm in _rows(report, "alarms")
+        Line(
+            f"Alarm {text_of(alarm, 'alarm')} on member {text_of(alarm, 'member_id')}",
+            Style.PROBLEM,
+        )
+        for alarm in rows_of(report, "alarms")
     ]
     if isinstance(backup, dict):
         lines.append(_backup_line(backup))
     if report.get("is_complete") is False:
         lines.append(Line("Only the clients and prefixes that you may see are listed.", Style.HINT))
-    return [*lines, Line(), *_table(_MEMBERS, _rows(report, "members"), "none", width)]
+    return [*lines, Line(), *_table(_MEMBERS, rows_of(report, "members"), "none", width)]
 
 
 def _summary(report: Document, totals: Document) -> list[Line]:
@@ -180,18 +186,18 @@ def _summary(report: Document, totals: Document) -> list[Line]:
         for name in ("requests", "reads", "writes", "errors", "limited")
     )
     latency = f"p50 {_decimal(totals, 'p50_ms')} ms, p99 {_decimal(totals, 'p99_ms')} ms"
-    cluster = f"Cluster {_text(report, 'cluster_id')}"
+    cluster = f"Cluster {text_of(report, 'cluster_id')}"
     return [
-        Line(f"{cluster}: {latency}, {_count(totals, 'watchers')} watchers", Style.SUMMARY),
+        Line(f"{cluster}: {latency}, {count_of(totals, 'watchers')} watchers", Style.SUMMARY),
         Line(rates),
     ]
 
 
 def _backup_line(backup: Document) -> Line:
-    url, error = _text(backup, "url"), _text(backup, "error")
+    url, error = text_of(backup, "url"), text_of(backup, "error")
     title = f"Backup to {url}" if url else "Backup"
     if error:
         return Line(f"{title}: {error}", Style.PROBLEM)
     return Line(
-        f"{title}: revision {_count(backup, 'revision')}, {_decimal(backup, 'lag_s')} s behind"
+        f"{title}: revision {count_of(backup, 'revision')}, {_decimal(backup, 'lag_s')} s behind"
     )

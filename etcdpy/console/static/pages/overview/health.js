@@ -12,19 +12,23 @@ export function findLeader(members) {
 
 /** Returns {tone, text} for one member. */
 export function memberHealth(member) {
+  if (member.state === "suspended") return { tone: "bad", text: "Suspended" };
+  if (member.state === "waiting") return { tone: "warn", text: "Waiting" };
   if (member.error) return { tone: "bad", text: "No response" };
   if (!member.leader) return { tone: "bad", text: "No leader" };
   if (!member.is_healthy) return { tone: "warn", text: "Unhealthy" };
   if (member.lag >= LAG_WARNING_ENTRIES) return { tone: "warn", text: "Lagging" };
+  if (member.state === "standby") return { tone: "ok", text: "Standby" };
   return { tone: "ok", text: "Healthy" };
 }
 
 /** Returns {tone, text} for the cluster, naming its most serious problem. */
-export function clusterHealth({ members, alarms }) {
+export function clusterHealth({ members, alarms, advice }) {
   // A leader that cannot be queried, such as an older release, is known through its followers.
   if (!members.some(({ leader }) => leader)) return { tone: "bad", text: "The cluster has no leader" };
   if (alarms.length) return { tone: "bad", text: `The cluster has ${plural(alarms.length, "alarm")}` };
   const count = members.filter((member) => memberHealth(member).tone !== "ok").length;
+  if (count === 0 && advice.length) return { tone: "warn", text: "The cluster needs attention" };
   if (count === 0) return { tone: "ok", text: "The cluster is healthy" };
   const verb = count === 1 ? "needs" : "need";
   return { tone: "warn", text: `${count} of ${plural(members.length, "member")} ${verb} attention` };

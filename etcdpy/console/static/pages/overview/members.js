@@ -68,7 +68,7 @@ function Member({ member }) {
         </span>
         <${Badge} tone=${tone}>${text}<//>
       </div>
-      ${member.error ? html`<p class="member-error"><${Name} text=${member.error} /></p>` : html`
+      ${!member.error && html`
         <dl class="member-facts num">
           <div><dt>Term</dt><dd>${formatCount(member.term)}</dd></div>
           <div><dt>Lag</dt><dd>${formatCount(member.lag)}</dd></div>
@@ -76,6 +76,21 @@ function Member({ member }) {
           <div><dd>${formatRate(member.requests_per_s)}</dd><dt>req/s</dt></div>
         </dl>
       `}
+      ${member.detail && html`<p class="member-detail"><bdi dir="ltr">${member.detail}</bdi></p>`}
+    </li>
+  `;
+}
+
+/** A machine that has asked to join, and is not a member yet. */
+function Joiner({ joiner }) {
+  return html`
+    <li class="member">
+      <div class="member-title">
+        <strong><${Name} text=${joiner.name || "A machine"} /></strong>
+        <span class="member-role"><${Name} text=${joiner.peer_url} /></span>
+        <${Badge} tone="warn">Joining<//>
+      </div>
+      <p class="member-detail"><bdi dir="ltr">${joiner.reason}</bdi></p>
     </li>
   `;
 }
@@ -85,7 +100,10 @@ export function Members({ report }) {
   return html`
     <${Card} title="Members" class="members" flush>
       <${Diagram} members=${members} leader=${findLeader(members)} />
-      <ul>${members.map((member) => html`<${Member} key=${member.id} member=${member} />`)}</ul>
+      <ul>
+        ${members.map((member) => html`<${Member} key=${member.id} member=${member} />`)}
+        ${report.joiners.map((joiner) => html`<${Joiner} joiner=${joiner} />`)}
+      </ul>
     <//>
   `;
 }

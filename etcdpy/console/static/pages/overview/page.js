@@ -44,6 +44,7 @@ function Headline({ report, staleSinceMs, children }) {
           <ul class="headline-facts muted">
             ${staleSinceMs && html`<li><strong>As of ${formatClock(staleSinceMs)}</strong></li>`}
             <li>${plural(report.members.length, "member")}</li>
+            ${report.size > 0 && html`<li>Size ${report.size}</li>`}
             ${leader && html`<li><${Name} text=${memberName(leader)} /> leads term ${leader.term}</li>`}
             ${report.alarms.length === 0 && html`<li>No alarms</li>`}
             <li class="wide-only">Cluster <span class="mono">${report.cluster_id}</span></li>
@@ -101,6 +102,9 @@ export default function Overview() {
         </div>
       <//>
       ${report.alarms.map((alarm) => html`<${Alarm} alarm=${alarm} members=${report.members} />`)}
+      ${report.advice.map((text) => html`
+        <${Notice} key=${text} tone="warn"><bdi dir="ltr">${text}</bdi><//>
+      `)}
       <${Figures} report=${report} history=${history} />
       <div class="overview">
         <div class="overview-load">
