@@ -103,6 +103,11 @@ def _on_signal(received: "asyncio.Future[signal.Signals]", number: signal.Signal
     """Request a graceful shutdown. A second signal terminates the process immediately."""
     if not received.done():
         received.set_result(number)
+    release_signals()
+
+
+def release_signals() -> None:
+    """Undo `catch_signals`, so that either signal terminates the process immediately."""
     for handled in _SIGNAL_NAMES:
         asyncio.get_running_loop().remove_signal_handler(handled)
         signals.exit_immediately_on(handled)

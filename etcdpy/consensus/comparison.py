@@ -101,10 +101,14 @@ def find_snapshot_conflict(log: RaftLog, meta: SnapshotMeta, starts: Sequence[Te
 
 def find_missing_commit(log: RaftLog, vote: Message) -> str:
     """Check that a candidate's log has the last entry that a voter knows to be committed."""
-    index, term = vote.commit, vote.log_term
+    return find_missing(log, vote.commit, vote.log_term, vote.hint)
+
+
+def find_missing(log: RaftLog, index: int, term: int, value: int) -> str:
+    """Check that the log has an entry that another member knows to be committed."""
     if index > log.last_index or terms.find_term_at(log.terms.starts, index) not in (None, term):
         return f"it has committed entry {index} of term {term}, which this log lacks"
-    return find_second_leader(log, term, vote.hint)
+    return find_second_leader(log, term, value)
 
 
 def find_lost_entries(log: RaftLog, heartbeat: Message) -> str:

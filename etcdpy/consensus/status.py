@@ -8,6 +8,7 @@ import sys
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from etcdpy.consensus.comparison import find_missing
 from etcdpy.consensus.core import Raft
 from etcdpy.consensus.election import timeout_ticks
 from etcdpy.consensus.log_room import LogRoom
@@ -88,6 +89,16 @@ class Status:
         """Return the term history for a snapshot of the applied state."""
         log = self._state.log
         return log.terms.newest(log.applied)
+
+    def last_committed(self) -> tuple[int, int, int]:
+        """Return the index and term of the last committed entry, and that term's value."""
+        log = self._state.log
+        start = log.terms.newest(log.commit)[-1]
+        return log.commit, start.term, start.value
+
+    def find_missing(self, index: int, term: int, value: int) -> str:
+        """Return the evidence that this log lacks another's `last_committed` entry, or ""."""
+        return find_missing(self._state.log, index, term, value) if index else ""
 
     @property
     def has_unapplied_change(self) -> bool:

@@ -21,6 +21,7 @@ from etcdpy.embed.server import PEERS_NAME, Server, slot_of
 from etcdpy.embed.settings import parse_settings
 from etcdpy.embed.slot import make_temporary_directory
 from etcdpy.exceptions import ConfigError
+from etcdpy.settings.config import DISCOVERY_SETTINGS
 from etcdpy.store.files import OsFiles, make_dirs
 from etcdpy.store.layout import has_store
 
@@ -34,7 +35,6 @@ _PER_MEMBER: Final = (
     "name",
     "wal_dir",
 )
-_DISCOVERY: Final = ("discovery", "discovery_srv", "discovery_srv_name", "discovery_token")
 
 
 class Cluster(LifeCycle):
@@ -58,7 +58,7 @@ class Cluster(LifeCycle):
         if isinstance(size, bool) or not isinstance(size, int) or size < 1:
             raise ConfigError(f"size must be a whole number of at least 1, not {size!r}")
         for name in settings:
-            if name in _DISCOVERY or (
+            if name in DISCOVERY_SETTINGS or (
                 name.startswith(_PER_MEMBER) and name != "initial_cluster_token"
             ):
                 raise ConfigError(f"a Cluster chooses {name} itself; use Server objects to set it")

@@ -11,8 +11,8 @@ import logging
 import os
 import threading
 import time
-from collections.abc import Callable, Coroutine
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from contextvars import Context
 from enum import IntEnum
 from functools import partial
@@ -33,7 +33,7 @@ from etcdpy.embed.member_loop import MemberLoop
 from etcdpy.embed.readiness import Joining, finish_joining, hurry_election
 from etcdpy.exceptions import ConfigError, Error, ServerError
 from etcdpy.http.server import CONNECTIONS_MAX
-from etcdpy.ops.disk import DiskStats, MeasuredFiles, MeasuredUnsyncedFiles
+from etcdpy.ops.disk import MeasuredFiles, MeasuredUnsyncedFiles
 from etcdpy.ops.process_stats import descriptors_max
 from etcdpy.peers.client import UNREACHABLE_URLS
 from etcdpy.run import member_startup as startup
@@ -44,13 +44,14 @@ from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import InitialState
 from etcdpy.startup.file_permissions import explaining_denied_access
 from etcdpy.startup.tls_setup import MemberTls
-from etcdpy.store.datadir import DataDir, DataDirInUseError
+from etcdpy.store.datadir import DataDir, DataDirInUseError, lock_directory
 from etcdpy.store.layout import Layout
 from etcdpy.store.reserve import ReservingFiles
 
 if TYPE_CHECKING:
     from etcdpy.activity.audit.file import AuditFile
     from etcdpy.backup.archive import Archive
+    from etcdpy.run.repair import Need
 
 log = logging.getLogger("etcdpy.embed")
 
@@ -58,7 +59,7 @@ _T = TypeVar("_T")
 
 
 class Stage(IntEnum):
-    """The progress of an instance. It never decreases, but a failure skips to `ENDED`."""
+    """The progress of an instance. A failure skips to `ENDED`, and a repair goes back a stage."""
 
     LAUNCHED = 0
     LOCKED = 1  # the data directory is locked
@@ -131,8 +132,8 @@ class Instance:
         )
         self._resources = resources
         self._locks: list[int] = []  # the data directory's own list, while it is open
-        threads_max = min((os.cpu_count() or 1) + EXTRA_THREADS, THREADS_MAX)
-        self._executor = DaemonThreads("etcdpy-worker", threads_max)
+        self._executor: DaemonThreads  # of the current member
+        self._need: Need | None = None  # why the last member must be replaced
         self._context = Context()  # not the caller's, whose variables are none of the member's
         self._context.run(UNREACHABLE_URLS.set, plan.conditions.unreachable_urls)
         self.is_stopping = False
@@ -180,8 +181,15 @@ class Instance:
             return
         try:
             layout = Layout(self.plan.config.data_dir, self.plan.config.wal_dir)
-            with self._resources as stack, explaining_denied_access(layout):
-                self._open_and_serve(stack)
+            with self._resources, explaining_denied_access(layout):
+                while True:  # a repair starts a new member
+                    with ExitStack() as stack:
+                        self._open_and_serve(stack)
+                    self.member = None
+                    self._served.clear()
+                    if self._need is None or self.is_stopping:
+                        break
+                    self._reach(Stage.LOCKED)
         except BaseException as error:  # thread boundary
             self._record(error)
         finally:
@@ -198,13 +206,17 @@ class Instance:
         data_dir = None if config.repairs_itself else open_data_dir()
         own_loop = uvloop.new_event_loop()
         stack.callback(own_loop.close)
+        threads_max = min((os.cpu_count() or 1) + EXTRA_THREADS, THREADS_MAX)
+        self._executor = DaemonThreads("etcdpy-worker", threads_max)
         stack.callback(self._executor.shutdown)
         own_loop.set_exception_handler(self._on_own_loop_error)
         if data_dir is None:
             from etcdpy.run import repair  # noqa: PLC0415 - optional
 
-            directory = repair.Directory(files, open_data_dir, self._close)
-            recovering = repair.load(config, directory, self.plan.listeners, tls)
+            locking = partial(self._holding_lock, files)
+            directory = repair.Directory(files, open_data_dir, self._close, locking)
+            need, self._need = self._need, None
+            recovering = repair.load(config, directory, self.plan.listeners, tls, need)
         else:
             recovering = startup.recover(config, data_dir, self.plan.listeners, tls)
         start = own_loop.run_until_complete(self._begin(own_loop, self._recover(recovering)))
@@ -212,14 +224,14 @@ class Instance:
             return
         stack.callback(start.storage.close)
         if host_loop is None:
-            own_loop.run_until_complete(self._begin(own_loop, self._serve(start, tls, files.stats)))
+            own_loop.run_until_complete(self._begin(own_loop, self._serve(start, tls, files)))
             return
 
         own_loop.close()
 
         def serve() -> None:
             if not self._served.is_set():
-                serving = self._begin(host_loop, self._serve(start, tls, files.stats))
+                serving = self._begin(host_loop, self._serve(start, tls, files))
                 serving.add_done_callback(self._end_serving)
 
         if "," in config.initial_cluster or config.join:
@@ -236,13 +248,29 @@ class Instance:
         self._reach(Stage.LOCKED)
         return data_dir
 
+    @contextmanager
+    def _holding_lock(self, files: ReservingFiles) -> Iterator[None]:
+        config = self.plan.config
+        files.reserves.locate(Layout(config.data_dir, config.wal_dir))
+        lock = lock_directory(files, config.data_dir)
+        self._locks = [lock]
+        self._reach(Stage.LOCKED)
+        try:
+            yield
+        finally:
+            self._unlock([lock])
+            files.close(lock)
+
     def _close(self, data_dir: DataDir) -> None:
+        self._unlock(data_dir.locks)
+        data_dir.close()
+
+    def _unlock(self, locks: list[int]) -> None:
         """Unlock explicitly, because a child that was just forked may still share the locks."""
         self._locks = []
-        for lock in data_dir.locks:
+        for lock in locks:
             with suppress(OSError):
                 fcntl.flock(lock, fcntl.LOCK_UN)
-        data_dir.close()
 
     def _on_own_loop_error(self, _: object, context: dict[str, Any]) -> None:
         if (loop := self.loop) is not None:  # a future may report its error when it is collected
@@ -255,7 +283,7 @@ class Instance:
 
     def _record(self, error: BaseException) -> None:
         """Keep the first error, as the public exception that the owner will receive."""
-        if self.error is not None:
+        if self.error is not None or isinstance(error, errors.RemovedError):
             return
         config = self.plan.config
         if isinstance(error, DataDirInUseError):
@@ -305,7 +333,7 @@ class Instance:
         await self.loop.finish()
         return None if recovering.cancelled() else recovering.result()
 
-    async def _serve(self, start: InitialState, tls: MemberTls, disk: DiskStats) -> None:
+    async def _serve(self, start: InitialState, tls: MemberTls, files: MeasuredFiles) -> None:
         assert self.loop is not None
         plan = self.plan
         # Busy-waiting would take the loop or the GIL from the host.
@@ -316,21 +344,28 @@ class Instance:
                 start,
                 _client_connections_max(),
                 tls,
-                disk,
+                files.stats,
                 clock=plan.conditions.make_clock(),
                 idle_time=IdleTime(may_spin=False, may_block=may_block),
                 archive=self._archive,
                 audit_file=self._audit_file,
             )
             plan.conditions.apply_to(member)
+            failure = None
             try:
                 await self._serve_until_stopped(member)
             except errors.FatalError as error:
-                self._fail(error)
+                failure = error
             finally:
-                await member.stop(is_abrupt=self._is_abrupt)
-            if member.failed.done():  # the last writes failed
-                self._record(member.failed.result())
+                await member.stop(is_abrupt=self._is_abrupt or failure is not None)
+            if failure is None and member.failed.done():  # the last writes failed
+                failure = member.failed.result()
+            if plan.config.repairs_itself and not self.is_stopping:
+                from etcdpy.run.repair import find_need_of  # noqa: PLC0415 - optional
+
+                self._need = find_need_of(plan.config, files, start, member, failure)
+            if failure is not None and self._need is None:
+                self._fail(failure)
         finally:
             await self.loop.finish()
 
@@ -349,7 +384,17 @@ class Instance:
         plan = self.plan
         if plan.joining.is_first:
             self._electing = spawn(hurry_election(member), "first election")
-        if await startup.start_serving(member, plan.listeners):
+        listeners = plan.listeners
+        if plan.config.repairs_itself:  # they stay open for the member that may replace this one
+            borrowed = ([one._replace(is_borrowed=True) for one in kind] for kind in listeners)
+            listeners = Listeners(*borrowed)
+        try:
+            is_serving = await startup.start_serving(member, listeners)
+        except errors.FatalError as error:  # `_serve` decides whether a repair can help
+            if not member.failed.done():
+                member.failed.set_result(error)
+            return
+        if is_serving:
             await finish_joining(member, plan.joining, plan.config)
             self._reach(Stage.READY)
             if member.replica.transport.peers:  # an import on the loop could cause an election

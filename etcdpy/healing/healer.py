@@ -23,7 +23,8 @@ from etcdpy.peers.transport import PeerTransport
 from etcdpy.replica.level import Level
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import InitialState
-from etcdpy.store.set_aside import delete_set_aside, has_set_aside
+from etcdpy.store import set_aside
+from etcdpy.store.peer_records import Standing
 from etcdpy.tree import members
 from etcdpy.tree.command import Command
 from etcdpy.tree.members import Member
@@ -62,7 +63,9 @@ class Healer:
     """Create it on the loop. Once the member is ready, call `tick` every `INTERVAL_S`."""
 
     def __init__(self, config: Config, parts: HealerComponents) -> None:
-        """Raises: ConfigError if the join token cannot be read."""
+        """Raises: ConfigError if the join token cannot be read; FatalError on a disk error."""
+        self.is_enabled = config.repairs_itself
+        self._is_stopped = False
         self._config = config
         self._parts = parts
         self._credentials = Credentials.of(config)
@@ -71,11 +74,24 @@ class Healer:
         self._problem = ""  # why the last change failed
         self._joiners: dict[str, WaitingJoiner] = {}  # by first peer URL
         self._has_compared_size = False
-        data_dir = parts.start.data_dir
-        self._has_old_data = config.repairs_itself and has_set_aside(
-            data_dir.files, data_dir.layout
-        )
+        self._has_old_data = self._may_delete_old_data()
         self._deleting: asyncio.Task[None] | None = None
+
+    def _may_delete_old_data(self) -> bool:
+        start = self._parts.start
+        files, layout = start.data_dir.files, start.data_dir.layout
+        if start.is_forced or self._standing is Standing.RESTORED:
+            set_aside.keep_set_aside(files, layout)
+        if not (self.is_enabled and set_aside.has_set_aside(files, layout)):
+            return False
+        if is_kept := set_aside.is_kept(files, layout):
+            message = "%s may have writes that this cluster lacks; salvage or remove it by hand"
+            log.warning(message, set_aside.root_of(layout))
+        return not is_kept
+
+    @property
+    def _standing(self) -> Standing:
+        return self._parts.transport.bindings.records.standing
 
     @property
     def joiners(self) -> list[WaitingJoiner]:
@@ -90,10 +106,17 @@ class Healer:
 
     def explain(self) -> dict[int, str]:
         """Return, on the leader, what each member that is not a working voter waits for."""
-        return self._planner.explain(self._observe())
+        view = self._observe()
+        waits = self._planner.explain(view)
+        if not self.is_enabled:
+            idle = [one.id for one in view.members if one.is_learner and one.id in waits]
+            waits |= dict.fromkeys(idle, "the leader runs without --auto-repair")
+        return waits
 
     def tick(self) -> None:
         """Start the change that is due, if any."""
+        if not self.is_enabled or self._standing is Standing.CONTESTED:
+            return
         view, size = self._observe(), self._config.cluster_size
         is_voter = any(voter.id == view.own_id for voter in view.voters)
         if self._has_old_data and (is_voter or 0 < view.size <= len(view.voters)):
@@ -108,11 +131,12 @@ class Healer:
         if size and view.size and view.leader_id and not self._has_compared_size:
             self._has_compared_size = True
             if size != view.size:
-                message = "ignoring --cluster-size=%d: the cluster has size %d (cluster resize)"
+                message = "ignoring --cluster-size=%d: the size is %d; see 'etcdctl cluster resize'"
                 log.warning(message, size, view.size)
 
     async def stop(self) -> None:
         """Stop waiting for a change. It may still be committed."""
+        self._is_stopped = True  # the peer port is still served
         if self._changing is not None:
             self._changing.cancel()
             await asyncio.gather(self._changing, return_exceptions=True)
@@ -138,7 +162,12 @@ class Healer:
     async def _respond(self, request: JoinRequest, consent: join_rules.Consent) -> JoinResponse:
         def decide() -> JoinResponse | Decision:
             view, founders = self._observe(), self._parts.founders()
-            return join_rules.respond(request, view, self._planner, consent, founders)
+            if self._standing is Standing.CONTESTED or (
+                self._standing is Standing.WAITING and not founders
+            ):
+                return JoinResponse(Verdict.WAIT, f"member {view.own_id:x} is not admitted itself")
+            outcome = join_rules.respond(request, view, self._planner, consent, founders)
+            return self._find_conflict(request, outcome) or outcome
 
         outcome, problem = decide(), "the leader is making another change"
         if isinstance(outcome, Decision) and not self._is_changing:
@@ -155,19 +184,33 @@ class Healer:
             return JoinResponse(Verdict.WAIT, problem, is_final=True)
         return outcome
 
+    def _find_conflict(
+        self, request: JoinRequest, outcome: JoinResponse | Decision
+    ) -> JoinResponse | None:
+        """Compare logs with a removed member, which was turned away before Raft could do that."""
+        is_taken = isinstance(outcome, Decision) or outcome.verdict is Verdict.ACCEPTED
+        if not (is_taken and (evidence := self._parts.status.find_missing(*request.committed))):
+            return None
+        reason = (
+            f"the leader has compared this member's log with its own: {evidence}; the member may"
+            " hold the only copy of acknowledged writes, so stop it, save its data with 'etcdpy"
+            " salvage', and only then remove its data directory"
+        )
+        return JoinResponse(Verdict.WAIT, reason, is_final=True)
+
     async def _confirm(self, request: JoinRequest, urls: Sequence[str]) -> str:
-        """Dial the new member's URLs; return why the joiner is not there, or ""."""
-        problem, client = "", self._parts.transport.dialer.client
-        for url in urls:
-            try:
-                found = await fetch_response(client, url, self._credentials, None)
-            except PeerError as error:
-                problem = f"the leader cannot reach it at {url}: {error}"
-                continue
-            if found.request is not None and found.request.store_id == request.store_id:
-                return ""
-            problem = f"the leader finds another process at {url}"
-        return problem
+        """Dial the new member's URLs; return why the joiner is at none of them, or ""."""
+        problems = await asyncio.gather(*(self._confirm_at(request, url) for url in urls))
+        return problems[0] if all(problems) else ""
+
+    async def _confirm_at(self, request: JoinRequest, url: str) -> str:
+        client = self._parts.transport.dialer.client
+        try:
+            found = await fetch_response(client, url, self._credentials, None)
+        except PeerError as error:
+            return f"the leader cannot reach it at {url}: {error}"
+        is_there = found.request is not None and found.request.store_id == request.store_id
+        return "" if is_there else f"the leader finds another process at {url}"
 
     def _remember(self, request: JoinRequest, response: JoinResponse) -> None:
         url = request.peer_urls[0]
@@ -178,14 +221,16 @@ class Healer:
 
     @property
     def _is_changing(self) -> bool:
-        return self._changing is not None and not self._changing.done()
+        return self._is_stopped or (self._changing is not None and not self._changing.done())
 
     async def _commit(self, decision: Decision) -> None:
         try:
             await self._parts.reconfiguration.propose(decision.change)
         except ReconfigurationError as error:
-            self._problem = f"the membership change failed: {error}"
-            log.warning("%s (%s, member %x)", self._problem, decision.action, error.member_id)
+            problem = f"the membership change failed: {error}"
+            if problem != self._problem:  # it is repeated twice a second
+                log.warning("%s (%s, member %x)", problem, decision.action, error.member_id)
+            self._problem = problem
         else:
             self._problem = ""
             self._parts.journal.record(decision.action, decision.change.member_id, decision.detail)
@@ -193,7 +238,7 @@ class Healer:
     async def _delete_old_data(self, own_id: int) -> None:
         data_dir = self._parts.start.data_dir
         try:
-            await to_thread(delete_set_aside, data_dir.files, data_dir.layout)
+            await to_thread(set_aside.delete_set_aside, data_dir.files, data_dir.layout)
         except FatalError as error:
             log.warning("%s; remove it by hand, or restart the member to try again", error)
         else:

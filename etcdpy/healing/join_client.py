@@ -1,9 +1,12 @@
 """Sends join requests, and checks and signs the ones that arrive."""
 
 import asyncio
+import codecs
 import ipaddress
+from contextlib import suppress
 from typing import NamedTuple
 
+from etcdpy.base.addresses import canonical_ip
 from etcdpy.base.errors import ConfigError, PeerError
 from etcdpy.base.libraries import aiohttp
 from etcdpy.base.os_errors import reason_of
@@ -27,7 +30,9 @@ from etcdpy.settings.config import Config
 TOKEN_BYTES_MIN = 16
 TOKEN_FILE_BYTES_MAX = 4096
 #: The leader responds only after its change is committed.
-TIMEOUT_S = 3.0
+TIMEOUT_S = 5.0
+#: The leader's own request must time out first, so that the joiner learns why.
+CONFIRM_TIMEOUT_S = 3.0
 
 
 class NoJoinRouteError(PeerError):
@@ -53,7 +58,10 @@ class Credentials(NamedTuple):
                     f"cannot read --join-token-file {path}: {reason_of(error)}"
                 ) from None
             is_too_long = len(token) > TOKEN_FILE_BYTES_MAX
-            token = token.removeprefix(b"\xef\xbb\xbf").strip()
+            if token.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # from PowerShell
+                with suppress(UnicodeError):
+                    token = token.decode("utf-16").encode()
+            token = token.removeprefix(codecs.BOM_UTF8).strip()
             if is_too_long or len(token) < TOKEN_BYTES_MIN:
                 raise ConfigError(
                     f"--join-token-file {path} must hold a secret of {TOKEN_BYTES_MIN} to"
@@ -85,8 +93,9 @@ async def read_incoming(exchange: Exchange, credentials: Credentials) -> Incomin
         exchange.respond(wire.text(400, text + b"\n"))
         return None
     connection = exchange.connection
+    address = connection.transport and connection.transport.get_extra_info("peername")
     is_verified = credentials.verifies_certificates and connection.info.is_tls
-    is_trusted = bool(credentials.token) or is_verified or _is_loopback(connection.client_host)
+    is_trusted = bool(credentials.token) or is_verified or is_local(address)
     return Incoming(body, request, is_trusted)
 
 
@@ -115,13 +124,14 @@ async def fetch_response(
     """
     token, sent = credentials.token, b"" if request is None else request.encode()
     headers = {PROOF: prove(token, sent)} if token else {}
-    method, target = "GET" if request is None else "POST", url + JOIN_PATH
+    method, timeout_s = ("GET", CONFIRM_TIMEOUT_S) if request is None else ("POST", TIMEOUT_S)
+    target = url + JOIN_PATH
     try:
         asked = client.request(method, target, server_name, headers=headers, data=sent or None)
-        async with asyncio.timeout(TIMEOUT_S), await asked as response:
+        async with asyncio.timeout(timeout_s), await asked as response:
             body = await read_body(response, BODY_BYTES_MAX)
     except TimeoutError as error:
-        raise PeerError(f"no response within {TIMEOUT_S:g} s") from error
+        raise PeerError(f"no response within {timeout_s:g} s") from error
     except (aiohttp.ClientError, OSError, ValueError) as error:
         raise PeerError(describe_request_error(error)) from error
     if response.status != 200:
@@ -133,8 +143,11 @@ async def fetch_response(
     return JoinResponse.decode(body)
 
 
-def _is_loopback(host: str) -> bool:
-    if not host:  # a Unix socket
-        return True
-    address = ipaddress.ip_address(host)
-    return bool((getattr(address, "ipv4_mapped", None) or address).is_loopback)
+def is_local(address: object) -> bool:
+    """Return whether a socket's remote address is on loopback or is that of a Unix socket.
+
+    It is None if the client has already disconnected, which proves nothing.
+    """
+    if isinstance(address, tuple):
+        return ipaddress.ip_address(canonical_ip(address[0])).is_loopback
+    return isinstance(address, (str, bytes))

@@ -2,8 +2,8 @@
 
 import asyncio
 import logging
-from collections.abc import Iterable
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from etcdpy.base.addresses import join_host_port
 from etcdpy.base.dialing import resolve
@@ -17,13 +17,16 @@ from etcdpy.healing.join_client import (
     read_incoming,
     send_response,
 )
-from etcdpy.healing.join_protocol import UNTRUSTED, JoinResponse, Verdict
+from etcdpy.healing.join_protocol import UNTRUSTED, JoinResponse, Loss, Verdict
 from etcdpy.healing.joiner import Joiner
 from etcdpy.healing.waiting_server import Waiting
 from etcdpy.http.exchange import Exchange
 from etcdpy.peers.client import PeerClient
 from etcdpy.settings.config import host_port
 from etcdpy.startup.optional import joining
+
+if TYPE_CHECKING:
+    from etcdpy.startup.joining import RunningCluster
 
 log = logging.getLogger("etcdpy.etcdserver")
 
@@ -42,8 +45,12 @@ _OLDER_RELEASE = (
 class JoinLoop:
     """One joiner's requests. Serve `waiting` on its ports while `run` runs."""
 
-    def __init__(self, joiner: Joiner, client: PeerClient, credentials: Credentials) -> None:
+    def __init__(
+        self, joiner: Joiner, client: PeerClient, credentials: Credentials, *, is_sole: bool = False
+    ) -> None:
+        """`is_sole` means that the flags describe a new cluster of only this member."""
         self._joiner = joiner
+        self._is_sole = is_sole
         self._client = client
         self._credentials = credentials
         self._has_news = asyncio.Event()
@@ -65,7 +72,7 @@ class JoinLoop:
                 if has_listened and not self._has_news.is_set():
                     return decision
             elif decision.verdict is Verdict.WAIT:
-                self._explain(decision.reason, is_quiet=delay_s < RETRY_MAX_S)
+                self.explain(decision.reason, is_quiet=delay_s < RETRY_MAX_S)
             else:
                 return decision
             with suppress(TimeoutError):
@@ -73,7 +80,8 @@ class JoinLoop:
                     await self._has_news.wait()
             delay_s = min(2 * delay_s, RETRY_MAX_S)
 
-    def _explain(self, reason: str, *, is_quiet: bool) -> None:
+    def explain(self, reason: str, *, is_quiet: bool = False) -> None:
+        """Show on `/readyz` what the member waits for, and log it unless `is_quiet`."""
         self.waiting.reason = f"the member waits to join its cluster: {reason}"
         now_s = running_loop().time()
         self._logged_s = {k: at for k, at in self._logged_s.items() if now_s - at < LOG_INTERVAL_S}
@@ -100,16 +108,33 @@ class JoinLoop:
             return await fetch_response(self._client, url, self._credentials, request, server_name)
         except NoJoinRouteError as error:
             cluster = await joining.find_cluster(self._client, url)
-            if cluster is None:
+            if cluster is None or not cluster.is_etcdpy:
                 return str(error)
+            return self._read_older_release(cluster)
         except PeerError as error:
             return str(error)
-        own = [one for one in cluster.members if {*one.peer_urls} & {*request.peer_urls}]
-        if not request.seeds and not any(one.name for one in own):
-            return _OLDER_RELEASE  # which does not keep a new member from starting as usual
-        return JoinResponse(Verdict.WAIT, _OLDER_RELEASE, members=cluster.members)
 
-    def _on_peer(self, urls: Iterable[str]) -> None:
+    def _read_older_release(self, cluster: "RunningCluster") -> JoinResponse | str:
+        """Turn the member list of a release that knows no join requests into a response."""
+        request, members = self._joiner.request, cluster.members
+        if not request.seeds and not any(one.name for one in members):
+            return _OLDER_RELEASE  # it is being founded, which this member takes part in as usual
+        if request.loss is Loss.REMOVED and request.cluster_id == cluster.id:
+            return JoinResponse(Verdict.REJECTED, "only an operator can have removed this member")
+        own = next((one for one in members if {*one.peer_urls} & {*request.peer_urls}), None)
+        is_empty = request.loss in (Loss.NEW, Loss.EMPTY)
+        if own is None or own.name or own.id == request.former_id or not is_empty:
+            return JoinResponse(Verdict.WAIT, _OLDER_RELEASE, members=members)
+        # An operator has added this member. Admission rejects it if the list was stale.
+        return JoinResponse(
+            Verdict.ACCEPTED, "", False, own.id, cluster.id, members, cluster.has_v2_quota
+        )
+
+    def _on_peer(self, urls: tuple[str, ...]) -> None:
+        if urls and self._is_sole and self._joiner.request.loss is Loss.NEW:
+            # Only a former peer dials a sole founder. That proof stands even if it falls silent.
+            self._joiner.request = self._joiner.request._replace(loss=Loss.EMPTY)
+            self._has_news.set()
         if self._joiner.learn(urls):
             self._has_news.set()
 

@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 from etcdpy.base.errors import PeerError
 from etcdpy.base.strconv import UINT64_MAX
 from etcdpy.base.urls import parse_urls
+from etcdpy.peers.protocol import PEER_URLS_COUNT_MAX
 from etcdpy.tree.members import Member
 
 JOIN_PATH: Final = "/raft/join/etcdpy"
@@ -56,6 +57,8 @@ class JoinRequest(NamedTuple):
     size: int = 0  # --cluster-size; 0 without --join
     seeds: tuple[str, ...] = ()  # --join
     candidates: tuple[str, ...] = ()  # a peer URL of each new joiner that it has found, sorted
+    # From an intact store: the last committed entry's index and term, and that term's value.
+    committed: tuple[int, int, int] = (0, 0, 0)
 
     def encode(self) -> bytes:
         """Return the request body."""
@@ -103,18 +106,20 @@ class JoinResponse(NamedTuple):
             fields = json.loads(body)
             verdict = Verdict(fields["verdict"])
             members = [Member(_number(one), _urls(urls)) for one, urls in fields["members"]]
-            if len(members) > URLS_MAX or not all(one.id and one.peer_urls for one in members):
+            ids = {one.id for one in members if one.id and one.peer_urls}
+            if len(members) > URLS_MAX or len(ids) < len(members):
                 raise ValueError("the member list is invalid")
-            member_id = _number(fields["member_id"])
-            is_placed = any(member.id == member_id for member in members)
-            if verdict in (Verdict.ACCEPTED, Verdict.FOUND) and not is_placed:
+            member_id, cluster_id = _number(fields["member_id"]), _number(fields["cluster_id"])
+            if verdict in (Verdict.ACCEPTED, Verdict.FOUND) and member_id not in ids:
                 raise ValueError("the member list lacks the joiner")
+            if verdict is Verdict.ACCEPTED and not cluster_id:
+                raise ValueError("it lacks a cluster ID")
             return cls(
                 verdict,
                 _text(fields["reason"][:TEXT_CHARS_MAX]),
                 fields["is_final"] is True,
                 member_id,
-                _number(fields["cluster_id"]),
+                cluster_id,
                 tuple(members),
                 fields["has_v2_quota"] is True,
                 _read_request(fields["request"]) if verdict is Verdict.JOINER else None,
@@ -145,6 +150,7 @@ def _request_fields(request: JoinRequest) -> dict[str, Any]:
 
 
 def _read_request(fields: Any) -> JoinRequest:
+    index, term, value = map(_number, fields["committed"])
     request = JoinRequest(
         bytes.fromhex(fields["store_id"]),
         _text(fields["name"]),
@@ -157,9 +163,12 @@ def _read_request(fields: Any) -> JoinRequest:
         _number(fields["size"]),
         _urls(fields["seeds"]),
         _urls(fields["candidates"]),
+        (index, term, value),
     )
     if len(request.store_id) != STORE_ID_BYTES or not request.peer_urls:
         raise ValueError("it lacks a store ID or peer URLs")
+    if len(request.peer_urls) > PEER_URLS_COUNT_MAX:
+        raise ValueError(f"it has more than {PEER_URLS_COUNT_MAX} peer URLs")
     return request
 
 

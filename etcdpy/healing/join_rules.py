@@ -80,7 +80,8 @@ def _is_unclaimed(member: Member, request: JoinRequest, view: View) -> bool:
     """
     if member.name or view.stores[member.id] or member.id == request.former_id:
         return False
-    return view.is_current or (not view.leader_id and request.loss in (Loss.NEW, Loss.EMPTY))
+    has_no_say = not view.leader_id or bool(find_level_obstacle(view))  # it may be an older one
+    return view.is_current or (has_no_say and request.loss in (Loss.NEW, Loss.EMPTY))
 
 
 def _find_obstacle(request: JoinRequest, view: View, planner: Planner) -> str:

@@ -14,6 +14,7 @@ from etcdpy.http import wire
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.limit_tracking import DEFAULT_LIMITS, LimitCounts
+from etcdpy.http.protocol_detection import ProtocolDetector
 from etcdpy.http.server import Server
 from etcdpy.ops.metrics.exposition import CONTENT_TYPE, render
 from etcdpy.ops.metrics.healing import WAITING
@@ -65,6 +66,13 @@ class _WaitingServer(Server):
             body = gojson.dumps({"message": waiting.reason})
             status = STATUSES[Cause.NOT_ADMITTED]
             exchange.respond(wire.Response(status, _PEER_HEADERS, body, is_closing=True))
+
+    def hand_over(self, connection: ProtocolDetector, data: bytes, *, is_http2: bool) -> None:
+        """Close HTTP/2 connections. Held open, they would use up the limit and block the probes."""
+        if is_http2:
+            connection.abort()
+        else:
+            super().hand_over(connection, data, is_http2=False)
 
     def log_failure(self, error: BaseException) -> None:
         """Log an unexpected exception from a handler."""

@@ -38,6 +38,7 @@ from etcdpy.peers.protocol import (
     UPGRADE,
     Cause,
     Handshake,
+    MisaddressedError,
     PeerConnectionError,
     check_cluster,
     check_versions,
@@ -82,6 +83,8 @@ class PeerPort:
             peer = await self.transport.admit(handshake)
         except PeerConnectionError as error:
             sender, cause = _sender(exchange), error.cause
+            if isinstance(error, MisaddressedError):
+                self.transport.on_misaddressed(error.handshake)
             if cause not in _PASSING and self.transport.logged_once.is_new(sender, cause):
                 log.error("rejected a peer request from %s: %s", sender, error)
                 if cause is Cause.MEMBER_ID and path.startswith(stream_path):

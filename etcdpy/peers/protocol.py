@@ -103,6 +103,14 @@ class PeerConnectionError(PeerError):
         self.cause = cause
 
 
+class MisaddressedError(PeerConnectionError):
+    """A peer of this cluster expects another member at this address."""
+
+    def __init__(self, message: str, handshake: "Handshake") -> None:
+        super().__init__(Cause.MEMBER_ID, message)
+        self.handshake = handshake
+
+
 #: The HTTP status for each rejection cause. The dialler uses the reverse mapping.
 STATUSES: Mapping[Cause, int] = {
     Cause.PROTOCOL_ERROR: 400,
@@ -250,7 +258,7 @@ def read_handshake(
     is_addressed = is_claim or try_parse_id(addressee) == identity.member_id
     if not is_addressed or sender == identity.member_id:
         problem = f"request member ID mismatch (got {addressee[:16]} want {identity.member_id:x})"
-        raise PeerConnectionError(Cause.MEMBER_ID, problem)
+        raise MisaddressedError(problem, handshake)
     if is_claim and not handshake.store_id:
         raise PeerConnectionError(Cause.PROTOCOL_ERROR, "the claim has no store ID")
     return handshake

@@ -103,6 +103,8 @@ class PeerTransport:
         self.on_fatal: Callable[[FatalError], None] = lambda _: None
         # Called with each valid incoming handshake, before it is accepted or rejected.
         self.on_handshake: Callable[[Handshake], None] = lambda _: None
+        # Called instead if the handshake is meant for another member of this cluster.
+        self.on_misaddressed: Callable[[Handshake], None] = lambda _: None
         # Returns the report for an empty store's claim, or raises PeerConnectionError.
         self.on_claim: Callable[[Handshake], Report] = lambda claim: Report(claim.to, False)
         self._admission = Admission(checks)

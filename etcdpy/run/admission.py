@@ -37,7 +37,8 @@ _WAITING: Final = "the data directory is new, and too few other members have adm
 _CONTESTED: Final = (
     "it founded a new cluster in an empty data directory, but members of an earlier cluster know"
     " its ID from another directory; to return to that cluster, correct --data-dir or replace this"
-    " member; to keep the new cluster, restart once with --force-new-cluster"
+    " member (with --auto-repair, remove its data directory); to keep the new cluster, restart once"
+    " with --force-new-cluster"
 )
 
 
@@ -65,6 +66,8 @@ class Admitter:
         self._suspend = suspend
         self._member_id = start.member_id
         self._data_dir = start.data_dir
+        # A member that repairs itself listens before it creates the store.
+        self._has_listened = config.repairs_itself and start.is_new
         self._founders = read_founders(start.storage, start.bindings)
         self._bindings = replica.transport.bindings
         # Where to send claims, as an ordered set.
@@ -77,6 +80,7 @@ class Admitter:
         self._logged: set[tuple[str, Cause]] = set()
         self._saving: asyncio.Task[None] | None = None
         replica.transport.on_handshake = self._on_handshake
+        replica.transport.on_misaddressed = self._on_misaddressed
         replica.transport.on_claim = self._on_claim
 
     @property
@@ -101,8 +105,7 @@ class Admitter:
             return
         is_sole_founder = len(self._founders) == 1
         if is_sole_founder:
-            # A member that repairs itself has listened before it created the store.
-            if not self._config.repairs_itself and (listen_s := listening_s(self._config)):
+            if not self._has_listened and (listen_s := listening_s(self._config)):
                 await self._wait_for_news(listen_s)
         else:
             reason, probes.waiting_reason = probes.waiting_reason, _WAITING
@@ -205,6 +208,16 @@ class Admitter:
         if claim.sender not in self._reports:  # it has just started, and can report too
             self._has_news.set()
         return admission.respond_to_claim(claim, self._view(), self._bindings)
+
+    def _on_misaddressed(self, handshake: Handshake) -> None:
+        """Recognize the former peers of a sole founder that has been replaced before.
+
+        They have its cluster ID, which comes from its flags, but know it by a later member ID.
+        """
+        view = self._view()
+        has_had_peers = view.may_be_stale or self._bindings.records.stores
+        if len(view.members) == 1 and not has_had_peers and handshake.sender != self._member_id:
+            self._on_handshake(handshake)
 
     def _on_handshake(self, handshake: Handshake) -> None:
         is_waiting = self._bindings.records.standing is Standing.WAITING

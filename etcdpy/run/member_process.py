@@ -6,12 +6,14 @@ Signals keep their default action until the member is ready. In proxy mode, `v2_
 Source: spec/v2/cluster.md sections 1, 6 and 11; spec/v2/config.md section 5.
 """
 
+import asyncio
 import logging
 import signal
 import time
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from etcdpy.base.collector import tune_gc
 from etcdpy.base.errors import FatalError, RemovedError
@@ -22,6 +24,7 @@ from etcdpy.base.system import (
     client_descriptors,
     exit_by_signal,
     log_signal,
+    release_signals,
     run_on_loop,
 )
 from etcdpy.base.tasks import spawn
@@ -51,7 +54,7 @@ from etcdpy.startup.discovery_errors import DiscoveryError, Failure
 from etcdpy.startup.file_permissions import explaining_denied_access
 from etcdpy.startup.member_or_proxy import should_run_as_proxy
 from etcdpy.startup.tls_setup import MemberTls
-from etcdpy.store.datadir import DataDir, DataDirInUseError
+from etcdpy.store.datadir import DataDir, DataDirInUseError, lock_directory
 from etcdpy.store.layout import Layout
 
 if TYPE_CHECKING:
@@ -65,6 +68,10 @@ server_log = logging.getLogger("etcdpy.etcdserver")
 #: How often to retry a locked data directory, and how long to wait before logging a warning.
 LOCK_RETRY_INTERVAL_S = 0.2
 LOCK_WARN_S = 10.0
+
+_T = TypeVar("_T")
+#: Holds the future of the first signal, once the member is ready and handles signals.
+_Caught = list[asyncio.Future[signal.Signals]]
 
 
 def run(config: Config) -> int:
@@ -130,7 +137,7 @@ async def _serve(process: _Process, data_dir: DataDir) -> signal.Signals | None:
     Raises: FatalError if the member failed.
     """
     start = await recover(process.config, data_dir, process.listeners, process.tls)
-    return await _run(_make_member(process, start), process.listeners)
+    return await _run(_make_member(process, start), process.listeners, [])
 
 
 async def _serve_with_repairs(
@@ -140,22 +147,26 @@ async def _serve_with_repairs(
     from etcdpy.run import repair  # noqa: PLC0415 - optional
 
     config, listeners, tls, files, *_ = process
-    directory = repair.Directory(files, partial(_lock_data_dir, process), DataDir.close)
+    opening, locking = partial(_lock_data_dir, process), partial(_holding_lock, process)
+    directory = repair.Directory(files, opening, DataDir.close, locking)
     try:
         start = await repair.load(config, directory, listeners, tls, need)
-    except RemovedError as error:
-        server_log.error("%s; to add this machine again, remove its data directory", error)
+    except RemovedError:
         return None
     member = _make_member(process, start)
-    find_need = partial(repair.find_need, config, files, start=start)
+    caught: _Caught = []
     try:
-        received = await _run(member, listeners)
+        if received := await _run(member, listeners, caught):
+            return received
+        need = repair.find_need_of(config, files, start, member, None)
     except FatalError as error:
-        if need := find_need(error, peer_urls=member.admitter.peer_urls):
-            return need
-        raise
-    removal = RemovedError(f"member {member.member_id:x} was removed")
-    return received or find_need(removal, peer_urls=member.admitter.peer_urls)
+        if (need := repair.find_need_of(config, files, start, member, error)) is None:
+            raise
+    if caught and caught[0].done():  # while the member was stopping
+        return caught[0].result()
+    if caught:
+        release_signals()
+    return need
 
 
 def _make_member(process: _Process, start: InitialState) -> Member:
@@ -165,26 +176,29 @@ def _make_member(process: _Process, start: InitialState) -> Member:
     )
 
 
-async def _run(member: Member, listeners: Listeners) -> signal.Signals | None:
+async def _run(member: Member, listeners: Listeners, caught: _Caught) -> signal.Signals | None:
     trimmer = HeapTrimmer(find_malloc_trim())
     member.replica.keys_sweeper.on_freed = trimmer.note_freed
     try:
-        return await _run_until_stopped(member, listeners)
+        return await _run_until_stopped(member, listeners, caught)
     finally:
         await trimmer.stop()
         await member.stop()
 
 
-async def _run_until_stopped(member: Member, listeners: Listeners) -> signal.Signals | None:
+async def _run_until_stopped(
+    member: Member, listeners: Listeners, caught: _Caught
+) -> signal.Signals | None:
     """Serve until a signal arrives, the member fails, or it is removed from the cluster."""
     if not await start_serving(member, listeners):
         return None
     notify_systemd()
     preload.start()
     stop_signal = catch_signals()
+    caught.append(stop_signal)
     advice = spawn(recommend_compiled_build(), "build advice")
     try:
-        if await wait_unless_removed(member, stop_signal):
+        if await wait_unless_removed(member, asyncio.shield(stop_signal)):
             return None
     finally:
         advice.cancel()
@@ -194,19 +208,34 @@ async def _run_until_stopped(member: Member, listeners: Listeners) -> signal.Sig
 
 
 def _lock_data_dir(process: _Process) -> DataDir:
-    """Open the data directory. As in etcd, wait while another process holds its lock."""
+    """Open the data directory, which the process's stack closes."""
     check_directories(process.config)
+    data_dir = _wait_for_lock(partial(open_data_dir, process.config, process.files))
+    process.stack.callback(data_dir.close)
+    return data_dir
+
+
+@contextmanager
+def _holding_lock(process: _Process) -> Iterator[None]:
+    config, files = process.config, process.files
+    files.reserves.locate(Layout(config.data_dir, config.wal_dir))
+    lock = _wait_for_lock(partial(lock_directory, files, config.data_dir))
+    try:
+        yield
+    finally:
+        files.close(lock)
+
+
+def _wait_for_lock(attempt: Callable[[], _T]) -> _T:
+    """As in etcd, wait while another process holds the data directory's lock."""
     began_s = time.monotonic()
     has_warned = False
     while True:
         try:
-            data_dir = open_data_dir(process.config, process.files)
+            return attempt()
         except DataDirInUseError as error:
             if not has_warned and time.monotonic() - began_s > LOCK_WARN_S:
                 has_warned = True
                 server_log.warning("%s", error)
                 server_log.warning("waiting for it to exit before starting...")
             time.sleep(LOCK_RETRY_INTERVAL_S)
-        else:
-            process.stack.callback(data_dir.close)
-            return data_dir

@@ -210,9 +210,15 @@ async def wait_unless_removed(member: Member, event: "asyncio.Future[Any]") -> b
         raise member.failed.result()
     if not member.removed.done():
         return False
+    if not member.healer.is_enabled:  # otherwise it may return, which `repair` finds out
+        log_removal()
+    return True
+
+
+def log_removal() -> None:
+    """Log etcd's lines for a member that must not return."""
     server_log.error("the member has been permanently removed from the cluster")
     server_log.info("the data-dir used by this member must be removed.")
-    return True
 
 
 def log_settings(config: Config) -> None:

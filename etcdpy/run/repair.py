@@ -4,10 +4,11 @@ Damaged files are set aside only after the cluster has accepted the replacement,
 cluster has no quorum changes nothing.
 """
 
+import asyncio
 import logging
 from collections.abc import Callable
-from contextlib import suppress
-from os.path import normpath
+from contextlib import AbstractContextManager, suppress
+from os.path import join, normpath
 from typing import NamedTuple
 
 from etcdpy.base.errors import (
@@ -19,24 +20,26 @@ from etcdpy.base.errors import (
     RemovedError,
     RolledBackError,
 )
+from etcdpy.base.loops import running_loop
 from etcdpy.healing.join_client import Credentials
-from etcdpy.healing.join_loop import JoinLoop
+from etcdpy.healing.join_loop import RETRY_MAX_S, JoinLoop
 from etcdpy.healing.join_protocol import STORE_ID_BYTES, JoinRequest, JoinResponse, Loss, Verdict
 from etcdpy.healing.joiner import Joiner
-from etcdpy.healing.waiting_server import serving
+from etcdpy.healing.waiting_server import Waiting, serving
 from etcdpy.peers.client import PeerClient
 from etcdpy.run import admission
-from etcdpy.run.member_startup import recover
+from etcdpy.run.member import Member
+from etcdpy.run.member_startup import log_removal, recover
 from etcdpy.run.servers import Listeners
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import InitialState
 from etcdpy.startup.initial_cluster import Placement
 from etcdpy.startup.tls_setup import MemberTls
 from etcdpy.store import set_aside
-from etcdpy.store.damage import DamagedStoreError
-from etcdpy.store.datadir import DataDir, lock_directory
-from etcdpy.store.files import Files
-from etcdpy.store.layout import Layout, has_store
+from etcdpy.store.damage import DamagedStoreError, describe_remedy
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.files import ROOM_BYTES_MIN, Files
+from etcdpy.store.layout import MEMBER_NAME, Layout, has_store
 from etcdpy.store.peer_records import Standing
 from etcdpy.store.withdrawal_file import find_withdrawal, has_conflict
 from etcdpy.tree.members import list_members, removals
@@ -51,6 +54,11 @@ _LOSSES: dict[type[Exception], Loss] = {
     InterruptedFoundingError: Loss.NEW,
     RemovedError: Loss.REMOVED,
 }
+_CONFLICT = (
+    "this member was removed while its log conflicted with the leader's; it may hold the only copy"
+    " of acknowledged writes, so stop it, save its data with 'etcdpy salvage', and only then remove"
+    " its data directory"
+)
 
 
 class Need(NamedTuple):
@@ -60,6 +68,8 @@ class Need(NamedTuple):
     former_id: int = 0
     cluster_id: int = 0
     peer_urls: tuple[str, ...] = ()
+    committed: tuple[int, int, int] = (0, 0, 0)  # as in `JoinRequest`
+    obstacle: str = ""  # why it must wait for an operator instead
 
 
 class Directory(NamedTuple):
@@ -68,6 +78,25 @@ class Directory(NamedTuple):
     files: Files
     open: Callable[[], DataDir]  # locks it
     close: Callable[[DataDir], None]  # may be called twice
+    lock: Callable[[], AbstractContextManager[object]]  # even if it is too damaged to open
+
+
+def find_need_of(
+    config: Config, files: Files, start: InitialState, member: Member, error: FatalError | None
+) -> Need | None:
+    """Return the repair for a member that has failed or, without `error`, has been removed."""
+    if error is not None:
+        return find_need(config, files, error, start, member.admitter.peer_urls)
+    if config.force_new_cluster or removals(start.tree).get(start.member_id) == "":
+        log_removal()
+        return None
+    if has_conflict(files, config.data_dir):
+        return Need(Loss.REMOVED, obstacle=_CONFLICT)
+    removal = RemovedError(f"member {start.member_id:x} was removed")
+    need = find_need(config, files, removal, start, member.admitter.peer_urls)
+    if need is None or need.loss is not Loss.REMOVED:
+        return need
+    return need._replace(committed=member.replica.driver.status.last_committed())
 
 
 def find_need(
@@ -87,7 +116,7 @@ def find_need(
         return None
     if start is not None and removals(start.tree).get(start.member_id) == "":
         return None
-    log.error("auto-repair: this member must join its cluster again: %s", error)
+    log.error("auto-repair: this member must join its cluster again: %s", _cause(config, error))
     if start is None:
         return Need(loss)
     known = (*list_members(start.tree), *start.remotes)
@@ -99,6 +128,16 @@ def find_need(
     return Need(Loss.EMPTY, former_id, 0, peer_urls)
 
 
+def _cause(config: Config, error: Exception) -> str:
+    """Return an error's message without its manual remedy, which would interfere with a repair."""
+    if isinstance(error, (AlreadyBootstrappedError, RejectedStoreError)):
+        return "its data directory is new, but its member ID has run before"
+    if isinstance(error, DamagedStoreError):
+        cause = str(error).removesuffix(f"; {describe_remedy(*layout_of(config))}")
+        return f"{cause}; if no quorum is left to replace it, stop it and run 'etcdpy salvage'"
+    return str(error).partition("; ")[0]
+
+
 async def load(
     config: Config,
     directory: Directory,
@@ -108,7 +147,8 @@ async def load(
 ) -> InitialState:
     """Return the state of a usable store. `need` is why the existing one must not be used.
 
-    Raises: RemovedError if an operator has removed the member; ConfigError; FatalError.
+    Raises: RemovedError, which is logged, if an operator has removed the member; ConfigError;
+        FatalError.
     """
     files, layout = directory.files, layout_of(config)
     while True:
@@ -120,19 +160,22 @@ async def load(
                 directory.close(data_dir)
                 need = Need(Loss.EMPTY if set_aside.has_set_aside(files, layout) else Loss.NEW)
             if need is not None:
-                placement = await _join(config, files, listeners, tls, need)
+                placement = await _join(config, directory, listeners, tls, need)
                 data_dir = directory.open()
             assert data_dir is not None
             start = await recover(config, data_dir, listeners, tls, placement)
             _check_not_rolled_back(config, start)
+        except RemovedError:
+            if need is None or need.cluster_id or not need.former_id:
+                log_removal()
+                raise
+            need = need._replace(former_id=0)  # no store of this machine has had that ID
         except (ConfigError, FatalError) as error:
             if start is not None:
                 start.storage.close()
             if data_dir is not None:
                 directory.close(data_dir)
-            need = (
-                None if isinstance(error, RemovedError) else find_need(config, files, error, start)
-            )
+            need = find_need(config, files, error, start)
             if need is None:
                 raise
         else:
@@ -151,13 +194,16 @@ def layout_of(config: Config) -> Layout:
 
 
 async def _join(
-    config: Config, files: Files, listeners: Listeners, tls: MemberTls, need: Need
+    config: Config, directory: Directory, listeners: Listeners, tls: MemberTls, need: Need
 ) -> Placement | None:
     """Wait for a place in a cluster, and leave the directory fresh. None means to use the flags."""
+    files, layout, listed = directory.files, layout_of(config), _listed(config)
+    # An initial member is registered under its listed URLs, which may be spelled differently.
+    spellings = () if config.join else listed.get(config.name, ())
     request = JoinRequest(
         files.random_bytes(STORE_ID_BYTES),
         config.name,
-        config.initial_advertise_peer_urls,
+        tuple(sorted({*config.initial_advertise_peer_urls, *spellings})),
         config.advertise_client_urls,
         config.max_feature_level,
         need.loss,
@@ -165,15 +211,15 @@ async def _join(
         need.cluster_id,
         config.cluster_size,
         config.join,
+        committed=need.committed,
     )
     joiner = Joiner(request, config.initial_cluster_token)
     joiner.learn(need.peer_urls)
-    with suppress(ConfigError):  # a member that has had data ignores an invalid flag
-        joiner.learn(url for urls in config.initial_cluster_urls().values() for url in urls)
-    layout = layout_of(config)
-    lock = lock_directory(files, layout.path)
-    try:
-        decision = await _ask(config, joiner, listeners, tls)
+    joiner.learn(url for urls in listed.values() for url in urls)
+    with directory.lock():
+        if need.obstacle:
+            await _wait_for_operator(need.obstacle, listeners, tls)
+        decision = await _ask(config, files, joiner, listeners, tls)
         if decision is None:
             return None
         if decision.verdict is Verdict.REJECTED:
@@ -182,8 +228,6 @@ async def _join(
         if has_files and need.loss is not Loss.NEW:
             place = set_aside.set_aside(files, layout)
             log.warning("auto-repair: keeping the old data in %s until it is not needed", place)
-    finally:
-        files.close(lock)
     is_founder = decision.verdict is Verdict.FOUND
     return Placement(
         request.store_id,
@@ -195,12 +239,40 @@ async def _join(
 
 
 async def _ask(
-    config: Config, joiner: Joiner, listeners: Listeners, tls: MemberTls
+    config: Config, files: Files, joiner: Joiner, listeners: Listeners, tls: MemberTls
 ) -> JoinResponse | None:
     # Admission protects a member that has other initial members.
     listen_s = admission.listening_s(config) if config.join or not joiner.urls else 0.0
+    is_sole = not config.join and [*_listed(config)] == [config.name]
     async with PeerClient(tls.dialing) as client:
-        loop = JoinLoop(joiner, client, Credentials.of(config))
+        loop = JoinLoop(joiner, client, Credentials.of(config), is_sole=is_sole)
         clients = [*listeners.clients, *listeners.metrics]
         async with serving(loop.waiting, clients, listeners.peers, tls):
+            # Otherwise each restart would be given a new member ID, and fail to store it.
+            while path := _find_full_disk(files, layout_of(config)):
+                loop.explain(f"the disk of {path} is full; free some space")
+                await asyncio.sleep(RETRY_MAX_S)
             return await loop.run(listen_s)
+
+
+async def _wait_for_operator(reason: str, listeners: Listeners, tls: MemberTls) -> None:
+    """Serve only probes, until the process or the embedded member is stopped."""
+    log.error("%s", reason)
+    clients = [*listeners.clients, *listeners.metrics]
+    async with serving(Waiting(reason, lambda _: None), clients, listeners.peers, tls):
+        await running_loop().create_future()
+
+
+def _listed(config: Config) -> dict[str, tuple[str, ...]]:
+    with suppress(ConfigError):  # a member that has had data ignores an invalid flag
+        return config.initial_cluster_urls()
+    return {}
+
+
+def _find_full_disk(files: Files, layout: Layout) -> str:
+    """Return a directory that has no room for a new store, or ""."""
+    for path in filter(None, (join(layout.path, MEMBER_NAME), layout.wal_dir, layout.path)):
+        with suppress(OSError):  # it may not exist yet
+            if files.available_bytes(path) < ROOM_BYTES_MIN:
+                return path
+    return ""

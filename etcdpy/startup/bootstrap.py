@@ -148,7 +148,10 @@ async def _bootstrap(
         plan = await discover(config, plan)
     others = _other_peer_urls(config.name, plan.initial_members)
     if others and await joining.is_bootstrapped(plan.local_id, others, tls):
-        raise AlreadyBootstrappedError(f"member {plan.local_id:x} has already been bootstrapped")
+        raise AlreadyBootstrappedError(
+            f"member {plan.local_id:x} has already been bootstrapped; if its data is lost, remove"
+            " it from the cluster and add it again, or run all members with --auto-repair"
+        )
     if config.discovery:
         plan = await discover(config, plan)
     data_dir.plan_creation(is_alone=len(plan.initial_members) == 1)

@@ -31,6 +31,7 @@ from etcdpy.store.peer_records import PEERS_NAME
 
 SET_ASIDE_NAME: Final = "set-aside"
 _MARKER_NAME: Final = "unfinished"
+_KEEP_NAME: Final = "keep"
 _MEMBER_FILE: Final = re.compile(
     "|".join(re.escape(basename(name)) for name in (STORE_NAME, PEERS_NAME, WITHDRAWAL_NAME))
 )
@@ -65,8 +66,11 @@ def set_aside(files: Files, layout: Layout) -> str:
         write_whole(files, join(root, _MARKER_NAME), b"")
         for source, name, pattern in _parts(layout):
             if moved := [one for one in _list(files, source) if pattern.fullmatch(one)]:
-                is_near = files.can_move(join(source, "."), target)
-                directory = join(target, name) if is_near else join(source, SET_ASIDE_NAME, number)
+                directory = join(target, name)
+                # A log that was copied to --wal-dir has left files with the same names behind.
+                is_taken = not {*moved}.isdisjoint(_list(files, directory))
+                if is_taken or not files.can_move(join(source, "."), target):
+                    directory = join(source, SET_ASIDE_NAME, number)
                 make_dirs(files, directory)
                 for one in moved:
                     files.rename(join(source, one), join(directory, one))
@@ -80,6 +84,22 @@ def set_aside(files: Files, layout: Layout) -> str:
         files.unlink(join(root, _MARKER_NAME))
         files.fsync_dir(root)
     return target
+
+
+def keep_set_aside(files: Files, layout: Layout) -> None:
+    """Exempt the stores that were set aside, if there are any, from automatic deletion.
+
+    Call it when an operator starts a new cluster here. They may have writes that it lacks.
+    """
+    with fatal_on_os_error("write", root_of(layout)):
+        if (found := _list(files, root_of(layout))) and _KEEP_NAME not in found:
+            write_whole(files, join(root_of(layout), _KEEP_NAME), b"")
+
+
+def is_kept(files: Files, layout: Layout) -> bool:
+    """Return whether `keep_set_aside` has left the deletion to the operator."""
+    with fatal_on_os_error("read", root_of(layout)):
+        return _KEEP_NAME in _list(files, root_of(layout))
 
 
 def delete_set_aside(files: Files, layout: Layout) -> None:

@@ -123,6 +123,17 @@ def damage_log(member: ClusterMember) -> None:
     path.write_bytes(data)
 
 
+def check_replaced(cluster: HealingCluster, member: ClusterMember, keys: list[str] = KEYS) -> None:
+    """Wait until `member` votes under another ID, with all data and without its old files."""
+    cluster.wait_for_voters(cluster.members, but=member.id)
+    assert keys_of(member) == keys
+    set_aside = member.data_dir / "member" / "set-aside"
+    wait_until(lambda: not set_aside.exists(), DEADLINE_S, "the old data is deleted")
+    assert "Traceback" not in cluster.log_tail()
+    for manual_remedy in ("must be removed", "add it again"):
+        assert manual_remedy not in member.log_text()
+
+
 def wait_for_reason(member: ClusterMember, reason: str) -> None:
     """Wait until a member says why it is not ready, and check that it counts as alive."""
 

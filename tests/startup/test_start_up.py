@@ -145,7 +145,7 @@ def test_a_founder_that_the_others_know_as_started_does_not_found_again(tmp_path
     peer = FakePeer([row(SELF_ID, SELF_URL, name="default", client_url="http://localhost:2379")])
     with pytest.raises(ConfigError) as refused:
         Start(tmp_path, peer, initial_cluster=TWO)
-    assert str(refused.value) == "member 8e9e05c52164694d has already been bootstrapped"
+    assert str(refused.value).startswith("member 8e9e05c52164694d has already been bootstrapped;")
     assert files_in(tmp_path) == ["LOCK"]
 
 
