@@ -2,12 +2,13 @@
 
 Raft knows only a member's ID. The change's context carries the peer URLs and a token. The token is
 a request ID that lets the proposer recognize its own change. An automatic change has further
-fields: a `_Joiner`, or the reason for a removal. Whether a change takes effect depends
-only on the tree, so every member reaches the same result.
+fields: a `_Joiner` or the reason for a removal, and a digest of the member list that it was decided
+on. Whether a change takes effect depends only on the tree, so every member reaches the same result.
 
 Source: spec/v2/members.md sections 1 and 3.2.
 """
 
+import hashlib
 import logging
 from collections.abc import Sequence
 from typing import Any, NamedTuple
@@ -39,6 +40,16 @@ def change_to_join(member: Member, store_id: bytes) -> ConfChange:
     return ConfChange(
         ConfChangeKind.ADD_LEARNER, member.id, _context(member.peer_urls, b"", *joiner)
     )
+
+
+def decided_on(change: ConfChange, term: int, listed: Sequence[Member]) -> ConfChange:
+    """Return `change`, valid only under the leader of `term` and while the members are `listed`.
+
+    Raft queues a change behind any other, such as an operator's that the leader has not seen yet.
+    """
+    peer_urls, token, others = _fields(change)
+    context = _context(peer_urls, token, *others, {"members": _digest(listed)})
+    return change._replace(context=context, term=term)
 
 
 def with_token(change: ConfChange, token: bytes) -> ConfChange:
@@ -124,6 +135,8 @@ def apply_silently(tree: Tree, change: ConfChange) -> MembershipFailure | None:
     """Like `apply_change`, but without a log line."""
     # The members' nodes in the v2 tree have no TTL, so the time does not matter.
     now_ns = 0
+    if _is_outdated(tree, change):
+        return MembershipFailure.OUTDATED
     if change.kind == ConfChangeKind.REMOVE:
         return members.remove_member(tree, change.member_id, now_ns, _find_reason(change))
     if joiner := _find_joiner(change):
@@ -137,6 +150,17 @@ def apply_silently(tree: Tree, change: ConfChange) -> MembershipFailure | None:
     if not is_learner and _is_learner(tree, change.member_id):
         return members.promote_member(tree, change.member_id, now_ns)
     return members.add_member(tree, member, now_ns)
+
+
+def _is_outdated(tree: Tree, change: ConfChange) -> bool:
+    conditions = [one for one in _fields(change)[2] if type(one) is dict and "members" in one]
+    return any(one["members"] != _digest(members.list_members(tree)) for one in conditions)
+
+
+def _digest(listed: Sequence[Member]) -> bytes:
+    """Cover what configuration changes can alter."""
+    rows = sorted((member.id, member.is_learner, member.peer_urls) for member in listed)
+    return hashlib.sha256(msgpack.packb(rows)).digest()[:16]
 
 
 def _is_learner(tree: Tree, member_id: int) -> bool:

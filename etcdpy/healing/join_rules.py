@@ -9,7 +9,8 @@ nothing, and a joiner that restarts with another store is replaced again.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from etcdpy.clustering.conf_changes import change_to_join
+from etcdpy.base.strconv import UINT64_MAX
+from etcdpy.clustering.conf_changes import change_to_join, peer_urls_of
 from etcdpy.clustering.journal import Action
 from etcdpy.healing.join_protocol import UNTRUSTED, JoinRequest, JoinResponse, Loss, Verdict
 from etcdpy.healing.planner import Decision, Planner, View, describe, find_level_obstacle
@@ -39,21 +40,26 @@ def respond(
 ) -> JoinResponse | Decision:
     """Return the response, or a change that the leader must confirm and commit first.
 
-    To confirm a change, dial its peer URLs and check that the joiner there has the same store ID.
+    To confirm a change, dial its peer URLs, check `is_joiner`, respond again, and check
+    `is_confirmed`.
     `founders` are the initial members, as long as this member's cluster has had no election.
     """
     members = tuple(founders or view.members)
 
     def response(verdict: Verdict, reason: str = "", member_id: int = 0) -> JoinResponse:
-        # The feature level holds for the leader too, which cannot respond if it is older.
-        is_final = view.leader_id == view.own_id or bool(find_level_obstacle(view))
-        return JoinResponse(verdict, reason, is_final, member_id, view.cluster_id, members)
+        # The feature level holds for the leader too, which cannot respond if it is older. A member
+        # that has applied nothing yet does not know the level.
+        is_older = bool(view.members and find_level_obstacle(view))
+        is_final = view.leader_id == view.own_id or is_older
+        cluster_id = 0 if founders else view.cluster_id  # an ID proves that the cluster has run
+        return JoinResponse(verdict, reason, is_final, member_id, cluster_id, members)
 
     if request.cluster_id not in (0, view.cluster_id):
         reason = f"the peer belongs to cluster {view.cluster_id:x}, not {request.cluster_id:x}"
         return JoinResponse(Verdict.WAIT, reason)
-    if view.removals.get(request.former_id) == "":
-        return response(Verdict.REJECTED, f"an operator has removed member {request.former_id:x}")
+    for member_id in (request.former_id, _new_id(request, view)):
+        if view.removals.get(member_id) == "":
+            return response(Verdict.REJECTED, f"an operator has removed member {member_id:x}")
     for member in view.members:
         if member.is_managed and view.stores[member.id] == request.store_id:
             return response(Verdict.ACCEPTED, member_id=member.id)
@@ -70,6 +76,20 @@ def respond(
         else _replace(request, old, view, consent, planner.limits_repairs)
     )
     return outcome if isinstance(outcome, Decision) else response(Verdict.WAIT, outcome)
+
+
+def is_joiner(request: JoinRequest, found: JoinResponse) -> bool:
+    """Return whether the process that has sent `found` is the one that made `request`."""
+    return found.request is not None and found.request.store_id == request.store_id
+
+
+def is_confirmed(dialled: Decision, current: Decision) -> bool:
+    """Return whether dialling for an earlier decision has confirmed the `current` one too.
+
+    Otherwise a slow dial could make a joiner that has died replace the one that came after it.
+    """
+    one, other = dialled.change, current.change
+    return (one.replaces, peer_urls_of(one)) == (other.replaces, peer_urls_of(other))
 
 
 def _is_unclaimed(member: Member, request: JoinRequest, view: View) -> bool:
@@ -114,39 +134,52 @@ def _add(request: JoinRequest, view: View, consent: Consent) -> Decision | str:
         return "the cluster has no size yet"
     if len(view.members) >= MEMBERS_MAX:
         return f"the cluster already has {MEMBERS_MAX} members and standbys"
-    new = _learner(request, request.peer_urls)
-    change = change_to_join(new, request.store_id)._replace(term=view.term)
-    return Decision(Action.ADD, change, f"added {describe(new)} as a learner")
+    new = _learner(request, view, request.peer_urls)
+    change = change_to_join(new, request.store_id)
+    return view.decide(Action.ADD, change, f"added {describe(new)} as a learner")
 
 
 def _replace(
-    request: JoinRequest, old: Member, view: View, consent: Consent, limits_repairs: bool
+    request: JoinRequest, old: Member, view: View, consent: Consent, is_limited: bool
 ) -> Decision | str:
     if not consent.may_replace:
         return "the leader runs without --auto-repair"
     if old.id in view.connected:
         return f"{describe(old)} has this peer URL and is still connected"
+    if any(one.id == request.former_id != old.id for one in view.members):
+        return (
+            f"{describe(old)} has this peer URL, but the data directory belongs to member"
+            f" {request.former_id:x}; correct the URL, or remove one of the two members"
+        )
     if old.is_learner and not old.is_managed:
         # The tool that added it decides about its promotion, and knows it by its ID.
         return f"{describe(old)} is a learner that was added by hand; remove it and add it again"
     repairs = tuple(at_s for at_s in old.repairs if abs(view.unix_s - at_s) < REPAIRS_PERIOD_S)
     # A learner that has stored nothing stands for a repair that was interrupted and is counted.
     if not old.is_learner or view.match.get(old.id, 0):
-        if limits_repairs and len(repairs) >= REPAIRS_MAX:
+        if is_limited and len(repairs) >= REPAIRS_MAX:
             return (
                 f"{describe(old)} has been repaired {REPAIRS_MAX} times within a day; check its"
                 " disk, then replace it with 'etcdctl member remove'"
             )
-        repairs += (view.unix_s,)
-    new = _learner(request, old.peer_urls, repairs)
-    change = change_to_join(new, request.store_id)._replace(replaces=old.id, term=view.term)
+        repairs = (*repairs, view.unix_s)[-REPAIRS_MAX:]
+    new = _learner(request, view, old.peer_urls, repairs)
+    change = change_to_join(new, request.store_id)._replace(replaces=old.id)
     loss = Loss.EMPTY if request.loss is Loss.NEW else request.loss
     detail = f"replaced {describe(old)} by learner {new.id:x}, because its store is {loss}"
-    return Decision(Action.REPLACE, change, detail)
+    return view.decide(Action.REPLACE, change, detail)
 
 
 def _learner(
-    request: JoinRequest, peer_urls: tuple[str, ...], repairs: tuple[int, ...] = ()
+    request: JoinRequest, view: View, peer_urls: tuple[str, ...], repairs: tuple[int, ...] = ()
 ) -> Member:
-    member_id = int.from_bytes(request.store_id[:8], "big") or 1
+    member_id = _new_id(request, view)
     return Member(member_id, peer_urls, request.name, request.client_urls, True, True, repairs)
+
+
+def _new_id(request: JoinRequest, view: View) -> int:
+    """Return the joiner's member ID. It may have lost an earlier one before it learned of it."""
+    member_id = int.from_bytes(request.store_id[:8], "big") or 1
+    while view.removals.get(member_id):
+        member_id = member_id % UINT64_MAX + 1
+    return member_id

@@ -3,10 +3,11 @@
 Any running cluster takes precedence over founding one, and silence proves nothing. With `--join`,
 a cluster is founded only if every address responds as a new joiner with the same flags and the same
 list of the others. Only the first of them decides, and tells the others once it is a member, so two
-lists that overlap cannot become two clusters.
+lists that overlap cannot become two clusters. They follow only while all founders respond, because
+the one that tells them may have missed everything that the cluster has done since.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
 from etcdpy.clustering.identity import derive_member_id
 from etcdpy.healing.join_protocol import URLS_MAX, JoinRequest, JoinResponse, Loss, Verdict
@@ -37,6 +38,15 @@ class Joiner:
                 self.urls[url] = None
         return len(self.urls) > count
 
+    def on_dial(self, urls: Collection[str], *, is_sole: bool) -> bool:
+        """Like `learn`, for the URLs of a member that has dialled this address.
+
+        `is_sole` means that the flags list only this member, so the other is a former peer.
+        """
+        if urls and is_sole:
+            self._rule_out_founding()
+        return self.learn(urls)
+
     def decide(self, responses: Responses, now_s: float) -> JoinResponse | None:
         """Return what to do after a round of requests. None means to bootstrap as without a repair.
 
@@ -48,6 +58,8 @@ class Joiner:
                 return chosen
         if waits := [one for one in found if one.verdict is Verdict.WAIT]:
             self.learn(url for one in waits for member in one.members for url in member.peer_urls)
+            if any(one.cluster_id for one in waits):
+                self._rule_out_founding()
             return max(waits, key=lambda one: one.is_final)
         joiners = {one.request.store_id: one.request for one in found if one.request is not None}
         for one in (self.request, *joiners.values()):
@@ -56,8 +68,23 @@ class Joiner:
                 return _wait(f"{reason} ({_summary(responses)})")
         if not self.request.seeds:
             return None
-        founding = next((one for one in found if one.verdict is Verdict.FOUND), None)
-        return founding or self._found(responses, list(joiners.values()), now_s)
+        if founding := next((one for one in found if one.verdict is Verdict.FOUND), None):
+            return self._follow(founding, responses)
+        return self._found(responses, list(joiners.values()), now_s)
+
+    def _rule_out_founding(self) -> None:
+        """Remember that a cluster exists, in case its members fall silent."""
+        if self.request.loss is Loss.NEW:
+            self.request = self.request._replace(loss=Loss.EMPTY)
+
+    def _follow(self, founding: JoinResponse, responses: Responses) -> JoinResponse:
+        """Return `founding` if no other founder can have been part of a running cluster."""
+        others = [one.peer_urls[0] for one in founding.members if one.id != founding.member_id]
+        self.learn(others)  # DNS may omit them
+        if any(isinstance(responses.get(url, ""), str) for url in others):
+            silent = {url: responses.get(url, "not asked yet") for url in others}
+            return _wait(f"founding a cluster needs all listed members ({_summary(silent)})")
+        return founding
 
     def _found(
         self, responses: Responses, joiners: list[JoinRequest], now_s: float

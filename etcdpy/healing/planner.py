@@ -1,8 +1,8 @@
 """Decides the leader's automatic membership changes. No I/O and no clock.
 
 There is one change at a time, and only after every connected voter has the previous one. Each
-change names the leader's term, so Raft drops it if another leader is elected first. A new leader
-restarts all timers.
+change names the leader's term and the member list, so it has no effect if another leader is elected
+or another change is made first. A new leader restarts all timers.
 
 The cluster never shrinks by itself: a silent voter is evicted only if a standby can take its place.
 Only *managed* learners, which `join_rules` has added, are promoted.
@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from etcdpy.base.levels import DISK_SAFETY
-from etcdpy.clustering.conf_changes import change_to_add, change_to_remove
+from etcdpy.clustering.conf_changes import change_to_add, change_to_remove, decided_on
 from etcdpy.clustering.journal import Action
 from etcdpy.consensus.messages import ConfChange
 from etcdpy.consensus.quorum import majority
@@ -26,7 +26,7 @@ PROMOTE_AFTER_S = 10
 LAG_S = 1
 #: How long a voter must be disconnected before a standby takes its place.
 EVICT_AFTER_S = 300
-#: How long a standby must be disconnected before it is removed. It would block upgrades otherwise.
+#: How long a spare learner must be disconnected before it is removed. It would block upgrades.
 EVICT_STANDBY_AFTER_S = 3600
 
 
@@ -53,6 +53,10 @@ class View(NamedTuple):
     def voters(self) -> list[Member]:
         """The voting members."""
         return [member for member in self.members if not member.is_learner]
+
+    def decide(self, action: Action, change: ConfChange, detail: str) -> "Decision":
+        """Return the decision for a change that must take effect only in this situation."""
+        return Decision(action, decided_on(change, self.term, self.members), detail)
 
 
 class Decision(NamedTuple):
@@ -120,18 +124,18 @@ class Planner:
             return None
         voters, learners = view.voters, _managed_learners(view)
         ready = [one for one in learners if self._kept_up_s(one, view) >= self.promote_after_s]
-        if not view.size or len(voters) < view.size:
-            # Whoever has waited longest comes first, so that the choice is stable.
-            best = max(ready, key=lambda one: self._kept_up_s(one, view), default=None)
+        if ready and (not view.size or len(voters) < view.size):
+            # The learner that has kept up longest comes first, so that the choice is stable.
+            best = max(ready, key=lambda one: self._kept_up_s(one, view))
             connected_count = sum(voter.id in view.connected for voter in voters)
-            if best is None or connected_count + 1 < majority(len(voters) + 1):
+            if connected_count + 1 < majority(len(voters) + 1):
                 return None
-            change = change_to_add(replace(best, is_learner=False))._replace(term=view.term)
-            return Decision(Action.PROMOTE, change, f"promoted {describe(best)} to a voter")
+            change = change_to_add(replace(best, is_learner=False))
+            return view.decide(Action.PROMOTE, change, f"promoted {describe(best)} to a voter")
         for voter in voters if ready and len(voters) == view.size else ():
             if self._silent_s(voter, view) >= EVICT_AFTER_S:
                 return self._evict(voter, view, f"standby {describe(ready[0])} can take over")
-        for standby in learners:
+        for standby in learners if 0 < view.size < len(voters) + len(learners) else ():
             if self._silent_s(standby, view) >= EVICT_STANDBY_AFTER_S:
                 return self._evict(standby, view, "it is only a standby")
         return None
@@ -151,7 +155,9 @@ class Planner:
             else:
                 due = f"will be promoted after keeping up for {self.promote_after_s:g} s"
                 waits[learner.id] = self.find_obstacle(view) or due
-        has_standby = is_full and any(one.id in self._keeps_up_since_s for one in learners)
+        has_standby = len(view.voters) == view.size and any(
+            one.id in self._keeps_up_since_s for one in learners
+        )
         for voter in view.voters:
             if voter.id in self._silent_since_s:
                 left_s = max(0, EVICT_AFTER_S - self._silent_s(voter, view))
@@ -168,11 +174,20 @@ class Planner:
         return -1 if since_s is None else view.now_s - since_s
 
     def _evict(self, member: Member, view: View, reason: str) -> Decision:
-        change = change_to_remove(member.id, reason=Removal.EVICTED)._replace(term=view.term)
+        change = change_to_remove(member.id, reason=Removal.EVICTED)
         silence = f"it has been silent for {self._silent_s(member, view):.0f} s"
-        return Decision(
+        return view.decide(
             Action.EVICT, change, f"evicted {describe(member)}: {silence}, and {reason}"
         )
+
+
+def may_delete_old_data(view: View) -> bool:
+    """Return whether the cluster has as many copies as before this member's repair.
+
+    The member must have applied all that was committed when it started.
+    """
+    is_voter = any(voter.id == view.own_id for voter in view.voters)
+    return is_voter or 0 < view.size <= len(view.voters)
 
 
 def find_level_obstacle(view: View) -> str:

@@ -63,6 +63,7 @@ class MembershipFailure(Enum):
     ID_NOT_FOUND = "membership: ID not found"
     PEER_URL_EXISTS = "membership: peerURL exists"
     NOT_A_LEARNER = "membership: can only promote a learner member"
+    OUTDATED = "membership: another change came first"  # only for automatic changes
 
 
 # Reading

@@ -2,6 +2,7 @@
 
 python -m tests.simulation --seeds 10000 --processes 2     seeds 0 to 9999
 python -m tests.simulation --time 600                      as many as fit ten minutes
+python -m tests.simulation --seeds 2000 --healing          only that short run of each seed
 python -m tests.simulation --seed 42 --trace               one seed, with all that happened
 python -m tests.simulation --seed 42 --shrink              the fewest actions that still fail
 """
@@ -36,13 +37,14 @@ def _parser() -> argparse.ArgumentParser:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--seed", type=int, help="run this seed alone")
     parser.add_argument("--trace", action="store_true", help="print all that happens in it")
-    for option, plan in SHORT_RUNS.items():
+    for option in SHORT_RUNS:
         parser.add_argument(
             f"--{option}",
-            dest="plan",
+            dest="only",
             action="store_const",
-            const=plan,
-            help="that short run of it",
+            const=option,
+            default="",
+            help="only that short run",
         )
     parser.add_argument("--shrink", action="store_true", help="find a part of it that fails")
     parser.add_argument("--seeds", type=int, default=0, help="how many seeds (200, or by --time)")
@@ -79,7 +81,7 @@ def _jobs(options: argparse.Namespace, seeds: int, began: float) -> Iterator[Job
     for seed in numbers:
         if options.time and time.perf_counter() - began > options.time:
             return
-        yield Job(seed, options.actions, options.members)
+        yield Job(seed, options.actions, options.members, options.only)
 
 
 def _command(job: Job) -> str:
@@ -88,7 +90,7 @@ def _command(job: Job) -> str:
         command += f" --actions {job.action_count}"
     if job.voter_count:
         command += f" --members {job.voter_count}"
-    return command
+    return f"{command} --{job.only}" if job.only else command
 
 
 def _progress(summaries: Sequence[Summary], failures: Sequence[Summary], seconds: float) -> str:
@@ -117,8 +119,8 @@ def _report(summaries: Sequence[Summary], failures: Sequence[Summary], seconds: 
 
 def _one(options: argparse.Namespace) -> int:
     plan = draw_plan(options.seed, options.actions, options.members)
-    if options.plan is not None:
-        plan = options.plan(options.seed)
+    if options.only:
+        plan = SHORT_RUNS[options.only](options.seed)
     print(plan.profile)
     began = time.perf_counter()
     result = run(plan, is_kept=options.trace)

@@ -11,13 +11,14 @@ from itertools import islice
 from multiprocessing import get_context
 from typing import NamedTuple
 
+from tests.simulation.healing.plans import self_healing
 from tests.simulation.lost_disks import lost_disks
 from tests.simulation.plan import draw_plan
 from tests.simulation.rollbacks import rolled_back_disks
 from tests.simulation.run import run
 
 #: Each seed also has these runs, whose faults would end a long run early. By command-line option.
-SHORT_RUNS = {"lost-disks": lost_disks, "rollbacks": rolled_back_disks}
+SHORT_RUNS = {"lost-disks": lost_disks, "rollbacks": rolled_back_disks, "healing": self_healing}
 
 
 class Job(NamedTuple):
@@ -26,6 +27,7 @@ class Job(NamedTuple):
     seed: int
     action_count: int
     voter_count: int
+    only: str = ""  # the one of `SHORT_RUNS` to run, if not all runs
 
 
 class Summary(NamedTuple):
@@ -43,10 +45,11 @@ def do(job: Job) -> Summary:
     """Run one seed.  Its garbage is collected at its end: a run makes little that is cyclic."""
     gc.disable()
     began = time.process_time()
-    result = run(draw_plan(*job))
+    seed, action_count, voter_count, only = job
+    result = run(SHORT_RUNS[only](seed) if only else draw_plan(seed, action_count, voter_count))
     violation = "" if result.violation is None else str(result.violation)
     steps, counts = result.steps, Counter(result.counts)
-    for option, plan in SHORT_RUNS.items():
+    for option, plan in () if only else SHORT_RUNS.items():
         short = run(plan(job.seed))
         steps += short.steps
         counts.update(short.counts)

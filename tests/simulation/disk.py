@@ -53,6 +53,17 @@ def restorers_of(data_dir: DataDir) -> Restorers:
     return {**RESTORERS, keys.NUMBER: bootstrap.restorers_of(data_dir)[keys.NUMBER]}
 
 
+def limits_of(profile: Profile) -> Limits:
+    """Return the sizes of a run's logs."""
+    return Limits(
+        profile.segment_bytes,
+        profile.ahead_bytes,
+        wals_max=2,
+        snapshots_max=2,
+        memory_bytes=profile.memory_bytes,
+    )
+
+
 def open_store(
     files: Files, member_id: int, founders: tuple[Member, ...], profile: Profile, knows: int
 ) -> InitialState:
@@ -60,13 +71,7 @@ def open_store(
 
     Raises: ConfigError or FatalError if the disk cannot be used.
     """
-    limits = Limits(
-        profile.segment_bytes,
-        profile.ahead_bytes,
-        wals_max=2,
-        snapshots_max=2,
-        memory_bytes=profile.memory_bytes,
-    )
+    limits = limits_of(profile)
     data_dir = DataDir.open(files, DATA_DIR)
     data_dir.limit_format(knows)
     if data_dir.is_fresh:

@@ -72,6 +72,13 @@ class Act(IntEnum):
     WRITE = 60  # a: slot; a write that no client waits for
     COPY_DISK = 61  # a: slot
     ROLL_BACK = 62  # a: slot, b: four times the downtime in ms, c: which copy
+    # Only in the plans of `healing`:
+    START = 70  # a: slot; the machine is turned on
+    LOSE = 71  # a: slot, b: downtime in ms, c: whether it is wiped, damaged, rolled back or dead
+    BACK_UP = 72  # a: slot; a copy of its disk, for a rollback
+    MOVE = 73  # a: slot, b: downtime in ms, c: whether its new address was another machine's
+    OPERATE = 74  # a: slot asked, b: which member or machine, c: which change
+    REPLAY = 75  # a: which earlier join request reaches the leader once more
 
 
 class Action(NamedTuple):
@@ -175,6 +182,16 @@ class EngineSizes(NamedTuple):
 _ENGINE_SIZES = EngineSizes()
 
 
+class Healing(NamedTuple):
+    """How a cluster that repairs itself is set up and treated."""
+
+    join: str  # "list" or "dns" for the value of --join; "" for --auto-repair alone
+    machine_count: int  # those beyond `Profile.voter_count` are spares
+    is_guarded: bool  # a disk is lost only while the cluster is whole
+    is_first_alone: bool  # the first machine's flags come to list only itself, as with kubeadm
+    kill_share: float  # of the repair steps, at which the member or the leader is killed
+
+
 @dataclass(frozen=True, slots=True)
 class Profile:
     """What is drawn once per run."""
@@ -209,6 +226,7 @@ class Profile:
     padding: Padding = NO_PADDING  # of the values of v3's ordinary writes
     level_max: int = LATEST  # the level of the release that restarted and new members run
     engine: EngineSizes = _ENGINE_SIZES
+    healing: Healing | None = None
 
 
 class Plan(NamedTuple):

@@ -18,6 +18,9 @@ from tests.simulation.acts import carry_out
 from tests.simulation.agreement import MACHINE_SAFETY
 from tests.simulation.ending import restart_and_restore
 from tests.simulation.engine.limits import replacements
+from tests.simulation.healing import ending as healing_ending
+from tests.simulation.healing import limits as healing_limits
+from tests.simulation.healing.world import HealingWorld
 from tests.simulation.host import Outcome
 from tests.simulation.linearizability import Undecided, check_indexes, check_key
 from tests.simulation.member import SimulatedMember
@@ -65,10 +68,13 @@ def run(plan: Plan, actions: Sequence[Action] | None = None, *, is_kept: bool = 
         world = None
         violation = None
         try:
-            world = (RollbackWorld if has_rollbacks(plan) else World)(plan, trace)
+            world = _world_class(plan)(plan, trace)
             carry_out(world, plan.actions if actions is None else actions)
             if isinstance(world, RollbackWorld):
                 world.finish()
+            elif isinstance(world, HealingWorld):
+                healing_ending.finish(world)
+                _check_histories(world)
             elif _recovers(world):
                 _judge(world)
                 restart_and_restore(world, [m for m in world.alive() if _is_member(world, m)])
@@ -83,14 +89,19 @@ def run(plan: Plan, actions: Sequence[Action] | None = None, *, is_kept: bool = 
             violation = Violation(NO_EXCEPTION, f"{type(error).__name__}: {error}")
             violation.__cause__ = error
         if world is not None:
-            for member in world.alive():
-                member.abandon_work()
+            world.abandon_work()
     gc.unfreeze()  # an entry that takes long has put this world out of the collector's sight
     if violation is not None:
         trace.add(f"violation {violation}")
     if world is None:
         return Result(plan, 0, trace, violation)
     return Result(plan, world.scheduler.steps, trace, violation, world.counts)
+
+
+def _world_class(plan: Plan) -> type[World]:
+    if plan.profile.healing is not None:
+        return HealingWorld
+    return RollbackWorld if has_rollbacks(plan) else World
 
 
 def _recovers(world: World) -> bool:
@@ -289,6 +300,7 @@ def tree_of(profile: Profile) -> Iterator[None]:
     history_count = profile.history_count
     smaller = (
         *replacements(profile.engine),
+        *(healing_limits.replacements() if profile.healing else ()),
         (vars(snapshot_file), "BLOCK_BYTES", profile.block_bytes),
         (vars(tree_history), "EVENTS_MAX", history_count),
         (vars(tree_snapshot), "EVENTS_MAX", history_count),

@@ -14,6 +14,7 @@ from tests.simulation.directed import busy_engine
 from tests.simulation.mutants.harness import MUTANTS, sabotaged
 from tests.simulation.mutants.hunt import (
     HUNT_ACTIONS,
+    TESTS,
     all_mutants,
     failing_history,
     failing_transcripts,
@@ -98,6 +99,14 @@ HISTORIES = 50
 def test_there_are_enough_mutants() -> None:
     assert sum(not mutant.is_of_keys for mutant in all_mutants()) >= 20
     assert sum(mutant.is_of_keys for mutant in all_mutants()) >= 20
+
+
+def test_each_edit_of_a_function_still_applies() -> None:
+    edits = [mutant for mutant in all_mutants() if mutant.tests]
+    for mutant in edits:
+        with sabotaged(mutant):
+            assert all((TESTS / path).exists() for path in mutant.tests)
+    assert len(edits) >= 50
 
 
 # These test the simulator, not the product, and take seconds each: most run only in `make soak`.

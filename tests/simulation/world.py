@@ -55,6 +55,8 @@ NO_FAULTS = LinkFaults(delay_min=100 * US, delay_max=300 * US)
 class World:
     """One run.  `carry_out` does the plan's actions, `heal` ends all faults."""
 
+    machine_class = Machine
+
     def __init__(self, plan: Plan, trace: Trace) -> None:
         self.plan = plan
         self.profile = plan.profile
@@ -85,7 +87,7 @@ class World:
 
     def _new_machine(self, slot: int) -> Machine:
         random = Random(f"{self.plan.seed}/machine/{slot}")
-        machine = Machine(slot, random, self._new_files(random))
+        machine = self.machine_class(slot, random, self._new_files(random))
         drift = self.profile.drift
         machine.tick = int(self.profile.tick * (1 + drift * (2 * random.random() - 1)))
         machine.knows = self.profile.level_max
@@ -564,6 +566,11 @@ class World:
         machine.member_id = 0
 
     # ---- the end
+
+    def abandon_work(self) -> None:
+        """Close what is suspended, which a collection would otherwise close."""
+        for member in self.alive():
+            member.abandon_work()
 
     def heal(self) -> None:
         """End all faults, start all that is down."""

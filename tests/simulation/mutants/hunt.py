@@ -1,21 +1,27 @@
 """Hunt: who catches a mutant, a transcript of the core or the simulator, and after how much."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from contextlib import redirect_stdout
 from dataclasses import dataclass, replace
 from functools import cache, partial
+from io import StringIO
 from itertools import count, product
 from pathlib import Path
+
+import pytest
 
 from etcdpy.consensus.core import Raft, Ready
 from tests.consensus.transcript import Case, Stage, parse
 from tests.mvcc import test_machine, test_state_machine
 from tests.simulation.directed import DIRECTED
+from tests.simulation.healing.plans import self_healing
 from tests.simulation.lost_disks import lost_disks
 from tests.simulation.mutants import (
     admission,
     comparison,
     elections,
     engine,
+    healing,
     keys,
     leases,
     replication,
@@ -29,7 +35,8 @@ from tests.simulation.rollbacks import rolled_back_disks
 from tests.simulation.run import run
 from tests.tree import test_snapshot_content
 
-TRANSCRIPTS = Path(__file__).parents[2] / "consensus" / "data"
+TESTS = Path(__file__).parents[2]
+TRANSCRIPTS = TESTS / "consensus" / "data"
 #: Importing them is what fills MUTANTS.
 SOURCES = (
     admission,
@@ -42,6 +49,7 @@ SOURCES = (
     watches,
     leases,
     engine,
+    healing,
 )
 
 #: Actions per seed of a hunt: more short runs find more than few long ones.
@@ -50,6 +58,8 @@ HUNT_ACTIONS = 600
 PLANS = {admission.__name__: lost_disks, comparison.__name__: rolled_back_disks}
 #: The number of seeds with which each directed plan is tried.
 PLAN_SEEDS = 25
+#: The limit on seeds for a defect that a unit test has caught already.
+EXTRA_SEEDS = 20
 
 #: For moments that no plan meets reliably, such as a snapshot that arrives amid other work.
 SINGLE_TESTS = (
@@ -83,9 +93,39 @@ class Catch:
 def hunt(defect: Mutant, seeds_max: int) -> Catch:
     """Let the tests of what has the defect, and up to `seeds_max` seeds, try to catch it."""
     with sabotaged(defect):
+        if defect.tests:
+            return _hunt_decision(defect, seeds_max)
         if defect.is_of_keys:
             return replace(_simulate(defect, seeds_max), histories=failing_history(seeds_max))
         return replace(_simulate(defect, seeds_max), transcripts=tuple(failing_transcripts()))
+
+
+def _hunt_decision(defect: Mutant, seeds_max: int) -> Catch:
+    """Try a pure decision's unit tests, and the self-healing runs if it is part of them."""
+    test = failing_test(defect.tests)
+    seed_count = min(seeds_max, EXTRA_SEEDS) if test else seeds_max
+    for seed in range(seed_count if defect.name.startswith(healing.SIMULATED) else 0):
+        violation = run(self_healing(seed)).violation
+        if violation is not None:
+            return Catch(defect.name, seed + 1, violation.invariant, "")
+    return Catch(defect.name, 0, "", test)
+
+
+def failing_test(paths: Sequence[str]) -> str:
+    """Run files of tests in this process, and return the name of the first that fails, or ""."""
+    failed: list[str] = []
+
+    class Plugin:
+        def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+            if report.failed and report.when == "call":
+                failed.append(report.nodeid.partition("::")[2].partition("[")[0])
+
+    options = ["-x", "--tb=no", "-m", "not soak", "-p", "no:cacheprovider"]
+    options += ["-W", "ignore::pytest.PytestAssertRewriteWarning"]  # plugins are already imported
+    with redirect_stdout(StringIO()) as output:
+        status = pytest.main([*options, *(str(TESTS / path) for path in paths)], [Plugin()])
+    assert failed or status == pytest.ExitCode.OK, output.getvalue()
+    return failed[0] if failed else ""
 
 
 def _simulate(defect: Mutant, seeds_max: int) -> Catch:
