@@ -2,8 +2,9 @@
 
 Raft knows only a member's ID. The change's context carries the peer URLs and a token. The token is
 a request ID that lets the proposer recognize its own change. An automatic change has further
-fields: a `_Joiner` or the reason for a removal, and a digest of the member list that it was decided
-on. Whether a change takes effect depends only on the tree, so every member reaches the same result.
+fields: a `_Joiner`, the URLs that a move replaces or the reason for a removal, and a digest of the
+member list that it was decided on. Whether a change takes effect depends only on the tree, so every
+member reaches the same result.
 
 Source: spec/v2/members.md sections 1 and 3.2.
 """
@@ -67,6 +68,11 @@ def change_to_add(member: Member, token: bytes = b"") -> ConfChange:
 def change_to_update(member_id: int, peer_urls: Sequence[str], token: bytes = b"") -> ConfChange:
     """Return the change that updates a member's peer URLs."""
     return ConfChange(ConfChangeKind.UPDATE, member_id, _context(peer_urls, token))
+
+
+def change_to_move(member: Member, peer_urls: Sequence[str]) -> ConfChange:
+    """Return the change that moves `member` to `peer_urls`, unless its URLs change first."""
+    return ConfChange(ConfChangeKind.UPDATE, member.id, _context(peer_urls, b"", member.peer_urls))
 
 
 def change_to_remove(
@@ -144,7 +150,10 @@ def apply_silently(tree: Tree, change: ConfChange) -> MembershipFailure | None:
         member = Member(change.member_id, urls, name, client_urls, True, True, repairs)
         return members.join_member(tree, member, store_id, change.replaces, now_ns)
     if change.kind == ConfChangeKind.UPDATE:
-        return members.update_member_urls(tree, change.member_id, peer_urls_of(change), now_ns)
+        urls, others = peer_urls_of(change), _fields(change)[2]
+        if others:
+            return members.move_member(tree, change.member_id, urls, others[0], now_ns)
+        return members.update_member_urls(tree, change.member_id, urls, now_ns)
     is_learner = change.kind == ConfChangeKind.ADD_LEARNER
     member = Member(change.member_id, peer_urls_of(change), is_learner=is_learner)
     if not is_learner and _is_learner(tree, change.member_id):

@@ -1,4 +1,4 @@
-"""Leadership transfer, at an operator's request or when the leader shuts down.
+"""Leadership transfer, at an operator's request or before the leader shuts down or is removed.
 
 A transfer has a timeout, and clients are still served while it runs.
 
@@ -63,6 +63,45 @@ async def hand_over(
         driver.status.leader_id,
         (loop.time() - began_s) * 1000,
     )
+
+
+async def step_aside(
+    driver: Driver,
+    member_id: int,
+    active_for_s: Callable[[int], float | None],
+    timeout_s: float,
+    leaving_id: int,
+) -> None:
+    """If member `leaving_id` leads, make it transfer leadership. Any member can call this.
+
+    Return when another member leads and has committed an entry, or after `timeout_s`. A member that
+    removes itself would otherwise be disconnected before the new leader has sent it the commit.
+    """
+    status, loop = driver.status, running_loop()
+    is_own = leaving_id == member_id
+    if status.leader_id != leaving_id or not (is_own or active_for_s(leaving_id) is not None):
+        return
+    voters = [i for i in status.conf.voters if i != leaving_id]
+    connected = [i for i in voters if active_for_s(i) is not None]
+    if is_own:
+        to = max(connected, key=lambda i: status.progress[i].match, default=None)
+    else:  # only the leader knows the others' logs, and this member is known to reach it
+        to = member_id if member_id in voters else _find_longest_connected(voters, active_for_s)
+    if to is None:
+        return
+    log.info("%x starts leadership transfer from %x to %x", member_id, leaving_id, to)
+    driver.transfer_leadership(to)
+    deadline_s, repeat_s = loop.time() + timeout_s, loop.time() + timeout_s / 10
+    while status.leader_id in (0, leaving_id) or not status.has_committed_in_term:
+        if loop.time() > deadline_s:
+            _log_failure(member_id, _TRANSFER_TOOK_TOO_LONG)
+            return
+        if loop.time() > repeat_s and status.leader_id == leaving_id:
+            # A voter ignores the request while it applies a previous change. Repeat it only once,
+            # because each request holds back proposals for another election timeout.
+            repeat_s = deadline_s
+            driver.transfer_leadership(to)
+        await asyncio.sleep(_POLL_S)
 
 
 async def move_leader(driver: Driver, member_id: int, timeout_s: float, to: int) -> None:

@@ -17,6 +17,8 @@ class Action(StrEnum):
     EVICT = "evict"
     SET_SIZE = "set_size"
     DELETE_SET_ASIDE = "delete_set_aside"
+    MOVE = "move"
+    TRANSFER = "transfer"
 
 
 class Journal:
@@ -24,6 +26,7 @@ class Journal:
 
     def __init__(self) -> None:
         self.counts: Counter[Action] = Counter()
+        self.withheld: Counter[Action] = Counter()
         #: The audit log's hook, with the arguments of `record`.
         self.on_action: Callable[[Action, int, str], None] = lambda *_: None
 
@@ -32,3 +35,8 @@ class Journal:
         self.counts[action] += 1
         log.warning("auto-repair: %s", detail)
         self.on_action(action, member_id, detail)
+
+    def withhold(self, action: Action, detail: str) -> None:
+        """Record that an action is due, but needs `--auto-repair`. `detail` gives the remedy."""
+        self.withheld[action] += 1
+        log.warning("%s, or run with --auto-repair", detail)

@@ -97,7 +97,9 @@ class Cluster:
             return failure
         if change.replaces:
             self._transport.remove_peer(change.replaces)
-        if change.kind != ConfChangeKind.REMOVE:
+        if change.kind == ConfChangeKind.UPDATE:
+            self.follow()  # a move may have displaced other members
+        elif change.kind != ConfChangeKind.REMOVE:
             self._set_urls(change.member_id, peer_urls_of(change))
         elif change.member_id != self._member_id:
             self._transport.remove_peer(change.member_id)

@@ -10,7 +10,7 @@ import asyncio
 import logging
 import secrets
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 
 from etcdpy.base.errors import EtcdError, ReconfigurationError
@@ -23,7 +23,7 @@ from etcdpy.clustering.conf_changes import (
     with_token,
 )
 from etcdpy.clustering.identity import derive_member_id
-from etcdpy.consensus.messages import ConfChange
+from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.consensus.quorum import majority
 from etcdpy.tree import members
 from etcdpy.tree.members import Member, MembershipFailure
@@ -55,10 +55,13 @@ class Reconfiguration:
     is_strict: bool
     learners_max: int = 1
     find_unbound: Callable[[ConfChange], int] = lambda _: 0  # as in `admission.find_unbound`
+    # Moves leadership away from a member, as `handover.step_aside` does.
+    step_aside: Callable[[int], Awaitable[None]] | None = None
     # The changes that were proposed but not yet applied, by token.
     _waiting: dict[bytes, asyncio.Future[MembershipFailure | None]] = field(default_factory=dict)
     # Learners that were proposed but not yet added. They count towards the learner limit.
     _proposed_learners: set[int] = field(default_factory=set)
+    _own_removals: list[ConfChange] = field(default_factory=list)  # among those in `_waiting`
 
     async def add(self, peer_urls: Sequence[str], *, is_learner: bool = False) -> Member:
         """Add a member that will be reached at `peer_urls`, and return it.
@@ -103,10 +106,25 @@ class Reconfiguration:
         await self.propose(change_to_add(member))
 
     async def remove(self, member_id: int) -> None:
-        """Permanently remove a member. Raises: ReconfigurationError."""
+        """Permanently remove a member, after moving leadership away from it.
+
+        Raises: ReconfigurationError.
+        """
+        change = change_to_remove(member_id)
         if self.is_strict:
             self._check_removal(member_id)
-        await self.propose(change_to_remove(member_id))
+            self._check_bound(change)  # a rejected request must not change the leader
+        if self.step_aside is not None and member_id:
+            await self.step_aside(member_id)
+        await self.propose(change)
+
+    def confirm_own_removal(self) -> None:
+        """Resolve the requests to remove this member, which a peer has reported as removed.
+
+        The leader disconnects a removed follower, which may therefore never apply the change.
+        """
+        for change in self._own_removals:
+            self.applied(change, None)
 
     def applied(self, change: ConfChange, failure: MembershipFailure | None) -> None:
         """Resolve the request that is waiting for `change`, if there is one."""
@@ -123,8 +141,11 @@ class Reconfiguration:
         token = secrets.token_bytes(_TOKEN_BYTES)
         result = self._waiting[token] = asyncio.get_running_loop().create_future()
         began_s = asyncio.get_running_loop().time()
+        change = with_token(change, token)
+        if change.kind == ConfChangeKind.REMOVE and change.member_id == self.member_id:
+            self._own_removals.append(change)
         try:
-            self.submit(with_token(change, token))
+            self.submit(change)
             failure = await asyncio.wait_for(result, self.timeout_s)
         except TimeoutError:
             cause = self.explain_timeout(began_s).decode()
@@ -133,6 +154,7 @@ class Reconfiguration:
             raise ReconfigurationError(error.cause.decode(), change.member_id) from None
         finally:
             self._waiting.pop(token, None)
+            self._own_removals = [one for one in self._own_removals if one is not change]
         if failure is not None:
             raise ReconfigurationError(failure.value, change.member_id)
 

@@ -95,6 +95,7 @@ def campaign(state: State, *, is_transfer: bool = False) -> None:
     if not may_campaign(state):
         return
     state.counters.elections_started += 1
+    state.counters.transfers_seen += is_transfer
     if is_transfer or state.is_sole_voter:
         _become_candidate(state, is_transfer=is_transfer)
     else:
@@ -138,6 +139,7 @@ def on_vote_request(state: State, message: Message) -> None:
     Source: Raft (extended), sections 5.2 and 5.4.1.
     """
     is_pre_vote = message.kind is MessageKind.PRE_VOTE
+    state.counters.transfers_seen += message.hint == HINT_TRANSFER
     is_free = (
         state.vote == message.sender
         or (state.vote == 0 and state.leader_id == 0)

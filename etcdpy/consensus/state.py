@@ -106,6 +106,7 @@ class Counters:
     """Event counters for the metrics."""
 
     elections_started: int = 0
+    transfers_seen: int = 0  # elections for a leadership transfer that this member took part in
     proposals_dropped: int = 0
     forwards_refused: int = 0  # forwarded batches that were duplicates or reached a non-leader
     changes_refused: int = 0

@@ -69,6 +69,12 @@ class Status:
         return state.is_leader and state.log.applied >= state.term_start_index
 
     @property
+    def has_committed_in_term(self) -> bool:
+        """Whether this member knows an entry of the current term to be committed."""
+        log = self._state.log
+        return log.find_term(log.commit) == self._state.term
+
+    @property
     def is_apply_stuck(self) -> bool:
         """Whether apply has waited for the disk, without progress, for the request timeout."""
         return self._state.is_apply_stuck

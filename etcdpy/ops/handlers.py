@@ -21,6 +21,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import JSON_TYPE, TEXT_TYPE, Response
 from etcdpy.ops.health import CHECKS
 from etcdpy.ops.metrics.exposition import CONTENT_TYPE
+from etcdpy.peers.protocol import CLUSTER_ID, SENDER
 from etcdpy.settings.flags.limits import ADMIN_BODY_BYTES_MAX
 from etcdpy.v2.backend import Backend
 
@@ -87,9 +88,15 @@ def _values(raw_query: bytes, name: bytes) -> list[str]:
 
 
 async def get_probing(backend: Backend, exchange: Exchange) -> Response:
-    """Handle /raft/probing, which etcd uses to measure round trips. Any method returns 200."""
-    now = gojson.format_time(backend.now_ns())
-    return Response(200, TEXT_TYPE, b'{"OK":true,"Now":"%b"}\n' % now.encode())
+    """Handle /raft/probing, which etcd uses to measure round trips. Any method returns 200.
+
+    A request that names its sender, which etcd's does not, also learns which member responds.
+    """
+    now, headers = gojson.format_time(backend.now_ns()), TEXT_TYPE
+    if exchange.header(SENDER):
+        headers += f"{CLUSTER_ID}: {backend.cluster_id:x}\r\n".encode()
+        headers += f"{SENDER}: {backend.member_id:x}\r\n".encode()
+    return Response(200, headers, b'{"OK":true,"Now":"%b"}\n' % now.encode())
 
 
 async def get_checksum(backend: Backend, exchange: Exchange) -> Response:

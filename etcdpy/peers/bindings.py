@@ -19,7 +19,7 @@ from typing import Final
 from etcdpy.base.loops import to_thread
 from etcdpy.base.os_errors import reason_of
 from etcdpy.peers.protocol import Cause, Handshake, PeerConnectionError
-from etcdpy.store.peer_records import Records, Standing
+from etcdpy.store.peer_records import Address, Records, Standing
 
 #: Unknown peers are recorded too, so the records need a limit. Those of members are never dropped.
 RECORDS_MAX: Final = 256
@@ -80,6 +80,20 @@ class Bindings:
     def set_standing(self, standing: Standing) -> None:
         """Change this store's own standing. Save it before acting on it."""
         self.records = self.records._replace(standing=standing)
+
+    async def record_address(self, address: Address) -> None:
+        """Durably change this member's own address. Raises: OSError; nothing has changed then."""
+        before = self.records
+        changed = self.records = before._replace(address=address)
+        try:
+            await self.persist()
+        except OSError:
+            # Unsaved records would make every handshake fail for as long as the disk does.
+            is_only_change = self.records is changed
+            self.records = (
+                before if is_only_change else self.records._replace(address=before.address)
+            )
+            raise
 
     def save(self) -> None:
         """Make the records durable. This call blocks. Raises: OSError."""

@@ -5,10 +5,13 @@ refers to the socket file `NAME:PORT`. aiohttp's Unix connector supports only a 
 TLS, so this module gives the TCP connector custom sockets that connect to the file named by the
 address.
 
+A URL from `pin_address`, such as `https://etcd[10.0.0.1]:2380`, refers to one address of a name.
+
 Source: spec/v2/tls.md section 4, spec/v2/config.md section 5.
 """
 
 import asyncio
+import re
 import socket
 from collections.abc import Collection
 from contextvars import ContextVar
@@ -24,9 +27,19 @@ from etcdpy.tls.contexts import ClientTls
 #: Peer URLs that the current member must not reach. `etcdpy.testing` partitions clusters with it.
 UNREACHABLE_URLS: Final[ContextVar[Collection[str]]] = ContextVar("etcdpy_unreachable", default=())
 
+_PINNED = re.compile(r"(\w+://)([^/@\[]+)\[([^/\]]+)\](.*)")
+
 
 class TooLongError(ValueError):
     """A response body exceeds the size limit."""
+
+
+def pin_address(url: str, name: str) -> str:
+    """Return a URL that is dialled at the IP address in `url`, and verified against `name`."""
+    scheme, _, rest = url.partition("://")
+    ip, _, port = rest.rpartition(":")
+    ip = ip.strip("[]")
+    return url if ip == name else f"{scheme}://{name}[{ip}]:{port}"
 
 
 def open_session(
@@ -103,6 +116,9 @@ class PeerClient:
 
         Raises: TlsError if the TLS files cannot be used; any aiohttp error.
         """
+        if pinned := _PINNED.fullmatch(url):
+            scheme, server_name, ip, rest = pinned.groups()
+            url = f"{scheme}[{ip}]{rest}" if ":" in ip else f"{scheme}{ip}{rest}"
         _check_reachable(url)
         is_tls = url.partition("://")[0] in TLS_SCHEMES
         options["server_hostname"] = self._tls.server_name or (is_tls and server_name) or None

@@ -6,18 +6,21 @@ to dial and what to send.
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Callable
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
 
 from etcdpy.base.gotext import go_value
 from etcdpy.base.libraries import aiohttp
+from etcdpy.base.urls import TLS_SCHEMES
 from etcdpy.peers.bindings import Bindings
 from etcdpy.peers.client import PeerClient, TooLongError, read_body
 from etcdpy.peers.failures import describe_request_error
 from etcdpy.peers.protocol import (
     CLAIM_PATH,
     CLUSTER_ID,
+    PEER_URLS_COUNT_MAX,
     PROTOCOL,
+    SENDER,
     SERVER_VERSION,
     SNAPSHOT_PATH,
     STATUSES,
@@ -29,6 +32,7 @@ from etcdpy.peers.protocol import (
     Report,
     handshake_headers,
     read_handshake_response,
+    try_parse_id,
 )
 from etcdpy.peers.stream import OutgoingStream, StreamOwner
 
@@ -37,6 +41,7 @@ REJECTED_CERTIFICATE = "tls: failed to verify certificate"
 # Limit for reading an error response. Those from etcdpy are a single line.
 _REFUSAL_BYTES_MAX = 4096
 _REPORT_BYTES_MAX = 1 << 20
+_PROBING_PATH = "/raft/probing"
 _CAUSES = {status: cause for cause, status in STATUSES.items() if cause is not Cause.STOPPED}
 
 
@@ -47,6 +52,8 @@ class HttpDialer:
     identity: Callable[[], Identity]
     client: PeerClient
     bindings: Bindings
+    #: Where this member may be found if not at its registered URLs. Handshakes list them too.
+    own_urls: tuple[str, ...] = ()
 
     async def open_stream(self, to: int, url: str, owner: StreamOwner) -> OutgoingStream:
         """Open a new stream to member `to`. Raises: PeerConnectionError."""
@@ -114,8 +121,46 @@ class HttpDialer:
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise PeerConnectionError(Cause.UNREACHABLE, describe_request_error(error)) from error
 
+    async def identify(self, url: str, timeout_s: float) -> int:
+        """Return the ID of the member of this cluster that responds at `url`, or 0.
+
+        No server logs or counts this request as a rejection, whichever release or cluster it is.
+        """
+        identity = self.identity()
+        headers = {SENDER: f"{identity.member_id:x}"}
+        try:
+            asked = self.client.request("GET", url + _PROBING_PATH, headers=headers)
+            async with asyncio.timeout(timeout_s), await asked as response:
+                is_ours = try_parse_id(response.headers.get(CLUSTER_ID, "")) == identity.cluster_id
+                return (is_ours and try_parse_id(response.headers.get(SENDER, ""))) or 0
+        except (aiohttp.ClientError, OSError, ValueError):
+            return 0
+
     def _headers(self, to: int) -> dict[str, str]:
-        return handshake_headers(self.identity(), to, self.bindings.expected(to))
+        identity = self.identity()
+        urls = tuple(dict.fromkeys(identity.peer_urls + self.own_urls))[:PEER_URLS_COUNT_MAX]
+        return handshake_headers(replace(identity, peer_urls=urls), to, self.bindings.expected(to))
+
+
+def order_urls(
+    member_id: int,
+    registered: Sequence[str],
+    advertised: Sequence[str],
+    occupants: Mapping[str, int],
+) -> list[str]:
+    """Return the URLs at which to dial a member, best first.
+
+    `advertised` are those in its own handshake, and `occupants` says which member was found where.
+    """
+    hints = [*advertised, *(url for url in occupants if occupants[url] == member_id)]
+    if all(map(_is_tls, registered)):  # a flag that predates TLS must not switch it off
+        hints = [url for url in hints if _is_tls(url)]
+    urls = dict.fromkeys((*registered, *hints))
+    return [url for url in urls if occupants.get(url, member_id) == member_id]
+
+
+def _is_tls(url: str) -> bool:
+    return url.partition("://")[0] in TLS_SCHEMES
 
 
 async def _rejection(response: "aiohttp.ClientResponse") -> PeerConnectionError:

@@ -10,7 +10,7 @@ streams may be reordered, which Raft tolerates just like loss.
 
 import asyncio
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Protocol
 
@@ -21,7 +21,7 @@ from etcdpy.base.os_errors import describe_error
 from etcdpy.base.tasks import spawn
 from etcdpy.consensus.interfaces import RandomSource
 from etcdpy.consensus.messages import Message
-from etcdpy.peers.dialer import REJECTED_CERTIFICATE, HttpDialer
+from etcdpy.peers.dialer import REJECTED_CERTIFICATE, HttpDialer, order_urls
 from etcdpy.peers.logged_once import LoggedOnce
 from etcdpy.peers.outbox import Outbox
 from etcdpy.peers.protocol import Cause, PeerConnectionError, PeerLimits
@@ -48,6 +48,7 @@ class PeerOwner(Protocol):
     random_source: RandomSource
     appends: AppendStats
     logged_once: LoggedOnce
+    on_dial_failed: Callable[[], None]
 
     def deliver(self, peer: "Peer", messages: Sequence[Message], size_bytes: int) -> None:
         """Deliver a batch from `peer` to Raft. Raises: PeerError if the batch is rejected."""
@@ -81,6 +82,9 @@ class Peer:
         # changed: a lagging member must respond to the leader before it can receive the entry with
         # the new URLs.
         self._advertised_urls: tuple[str, ...] = ()
+        self._occupants: Mapping[str, int] = {}  # the member that was found at each URL
+        #: The URLs at which another member has responded since this peer was last reached.
+        self.mismatched_urls: set[str] = set()
         self.is_unknown = is_unknown
         self.version = ""  # from the latest handshake
         self.limits = owner.limits
@@ -95,9 +99,11 @@ class Peer:
         self._owner = owner
         self._loop = running_loop()
         self._outgoing: list[OutgoingStream] = []  # newest last; the older ones are being replaced
+        self._stream_urls: dict[PeerStream, str] = {}  # of the outgoing streams
         self._incoming: list[IncomingStream] = []  # newest last
         self._can_receive = False
-        self._url_position = 0
+        self._next_url = self.urls[0]  # of the current or next dial
+        self._has_failed = False  # a dial has failed since an outgoing stream was last confirmed
         self._failures = 0  # consecutive failed dials
         self._should_redial = True
         self._redial_wanted = asyncio.Event()
@@ -146,13 +152,20 @@ class Peer:
         assert urls
         if tuple(urls) == self.urls:
             return
-        current = self.current_url
-        is_kept = bool(self._outgoing) and current in urls
         self.urls = tuple(urls)
-        self._url_position = self.urls.index(current) if is_kept else 0
-        if not is_kept and not self._urls_changed.done():
-            self._urls_changed.set_result(None)
+        if not (self._outgoing and self._stream_urls[self._outgoing[-1]] in urls):
+            self._next_url = self.urls[0]
+            if not self._urls_changed.done():
+                self._urls_changed.set_result(None)
         self.redial()
+
+    def set_occupants(self, occupants: Mapping[str, int]) -> None:
+        """Also dial the URLs at which this peer was found, and none at which another member was."""
+        before, self._occupants = self._addresses, occupants
+        found = [url for url in self._addresses if url not in before]
+        if found and self.is_lost:
+            self._next_url = found[0]
+            self.redial()
 
     def disconnect(self) -> None:
         """Break all streams, as a network failure would."""
@@ -168,14 +181,24 @@ class Peer:
 
     @property
     def current_url(self) -> str:
-        """The URL of the current or next dial."""
-        addresses = self._addresses
-        return addresses[self._url_position % len(addresses)]
+        """Where to send requests to the peer, with a `PeerClient`."""
+        return self.connected_url or self._next_url
 
     @property
-    def _addresses(self) -> tuple[str, ...]:
-        """All candidate URLs, with the configured ones first."""
-        return self.urls + tuple(url for url in self._advertised_urls if url not in self.urls)
+    def connected_url(self) -> str:
+        """The URL of the newest outgoing stream that works, or "" if there is none."""
+        streams = (one for one in reversed(self._outgoing) if one.is_confirmed)
+        return next((self._stream_urls[one] for one in streams if not one.is_closing), "")
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether this member has tried to dial the peer, and has no working stream to it."""
+        return self._has_failed and not self.connected_url
+
+    @property
+    def _addresses(self) -> list[str]:
+        """All candidate URLs, with the registered ones first. There may be none."""
+        return order_urls(self.member_id, self.urls, self._advertised_urls, self._occupants)
 
     @property
     def level(self) -> int:
@@ -201,7 +224,7 @@ class Peer:
 
     # Streams
 
-    def _opened(self, stream: OutgoingStream) -> None:
+    def _opened(self, stream: OutgoingStream, url: str) -> None:
         """Register a new outgoing stream, before it can receive any events."""
         for older in self._outgoing:
             if (
@@ -210,6 +233,7 @@ class Peer:
                 older.end(_MOVED)
                 older.abort()
         self._outgoing.append(stream)
+        self._stream_urls[stream] = url
         self.outbox.is_stream_expected = False
         self.version = stream.version
         self.counters.streams_opened += 1
@@ -246,6 +270,10 @@ class Peer:
         if not isinstance(stream, OutgoingStream):
             return
         self._logged &= _REJECTIONS
+        self._has_failed = False
+        self.mismatched_urls.clear()
+        if (url := self._stream_urls[stream]) not in self.urls and self._should_log("moved"):
+            log.warning("reached peer %x at %s, which is not its peer URL", self.member_id, url)
         if self._should_log("established"):
             log.info("established a TCP streaming connection with peer %x", self.member_id)
         for older in self._outgoing[: self._outgoing.index(stream)]:
@@ -271,21 +299,22 @@ class Peer:
         is_superseded = stream not in newest
         self._outgoing = [one for one in self._outgoing if one is not stream]
         self._incoming = [one for one in self._incoming if one is not stream]
+        url = self._stream_urls.pop(stream, "")
         if was_send_stream:
             self.latency.connection_lost()
         self._streams_changed()
         if was_send_stream and not reason.is_ours:
             self._owner.peer_unreachable(self)
         if isinstance(stream, OutgoingStream) and not reason.is_ours:
-            self._outgoing_ended(stream, reason)
+            self._outgoing_ended(stream, reason, url)
         elif isinstance(stream, IncomingStream) and not is_superseded:
             self._incoming_ended(stream, reason)
         if could_receive and not self._can_receive and not reason.is_ours:
             self._owner.peer_lost(self)
 
-    def _outgoing_ended(self, stream: OutgoingStream, reason: CloseReason) -> None:
+    def _outgoing_ended(self, stream: OutgoingStream, reason: CloseReason, url: str) -> None:
         if not stream.is_confirmed or reason.cause in _REJECTIONS:
-            self._dial_failed(reason.cause, reason.message)
+            self._dial_failed(url, reason.cause, reason.message)
             return
         self._failures = 0
         self._logged.clear()
@@ -340,31 +369,45 @@ class Peer:
     # Dialling
 
     async def _run(self) -> None:
-        dialer = self._owner.dialer
         while True:
             if self._urls_changed.done():  # this dial uses the new URLs
                 self._urls_changed = self._loop.create_future()
-            try:
-                stream = await dialer.open_stream(self.member_id, self.current_url, self)
-                self._opened(stream)
-            except PeerConnectionError as error:
-                self._dial_failed(error.cause, str(error))
-                self._url_position = (self._url_position + 1) % len(self._addresses)
-            except Exception as error:  # task boundary: no other task dials this peer
-                log.exception("failed to dial peer %x", self.member_id)
-                self._dial_failed(Cause.UNREACHABLE, describe_error(error))
-            else:
-                await self._wait_for_close_or_new_urls(stream)
+            if addresses := self._addresses:
+                if self._next_url not in addresses:
+                    self._next_url = addresses[0]
+                await self._connect(self._next_url)
+            else:  # other members have taken all of its URLs
+                self._has_failed = True
+                self._owner.on_dial_failed()
             self.outbox.stop_waiting()
             await self._back_off()
             self.outbox.is_stream_expected = True
+
+    async def _connect(self, url: str) -> None:
+        """Dial `url`, and return when the stream has to be replaced."""
+        try:
+            stream = await self._owner.dialer.open_stream(self.member_id, url, self)
+            self._opened(stream, url)
+        except PeerConnectionError as error:
+            self._dial_failed(url, error.cause, str(error))
+            addresses = self._addresses
+            if self._next_url == url and url in addresses:  # unless a new URL has come up
+                self._next_url = addresses[(addresses.index(url) + 1) % len(addresses)]
+        except Exception as error:  # task boundary: no other task dials this peer
+            log.exception("failed to dial peer %x", self.member_id)
+            self._dial_failed(url, Cause.UNREACHABLE, describe_error(error))
+        else:
+            await self._wait_for_close_or_new_urls(stream)
 
     async def _wait_for_close_or_new_urls(self, stream: OutgoingStream) -> None:
         """Wait until the stream closes or the peer's URLs change."""
         ends: list[asyncio.Future[Any]] = [stream.closed, self._urls_changed]
         await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
 
-    def _dial_failed(self, cause: Cause, message: str) -> None:
+    def _dial_failed(self, url: str, cause: Cause, message: str) -> None:
+        self._has_failed = True
+        if cause is Cause.MEMBER_ID:
+            self.mismatched_urls.add(url)
         self.counters.dials_failed += 1
         self.dial_failure = cause, message
         self._should_redial = cause in _UNREACHABLE or cause is Cause.UNKNOWN
@@ -375,7 +418,7 @@ class Peer:
             # Members start at different times, so an unreachable one is only a warning.
             level = logging.WARNING if cause in _UNREACHABLE else logging.ERROR
             if self._should_log(f"dialled: {event}"):
-                log.log(level, "peer %x at %s: %s", self.member_id, self.current_url, message)
+                log.log(level, "peer %x at %s: %s", self.member_id, url, message)
             if cause is Cause.CLUSTER_ID and not self.is_unknown:
                 self._log_cluster_mismatch()
         self._owner.dial_failed(self, cause)

@@ -96,6 +96,8 @@ class PeerTransport:
         self.logged_once = LoggedOnce()  # events of unknown and rejected peers
         # Called when the connection from a peer is lost, unless this member closed it.
         self.on_peer_lost: Callable[[int], None] = lambda _: None
+        # Called when a peer could not be dialled.
+        self.on_dial_failed: Callable[[], None] = lambda: None
         # Called when a peer reports that this member was removed from the cluster.
         self.on_removed: Callable[[int], None] = lambda _: None
         self.on_service_message: Callable[[int, bytes], None] = lambda _sender, _payload: None
@@ -279,6 +281,7 @@ class PeerTransport:
     def dial_failed(self, peer: Peer, cause: Cause) -> None:
         """Count a failed dial, and call `on_removed` if a member reports that we were removed."""
         self.counters.failed[cause] += 1
+        self.on_dial_failed()
         if cause is Cause.REMOVED and self._is_running and not peer.is_unknown:
             self.on_removed(peer.member_id)
 

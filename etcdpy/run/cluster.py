@@ -1,6 +1,7 @@
 """`ClusterManager`: a member's cluster duties other than log replication.
 
-These are membership changes, early elections, leadership transfer and feature level upgrades.
+These are membership and address changes, early elections, leadership transfer and feature level
+upgrades.
 
 Source: spec/v2/cluster.md sections 3, 6 and 8, spec/v2/members.md section 5.
 """
@@ -10,19 +11,24 @@ import logging
 import random
 import secrets
 from collections.abc import Collection
+from functools import partial
 
 from etcdpy.base.loops import running_loop
-from etcdpy.base.tasks import spawn
+from etcdpy.base.tasks import spawn, spawn_restarting
+from etcdpy.base.timers import Timers
 from etcdpy.clustering.admission import find_unbound
 from etcdpy.clustering.clocks import ClockDriftMonitor, WallClock
 from etcdpy.clustering.early_election import EarlyElection
 from etcdpy.clustering.first_election import advance_first_election
-from etcdpy.clustering.handover import hand_over
-from etcdpy.clustering.members import Cluster
+from etcdpy.clustering.handover import hand_over, step_aside
+from etcdpy.clustering.members import LINGER_S, Cluster
 from etcdpy.clustering.reconfiguration import Reconfiguration
 from etcdpy.clustering.stuck_apply import StuckApplyMonitor
 from etcdpy.clustering.timeout_causes import TimeoutCauses
 from etcdpy.consensus.messages import ConfChange, Role, SoftState
+from etcdpy.healing import mover, slow_disk
+from etcdpy.healing.finder import Finder
+from etcdpy.ops.metrics.sources import MetricSources
 from etcdpy.replica.level_upgrade import LevelUpgrader
 from etcdpy.run.replica import Replica, ReplicaCallbacks
 from etcdpy.settings.config import Config
@@ -68,6 +74,9 @@ class ClusterManager:
             is_strict=config.strict_reconfig_check,
             learners_max=config.max_learners,
             find_unbound=lambda change: find_unbound(change, self.members.members, start.bindings),
+            step_aside=partial(
+                step_aside, driver, start.member_id, transport.active_for_s, election_s
+            ),
         )
         self._early_election = EarlyElection(
             driver,
@@ -78,9 +87,15 @@ class ClusterManager:
         self._stuck_apply = StuckApplyMonitor(
             driver, start.member_id, transport.is_active, retry_s=2 * election_s
         )
-        self._first_election_task: asyncio.Task[None] | None = None  # speeds up the first election
         transport.on_peer_lost = self._early_election.peer_lost
-        transport.on_removed = lambda _: self.members.leave(is_reported_by_peer=True)
+        transport.on_removed = lambda _: self._leave(is_reported_by_peer=True)
+        self._finder = Finder(config, transport)
+        self._mover = mover.Mover(
+            config, transport, self.members, self.reconfiguration, replica.level
+        )
+        self._tasks: list[asyncio.Task[None]] = []
+        self._timers = Timers()
+        self._removal_timer: asyncio.TimerHandle | None = None
         # Once started, this upgrades the feature level to the newest one that all members support.
         self.level_upgrader = LevelUpgrader(
             replica.level, driver.status, self.members.levels, replica.proposer
@@ -88,19 +103,32 @@ class ClusterManager:
 
     # Lifecycle
 
-    def start(self) -> None:
-        """Start participating in the cluster."""
+    def start(self, sources: MetricSources) -> None:
+        """Start participating in the cluster. Call this after the v3 services are built."""
         callbacks = ReplicaCallbacks(
             self._apply_change, self.members.follow, self._soft_state_changed
         )
-        self._replica.start(callbacks)
+        replica, probes = self._replica, sources.probes
+        disks = slow_disk.SlowDiskMonitor(
+            replica.driver,
+            replica.transport,
+            replica.level,
+            sources.disk.wal_syncs,
+            sources.journal,
+            may_transfer=self._config.repairs_itself,
+        )
+        self._timers.repeat(slow_disk.INTERVAL_MS / 1000, disks.tick)
+        replica.start(callbacks)
+        moving = partial(self._mover.run, sources.journal, lambda: not probes.waiting_reason)
+        self._tasks.append(spawn_restarting(moving, "updating the peer URLs"))
+        self._tasks.append(spawn_restarting(self._finder.run, "finding peers"))
         if self._config.initial_election_tick_advance:
             driver, is_active = self._replica.driver, self._replica.transport.is_active
             ticks = self._config.election_ticks
             hurrying = advance_first_election(
                 driver, self._member_id, self.members, is_active, ticks
             )
-            self._first_election_task = spawn(hurrying, "first election")
+            self._tasks.append(spawn(hurrying, "first election"))
 
     async def hand_over(self) -> None:
         """Transfer leadership if this member is the leader. Clients are still served meanwhile."""
@@ -116,8 +144,11 @@ class ClusterManager:
         """Stop the background tasks for elections, membership and feature level upgrades."""
         self.level_upgrader.stop()
         self._early_election.stop()
-        if self._first_election_task is not None:
-            self._first_election_task.cancel()
+        self._timers.stop()
+        for task in self._tasks:
+            task.cancel()
+        if self._removal_timer is not None:
+            self._removal_timer.cancel()
         self.members.stop()
 
     def expire_requests(self) -> None:
@@ -140,6 +171,12 @@ class ClusterManager:
         """If this member leads, ask a voter that is not `unfit` to take over."""
         self._stuck_apply.give_up_leadership(self._loop.time(), reason, unfit)
 
+    def _leave(self, *, is_reported_by_peer: bool) -> None:
+        self.members.leave(is_reported_by_peer=is_reported_by_peer)
+        if self._removal_timer is None:  # usually the change is applied here meanwhile
+            confirm = self.reconfiguration.confirm_own_removal
+            self._removal_timer = self._loop.call_later(LINGER_S / 2, confirm)
+
     # Callbacks from the replica
 
     def _apply_change(self, change: ConfChange) -> bool:
@@ -151,7 +188,7 @@ class ClusterManager:
         term = self._replica.driver.status.term
         before, self._soft_state = self._soft_state, state
         if state.is_removed:
-            self.members.leave(is_reported_by_peer=False)
+            self._leave(is_reported_by_peer=False)
         if state.role is Role.LEADER and before.role is not Role.LEADER:
             log.info("%x became leader at term %d", self._member_id, term)
             self._causes.became_leader()

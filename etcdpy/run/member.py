@@ -365,7 +365,7 @@ class Member:
         await self._servers.start(listeners)
         self.monitor.start(self._servers.local, **self._servers.by_name)
         await self.admitter.wait(self.monitor.sources.probes)
-        self.cluster.start()
+        self.cluster.start(self.monitor.sources)
         self._timers.repeat(EXPIRY_INTERVAL_S, self.cluster.expire_requests)
         self._timers.repeat(TICK_S, lambda: self.usage.tick(self._clock.now_ns() // 1_000_000))
         self._timers.repeat(QUOTA_INTERVAL_S, self._quota.check)

@@ -1,5 +1,7 @@
 """The file in which a member records its peers' store IDs, and whether it has been admitted.
 
+It also holds the member's own peer URLs, as its flag last gave them.
+
 The file is replaced atomically, and holds the same line twice: a checksum, a space and JSON. One
 damaged copy therefore loses nothing. The JSON names the store that wrote it, so a file that a reset
 or a restore has left behind is ignored.
@@ -28,11 +30,19 @@ class Standing(StrEnum):
     CONTESTED = "contested"  # a sole founder that a peer of an earlier store has dialled
 
 
+class Address(NamedTuple):
+    """What a member remembers of `--initial-advertise-peer-urls`; see `healing.mover`."""
+
+    flag: tuple[str, ...] = ()  # its last value; empty if none was recorded
+    moving_from: tuple[str, ...] = ()  # the registered URLs that this value has yet to replace
+
+
 class Records(NamedTuple):
     """The content of the file."""
 
     standing: Standing
     stores: Mapping[int, bytes]  # store IDs by member ID, oldest record first
+    address: Address = Address()
 
 
 class FoundRecords(NamedTuple):
@@ -45,7 +55,8 @@ class FoundRecords(NamedTuple):
 def write_records(files: Files, data_path: str, store_id: bytes, records: Records) -> None:
     """Atomically and durably replace the file in a data directory. Raises: OSError."""
     stores = {f"{member_id:x}": store.hex() for member_id, store in records.stores.items()}
-    text = json.dumps({"id": store_id.hex(), "standing": records.standing, "stores": stores})
+    content = {"id": store_id.hex(), "standing": records.standing, "stores": stores}
+    text = json.dumps(content | {"address": records.address})
     path = join(data_path, PEERS_NAME)
     make_dirs(files, parent(path))  # below format 5, `member/` may not exist yet
     write_whole(files, path, 2 * _with_checksum(text.encode()))
@@ -69,7 +80,9 @@ def read_records(files: Files, data_path: str, store_id: bytes) -> FoundRecords:
         if content["id"] != store_id.hex():
             return FoundRecords(None)
         stores = {int(key, 16): bytes.fromhex(store) for key, store in content["stores"].items()}
-        return FoundRecords(Records(Standing(content["standing"]), stores), data != 2 * line)
+        address = Address(*map(tuple, content.get("address", ())))
+        records = Records(Standing(content["standing"]), stores, address)
+        return FoundRecords(records, data != 2 * line)
     return FoundRecords(None, is_damaged=True)
 
 

@@ -46,6 +46,7 @@ class Member:
     is_learner: bool = False
     is_managed: bool = False  # the cluster has added it, and promotes it, by itself
     repairs: tuple[int, ...] = ()  # when its predecessors were replaced, in Unix seconds
+    is_displaced: bool = False  # another member has moved to its URL; see `move_member`
 
 
 class Removal(StrEnum):
@@ -156,6 +157,7 @@ def _member_of(member_id: int, raft_attributes: bytes, attributes: bytes) -> Mem
             is_learner=bool(raft_fields.get("isLearner", False)),
             is_managed=bool(raft_fields.get("isManaged", False)),
             repairs=tuple(map(int, raft_fields.get("repairs", ()))),
+            is_displaced=bool(raft_fields.get("isDisplaced", False)),
         )
     except (ValueError, TypeError) as error:
         raise ContentError(f"the rows of member {member_id:x} are damaged: {error}") from error
@@ -298,10 +300,39 @@ def update_member_urls(
     found = _member_or_failure(tree, member_id)
     if not isinstance(found, Member):
         return found
-    changed = replace(found, peer_urls=peer_urls)
+    changed = replace(found, peer_urls=peer_urls, is_displaced=False)
     if _shares_a_url(tree, changed):
         return MembershipFailure.PEER_URL_EXISTS
     _write(tree, CommandKind.UPDATE, changed, now_ns)
+    return None
+
+
+def move_member(
+    tree: Tree, member_id: int, peer_urls: tuple[str, ...], expected: tuple[str, ...], now_ns: int
+) -> MembershipFailure | None:
+    """Replace a member's peer URLs if they are still `expected`, even if others have the new ones.
+
+    Those members are *displaced*: they lose these URLs, and one that has no other gets the vacated
+    ones. URLs thus stay unique, and one change completes a swap.
+    """
+    found = _member_or_failure(tree, member_id)
+    if not isinstance(found, Member):
+        return found
+    if found.peer_urls != expected:
+        return MembershipFailure.OUTDATED
+    vacated = tuple(url for url in expected if url not in peer_urls)
+    changed = [replace(found, peer_urls=peer_urls, is_displaced=False)]
+    for other in list_members(tree):
+        kept = tuple(url for url in other.peer_urls if url not in peer_urls)
+        if other.id == member_id or kept == other.peer_urls:
+            continue
+        if not kept:
+            kept, vacated = vacated, ()
+        if not kept:
+            return MembershipFailure.PEER_URL_EXISTS
+        changed.append(replace(other, peer_urls=kept, is_displaced=True))
+    for member in changed:
+        _write(tree, CommandKind.UPDATE, member, now_ns)
     return None
 
 
@@ -354,6 +385,8 @@ def _write(tree: Tree, kind: CommandKind, member: Member, now_ns: int) -> None:
     fields: dict[str, Any] = {"peerURLs": sorted(member.peer_urls)}
     if member.is_learner:
         fields["isLearner"] = True
+    if member.is_displaced:
+        fields["isDisplaced"] = True
     if member.is_managed:
         fields |= {"isManaged": True, "repairs": member.repairs}
     path = _path_of(member.id) + b"/" + RAFT_ATTRIBUTES

@@ -72,6 +72,10 @@ class Backend(Storage, Protocol):
     monitor: Monitor
 
     @property
+    def member_id(self) -> int:
+        """This member's ID."""
+
+    @property
     def cluster_version(self) -> str | None:
         """The agreed cluster version, None until there is one."""
 

@@ -80,6 +80,11 @@ class OwnMember:
         self.authorizer = Authorizer(self)
 
     @property
+    def member_id(self) -> int:
+        """This member's ID."""
+        return self._components.transport.identity.member_id
+
+    @property
     def cluster_version(self) -> str | None:
         return members.cluster_version(self.tree)
 

@@ -77,7 +77,7 @@ def test_the_dialled_follow_the_changes() -> None:
         assert rig.cluster.apply(change_to_add(FOUR)) is None
         assert rig.cluster.apply(change_to_update(2, ["http://b:1", "http://a:1"])) is None
         assert rig.cluster.apply(change_to_remove(3)) is None
-        assert rig.dialled == {2: ("http://b:1", "http://a:1"), 4: FOUR.peer_urls}
+        assert rig.dialled == {2: ("http://a:1", "http://b:1"), 4: FOUR.peer_urls}
         await rig.transport.stop()
 
     run_virtual(test)

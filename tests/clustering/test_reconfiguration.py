@@ -388,3 +388,34 @@ def test_a_learner_gets_a_vote_and_keeps_its_urls(
             assert (member.is_learner, member.peer_urls) == (False, (url_of(promoted),))
 
     run_virtual(main)
+
+
+# Removing the leader
+
+
+def test_leadership_moves_before_a_removal_but_not_for_a_rejected_one() -> None:
+    async def test() -> None:
+        rig, seen = Rig({2: WELL, 3: DOWN}), []
+
+        async def step_aside(member_id: int) -> None:
+            seen.append((member_id, len(rig.proposed)))
+
+        rig.reconfiguration.step_aside = step_aside
+        assert await refusal_of(rig.reconfiguration.remove(2)) == UNHEALTHY
+        await rig.reconfiguration.remove(3)
+        assert seen == [(3, 0)]
+
+    run_virtual(test)
+
+
+def test_a_member_that_removes_itself_responds_even_if_it_never_applies_the_change() -> None:
+    async def test() -> None:
+        rig = Rig({2: WELL, 3: WELL})
+        rig.is_answering = False
+        asyncio.get_running_loop().call_later(1, rig.reconfiguration.confirm_own_removal)
+        removals = (refusal_of(rig.reconfiguration.remove(member_id)) for member_id in (ME, 2))
+        own, other = await asyncio.gather(*removals)
+        assert own == ""
+        assert other.startswith("began at")
+
+    run_virtual(test)

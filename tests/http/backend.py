@@ -100,6 +100,7 @@ class TreeBackend:
     def cluster_id(self) -> int:
         return CLUSTER_ID
 
+    member_id = MEMBER_ID
     reported = ReportedVersion()
 
     @property

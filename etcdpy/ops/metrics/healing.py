@@ -20,6 +20,12 @@ HEALING: tuple[Metric[MetricSources], ...] = (
         lambda m: {action.value: m.journal.counts[action] for action in Action},
         "action",
     ),
+    counter(
+        "etcdpy_repair_actions_withheld_total",
+        "Repairs that were due, but that this member only logged because --auto-repair is off.",
+        lambda m: {action.value: m.journal.withheld[action] for action in Action},
+        "action",
+    ),
     gauge(
         "etcdpy_cluster_size",
         "Number of voters that the cluster keeps with --join, or 0 if it has no size.",
