@@ -94,12 +94,19 @@ class UnreadableVersionError(FatalError):
     This is fatal only for a log entry whose outcome depends on the value. `has_value` returns
     whether the value equals its argument, or None if that cannot be determined. The message names
     the key, so a client, which may have no permission for that key, gets `client_text` instead.
+    With `may_recover`, a peer may still supply the value, so such an entry waits and tries again.
     """
 
     def __init__(
-        self, message: str, revision: int, has_value: Callable[[bytes], bool | None]
+        self,
+        message: str,
+        revision: int,
+        has_value: Callable[[bytes], bool | None],
+        *,
+        may_recover: bool = False,
     ) -> None:
         super().__init__(message)
+        self.may_recover = may_recover
         self.client_text = f"etcdserver: a value of revision {revision} is damaged on this member"
         self.has_value = has_value
 

@@ -19,6 +19,8 @@ class Action(StrEnum):
     DELETE_SET_ASIDE = "delete_set_aside"
     MOVE = "move"
     TRANSFER = "transfer"
+    REPAIR_VALUE = "repair_value"
+    REPAIR_FILE = "repair_file"
 
 
 class Journal:

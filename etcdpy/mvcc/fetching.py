@@ -5,6 +5,7 @@ The caller must keep the revision that it reads pinned.
 
 from typing import Final
 
+from etcdpy.base.errors import UnreadableVersionError
 from etcdpy.mvcc.encoded_kv import key_of
 from etcdpy.mvcc.engine.reader import CacheMissError
 from etcdpy.mvcc.engine.stubs import REFERENCE, STUB, entry_of, serial_of
@@ -29,6 +30,17 @@ def load_value(store: Store, entry: bytes) -> Work[bytes]:
             return store.engine.load(entry)
         except CacheMissError:
             store.engine.wait()
+        yield
+
+
+def load_needed_value(store: Store, entry: bytes) -> Work[bytes]:
+    """Like `load_value`, but keep trying while a peer may still repair a damaged version."""
+    while True:
+        try:
+            return (yield from load_value(store, entry))
+        except UnreadableVersionError as error:
+            if not error.may_recover:
+                raise
         yield
 
 

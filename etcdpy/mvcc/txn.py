@@ -11,7 +11,7 @@ from etcdpy.base.errors import UnreadableVersionError
 from etcdpy.mvcc.conditions import TxnBranch, choose_branch
 from etcdpy.mvcc.encoded_kv import lease_of, value_of
 from etcdpy.mvcc.engine.stubs import size_of
-from etcdpy.mvcc.fetching import load_value, load_values
+from etcdpy.mvcc.fetching import load_needed_value, load_value, load_values
 from etcdpy.mvcc.ranges import check_revision, read_range
 from etcdpy.mvcc.results import DeleteResult, PutResult, Result, TxnResult
 from etcdpy.mvcc.store import Store
@@ -29,7 +29,7 @@ def put(store: Store, request: PutRequest, budget: WorkBudget, is_awaited: bool)
         entry = store.live.find(request.key)
         assert entry is not None
         if request.ignore_value:
-            value = value_of((yield from load_value(store, entry)))
+            value = value_of((yield from load_needed_value(store, entry)))
         if request.ignore_lease:
             lease = lease_of(entry)
     previous = store.put(request.key, value, lease)
@@ -106,7 +106,14 @@ def transact(
     store: Store, request: TxnRequest, budget: WorkBudget, is_awaited: bool
 ) -> Work[TxnResult]:
     """Execute a transaction in the next revision. Raises: V3Error, before any write."""
-    branch = yield from choose_branch(store, request, store.revision, budget)
+    while True:
+        try:
+            branch = yield from choose_branch(store, request, store.revision, budget)
+            break
+        except UnreadableVersionError as error:
+            if not error.may_recover:
+                raise
+        yield  # a peer may still repair the value
     operations = _operations(branch)
     _check_puts(store, operations)
     _check_ranges(store, operations, store.revision)

@@ -14,6 +14,7 @@ package decides when that I/O happens, and in which thread.
     jobs           runs background work in a task, one run at a time
     loading        builds a store from a snapshot, at start-up or when one is received
     rebuilding     rebuilds damaged parts of files during that
+    scrubbing      verifies a file as it is on disk, for the scrubber
     log_search     searches the log for the value of a damaged record
     transfer       sends and receives the versions that a snapshot names
     allocator      makes glibc reuse the memory of large reads and transfers

@@ -28,7 +28,7 @@ class LogShrinker:
         self._storage = storage
         self._freed_bytes = 0  # when the last round began
         self._snapshots_left = 0
-        self._reclaiming_bytes = 0  # the size of the log and snapshot when `reclaim` began a round
+        self._reclaiming_bytes = 0  # the size of the log and snapshot at `begin_round`
         self._pause_s = 0.0
         self._resume_s = 0.0
 
@@ -54,10 +54,13 @@ class LogShrinker:
         """Begin a round if it is likely to free space, given the size of a new snapshot."""
         if self.is_active or time.monotonic() < self._resume_s:
             return
-        size_bytes = self._size_bytes()
-        if size_bytes - next_snapshot_bytes > max(GAIN_BYTES_MIN, next_snapshot_bytes):
-            self._reclaiming_bytes, self._snapshots_left = size_bytes, SNAPSHOTS_MAX
-            self._storage.end_segment()
+        if self._size_bytes() - next_snapshot_bytes > max(GAIN_BYTES_MIN, next_snapshot_bytes):
+            self.begin_round()
+
+    def begin_round(self) -> None:
+        """Begin a round, or begin it again, which runs to its end however small the log is."""
+        self._reclaiming_bytes, self._snapshots_left = self._size_bytes(), SNAPSHOTS_MAX
+        self._storage.end_segment()
 
     def _size_bytes(self) -> int:
         return self._storage.wal_bytes + self._storage.snapshot_bytes()

@@ -11,6 +11,7 @@ from etcdpy.base.errors import FatalError, UnreadableVersionError
 from etcdpy.mvcc.engine.damage import Record
 from etcdpy.mvcc.engine.reader import CacheMissError
 from etcdpy.mvcc.engine.version_file import versions_name
+from etcdpy.persistence.repair import new_unreadable_error
 from etcdpy.store.engine.directory import Hold, VersionDirectory
 
 THREADS_MAX: Final = 4
@@ -65,6 +66,12 @@ class BackgroundReader:
         recover = self._directory.recover
         assert recover is not None
         key = _Key(versions_name(record.number), record.offset, record.size, is_recovery=True)
+        known = self._directory.unreadable.get(record)
+        if known is not None and known.reason and key not in self._fetches:
+            if known.may_recover:  # an entry that needs it waits as for a stalled disk
+                self.miss_count += 1
+                self._awaited = None
+            raise new_unreadable_error(self._directory, known)
         return self._fetch(key, partial(recover, record))
 
     def _fetch(self, key: _Key, work: Callable[[], bytes]) -> bytes:

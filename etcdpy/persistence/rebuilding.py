@@ -40,7 +40,7 @@ def rebuild_damaged(
         try:
             size_bytes = verify_index(directory, state)
         except DamagedFileError as damage:
-            _rebuild_index(directory, manifest[: at + 1], totals, damage)
+            rebuild_index(directory, manifest[: at + 1], totals, damage)
             size_bytes = verify_index(directory, state)
         if directory.size_of(records) < size_bytes:
             data = complete_records(directory, state, directory.read_whole(records))
@@ -48,13 +48,16 @@ def rebuild_damaged(
             directory.rebuilt[records] = Rebuilt(data, detail)
 
 
-def _rebuild_index(
+def rebuild_index(
     directory: VersionDirectory,
     states: Sequence[FileState],
     totals: Totals,
     damage: DamagedFileError,
 ) -> None:
-    """Rebuild the index of the last of `states`. The others must be intact."""
+    """Rebuild in memory the index of the last of `states`. The others must be intact.
+
+    Raises: DamagedFileError if its records are damaged too; FatalError on a disk error.
+    """
     state = states[-1]
     name, detail = index_name(state.number), f"{damage.problem}; rebuilt it from its records"
     builder = IndexBuilder(state, directory.read_whole(versions_name(state.number)))

@@ -13,7 +13,7 @@ from etcdpy.base.loops import to_thread
 from etcdpy.mvcc.engine.batch import Batch
 from etcdpy.mvcc.engine.rewriting import choose_rewrite
 from etcdpy.mvcc.engine.scanning import read_batches
-from etcdpy.mvcc.engine.version_file import FileState, VersionFile, versions_name
+from etcdpy.mvcc.engine.version_file import FileState, VersionFile, index_name, versions_name
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.persistence.jobs import Job
 from etcdpy.persistence.rebuilding import report_repair
@@ -65,6 +65,10 @@ class Rewriter:
         if not self.job.is_running and self._choose(is_short_of_room=False):
             self.job.start()
 
+    def retry_file(self, number: int) -> None:
+        """Stop skipping a file, because a version in it has become readable."""
+        self._skipped.pop(number, None)
+
     def _choose(self, *, is_short_of_room: bool) -> list[VersionFile]:
         files = self._kv_machine.store.engine.files
         files = files[:-1] if self._writer.is_running else files
@@ -85,7 +89,7 @@ class Rewriter:
 
     def _choose_among(self, files: list[VersionFile], is_short_of_room: bool) -> list[VersionFile]:
         for file in files:
-            if file.has_dead_damage:
+            if file.damage:
                 return [file]
         if is_short_of_room and (due := [file for file in files if choose_rewrite([file])]):
             return [min(due, key=lambda file: file.retained_bytes)]
@@ -152,10 +156,17 @@ class Rewriter:
                 self.freed_bytes += source.dead_bytes
                 source.hold = None  # the traceback of an earlier attempt may still refer to it
                 self._skipped.pop(source.number, None)
-                if source.has_dead_damage:
-                    path = join(self._directory.path, versions_name(source.number))
-                    detail = "a compacted record has a wrong checksum; rewrote the file without it"
-                    report_repair(self._directory, Repaired(RepairKind.VERSION, path, detail))
+                if source.damage:
+                    self._report_repair(source)
+
+    def _report_repair(self, source: VersionFile) -> None:
+        directory, name = self._directory, index_name(source.number)
+        if name in directory.rebuilt:
+            kind, detail = RepairKind.INDEX, directory.rebuilt[name].detail
+        else:
+            kind, detail, name = RepairKind.VERSION, source.damage, versions_name(source.number)
+        path = join(directory.path, name)
+        report_repair(directory, Repaired(kind, path, f"{detail}; rewrote the file"))
 
     def _read(self, states: list[FileState]) -> Iterator[Batch]:
         """Yield the retained versions. Runs in a thread. Raises: _SourceError."""

@@ -68,8 +68,8 @@ class EngineRunner:
         self.rewriter = Rewriter(kv_machine, directory, self.writer.job, fail)
         self.disposal = Disposal(fail)
         self.reader = BackgroundReader(directory, fail)
-        self._repairer = Repairer(kv_machine, directory, storage)
-        directory.recover = self._repairer.recover
+        self.repairer = Repairer(kv_machine, directory, storage)
+        directory.recover = self.repairer.recover
         self._has_obsolete_damage = False  # the newest snapshot retains a version that is lost
         self._log_shrinker = LogShrinker(storage)
         self._retention = Retention(directory, held, fail)
@@ -120,7 +120,7 @@ class EngineRunner:
         self.rewriter.check()
         self._retention.check()
         self.disposal.check()
-        if self._repairer.forget_discarded():
+        if self.repairer.forget_discarded():
             self._has_obsolete_damage = True
         if self._callbacks.level() < V3_ENGINE:
             return
@@ -145,6 +145,13 @@ class EngineRunner:
         self._log_shrinker.reclaim(next_snapshot_bytes)
         if self._pruned_index < storage.snapshot_meta().index and not storage.keeps_all_snapshots:
             self._pruning.start()
+
+    def renew_files(self) -> None:
+        """Take snapshots until a restart needs none of the current snapshots and WAL segments.
+
+        `is_shrinking_log` is true until then. Raises: FatalError if the snapshot is missing.
+        """
+        self._log_shrinker.begin_round()
 
     async def _remove_spare_snapshots(self) -> None:
         self._pruned_index = self._storage.snapshot_meta().index
@@ -172,7 +179,7 @@ class EngineRunner:
 
     async def stop(self) -> None:
         """Wait for the work in progress. The log has everything that is still queued."""
-        self._repairer.stop()
+        self.repairer.stop()
         jobs = (
             self.writer.job,
             self.rewriter.job,

@@ -22,7 +22,6 @@ from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.base.timers import Timers
 from etcdpy.clustering.clocks import WallClock
 from etcdpy.clustering.handover import move_leader
-from etcdpy.clustering.journal import Journal
 from etcdpy.clustering.versions import VersionMonitor
 from etcdpy.consensus.messages import Role
 from etcdpy.credentials.password_service import PasswordService
@@ -145,7 +144,7 @@ class Member:
         self.usage = Usage()
         self._limiter = usage_wiring.make_limiter(config)
         self.v2 = self._make_v2(start)
-        self.journal = Journal()
+        self.journal = self.replica.journal
         self.healer = self._make_healer(start)
         self.v2.monitor = self.monitor = self._make_telemetry(disk)
         self._versions = self._make_version_monitor()
@@ -312,6 +311,7 @@ class Member:
             keys_size=replica.keys_sweeper.size,
             keys_quota_bytes=config.keys_quota_bytes,
             rewriter=replica.engine_runner.rewriter,
+            scrub=replica.scrubber.stats,
             applier=replica.applier,
             linearizer=replica.linearizer,
             snapshotter=replica.snapshotter,

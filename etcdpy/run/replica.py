@@ -23,11 +23,14 @@ from etcdpy.base.machine import Machine
 from etcdpy.base.versions import PEER_VERSION
 from etcdpy.clustering import conf_changes
 from etcdpy.clustering.clocks import WallClock
+from etcdpy.clustering.journal import Journal
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.interfaces import Applied
 from etcdpy.consensus.messages import ConfChange, Entry, SoftState
 from etcdpy.consensus.state import RaftConfig
 from etcdpy.consensus.writer import INLINE_S_MAX, WriteTiming
+from etcdpy.healing.scrubber import Scrubber, ScrubberComponents
+from etcdpy.healing.value_exchange import ValueExchange
 from etcdpy.mvcc.command import LEASE_REVOKE, Command
 from etcdpy.mvcc.machine import NUMBER as KEYS_MACHINE
 from etcdpy.mvcc.machine import KVStateMachine
@@ -142,6 +145,15 @@ class Replica:
         self.keys_sweeper = self._make_keys_sweeper(config)
         self._sweeper = Sweeper(start.tree)
         self._end_recorder = EndRecorder(start.storage, fail, is_synced=not config.unsafe_no_fsync)
+        self.journal = Journal()
+        self.scrubber, self._value_exchange = self._make_repairs(start, clock, fail)
+
+    def _make_repairs(
+        self, start: InitialState, clock: WallClock, fail: Callable[[FatalError], None]
+    ) -> tuple[Scrubber, ValueExchange]:
+        keys, runner, journal = self.kv_machine, self.engine_runner, self.journal
+        parts = ScrubberComponents(start, keys, runner, self.snapshotter, journal, clock.now_ns)
+        return Scrubber(parts, fail), ValueExchange(keys, runner, self.transport, journal, fail)
 
     def _make_keys_sweeper(self, config: Config) -> CompactionRunner:
         sweeper = CompactionRunner(
@@ -226,6 +238,7 @@ class Replica:
     def start(self, callbacks: ReplicaCallbacks) -> None:
         """Start communicating with peers and applying committed entries."""
         self._callbacks = callbacks
+        self._value_exchange.start()
         self.transport.start(self.driver)
         self.driver.start()
 
@@ -236,6 +249,8 @@ class Replica:
         if not (driver.backlog.messages or driver.is_entry_in_progress) and driver.applied_meta():
             self.received.release_ignored()
         self.engine_runner.tick()
+        self._value_exchange.tick()
+        self.scrubber.tick()
         self._end_recorder.tick()
         self._withdrawal.check(driver.status)
 
@@ -246,6 +261,8 @@ class Replica:
 
     async def stop(self) -> None:
         """Finish pending disk writes and close the files. Stop the transport first."""
+        await self._value_exchange.stop()
+        await self.scrubber.stop()
         await self.driver.stop()
         await self._end_recorder.stop()
         await self.snapshotter.stop()
@@ -286,7 +303,7 @@ class Replica:
         miss_count, collected_count = reader.miss_count, reader.collected_count
         applied = applier.apply(entries) if entries else Applied(applier.applied, is_blocked=True)
         if reader.miss_count != miss_count and reader.is_waiting:
-            applied = applied._replace(is_blocked=True)
+            applied = applied._replace(is_blocked=applied.index < entries[-1].index)
         if applied.is_blocked and (
             self._has_writer_advanced() or reader.collected_count != collected_count
         ):

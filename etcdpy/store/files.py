@@ -7,6 +7,7 @@ failure of every operation must be handled.
 
 import errno
 import fcntl
+import mmap
 import os
 import re
 import stat
@@ -24,6 +25,8 @@ DIRECTORY_MODE = 0o700  # as in etcd: only the owner has access
 FILE_MODE = 0o600
 #: Disk space that version files and snapshots leave available, so that the WAL can grow.
 ROOM_BYTES_MIN = 2 << 20
+#: Direct I/O needs its offset and length to be multiples of the device's block size.
+_BLOCK_BYTES = 4096
 
 
 class Files(Protocol):
@@ -50,6 +53,9 @@ class Files(Protocol):
 
     def read_cached(self, handle: int, offset: int, length: int) -> bytes | bytearray | None:
         """Like `read`, but return None if the read would block on the disk."""
+
+    def read_uncached(self, handle: int, offset: int, length: int) -> bytes:
+        """Like `read`, but bypass the page cache if possible. No other thread may use `handle`."""
 
     def write(self, handle: int, offset: int, data: bytes) -> None:
         """Write all of `data` at `offset`; an OSError may leave a part of it written."""
@@ -148,6 +154,15 @@ class OsFiles:
             return self.read(handle, offset, length)  # for example on tmpfs
         return data if count == length else None
 
+    def read_uncached(self, handle: int, offset: int, length: int) -> bytes:
+        try:
+            if length and hasattr(os, "O_DIRECT"):
+                return _read_direct(handle, offset, length)
+        except OSError as error:
+            if error.errno != errno.EINVAL:  # which means that the file system lacks direct I/O
+                raise
+        return self.read(handle, offset, length)
+
     def write(self, handle: int, offset: int, data: bytes) -> None:
         written = os.pwrite(handle, data, offset)
         while written < len(data):
@@ -227,6 +242,21 @@ class OsFiles:
 
     def random_bytes(self, count: int) -> bytes:
         return os.urandom(count)
+
+
+def _read_direct(handle: int, offset: int, length: int) -> bytes:
+    """Read with O_DIRECT. Raises: OSError."""
+    skipped = offset % _BLOCK_BYTES
+    size = -(-(skipped + length) // _BLOCK_BYTES) * _BLOCK_BYTES
+    flags = fcntl.fcntl(handle, fcntl.F_GETFL)
+    fcntl.fcntl(handle, fcntl.F_SETFL, flags | os.O_DIRECT)
+    try:
+        # The buffer must be aligned too, which a mapping is.
+        with mmap.mmap(-1, size, mmap.MAP_PRIVATE) as buffer:
+            count = os.preadv(handle, [buffer], offset - skipped)
+            return buffer[skipped : min(count, skipped + length)]
+    finally:
+        fcntl.fcntl(handle, fcntl.F_SETFL, flags)
 
 
 class UnsyncedFiles(OsFiles):

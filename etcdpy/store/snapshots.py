@@ -6,8 +6,8 @@ renamed if the WAL has that record and removed otherwise. A `.snapshot` file the
 matches the log, and one that is ahead of the log means that part of the log was lost.
 
 `retain` removes the oldest files beyond `--max-snapshots` (0 keeps all), but never the newest. A
-corrupt file gets the suffix `.broken` at startup and is not counted. A `.received` file is not
-counted either, and is removed once a newer snapshot exists.
+corrupt file gets the suffix `.broken` and is not counted. A `.received` file is not counted
+either, and is removed once a newer snapshot exists.
 """
 
 from collections.abc import Callable, Sequence
@@ -165,6 +165,11 @@ class Snapshots(NamedTuple):
                 findings.append(SnapshotSkipped(found.path, path, problem))
             self.files.fsync_dir(self.directory)
         return findings
+
+    def set_aside(self, found: SnapshotInfo) -> None:
+        """Give a corrupt snapshot the suffix `.broken`. Raises: FatalError on a disk error."""
+        with fatal_on_os_error("rename", found.path):
+            self.files.rename(found.path, found.path + BROKEN_SUFFIX)
 
     def retain(self, index: int, snapshots_max: int) -> list[str]:
         """Keep the newest `snapshots_max` snapshots up to `index`, and remove the older ones.

@@ -25,6 +25,7 @@ from etcdpy.store.findings import RecoveryWarning, Repaired, UnknownFile, find_r
 from etcdpy.store.log_repair import choose_and_repair
 from etcdpy.store.recovery import RecoveryPoint, extend_back
 from etcdpy.store.replay import Replay
+from etcdpy.store.segments import Segment
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.store.snapshot_writer import SnapshotWriter
 from etcdpy.store.snapshots import Snapshots
@@ -251,6 +252,13 @@ class Storage:
     def segment_paths(self) -> list[str]:
         """Return the paths of the WAL's segments, the oldest first. Any thread may call this."""
         return [segment.path for segment in self._wal.segments[:]]
+
+    def durable_segments(self) -> list[tuple[Segment, int]]:
+        """Return the WAL's segments, each with the offset at which its durable frames end."""
+        sequence, offset = self._wal.durable_end  # first, because the writer may rotate meanwhile
+        segments = self._wal.segments[:]
+        ends = {sequence: offset} | {s.header.sequence - 1: s.header.previous.end for s in segments}
+        return [(s, ends[s.header.sequence]) for s in segments if s.header.sequence in ends]
 
     def bytes_after(self, index: int) -> int:
         """Return the approximate size in bytes of the log after `index`.

@@ -23,6 +23,7 @@ Excluding the fdatasync, an append of 350-byte entries on a 2-core machine costs
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
@@ -212,7 +213,8 @@ class Wal:
                 break
             path = self.segments[0].path
             try:
-                self._files.unlink(path)
+                with suppress(FileNotFoundError):  # a lost segment is repaired by purging it
+                    self._files.unlink(path)
                 self._files.fsync_dir(self.directory)
             except OSError as error:
                 raise self._failed("remove", path, error) from error

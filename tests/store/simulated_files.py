@@ -147,6 +147,9 @@ class SimulatedFiles:
     def read_cached(self, handle: int, offset: int, length: int) -> bytes | None:
         return self.read(handle, offset, length)
 
+    def read_uncached(self, handle: int, offset: int, length: int) -> bytes:
+        return self.read(handle, offset, length)
+
     def write(self, handle: int, offset: int, data: bytes) -> None:
         inode, path = self._handles[handle]
         is_last = self._is_crash_next()

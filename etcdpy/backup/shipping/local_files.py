@@ -1,15 +1,14 @@
 """Verifies the files of a checkpoint, so that damage is never backed up. Everything here blocks."""
 
 import time
-from collections.abc import Iterator
 from os.path import join
 from typing import Final, NamedTuple
 
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.consensus.writer import thread_time
-from etcdpy.mvcc.engine.batch import CHECKSUM_BYTES, BlockTable, checksum_function, decode_record
-from etcdpy.mvcc.engine.damage import Record, damaged_record
+from etcdpy.mvcc.engine.batch import CHECKSUM_BYTES
+from etcdpy.mvcc.engine.damage import Record, damaged_record, find_damaged
 from etcdpy.mvcc.engine.scanning import read_blocks, read_entries
 from etcdpy.mvcc.engine.version_file import FileState, versions_name
 from etcdpy.mvcc.machine import NUMBER
@@ -90,17 +89,9 @@ def verify_file(reader: VersionReader, state: FileState, skipped: Sizes) -> Size
             name = versions_name(state.number)
             data = reader.read(name, offset, end.versions - offset)
             began_s = thread_time()
-            for begin, size, serial in _find_damage(data, table, dead[first : first + count]):
-                reader.repair(Record(state.number, offset + begin, size, serial, table.is_crc32c))
+            for record in find_damaged(state.number, offset, data, table):
+                if not dead[first + table.serials.index(record.serial)]:
+                    reader.repair(record)
             time.sleep(PAUSE_FACTOR * (thread_time() - began_s))
         first += count
     return end
-
-
-def _find_damage(data: bytes, table: BlockTable, dead: bytearray) -> Iterator[tuple[int, int, int]]:
-    """Yield the offset, size and serial number of each damaged record that is not dead."""
-    checksum, end = checksum_function(table.is_crc32c), 0
-    for serial, size, is_dead in zip(table.serials, table.sizes, dead, strict=True):
-        begin, end = end, end + CHECKSUM_BYTES + size
-        if not is_dead and decode_record(data, begin, end, serial, checksum) is None:
-            yield begin, end - begin, serial

@@ -5,7 +5,13 @@ from typing import NamedTuple
 
 from etcdpy.base.gotext import go_quote
 from etcdpy.mvcc.encoded_kv import decode_kv, encode_kv, key_of, mod_revision
-from etcdpy.mvcc.engine.batch import CHECKSUM_BYTES, checksum_function
+from etcdpy.mvcc.engine.batch import (
+    CHECKSUM_BYTES,
+    BlockTable,
+    checksum_function,
+    decode_record,
+    decode_records,
+)
 from etcdpy.mvcc.engine.stubs import entry_of, is_loaded, metadata_of, size_of
 
 
@@ -25,6 +31,10 @@ class Record(NamedTuple):
     def encode(self, version: bytes) -> bytes:
         """Return the bytes that hold a version in this place."""
         return self.checksum_of(version).to_bytes(CHECKSUM_BYTES, "little") + version
+
+    def decode(self, data: bytes) -> bytes | None:
+        """Return the version in the bytes from this place, or None if they are damaged."""
+        return decode_record(data, 0, self.size, self.serial, checksum_function(self.is_crc32c))
 
 
 #: Returns the version of a record that failed verification, from another copy.
@@ -70,6 +80,53 @@ class Remains(NamedTuple):
         if len(version) != size_of(self.entry):
             return False
         return True if self.record.checksum_of(version) == self.checksum else None
+
+
+class Unreadable(NamedTuple):
+    """A damaged version of which the member has no other copy."""
+
+    remains: Remains
+    since_s: float  # when the wait for the remaining peers began, on the monotonic clock
+    reason: str = ""  # why no peer has supplied it; empty until they have been asked
+    may_recover: bool = True  # whether it is worth waiting for a peer
+
+
+class CopyJudge:
+    """Decides whether a peer's copy of a damaged version is the right one.
+
+    A copy must match the index entry and the record's checksum. A lost sector takes the checksum
+    with it, so two independent copies that agree are accepted too. The stored one counts.
+    """
+
+    def __init__(self, remains: Remains, stored: bytes) -> None:
+        self._remains = remains
+        self._seen = [stored]
+
+    def accepts(self, version: bytes) -> bool:
+        """Return whether `version` is proven right. Pass at most one copy from each peer."""
+        remains = self._remains
+        try:
+            if not remains.describes(version):
+                return False
+        except (IndexError, ValueError):  # it is not a version at all
+            return False
+        if remains.record.checksum_of(version) == remains.checksum or version in self._seen:
+            return True
+        self._seen.append(version)
+        return False
+
+
+def find_damaged(number: int, offset: int, data: bytes, table: BlockTable) -> list[Record]:
+    """Return the damaged records, also dead ones, of a block whose `data` was read at `offset`."""
+    checksum, sizes = checksum_function(table.is_crc32c), table.sizes
+    if decode_records(data, sizes, bytearray(len(sizes)), table.serials, checksum) is not None:
+        return []
+    found, end = [], 0
+    for at, serial in enumerate(table.serials):
+        begin, end = end, end + CHECKSUM_BYTES + sizes[at]
+        if decode_record(data, begin, end, serial, checksum) is None:
+            found.append(Record(number, offset + begin, end - begin, serial, table.is_crc32c))
+    return found
 
 
 def damaged_record(offset: int, entry: bytes = b"") -> str:

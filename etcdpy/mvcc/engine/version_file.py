@@ -25,6 +25,7 @@ _PACK_VERSIONS: Final = 32 * 1024
 
 VERSIONS_SUFFIX: Final = ".versions"
 INDEX_SUFFIX: Final = ".index"
+COMPACTED_DAMAGE: Final = "a compacted record has a wrong checksum"
 
 
 class FileState(NamedTuple):
@@ -92,11 +93,11 @@ class VersionFile:
         "_packing",
         "_serials",
         "_sub_revisions",
+        "damage",
         "dead_bytes",
         "end",
         "fingerprint",
         "first",
-        "has_dead_damage",
         "hold",
         "index_bytes",
         "is_sealed",
@@ -109,7 +110,7 @@ class VersionFile:
         self.first = self.end = 0  # its serial numbers are in `[first, end)`
         self.size_bytes = self.index_bytes = self.dead_bytes = self.fingerprint = 0
         self.is_sealed = False
-        self.has_dead_damage = False  # a dead record is damaged, which a rewrite would remove
+        self.damage = ""  # describes damage that a rewrite would remove
         self.hold: object = None  # for the engine's owner, to keep the file on disk
         self._name = versions_name(number)
         self._is_crc32c = False
@@ -235,15 +236,17 @@ class VersionFile:
 
     def check_end(self, reader: Reader) -> None:
         """Read the last record, which reveals a truncated file. Raises: the reader's errors."""
-        record = self._record_at(len(self) - 1)
+        record = self.record_at(len(self) - 1)
         data = reader.read(self._name, record.offset, record.size)
         if len(data) < record.size:
             raise reader.report_damage(self._name, damaged_record(record.offset))
         # Damage to a retained record is dealt with when it is read, as for any other record.
         stored = bytes(data[CHECKSUM_BYTES:])
-        self.has_dead_damage = self._dead[-1] != 0 and data != record.encode(stored)
+        if self._dead[-1] != 0 and data != record.encode(stored):
+            self.damage = COMPACTED_DAMAGE
 
-    def _record_at(self, position: int) -> Record:
+    def record_at(self, position: int) -> Record:
+        """Return the location of the version at a position."""
         offset = self._offsets[position]
         size = self._offsets[position + 1] - offset
         return Record(self.number, offset, size, self.serial_at(position), self._is_crc32c)
@@ -270,7 +273,7 @@ class VersionFile:
             return version
         if recover is None:
             raise reader.report_damage(self._name, damaged_record(base + begin))
-        return recover(self._record_at(position))
+        return recover(self.record_at(position))
 
     def list_sizes(self, begin: int, end: int, max_count: int) -> SizeRun:
         """Return the sizes of the first retained versions with serial numbers in `[begin, end)`."""

@@ -1,10 +1,12 @@
 """Synced watchers, which are up to date and receive each revision as it is committed."""
 
+from contextlib import suppress
 from itertools import chain
 from typing import Final
 
 from sortedcontainers import SortedDict
 
+from etcdpy.base.errors import UnreadableVersionError
 from etcdpy.mvcc.engine.reader import CacheMissError
 from etcdpy.mvcc.fetching import load_some
 from etcdpy.mvcc.store import Store
@@ -67,7 +69,7 @@ class SyncedWatchers:
             self._matched.pop(group, None)
 
     def on_changes(self, store: Store) -> bool:
-        """Match `store.writes`. Return False, leaving only the rest there, to wait for the disk."""
+        """Match `store.writes`. Return False, leaving only the rest there, to wait for a value."""
         if self._waiting:
             for watcher in self._waiting.pop(store.next_revision, ()):
                 self.add(watcher, store.next_revision)
@@ -80,8 +82,14 @@ class SyncedWatchers:
             except CacheMissError:
                 del store.writes[:at], store.replaced[:at]
                 following = [entry for entry in store.replaced[1:_PREFETCH_COUNT] if entry]
-                load_some(store, following, 0, KEYS_PER_SLICE, True)
+                with suppress(UnreadableVersionError):  # possibly no watcher needs that one
+                    load_some(store, following, 0, KEYS_PER_SLICE, True)
                 store.engine.wait()
+                return False
+            except UnreadableVersionError as error:
+                if not error.may_recover:
+                    raise
+                del store.writes[:at], store.replaced[:at]
                 return False
             for group in groups:
                 self._matched[group] = None

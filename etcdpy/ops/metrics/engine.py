@@ -73,4 +73,19 @@ ENGINE: tuple[Metric[MetricSources], ...] = (
         "Number of retained v3 versions whose values were found damaged and could not be repaired.",
         lambda m: len(m.unreadable),
     ),
+    gauge(
+        "etcdpy_scrub_last_completed_timestamp_seconds",
+        "Unix time at which the scrubber last finished reading all files, or 0 if it never has.",
+        lambda m: m.scrub.completed_s,
+    ),
+    counter(
+        "etcdpy_scrub_read_bytes_total",
+        "Size in bytes of the data that the scrubber has read.",
+        lambda m: m.scrub.read_bytes,
+    ),
+    counter(
+        "etcdpy_scrub_failures_total",
+        "Number of files that the scrubber could not read or repair.",
+        lambda m: m.scrub.failure_count,
+    ),
 )

@@ -23,6 +23,7 @@ from etcdpy.peers.peer import Peer
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.persistence.disk_space import DiskSpace
 from etcdpy.persistence.rewriter import Rewriter
+from etcdpy.persistence.scrubbing import ScrubStats
 from etcdpy.replica.apply import EntryApplier
 from etcdpy.replica.linearizer import Linearizer
 from etcdpy.replica.snapshot_taking import Snapshotter
@@ -95,6 +96,7 @@ class MetricSources:
     keys_size: DbSize
     keys_quota_bytes: int
     rewriter: Rewriter
+    scrub: ScrubStats
     applier: EntryApplier
     linearizer: Linearizer
     snapshotter: Snapshotter

@@ -16,7 +16,7 @@ from weakref import WeakValueDictionary
 
 from etcdpy.base.errors import FatalError
 from etcdpy.mvcc.engine.batch import Batch, EncodedBatch, encode_batch
-from etcdpy.mvcc.engine.damage import Record, Recover, Remains
+from etcdpy.mvcc.engine.damage import Record, Recover, Unreadable
 from etcdpy.mvcc.engine.version_file import (
     FILE_BYTES,
     INDEX_SUFFIX,
@@ -72,7 +72,7 @@ class VersionDirectory:
         self.rebuilt: dict[str, Rebuilt] = {}  # by name; read instead of the file until it is saved
         # A member's `persistence.repair` provides these two for the threads that read records.
         self.recover: Recover | None = None
-        self.unreadable: dict[Record, Remains] = {}
+        self.unreadable: dict[Record, Unreadable] = {}
         self.is_transfer_blocked = False  # a snapshot could not be sent because of one of them
         self._holds: WeakValueDictionary[int, Hold] = WeakValueDictionary()
         self._numbers: set[int] = set()  # of all files, once `list_numbers` has run
