@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 
-from benchmarks.activity import console, hammer, overhead
+from benchmarks.activity import checks, console, hammer, overhead
 from benchmarks.cases import run_cases
 from benchmarks.plan import Plan
 from benchmarks.samples import Sample
@@ -11,6 +11,7 @@ from benchmarks.storage.bench import Bench
 CASES: dict[str, Callable[[Bench], None]] = {
     "hammer": hammer.measure,
     "overhead": overhead.measure,
+    "checks": checks.measure,
     "console": console.measure,
 }
 

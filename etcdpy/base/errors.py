@@ -76,6 +76,10 @@ class RolledBackError(FatalError):
     """
 
 
+class DivergedError(FatalError):
+    """The member's state differs from the majority's. Its next start fetches that of a peer."""
+
+
 class RejectedStoreError(FatalError):
     """Like `AlreadyBootstrappedError`, but found only while the new store waited for admission."""
 

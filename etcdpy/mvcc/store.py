@@ -10,6 +10,8 @@ disk. The other reads return index entries (see `engine.stubs`), which `fetching
 
 from typing import Final, NamedTuple
 
+from zlib_ng.zlib_ng import crc32
+
 from etcdpy.mvcc.alarms import Alarms
 from etcdpy.mvcc.auth.users import Users
 from etcdpy.mvcc.encoded_kv import (
@@ -69,6 +71,7 @@ class Store:
         "_ended_lease",
         "_pins",
         "alarms",
+        "checksum",
         "compacted",
         "delete_count",
         "dropped_bytes",
@@ -99,6 +102,7 @@ class Store:
         self.next_revision = revision
         self.put_count = 0  # keys put and deleted, for metrics
         self.delete_count = 0
+        self.checksum: int | None = None  # of the versions written since its owner set it to 0
         self.compacted = NOT_COMPACTED
         self.swept = revision  # the versions that were replaced up to this revision are discarded
         # set once a snapshot has replaced this store, which then stays unchanged
@@ -341,6 +345,8 @@ class Store:
         self.next_revision = self.revision + 1
         if link:
             self.history.add(serial, link)
+        if self.checksum is not None:
+            self.checksum = crc32(version, self.checksum)
         self.writes.append(version)
         self.replaced.append(previous)
         self._begun_bytes += len(version) + VERSION_BYTES

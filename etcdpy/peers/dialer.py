@@ -64,7 +64,7 @@ class HttpDialer:
                 target = f"{url}{STREAM_PATH}/{identity.member_id:x}"
                 response = await self.client.request("GET", target, headers=headers)
                 if response.status != 101:
-                    raise await _rejection(response)
+                    raise await read_rejection(response)
         except TimeoutError as error:
             raise PeerConnectionError(
                 Cause.TIMEOUT, f"no response within {dial_timeout_s:g} s"
@@ -99,7 +99,7 @@ class HttpDialer:
             asked = self.client.request("POST", url + SNAPSHOT_PATH, headers=headers, data=body)
             async with await asked as response:
                 if response.status != 204:
-                    raise await _rejection(response)
+                    raise await read_rejection(response)
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise PeerConnectionError(Cause.UNREACHABLE, describe_request_error(error)) from error
 
@@ -112,7 +112,7 @@ class HttpDialer:
             asked = self.client.request("POST", url + CLAIM_PATH, headers=self._headers(0))
             async with asyncio.timeout(timeout_s), await asked as response:
                 if response.status != 200 or PROTOCOL not in response.headers:
-                    raise await _rejection(response)
+                    raise await read_rejection(response)
                 return Report.decode(await read_body(response, _REPORT_BYTES_MAX))
         except TimeoutError as error:
             raise PeerConnectionError(
@@ -163,7 +163,7 @@ def _is_tls(url: str) -> bool:
     return url.partition("://")[0] in TLS_SCHEMES
 
 
-async def _rejection(response: "aiohttp.ClientResponse") -> PeerConnectionError:
+async def read_rejection(response: "aiohttp.ClientResponse") -> PeerConnectionError:
     """Convert an unsuccessful response into an error, and close its connection."""
     try:
         body = await read_body(response, _REFUSAL_BYTES_MAX)

@@ -8,7 +8,7 @@ Source: spec/v2/cluster.md section 2, spec/v2/members.md sections 5 and 6.
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -45,6 +45,7 @@ from etcdpy.peers.protocol import (
     read_handshake,
     try_parse_id,
 )
+from etcdpy.peers.snapshot_pull import PULL_PATH
 from etcdpy.peers.snapshot_stream import IncomingSnapshot, SnapshotSink
 from etcdpy.peers.stream import IncomingStream
 from etcdpy.peers.transport import PeerTransport
@@ -62,6 +63,8 @@ class PeerPort:
     transport: PeerTransport
     sink: SnapshotSink
     on_fatal: Callable[[FatalError], None]  # called on a disk error; must stop the member
+    # Sends a snapshot that a peer asks for, or raises PeerConnectionError.
+    serve_pull: Callable[[Handshake, Exchange], Awaitable[None]] | None = None
     _logged_snapshots: LoggedOnce = field(default_factory=LoggedOnce)
     _is_receiving: bool = False
 
@@ -69,16 +72,21 @@ class PeerPort:
         """Handle one request. For a stream, return only after it has closed."""
         path, stream_path = exchange.path, STREAM_PATH.encode() + b"/"
         is_claim = path == CLAIM_PATH.encode()
-        if not (is_claim or path == SNAPSHOT_PATH.encode() or path.startswith(stream_path)):
+        serve_pull = self.serve_pull if path == PULL_PATH.encode() else None
+        is_addressed = path == SNAPSHOT_PATH.encode() or path.startswith(stream_path)
+        if not (is_claim or serve_pull or is_addressed):
             exchange.respond(self._reject_etcd(exchange))
             return
         headers, identity = exchange.head.fields.headers, self.transport.identity
         try:
             handshake = read_handshake(
-                headers, identity, self.transport.removed(), is_claim=is_claim
+                headers, identity, self.transport.removed(), is_claim=not is_addressed
             )
             if is_claim:
                 exchange.respond(await self._serve_claim(handshake))
+                return
+            if serve_pull is not None:
+                await serve_pull(handshake, exchange)
                 return
             peer = await self.transport.admit(handshake)
         except PeerConnectionError as error:

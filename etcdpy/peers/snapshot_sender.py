@@ -106,7 +106,7 @@ class SnapshotSender:
         meta = request.message.snapshot
         assert meta is not None
         to = peer.member_id
-        outgoing = _OutgoingSnapshot(pack(self._origin, request.message), self._limits)
+        outgoing = OutgoingSnapshot(pack(self._origin, request.message), self._limits)
         try:
             head = await outgoing.read()  # this opens the file
             log.info("start to send database snapshot [index: %d, to %x]", meta.index, to)
@@ -126,8 +126,8 @@ class SnapshotSender:
         log.info("database snapshot [index: %d, to: %x] sent out", meta.index, to)
 
 
-class _OutgoingSnapshot:
-    """Reads a snapshot's blocks in a thread and yields them as a request body."""
+class OutgoingSnapshot:
+    """Reads a snapshot's blocks in a thread and yields them as an HTTP body."""
 
     def __init__(self, blocks: Generator[bytes, None, None], limits: PeerLimits) -> None:
         self._blocks = blocks

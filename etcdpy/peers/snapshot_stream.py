@@ -1,4 +1,4 @@
-"""The wire format of a snapshot transfer, which is the body of one POST request.
+"""The wire format of a snapshot transfer, which is the body of one request or response.
 
     body     = header, rows ..., versions ..., footer       each is a block as in `base.blocks`
     header   = one SNAPSHOT message, encoded by `consensus.codec`; count: the file's version
@@ -27,7 +27,6 @@ from etcdpy.base.levels import V2
 from etcdpy.base.loops import running_loop
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX, decode_messages, encode_messages
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotMeta
-from etcdpy.http.body_buffer import Body
 from etcdpy.peers.protocol import Cause, PeerConnectionError
 from etcdpy.store.snapshot_file import FIRST_VERSION
 from etcdpy.store.snapshot_reader import SnapshotReader
@@ -79,6 +78,13 @@ class LocalDamageError(FatalError):
 def superseded() -> PeerConnectionError:
     """Return the error for a transfer whose snapshot is not the newest."""
     return PeerConnectionError(Cause.STOPPED, "a newer snapshot has replaced this one")
+
+
+class ByteSource(Protocol):
+    """The body of a request or of a response."""
+
+    async def readexactly(self, count: int, /) -> bytes:
+        """Return the next `count` bytes. Raises: asyncio.IncompleteReadError at the end."""
 
 
 class SnapshotFile(Protocol):
@@ -210,9 +216,9 @@ def _frame(
 
 
 class IncomingSnapshot:
-    """Receives one snapshot from a request body."""
+    """Receives one snapshot from an HTTP body."""
 
-    def __init__(self, content: Body, sink: SnapshotSink, stall_timeout_s: float) -> None:
+    def __init__(self, content: ByteSource, sink: SnapshotSink, stall_timeout_s: float) -> None:
         self._content = content
         self._sink = sink
         self._stall_timeout_s = stall_timeout_s

@@ -104,6 +104,8 @@ class EntryApplier:
         self._table = envelopes.table_of([level, *machines])
         self._level = level
         self.applied = applied
+        #: Called with the index, kind and data of each entry, before the next one is applied.
+        self.on_applied: Callable[[int, int, bytes], None] | None = None
         self._origin = envelopes.ORIGIN.pack(member_id, boot)
         self._counter = 0
         # Counters for the metrics.
@@ -253,6 +255,8 @@ class EntryApplier:
                 if not self._apply_normal(data, position):
                     break
             self.applied = index
+            if self.on_applied is not None:
+                self.on_applied(index, kind, data)
         for machine in self._batching:
             machine.notify_watchers()
         took_ns = time.perf_counter_ns() - began_ns

@@ -34,13 +34,13 @@ from etcdpy.ops.activity.reporter import Reporter
 from etcdpy.ops.disk import DiskStats
 from etcdpy.ops.metrics.sources import MetricSources
 from etcdpy.ops.telemetry import Telemetry
-from etcdpy.peers.port import PeerPort
 from etcdpy.persistence.descriptors import descriptors_for_clients, descriptors_for_listener
 from etcdpy.persistence.runner import TICK_INTERVAL_S
 from etcdpy.run import usage as usage_wiring
 from etcdpy.run.admission import Admitter
 from etcdpy.run.api_status import ApiStatus
 from etcdpy.run.cluster import ClusterManager
+from etcdpy.run.consistency import make_port_and_checker
 from etcdpy.run.cross_api_auth import guard_both_apis
 from etcdpy.run.replica import Replica
 from etcdpy.run.servers import Listeners, Servers
@@ -60,7 +60,6 @@ from etcdpy.v3.auth.root_check import RootCheck
 from etcdpy.v3.backend import RequestLimits, Retention, TimeSettings
 from etcdpy.v3.compaction_runner import RESUME_INTERVAL_S
 from etcdpy.v3.lease.lessor import Lessor
-from etcdpy.v3.maintenance.corruption import CorruptionChecker
 from etcdpy.v3.services import methods_of
 
 if TYPE_CHECKING:
@@ -149,10 +148,13 @@ class Member:
         self.v2.monitor = self.monitor = self._make_telemetry(disk)
         self._versions = self._make_version_monitor()
         services = self._make_v3(start.cluster_id)
+        port, self._checker = make_port_and_checker(
+            config, start, self.replica, self._v3, self.monitor.sources, self.suspend, self._fail
+        )
         self._servers = Servers(
             config,
             self.v2,
-            PeerPort(self.replica.transport, self.replica.received, self._fail),
+            port,
             tls,
             services=services,
             reporter=self.reporter,
@@ -285,7 +287,6 @@ class Member:
             reported=self._reported,
         )
         self._v3 = own
-        self._corruption_checker = CorruptionChecker(own, replica.transport, self._tls.dialing)
         is_fast = config.is_enabled("FastLeaseKeepAlive")
         confirm_leader = replica.linearizer.confirm_leader if is_fast else None
         self.lessor = Lessor(own, running_loop())
@@ -379,11 +380,7 @@ class Member:
         name, urls = self._config.name, self._config.advertise_client_urls
         await publish(self.v2, self.member_id, name, urls, self._data_dir.store_id)
         await self.cluster.level_upgrader.start()
-        if (
-            self._config.experimental_initial_corrupt_check
-            and await self._corruption_checker.differs()
-        ):
-            raise FatalError(f"{self.member_id:x} found data inconsistency with peers")
+        await self._checker.start()
         self.replica.snapshotter.start()
         if self.shipper is not None:
             await self.shipper.start()
@@ -393,8 +390,6 @@ class Member:
         self._timers.repeat(healer.INTERVAL_S, self.healer.tick)
         # Started only now, because replaying the log passes through outdated auth states.
         self._timers.repeat(OPEN_API_INTERVAL_S, self._api_status.log_changes)
-        if self._config.corruption_check_s:
-            self._corruption_checker.start(self._config.corruption_check_s)
 
     def suspend(self, reason: str) -> None:
         """Stop serving clients until a restart, because only an operator can decide what is safe.
@@ -443,7 +438,7 @@ class Member:
         self._timers.stop()
         self._versions.stop()
         self.replica.stop_sweeping()
-        await self._corruption_checker.stop()
+        await self._checker.stop()
         await self.reporter.stop()
         await self.healer.stop()
         self.monitor.stop()

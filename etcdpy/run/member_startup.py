@@ -32,6 +32,7 @@ from etcdpy.startup.nesting import check_nesting
 from etcdpy.startup.tls_setup import MemberTls, build_client_tls, build_peer_tls
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.layout import Layout
+from etcdpy.store.recovery import NoSnapshotError
 from etcdpy.store.reserve import ReservingFiles
 
 if TYPE_CHECKING:
@@ -129,8 +130,18 @@ async def recover(
     """Create or load the member's state, blocking the loop. Raises: ConfigError or FatalError."""
     # New members ask each other whether the cluster already exists. Reject those requests while
     # starting, so that they do not wait for each other.
-    with rejecting_connections(listeners.peers) if data_dir.is_fresh else nullcontext():
-        start = await start_up(config, data_dir, tls.dialing, placement)
+    start, problem = None, ""
+    try:
+        with rejecting_connections(listeners.peers) if data_dir.is_fresh else nullcontext():
+            start = await start_up(config, data_dir, tls.dialing, placement)
+    except NoSnapshotError as error:
+        if config.force_new_cluster:
+            raise
+        problem = str(error)
+    if start is None:
+        from etcdpy.run.rebuilding import rebuild  # noqa: PLC0415 - rarely needed
+
+        start = await rebuild(config, data_dir, listeners, tls, problem)
     for note in start.findings:
         store_log.warning("%s", note)
     hard_state, meta = start.storage.initial_state()

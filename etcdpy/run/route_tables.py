@@ -47,6 +47,7 @@ _FOR_PEERS = {
     b"/raft/claim/etcdpy": Route(ExchangeRoute.PEERS, b"POST"),
     b"/raft/join/etcdpy": Route(ExchangeRoute.JOIN, b"GET,POST"),
     b"/raft/probing": Route(ops.get_probing, b"GET,POST,PUT,DELETE,HEAD,PATCH,OPTIONS"),
+    b"/raft/pull/etcdpy": Route(ExchangeRoute.PEERS, b"GET"),
     b"/raft/snapshot": Route(ExchangeRoute.PEERS, b"POST"),
     b"/raft/snapshot/etcdpy": Route(ExchangeRoute.PEERS, b"POST"),
 }

@@ -49,7 +49,8 @@ from etcdpy.startup.standing import abandon, load_bindings, new_bindings
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import fatal_on_os_error
 from etcdpy.store.findings import RecoveryWarning
-from etcdpy.store.peer_records import Standing
+from etcdpy.store.peer_records import Records, Standing
+from etcdpy.store.rebuild_marker import remove_rebuild
 from etcdpy.store.snapshots import Snapshots
 from etcdpy.store.storage import Storage
 from etcdpy.store.wal import Limits
@@ -100,6 +101,7 @@ class InitialState(NamedTuple):
     has_v2_quota: bool = True  # as in `Identity`
     # The highest feature level that this member announces to its peers; at least `level`.
     level_max: int = LATEST
+    fetched_snapshot: str = ""  # for the journal, if the snapshot has just come from a peer
 
 
 async def start_up(
@@ -194,6 +196,8 @@ async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> Initial
             ' Valid log found at "%s"',
             data_dir.wal_path,
         )
+    if config.force_new_cluster:  # the operator has chosen this member's state
+        remove_rebuild(data_dir)
     start = reopen(data_dir, limits)
     if start.is_interrupted and config.join:
         start.storage.close()
@@ -204,7 +208,8 @@ async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> Initial
     if config.force_new_cluster:
         disaster_recovery.force_new_cluster(start.storage, start.tree, start.member_id)
         with fatal_on_os_error("record the member's admission in", data_dir.path):
-            start.bindings.set_standing(Standing.ADMITTED)
+            # The former peers' logs now fork from this one, so none may provide a snapshot.
+            start.bindings.records = Records(Standing.ADMITTED, {})
             start.bindings.save()
     return start._replace(is_forced=config.force_new_cluster)
 

@@ -1,7 +1,8 @@
 """Loads the log and the state machines of a member that restarts.
 
 A member never serves incomplete data. It uses the newest complete snapshot, or else an older
-snapshot or the whole log, or else a repaired snapshot. If none of these works, it does not start.
+snapshot or the whole log, or else a repaired snapshot. If none of these works, it needs a
+peer's snapshot (`healing.state_fetching`).
 """
 
 from functools import partial
@@ -15,8 +16,9 @@ from etcdpy.replica.entries import HEADER_BYTES
 from etcdpy.replica.level import NUMBER as LEVEL
 from etcdpy.replica.level import decode as decode_upgrade
 from etcdpy.replica.snapshot_restore import Restorers, restore
-from etcdpy.store.damage import DamagedStoreError, adding_remedy
+from etcdpy.store.damage import adding_remedy
 from etcdpy.store.datadir import DataDir
+from etcdpy.store.rebuild_marker import REBUILD_NAME, find_rebuild
 from etcdpy.store.recovery import NoSnapshotError, RecoveryPoint, read_entries
 from etcdpy.store.snapshot_file import CorruptSnapshotError
 from etcdpy.store.snapshot_reader import SnapshotReader
@@ -34,10 +36,15 @@ class LoadedState(NamedTuple):
 def load(data_dir: DataDir, limits: Limits, restorers: Restorers) -> LoadedState:
     """Read the data directory.
 
-    Raises: DamagedStoreError, with the remedy, if acknowledged data is damaged or missing;
-        FatalError on a disk error.
+    Raises: DamagedStoreError, with the remedy, if acknowledged data is damaged or missing, as a
+        NoSnapshotError if that does not concern the log; FatalError on a disk error.
     """
     with adding_remedy(data_dir.path, data_dir.wal_dir):
+        if find_rebuild(data_dir) is not None:
+            raise NoSnapshotError(
+                f"{data_dir.path}/{REBUILD_NAME}: the member's state has diverged or is damaged,"
+                " and has not been rebuilt from a peer yet"
+            )
         return _load_or_repair(data_dir, limits, restorers)
 
 
@@ -57,7 +64,7 @@ def _load_or_repair(data_dir: DataDir, limits: Limits, restorers: Restorers) -> 
             f"; an earlier release left {repair.lost} out of the snapshot, and neither the kept log"
             " nor another snapshot contains the missing data"
         )
-    raise DamagedStoreError(problem)
+    raise NoSnapshotError(problem)
 
 
 def _load(data_dir: DataDir, limits: Limits, restorers: Restorers) -> LoadedState:

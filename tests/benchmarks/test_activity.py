@@ -22,6 +22,7 @@ def test_activity_cases_replace_the_usual_parts() -> None:
     [
         ("hammer", "p99 hammered / quiet", ()),
         ("overhead", "cpu us each", ("h2load", "wrk")),
+        ("checks", "cpu us each", ("h2load", "wrk")),
         ("console", "ms to view", ("chromium",)),
     ],
 )

@@ -160,6 +160,7 @@ ROUTES = {
         "/raft": {"POST": Needs.PEER},
         "/raft/claim/etcdpy": {"POST": Needs.PEER},
         "/raft/join/etcdpy": {"GET": Needs.PEER, "POST": Needs.PEER},
+        "/raft/pull/etcdpy": {"GET": Needs.PEER},
         "/raft/snapshot": {"POST": Needs.PEER},
         "/raft/snapshot/etcdpy": {"POST": Needs.PEER},
         "/raft/stream": {"GET": Needs.PEER},

@@ -23,7 +23,6 @@ from etcdpy.startup.bootstrap import start_up
 from etcdpy.startup.tls_setup import build_peer_tls
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
-from etcdpy.v3.maintenance.corruption import CorruptionChecker
 from tests.conformance.v3.player import path_of
 from tests.harness.ports import free_port
 from tests.run.test_member import ANY_PORT, run, until
@@ -96,10 +95,10 @@ def test_automatic_compaction_goes_in_batches_of_the_given_size_and_pause(tmp_pa
 
 
 def test_the_compact_hash_check_raises_the_alarm(tmp_path, monkeypatch):
-    async def differs(_):
-        return True
+    async def fetch_hashes(*_):
+        return {1: 10, 2: 20}
 
-    monkeypatch.setattr(CorruptionChecker, "differs", differs)
+    monkeypatch.setattr("etcdpy.healing.consistency.fetch_hashes", fetch_hashes)
     flags = ("--experimental-compact-hash-check-enabled",)
     flags += ("--experimental-compact-hash-check-time=10ms",)
 

@@ -1,15 +1,17 @@
-"""Members find out that they hold other keys: the leader raises the alarm, for whoever it is."""
+"""The hashes that the corruption check flags compare."""
 
 import asyncio
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import cast
 
 import pytest
 
-from etcdpy.mvcc.command import ALARM, Command
 from etcdpy.peers.transport import PeerTransport
-from etcdpy.v3.maintenance.corruption import Checksum, CorruptionChecker, compute_checksum
+from etcdpy.v3.maintenance import corruption
+from etcdpy.v3.maintenance.corruption import Checksum, compute_checksum, fetch_hashes
 from tests.v3.backend import SmallBackend
+
+PEER_ID = 0xB
 
 
 def put(backend: SmallBackend, value: bytes) -> None:
@@ -17,44 +19,28 @@ def put(backend: SmallBackend, value: bytes) -> None:
     backend.kv_machine.store.commit()
 
 
-async def compare(ours: bytes, theirs: bytes | None, compacted: int = -1) -> list[Any]:
-    """Return what a leader proposes whose peer has another value, or does not answer."""
-    own, other = SmallBackend(), SmallBackend()
-    put(own, ours)
-    put(other, theirs or b"")
-    other.kv_machine.store.compacted = compacted
-    proposed: list[Command] = []
-    own.propose_internal = proposed.append  # type: ignore[method-assign]
-    peer = SimpleNamespace(member_id=2, is_unknown=False)
-    comparison = CorruptionChecker(own, cast("PeerTransport", SimpleNamespace(peers=[peer])), None)
-
-    asked = asyncio.Queue[int]()
-
-    async def ask(client: object, peer: object, revision: int) -> Checksum | None:
-        asked.put_nowait(revision)
-        return None if theirs is None else await compute_checksum(other.kv_machine, revision)
-
-    comparison._fetch_checksum = ask  # type: ignore[method-assign, assignment]
-    comparison.start(0.001)
-    for _ in range(2):  # the first comparison has ended when the second one asks
-        await asyncio.wait_for(asked.get(), 30)
-    await comparison.stop()
-    return proposed
-
-
 @pytest.mark.parametrize(
-    ("theirs", "compacted"),
-    [(b"1", -1), (None, -1), (b"2", 1)],
-    ids=["same", "silent", "compacted"],
+    ("theirs", "compacted", "member_count", "hash_count"),
+    [(b"1", -1, 2, 1), (None, -1, 1, 1), (b"2", 1, 1, 1), (b"2", -1, 2, 2)],
+    ids=["same", "silent", "compacted elsewhere", "different"],
 )
-def test_no_alarm_is_raised_where_no_difference_is_found(
-    theirs: bytes | None, compacted: int
+def test_only_comparable_hashes_are_returned(
+    monkeypatch, caplog, *, theirs: bytes | None, compacted: int, member_count: int, hash_count: int
 ) -> None:
-    assert asyncio.run(compare(b"1", theirs, compacted)) == []
+    async def compare() -> dict[int, int]:
+        own, other = SmallBackend(), SmallBackend()
+        put(own, b"1")
+        put(other, theirs or b"")
+        other.kv_machine.store.compacted = compacted
 
+        async def fetch(_transport, _peer, revision: int, _timeout_s) -> Checksum | None:
+            return None if theirs is None else await compute_checksum(other.kv_machine, revision)
 
-def test_another_value_raises_the_alarm(caplog: pytest.LogCaptureFixture) -> None:
-    command, *_ = asyncio.run(compare(b"1", b"2"))
-    assert command.kind == ALARM
-    assert (command.request.kind, command.request.member, command.request.is_on) == (2, 0, True)
-    assert caplog.messages[0] == "corruption check: the hash at revision 2 differs on member 2"
+        monkeypatch.setattr(corruption, "_fetch_checksum", fetch)
+        peers = [SimpleNamespace(member_id=PEER_ID, is_unknown=False)]
+        return await fetch_hashes(own, cast("PeerTransport", SimpleNamespace(peers=peers)))
+
+    hashes = asyncio.run(compare())
+    assert (len(hashes), len(set(hashes.values()))) == (member_count, hash_count)
+    line = "corruption check: the hash at revision 2 differs on member b"
+    assert caplog.messages == [line] * (hash_count - 1)

@@ -1,0 +1,68 @@
+"""The cost of the divergence checks and of the scrubber, as CPU time per write.
+
+As in `overhead`, both setups are loaded at the same time on one core. Each is a cluster of three.
+"""
+
+import contextlib
+import shutil
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+from benchmarks import throughput, wrk
+from benchmarks.activity.cpu import cpu_s, sharing_a_core
+from benchmarks.storage.bench import Bench
+from benchmarks.v3 import calls, h2load
+from benchmarks.v3.caller import path_of
+from benchmarks.wrk import Load
+from tests.harness.cluster import Cluster
+from tests.harness.process import Kind, ServerError
+
+SECONDS = 3
+WITH, WITHOUT = "with checks", "without checks"
+#: Neither has a flag.
+TURNED_OFF = {"etcdpy.healing.consistency.INTERVAL_S": 0}
+
+#: Loads a client URL for some seconds.
+Run = Callable[[str, int], Load]
+RUNS: dict[str, Run] = {
+    "v3 Put": lambda url, s: h2load.run(url + path_of("Put"), calls.PUT.encode(), calls.MANY, s),
+    "v2 PUT": lambda url, s: wrk.run(url, calls.MANY, s, throughput.PUT_ONE),
+}
+
+
+def measure(bench: Bench) -> None:
+    """Compare new processes in each round, because memory layout also changes the speed."""
+    if not (shutil.which("h2load") and shutil.which("wrk")):
+        print("  skipped: needs h2load and wrk (Debian packages nghttp2-client and wrk)")
+        return
+    seconds = max(1, bench.scaled(SECONDS))
+    for _ in range(bench.plan.rounds):
+        with contextlib.ExitStack() as stack:
+            place = stack.enter_context(bench.directory())
+            clusters = {
+                name: stack.enter_context(Cluster(Kind.ETCDPY, place / name, 3, steady=True))
+                for name in (WITH, WITHOUT)
+            }
+            for member in clusters[WITHOUT].members:
+                member.constants |= TURNED_OFF
+            members = [member for one in clusters.values() for member in one.start().members]
+            for case, run in RUNS.items():
+                with sharing_a_core(members), ThreadPoolExecutor(len(clusters)) as pool:
+                    runs = {
+                        name: pool.submit(_measure, run, cluster, seconds)
+                        for name, cluster in clusters.items()
+                    }
+                each_us = {name: future.result() for name, future in runs.items()}
+                for name, value in each_us.items():
+                    bench.record(f"{case}, 3 members, {name}", "cpu us each", Kind.ETCDPY, value)
+                cost = each_us[WITH] / each_us[WITHOUT] - 1
+                bench.record(f"{case}, 3 members, checks", "% cost", Kind.ETCDPY, 100 * cost)
+
+
+def _measure(run: Run, cluster: Cluster, seconds: int) -> float:
+    """Return the CPU time of all members per request, in microseconds."""
+    url, before_s = cluster.leader().client_url, sum(map(cpu_s, cluster.members))
+    load = run(url, seconds)
+    if load.errors:
+        raise ServerError(f"{load.errors} of {load.requests} requests failed")
+    return (sum(map(cpu_s, cluster.members)) - before_s) * 1e6 / load.requests
