@@ -1,11 +1,11 @@
 """`--force-new-cluster`: turns a member of a cluster that lost quorum into a one-member cluster.
 
-This is the only code that commits entries without a quorum. It keeps the whole log, including
-entries that are not known to be committed. Our commit index reaches the disk only with later
-entries, so an idle member's last acknowledged write always lies beyond it. etcd persists its commit
-index separately and drops that tail, but doing so here would lose acknowledged writes. The only
-entry that is dropped is an uncommitted removal of this member, because a removed ID can never be
-used again.
+This is the only code that commits entries without a quorum; `etcdpy recover` uses it too. It keeps
+the whole log, including entries that are not known to be committed. Our commit index reaches the
+disk only with later entries, so an idle member's last acknowledged write always lies beyond it.
+etcd persists its commit index separately and drops that tail, but doing so here would lose
+acknowledged writes. The only entry that is dropped is an uncommitted removal of this member,
+because a removed ID can never be used again.
 
 The forced entries also end the backup timeline, because the old cluster may have shipped entries
 that this member never received.
@@ -15,6 +15,7 @@ Source: spec/v2/cluster.md section 7.
 
 import logging
 from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.clustering.conf_changes import change_to_add, change_to_remove
@@ -32,7 +33,7 @@ from etcdpy.replica.entries import HEADER, HEADER_BYTES
 from etcdpy.store.storage import Storage
 from etcdpy.tree.command import decode, encode
 from etcdpy.tree.machine import NUMBER as TREE_MACHINE
-from etcdpy.tree.members import Member, removed_ids
+from etcdpy.tree.members import Member, Removal, removed_ids
 from etcdpy.tree.paths import BACKUP_TIMELINE
 from etcdpy.tree.timeline import end_timeline, find_timeline
 from etcdpy.tree.tree import Tree
@@ -45,6 +46,13 @@ UNKNOWN_PEER_URL = "http://localhost:2380"
 _ALL_BYTES = 1 << 62
 
 
+class Forced(NamedTuple):
+    """What makes a log that of a one-member cluster. The entries may replace the log's end."""
+
+    hard_state: HardState
+    entries: list[Entry]
+
+
 def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
     """Commit the whole log, followed by the removal of all other members.
 
@@ -53,10 +61,20 @@ def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
 
     Raises: ConfigError if this member's removal is committed; FatalError if the disk fails.
     """
+    forced = plan_forced(storage, tree, member_id)
+    if forced.entries or forced.hard_state.commit > storage.initial_state()[0].commit:
+        storage.write(*forced)
+        storage.mark_persisted(*forced)
+
+
+def plan_forced(
+    storage: Storage, tree: Tree, member_id: int, reason: Removal | None = None
+) -> Forced:
+    """Return what `force_new_cluster` writes. With a `reason`, the others' machines may return."""
     hard_state, meta = storage.initial_state()
-    committed = _entries(storage, meta.index + 1, hard_state.commit + 1)
+    committed = read_log(storage, meta.index + 1, hard_state.commit + 1)
     known = [entry for entry in committed if entry.kind == EntryKind.CONF_CHANGE]
-    tail = list(_entries(storage, hard_state.commit + 1, storage.last_index() + 1))
+    tail = list(read_log(storage, hard_state.commit + 1, storage.last_index() + 1))
     if member_id in removed_ids(tree) or any(_is_removal_of(member_id, e) for e in known):
         raise ConfigError(
             f"member {member_id:x} was removed from its cluster, and its ID cannot be reused:"
@@ -66,7 +84,7 @@ def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
     term = hard_state.term + 1
     added = _without_removal_of(member_id, tail, term)
     kept = [*known, *tail[: len(tail) - len(added)], *added]
-    changes = _changes_to_one(_members_after(meta.conf, kept), member_id)
+    changes = _changes_to_one(_members_after(meta.conf, kept), member_id, reason)
     added += [
         Entry(term, index, EntryKind.CONF_CHANGE, encode_conf_change(change))
         for index, change in enumerate(changes, storage.last_index() + 1)
@@ -78,13 +96,10 @@ def force_new_cluster(storage: Storage, tree: Tree, member_id: int) -> None:
         added.append(Entry(term, commit, EntryKind.NORMAL, data))
     if tail:
         log.info("keeping %d WAL entries that may be uncommitted", len(tail))
-    if added or commit > hard_state.commit:
-        forced = HardState(term, 0, commit)
-        storage.write(forced, added)
-        storage.mark_persisted(forced, added)
+    return Forced(HardState(term, 0, commit), added)
 
 
-def _entries(storage: Storage, low: int, high: int) -> Iterator[Entry]:
+def read_log(storage: Storage, low: int, high: int) -> Iterator[Entry]:
     """Yield the entries in [low, high). Entries that are only on disk are read in batches."""
     while low < high:
         part = storage.entries(low, high, _ALL_BYTES)
@@ -95,7 +110,7 @@ def _entries(storage: Storage, low: int, high: int) -> Iterator[Entry]:
 def _may_have_timeline(storage: Storage, tree: Tree) -> bool:
     """Return whether the cluster may have a backup timeline once the whole log is applied."""
     has_timeline = bool(find_timeline(tree))
-    for entry in _entries(storage, storage.snapshot_meta().index + 1, storage.last_index() + 1):
+    for entry in read_log(storage, storage.snapshot_meta().index + 1, storage.last_index() + 1):
         data = entry.data
         is_normal = entry.kind == EntryKind.NORMAL
         if is_normal and BACKUP_TIMELINE in data and data[HEADER_BYTES - 1] == TREE_MACHINE:
@@ -134,7 +149,7 @@ def _members_after(conf: ConfState, entries: Iterable[Entry]) -> ConfState:
     return conf
 
 
-def _changes_to_one(conf: ConfState, member_id: int) -> list[ConfChange]:
+def _changes_to_one(conf: ConfState, member_id: int, reason: Removal | None) -> list[ConfChange]:
     """Return the changes that leave only `member_id`. It is added first, so a voter always
     exists.
     """
@@ -143,4 +158,4 @@ def _changes_to_one(conf: ConfState, member_id: int) -> list[ConfChange]:
         # This promotes a learner, which keeps its own peer URLs.
         changes.append(change_to_add(Member(member_id, (UNKNOWN_PEER_URL,))))
     others = sorted({*conf.voters, *conf.learners} - {member_id})
-    return changes + [change_to_remove(other) for other in others]
+    return changes + [change_to_remove(other, reason=reason) for other in others]

@@ -1,10 +1,20 @@
 """Settings of automatic repair and membership, which etcd does not have."""
 
+from enum import StrEnum
+
 from etcdpy.base.errors import ConfigError
 from etcdpy.settings.definitions import HEALING, URLS, Setting
 
 #: More voters only slow down each write.
 CLUSTER_SIZE_MAX = 9
+
+
+class IfEmpty(StrEnum):
+    """What members without data do if no cluster responds."""
+
+    WAIT = "wait"
+    RESTORE = "restore"
+    NEW = "new"
 
 
 class HealingSettings:
@@ -36,6 +46,14 @@ class HealingSettings:
         "File with a secret that members must know to join or to replace themselves. Without it or"
         " --peer-client-cert-auth, only members on loopback may join.",
     )
+    if_empty = Setting(
+        "",
+        "What members do if none of them has data but --backup-url has a backup: `wait` for an"
+        " operator, `restore` its newest state, which loses the writes that were not shipped, or"
+        " start a `new`, empty cluster. The first two also wait while --backup-url is unreachable,"
+        " and need --join or --auto-repair.",
+        allowed="wait, restore or new; empty means wait with --join, and otherwise new",
+    )
 
     def check_healing(self) -> None:
         """Reject incomplete settings for --join. Raises: ConfigError."""
@@ -48,6 +66,27 @@ class HealingSettings:
             raise ConfigError("--cluster-size is set without --join")
         if self.join_token_file and not self.repairs_itself:
             raise ConfigError("--join-token-file is set without --join or --auto-repair")
+        if self.if_empty not in ("", *IfEmpty):
+            raise ConfigError(f'--if-empty must be wait, restore or new (set to "{self.if_empty}")')
+        if self.when_empty is not IfEmpty.NEW and not self.repairs_itself:
+            raise ConfigError(f"--if-empty={self.if_empty} needs --join or --auto-repair")
+
+    def check_restore_if_empty(self, backup_url: str, *, has_other_founders: bool) -> None:
+        """Reject --if-empty=restore where it cannot work. Raises: ConfigError."""
+        if self.when_empty is not IfEmpty.RESTORE:
+            return
+        if not backup_url:
+            raise ConfigError("--if-empty=restore is set without --backup-url")
+        if has_other_founders and not self.join:
+            raise ConfigError(
+                "--if-empty=restore needs --join in a cluster of several members, so that only one"
+                " of them restores; or set --if-empty=wait, and run 'etcdpy restore' when needed"
+            )
+
+    @property
+    def when_empty(self) -> IfEmpty:
+        """The value of --if-empty, or its default."""
+        return IfEmpty(self.if_empty or (IfEmpty.WAIT if self.join else IfEmpty.NEW))
 
     @property
     def repairs_itself(self) -> bool:

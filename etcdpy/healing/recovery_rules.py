@@ -1,0 +1,165 @@
+"""Decides whether a member may recover its cluster, and what that risks. No I/O and no clock.
+
+An acknowledged write is on a majority of the voters. Unless the lost voters are a majority, a
+survivor therefore has it, and then so does the most recent log among the survivors, as in an
+election. That proof needs one configuration, so it fails while a membership change is in the log.
+"""
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from etcdpy.base.errors import PeerError
+from etcdpy.consensus.quorum import majority
+from etcdpy.tree.members import Member
+
+
+class Survivor(NamedTuple):
+    """A running member's description of itself. Newer releases may add fields to its JSON."""
+
+    member_id: int = 0
+    cluster_id: int = 0
+    store_id: str = ""  # in hex
+    name: str = ""
+    last_term: int = 0
+    last_index: int = 0
+    has_data: bool = False  # its store is admitted, and its log lists it as a member
+    is_withdrawn: bool = False
+    leads_quorum: bool = False
+    is_recovering: bool = False  # an operator has confirmed a recovery on it
+    connected: tuple[int, ...] = ()  # the IDs of the members that it exchanges messages with
+
+    def encode(self) -> bytes:
+        """Return the response body."""
+        return json.dumps(self._asdict()).encode()
+
+    @classmethod
+    def decode(cls, body: bytes) -> "Survivor":
+        """Parse a response body. Raises: PeerError."""
+        try:
+            fields = json.loads(body)
+            fields["connected"] = tuple(map(int, fields["connected"]))
+            found = cls(*(fields[name] for name in cls._fields))
+        except (ValueError, TypeError, LookupError, ArithmeticError, RecursionError) as error:
+            raise PeerError(f"invalid survey response: {error!s:.200}") from error
+        if [*map(type, found)] != [*map(type, cls())]:
+            raise PeerError("invalid survey response: a field has the wrong type")
+        return found
+
+
+class Survey(NamedTuple):
+    """What a member has found out about its cluster."""
+
+    own: Survivor
+    members: Sequence[Member]  # as applied, including this one
+    stores: Mapping[int, str]  # the store that each member ID is bound to, in hex, or ""
+    responses: Mapping[int, Survivor | str]  # from each other member's URLs, or why there is none
+    has_pending_change: bool  # the log has a membership change that is not applied
+
+
+class Plan(NamedTuple):
+    """What an operator agrees to."""
+
+    lost: tuple[str, ...]  # the names of the members that are not survivors
+    may_lose_writes: bool
+    unique_stores: tuple[str, ...]  # those that may hold the only copy of such writes
+
+
+def decide(survey: Survey) -> Plan | str:
+    """Return the plan of a recovery on this member, or why there must not be one."""
+    own, survivors = survey.own, _find_survivors(survey)
+    voters = {member.id for member in survey.members if not member.is_learner}
+    witnesses = {one.member_id for one in survivors if not one.is_withdrawn}
+    if obstacle := _find_running_cluster(survey):
+        return obstacle
+    if not own.has_data:
+        return "this member has not received the cluster's data; run the command on a survivor"
+    if (count := len(voters & witnesses)) >= majority(len(voters)):
+        return (
+            f"{count} of {len(voters)} voters respond, which is a quorum; if they elect no leader,"
+            " check their logs and the network between them"
+        )
+    responded = {one.member_id for one in (own, *_responders(survey))}
+    for one in survivors:
+        if hidden := sorted({*one.connected} - responded):
+            return (
+                f"member {hidden[0]:x} is connected to {one.name} but does not say how recent its"
+                " log is; upgrade it or stop it, or try again if it has only just failed"
+            )
+    best = max(survivors, key=_rank)  # the first among equals is this member
+    if best is not own:
+        return f"{best.name} has a more recent log; run the command there"
+    may_lose_writes = (
+        len(voters - witnesses) >= majority(len(voters))
+        or survey.has_pending_change
+        or own.is_withdrawn
+    )
+    alive = {one.member_id for one in survivors}
+    # A member that has never started has neither a store nor a name.
+    doubtful = [one for one in survey.members if one.id not in {own.member_id, *witnesses}]
+    stores = [survey.stores[one.id] for one in doubtful if one.name or survey.stores[one.id]]
+    return Plan(
+        tuple(sorted(_name_of(one) for one in survey.members if one.id not in alive)),
+        may_lose_writes,
+        tuple(stores) if may_lose_writes else (),
+    )
+
+
+def _responders(survey: Survey) -> list[Survivor]:
+    found = (one for one in survey.responses.values() if isinstance(one, Survivor))
+    return [one for one in found if one.cluster_id == survey.own.cluster_id]
+
+
+def _has_other_store(survey: Survey, one: Survivor) -> bool:
+    return survey.stores.get(one.member_id, "") not in ("", one.store_id)
+
+
+def _find_survivors(survey: Survey) -> list[Survivor]:
+    """Return this member, followed by the others that run with their data."""
+    others = _responders(survey)
+    return [survey.own, *(o for o in others if o.has_data and not _has_other_store(survey, o))]
+
+
+def _find_running_cluster(survey: Survey) -> str:
+    for one in (survey.own, *_responders(survey)):
+        if one.is_recovering and one is not survey.own:
+            return f"a recovery is in progress on {one.name}"
+        if one.leads_quorum and _has_other_store(survey, one):
+            return (
+                f"{one.name} has lost its data and leads a second cluster; stop that cluster's"
+                " members, save any data that you need, and remove their data directories"
+            )
+        if one.leads_quorum:
+            return f"the cluster has a quorum, led by {one.name}, so there is nothing to recover"
+    return ""
+
+
+def _rank(one: Survivor) -> tuple[bool, int, int]:
+    return not one.is_withdrawn, one.last_term, one.last_index
+
+
+def _name_of(member: Member) -> str:
+    return member.name or f"{member.id:x}"
+
+
+def describe(survey: Survey) -> tuple[str, ...]:
+    """Return a line about each member."""
+    lines = []
+    for member in sorted(survey.members, key=_name_of):
+        found = survey.responses.get(member.id, survey.own)
+        if isinstance(found, str):
+            state = f"lost: {found}"
+        elif found.cluster_id != survey.own.cluster_id:
+            state = "lost: a member of another cluster has its peer URL"
+        elif not found.has_data or _has_other_store(survey, found):
+            state = "lost: it runs without its data"
+        else:
+            state = f"log ends at index {found.last_index} of term {found.last_term}"
+            if found.member_id != member.id:
+                state = f"member {found.member_id:x} has its peer URL; that {state}"
+            elif found.is_withdrawn:
+                state += "; it has withdrawn from the cluster"
+        role = "learner" if member.is_learner else "voter"
+        place = ", this member" if found is survey.own else ""
+        lines.append(f"{_name_of(member)} ({role} {member.id:x}{place}): {state}")
+    return tuple(lines)

@@ -1,0 +1,213 @@
+"""`etcdpy recover` brings back a cluster that has lost its quorum, in one command."""
+
+import re
+import secrets
+import subprocess
+
+import pytest
+
+from etcdpy import Client, CompactedError
+from etcdpy.offline.restore.bump import BUMP_STEP
+from etcdpy.store import recover_files
+from etcdpy.store.files import OsFiles
+from etcdpy.store.recover_files import Request, Step
+from tests.harness.certificates import Authority
+from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.healing import (
+    DEADLINE_S,
+    KEYS,
+    TIMERS,
+    HealingCluster,
+    keys_of,
+    wait_for_reason,
+    wipe,
+    write_keys,
+)
+from tests.harness.process import Kind, wait_until
+from tests.harness.shipping import wait_until_shipped
+
+ACCEPT = "--accept-data-loss"
+#: A survey must not take a member for lost because the machine is busy.
+CONSTANTS = {"etcdpy.healing.recovery.POLL_S": 0.05, "etcdpy.healing.recovery.TIMEOUT_S": 30}
+#: A survivor needs a moment to notice that the others are gone.
+PASSING = ("if it has only just failed", "the cluster has changed")
+
+
+def run(member, *words, typed=""):
+    """Run a command as `kubectl exec` would, with none of the member's flags."""
+    done = subprocess.run(
+        [*Kind.ETCDPY.command(), *words],
+        env=member.environment(),
+        input=typed,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        timeout=DEADLINE_S,
+        check=False,
+    )
+    return done.returncode, done.stdout
+
+
+def recover(member, *flags, typed=""):
+    for _ in range(10):
+        code, output = run(member, "recover", str(member.data_dir), *flags, typed=typed)
+        if not any(text in output for text in PASSING):
+            break
+    return code, output
+
+
+def start(cluster):
+    for member in cluster.members:
+        member.constants |= CONSTANTS
+    return cluster.start().members
+
+
+def exchange(member, request):
+    """Do one step of the command, and return the member's reply."""
+    recover_files.send(OsFiles(), request)
+    return wait_for_reply(member, request)
+
+
+def wait_for_reply(member, request):
+    path = str(member.data_dir)
+    wait_until(lambda: not recover_files.find_requests(OsFiles(), path), DEADLINE_S, "a reply")
+    return recover_files.take_reply(OsFiles(), request)
+
+
+def test_two_of_three_disks_are_lost(tmp_path):
+    backup = tmp_path / "backup"
+    with HealingCluster(tmp_path, 3, f"--backup-url={backup}", size=3) as cluster:
+        a, b, c = cluster.members
+        a.options += (f"--audit-log={a.directory / 'audit.log'}",)
+        start(cluster)
+        code, output = recover(a, ACCEPT, "--confirm-stopped=m2,m3")
+        assert (code, "nothing to recover" in output or "is a quorum" in output) == (1, True)
+        with Client(a.client_url, timeout=DEADLINE_S) as client:
+            revision = client.get_prefix("/key/").revision
+        wait_until_shipped(cluster.members, DEADLINE_S)
+        old_timelines = {path.name for path in backup.glob("2*")}
+        for member in (b, c):
+            wipe(member)
+        for member in (b, c):
+            member.launch()
+        wait_for_reason(b, "run 'etcdpy recover' on a survivor")
+
+        code, output = recover(a, typed="yes\n")
+        assert (code, output.split()[-1]) == (1, ACCEPT)
+        assert re.search(r"m2 \(voter \w+\): lost: it has no usable data", output)
+        for flags, typed in [((), ""), (("--confirm-stopped=m2",), "yes\n")]:
+            code, output = recover(a, ACCEPT, *flags, typed=typed)
+            assert (code, output.split()[-1]) == (1, "--confirm-stopped=m2,m3")
+        assert "recovering" not in a.log_text()
+
+        own_id, pid = a.id, a.pid
+        code, output = recover(a, ACCEPT, typed="yes\n")
+        assert (code, f"with the data of revision {revision}." in output) == (0, True)
+        cluster.wait_for_voters(cluster.members)
+        assert (a.id, a.pid) == (own_id, pid)
+        assert [keys_of(member) for member in cluster.members] == 3 * [KEYS]
+        with Client(b.client_url, timeout=DEADLINE_S) as client:
+            assert client.get_prefix("/key/").revision > revision + BUMP_STEP
+            with (
+                pytest.raises(CompactedError),
+                client.watch_prefix("/key/", start_revision=revision + 1) as watch,
+            ):
+                next(watch)
+        assert c.request("GET", "/v2/keys/").index > BUMP_STEP
+        assert cluster.count_actions("recover") == 1
+        audit = a.directory / "audit.log"
+        wait_until(lambda: '"recover"' in audit.read_text(), DEADLINE_S, "the audit record")
+        wait_until_shipped(cluster.members, DEADLINE_S)
+        assert {path.name for path in backup.glob("2*")} > old_timelines
+        assert not [*a.data_dir.glob("recover.*")]
+        assert "Traceback" not in cluster.log_tail()
+        assert "invalid file" not in a.log_text()
+
+
+def test_lost_members_that_return_rejoin_and_keep_the_writes_that_only_they_have(tmp_path):
+    with HealingCluster(tmp_path, 3) as cluster:
+        a, b, c = start(cluster)
+        assert keys_of(a) == KEYS
+        a.kill()
+        write_keys(b, ["/key/lost"])
+        assert keys_of(c) == [*KEYS, "/key/lost"]
+        for member in (b, c):
+            member.kill()
+
+        # A confirmation does not outlast the process that made the survey.
+        a.launch()
+        request = Request(str(a.data_dir), secrets.token_hex(8), Step.SURVEY)
+        assert exchange(a, request).lost == ("m2", "m3")
+        a.kill()
+        a.launch()
+        assert "run the command again" in exchange(a, request._replace(step=Step.CONFIRM)).problem
+
+        assert recover(a, ACCEPT, "--confirm-stopped=m2,m3")[0] == 0
+        a.kill()
+        cluster.restart([a])
+        write_keys(a, ["/key/new"])
+        for member in (b, c):
+            member.launch()
+        cluster.wait_for_voters(cluster.members, but=b.id)
+        for member in (b, c):
+            assert keys_of(member) == [*KEYS, "/key/new"]
+            member.wait_for_log("may have writes that this cluster lacks")
+        old_data, saved = b.data_dir / "member" / "set-aside" / "1", tmp_path / "saved.db"
+        assert f"keys: {len(KEYS) + 1}\n" in run(b, "salvage", str(old_data), str(saved))[1]
+
+
+def test_one_of_two_voters_has_every_write_and_needs_no_repair_flags(tmp_path):
+    with Cluster(Kind.ETCDPY, tmp_path, 2, *TIMERS) as cluster:
+        a, b = start(cluster)
+        write_keys(a)
+        b.kill()
+        code, output = recover(a, "--confirm-stopped", "m2")
+        assert code == 0
+        assert "No acknowledged write will be lost." in output
+        assert "etcdctl member add" in output
+        a.wait_ready()
+        assert keys_of(a) == KEYS
+        assert [one["id"] for one in a.request("GET", "/v2/members").json()["members"]] == [a.id]
+        assert "nothing to recover" in recover(a, "--confirm-stopped", "m2")[1]
+        b.launch()
+        assert b.wait_exit(DEADLINE_S) == 0
+        assert "permanently removed" in b.log_text()
+
+
+@pytest.mark.soak
+def test_the_survivor_with_the_most_recent_log_recovers_with_tls_and_auth(tmp_path, monkeypatch):
+    https = property(lambda member: f"https://127.0.0.1:{member.peer_port}")
+    monkeypatch.setattr(ClusterMember, "peer_url", https)
+    authority = Authority(tmp_path)
+    flags = (*authority.issue("peer").flags("peer-"), f"--peer-trusted-ca-file={authority.path}")
+    with HealingCluster(tmp_path, 5, *flags, "--peer-client-cert-auth") as cluster:
+        behind, ahead, *lost = start(cluster)
+        behind.kill()
+        write_keys(ahead, ["/key/later"])
+        root = {"user": "root", "password": "secret", "timeout": DEADLINE_S}
+        with Client(ahead.client_url, timeout=DEADLINE_S) as client:
+            client.auth.add_user("root", "secret")
+            client.auth.add_role("root")
+            client.auth.grant_role("root", "root")
+            client.auth.enable()
+        for member in lost:
+            wipe(member)
+        ahead.kill()  # a leader could still send its log
+        ahead.launch()
+        behind.launch()
+        for member in (ahead, behind):
+            member.wait_for_log("listening for peers", 2)
+        confirmed = (ACCEPT, "--confirm-stopped=m3,m4,m5")
+        wait_until(lambda: behind.look("/livez") and ahead.look("/livez"), DEADLINE_S, "probes")
+        code, output = recover(behind, *confirmed)
+        assert (code, "m2 has a more recent log; run the command there" in output) == (1, True)
+        assert recover(ahead, *confirmed)[0] == 0
+        wait_until(lambda: "recovered the cluster" in ahead.log_text(), DEADLINE_S, "the start")
+        with Client(ahead.client_url, **root) as client:
+            assert client.auth.status().is_enabled
+            client.auth.disable()
+        for member in lost:
+            member.launch()
+        cluster.wait_for_voters(cluster.members, but=behind.id)
+        assert [keys_of(member) for member in cluster.members] == 5 * [[*KEYS, "/key/later"]]
+        behind.wait_for_log("deleted the data that was set aside")  # the cluster has all of it
