@@ -36,6 +36,7 @@ PARTS = (
     "units",
     "failover",
     "catchup",
+    "repair",
 )
 #: This part repeats cases of the others, so it runs only if it is named.
 HEADLINE = "headline"
@@ -63,7 +64,7 @@ CONNECTIONS = (1, 64, 256)
 ROUNDS = 5
 ROUNDS_MIN = 3
 SECONDS_MAX = 10
-MINUTES = 76.0
+MINUTES = 78.0
 #: What a run of wrk takes beside its own time, in seconds.
 OVERHEAD_S = 0.2
 
@@ -88,7 +89,7 @@ class Plan:
     storage: tuple[str, ...]  # keys of STORAGE_CASES
     backup: tuple[str, ...]  # keys of BACKUP_CASES
     activity: tuple[str, ...]  # keys of ACTIVITY_CASES
-    scale: float  # multiplies the sizes in the storage, backup and activity cases
+    scale: float  # multiplies the sizes in the parts repair, storage, backup and activity
     cgroup: Path | None  # the parent of the cgroups that limit a server's memory
     compiled: Path | None  # a compiled build to measure as a third server
 
@@ -189,7 +190,7 @@ def _parser() -> argparse.ArgumentParser:
         help="run this activity case instead of the usual parts; may be repeated",
     )
     parser.add_argument(
-        "--scale", type=float, help="multiplies the sizes in the storage, backup and activity cases"
+        "--scale", type=float, help="multiplies the sizes in repair, storage, backup and activity"
     )
     parser.add_argument(
         "--cgroup", type=Path, help="a writable cgroup in which `--storage large` creates its own"
@@ -290,6 +291,7 @@ def waits_s(plan: Plan) -> float:
         "units": 15 + plan.watchers / 500,
         "failover": 10 + 4.0 * plan.failovers,
         "catchup": 45 + 0.6 * plan.catchup_keys / 1000,
+        "repair": (15 + 25 * min(3, plan.rounds)) / max(1, len(plan.contenders)),  # etcdpy only
         "storage": sum(10 + plan.scale * STORAGE_CASES[name] for name in plan.storage),
         "backup": sum(10 + plan.scale * BACKUP_CASES[name] for name in plan.backup),
         "activity": sum(10 + plan.scale * ACTIVITY_CASES[name] for name in plan.activity),

@@ -1,12 +1,13 @@
 # Three members on one machine, without TLS or authentication:
 #
+#   mkdir -m 700 .secrets; (umask 022; openssl rand -hex 32 > .secrets/join-token)
 #   docker compose -f deploy/compose.yaml up --build --wait
 #
 # Clients on this machine use 127.0.0.1:2379, :22379 and :32379. Other containers of the project
 # use etcd1:2379, etcd2:2379 and etcd3:2379.
 name: etcdpy
 
-# No member depends on another: each one becomes healthy only when a quorum is running.
+# No member depends on another: each one becomes healthy only when the others are running.
 x-member: &member
   build:
     context: ..
@@ -16,6 +17,7 @@ x-member: &member
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+  secrets: [join-token]
   healthcheck:
     test: [CMD, /usr/local/bin/etcdctl, endpoint, health]
     interval: 10s
@@ -27,7 +29,9 @@ x-settings: &settings
   ETCD_DATA_DIR: /var/lib/etcd/data
   ETCD_LISTEN_CLIENT_URLS: http://0.0.0.0:2379
   ETCD_LISTEN_PEER_URLS: http://0.0.0.0:2380
-  ETCD_INITIAL_CLUSTER: etcd1=http://etcd1:2380,etcd2=http://etcd2:2380,etcd3=http://etcd3:2380
+  ETCD_JOIN: http://etcd1:2380,http://etcd2:2380,http://etcd3:2380
+  ETCD_CLUSTER_SIZE: "3"
+  ETCD_JOIN_TOKEN_FILE: /run/secrets/join-token
   ETCD_INITIAL_CLUSTER_TOKEN: etcdpy-compose
 
 services:
@@ -60,6 +64,12 @@ services:
       ETCD_INITIAL_ADVERTISE_PEER_URLS: http://etcd3:2380
     ports: ["127.0.0.1:32379:2379"]
     volumes: ["etcd3:/var/lib/etcd"]
+
+# The file keeps its owner and mode in the containers, whose root has no capabilities. It must
+# therefore be readable by all, and its directory protects it on the host.
+secrets:
+  join-token:
+    file: ../.secrets/join-token
 
 volumes:
   etcd1:

@@ -1,5 +1,6 @@
 # Three members in any namespace, without TLS or authentication. Set the image below, then:
 #
+#   kubectl create secret generic etcdpy-join --from-literal=token="$(openssl rand -hex 32)"
 #   kubectl apply -f deploy/kubernetes.yaml
 #
 # Clients in the namespace use http://etcdpy-client:2379.
@@ -11,10 +12,11 @@ kind: ConfigMap
 metadata:
   name: etcdpy
 data:
-  # Only a member with an empty volume uses this. Set it to "existing" once the cluster runs.
-  ETCD_INITIAL_CLUSTER_STATE: new
+  # This many pods with empty volumes found a cluster if no other pod responds. Keep it equal to
+  # the StatefulSet's replicas.
+  CLUSTER_SIZE: "3"
 ---
-# Gives each pod a stable DNS name.
+# Gives each pod a stable DNS name. Its own name resolves to all pods.
 apiVersion: v1
 kind: Service
 metadata:
@@ -75,9 +77,10 @@ metadata:
   name: etcdpy
 spec:
   serviceName: etcdpy
-  # Must match ETCD_INITIAL_CLUSTER. Scaling does not change the cluster's membership.
+  # Run "etcdctl cluster resize" before you change this. A surplus pod is a standby, which is never
+  # ready, and so blocks rolling updates and node drains.
   replicas: 3
-  # The default waits for the first pod to be ready, which needs a second pod for a quorum.
+  # The default waits for the first pod to be ready, which needs the other pods.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:
@@ -137,11 +140,15 @@ spec:
               value: http://0.0.0.0:2381
             - name: ETCD_ADVERTISE_CLIENT_URLS
               value: http://$(ETCD_NAME).$(DOMAIN):2379
-            # Spelled exactly as in ETCD_INITIAL_CLUSTER, so the member starts without a DNS lookup.
+            # A pod that has lost its volume replaces the member that has this URL.
             - name: ETCD_INITIAL_ADVERTISE_PEER_URLS
               value: http://$(ETCD_NAME).$(DOMAIN):2380
-            - name: ETCD_INITIAL_CLUSTER
-              value: etcdpy-0=http://etcdpy-0.$(DOMAIN):2380,etcdpy-1=http://etcdpy-1.$(DOMAIN):2380,etcdpy-2=http://etcdpy-2.$(DOMAIN):2380
+            - name: ETCD_JOIN
+              value: http://$(DOMAIN):2380
+            - name: ETCD_CLUSTER_SIZE
+              value: $(CLUSTER_SIZE)
+            - name: ETCD_JOIN_TOKEN_FILE
+              value: /etc/etcdpy/join/token
           ports:
             - {name: client, containerPort: 2379}
             - {name: peer, containerPort: 2380}
@@ -152,12 +159,13 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 360
-          # Does not depend on a quorum, which a restart would not bring back.
+          # Passes without a quorum and while the member waits to join: a restart helps neither.
           livenessProbe:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
+          # Passes only on a voter, so a rolling update waits until a new member is promoted.
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5
@@ -173,8 +181,11 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd}
+            - {name: join, mountPath: /etc/etcdpy/join, readOnly: true}
             - {name: tmp, mountPath: /tmp}
       volumes:
+        - name: join
+          secret: {secretName: etcdpy-join, defaultMode: 0440}
         - name: tmp
           emptyDir: {}
   volumeClaimTemplates:

@@ -262,23 +262,21 @@ class Round:
         self._began_s = time.monotonic()
         self._clients = clients
         self._record = clients.record
-        self._nemesis = Nemesis(
-            cluster,
-            random.Random(plan.label),
-            self._record,
-            plan.snapshot_count,
-            plan.tail_count,
-        )
+        self._floods: list[Flood] = []
+        self._fault_counts: Counter[Fault] = Counter()
 
     def run(self) -> Tally:
         """Harm the cluster as planned while clients use it, then judge."""
+        plan, source = self._plan, random.Random(self._plan.label)
+        harm = Nemesis(self._cluster, source, self._record, plan.snapshot_count, plan.tail_count)
+        self._floods, self._fault_counts = harm.floods, harm.counts
         self.begin()
         if self._plan.awaits_v3:
             told = self._clients.revisions.outcomes
             wait_until(lambda: told["v3 acknowledged"] > 0, SETTLE_DEADLINE_S, "v3 is served")
         for strike in self._plan.strikes:
             time.sleep(strike.peace_s)
-            self._nemesis.strike(strike.faults, strike.hold_s)
+            harm.strike(strike.faults, strike.hold_s)
         work_count, work_min = self._clients.work_count, self._plan.work_min
         wait_until(lambda: work_count() >= work_min, SETTLE_DEADLINE_S, "enough work to judge")
         return self.end()
@@ -323,7 +321,7 @@ class Round:
             watch.ending.set()
         answer = self._read_all()
         files = dict(_files(answer.json()["node"]))
-        self._record.faults += flood_faults(self._nemesis.floods, files)
+        self._record.faults += flood_faults(self._floods, files)
         return answer.index, dict(_as_history_keys(files))
 
     def _settle_v3(self) -> None:
@@ -370,11 +368,11 @@ class Round:
             shown = [*lost, *faults][: judge.FAULTS_MAX]
             raise Broken(f"{len(lost)} lost, {len(faults)} faults:\n" + "\n".join(shown))
         outcomes = record.outcomes + self._clients.revisions.outcomes
-        outcomes["acknowledged"] += sum(flood.acknowledged for flood in self._nemesis.floods)
+        outcomes["acknowledged"] += sum(flood.acknowledged for flood in self._floods)
         return Tally(
             rounds=1,
             seconds=time.monotonic() - self._began_s,
-            faults=Counter({str(f): count for f, count in self._nemesis.counts.items()}),
+            faults=Counter({str(f): count for f, count in self._fault_counts.items()}),
             outcomes=outcomes,
             events=sum(len(watch.seen) for watch in watches),
             gaps=sum(len(watch.gaps) for watch in watches),

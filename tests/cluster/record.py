@@ -37,6 +37,8 @@ class Record:
         self.local_reads: list[LocalRead] = []
         self.faults: list[str] = []
         self.outcomes: Counter[str] = Counter()  # acknowledged, refused, unsent, unknown
+        #: The further HTTP statuses that this run's faults explain. Nothing was done after them.
+        self.rejections: set[int] = set()
         self.ending = threading.Event()
         self._lock = threading.Lock()
         self._seen: dict[bytes, Seen] = {}

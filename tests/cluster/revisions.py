@@ -107,6 +107,8 @@ class History:
         self.faults: list[str] = []
         self.revision = FIRST_REVISION  # the newest that anybody was told
         self.watches: list[Watched] = []
+        #: The further gRPC statuses that this run's faults explain. Nothing was done after them.
+        self.rejections: set[tuple[int, str]] = set()
         #: By key that hangs on a lease of its own: until when it has to be there at least.
         self.held_until_s: dict[bytes, float] = {}
         self._changed: dict[bytes, int] = {}  # all keys; when each was changed last, as far as seen

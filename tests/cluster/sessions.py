@@ -156,6 +156,10 @@ class Session(threading.Thread):
             self._take(operation, answer)
 
     def _take(self, operation: Operation, answer: HttpAnswer) -> None:
+        if answer.status in self._record.rejections:
+            self._record.withdraw(operation)
+            self._leave()
+            return
         try:
             known = parse(operation, answer)
         except (ValueError, KeyError, TypeError):
@@ -185,6 +189,9 @@ class Session(threading.Thread):
             node = seen_of(answer.json()["node"])
         elif answer.status == 404:
             node = None
+        elif answer.status in self._record.rejections:
+            self._leave()
+            return
         else:
             self._record.blame(f"{self._target} answered a plain GET with {answer}")
             return

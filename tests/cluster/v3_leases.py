@@ -76,7 +76,7 @@ class LeaseSession(threading.Thread):
             return True
         if answer.status == GONE:
             self._blame_early_end(key)
-        if answer.status == GONE or is_refused(answer.status):
+        if answer.status in (GONE, *self._history.rejections) or is_refused(answer.status):
             self._history.withdraw(call)
         elif answer.status.code in UNKNOWN:
             self._history.lose()
@@ -110,7 +110,8 @@ class LeaseSession(threading.Thread):
         status = answer.status
         if status.is_ok:
             return answer.message
-        if not (status.code in UNKNOWN or is_refused(status) or status == GONE):
+        is_rejected = is_refused(status) or status in (GONE, *self._history.rejections)
+        if not (status.code in UNKNOWN or is_rejected):
             self._history.blame(f"{name} was answered with {status}")
         return None
 

@@ -141,7 +141,7 @@ class KeysSession(threading.Thread):
             except (ValueError, DecodeError) as error:
                 self._history.blame(f"{self._target} answered {call}: {error}")
             return True
-        if status in self.rejections or is_refused(status):
+        if status in (*self.rejections, *self._history.rejections) or is_refused(status):
             self._history.withdraw(call)
         elif status.code in UNKNOWN or status == OUT_OF_TIME:
             self._history.lose()

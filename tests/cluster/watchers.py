@@ -115,6 +115,8 @@ class Watch(threading.Thread):
             query.append(f"waitIndex={self.expected}")
         response = connection.open("GET", f"/v2/keys{self.path}?{'&'.join(query)}")
         start = int(response.getheader("X-Etcd-Index", "0"))
+        if response.status in self._record.rejections:
+            return False
         if response.status != 200:
             self._take_refusal(target, Answer(response.status, {}, response.read()))
             return True

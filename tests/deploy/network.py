@@ -8,6 +8,7 @@ volumes are writable. Names resolve only after `Network.publish`.
 import json
 import os
 import re
+import secrets
 import shutil
 import signal
 import subprocess
@@ -63,9 +64,11 @@ class Network:
     ) -> None:
         self.directory = directory
         self.processes: list[subprocess.Popen[bytes]] = []
+        self.token_file = directory / "token"
+        self.token_file.write_text(secrets.token_hex(32))
         self.enter = ["nsenter", f"--target={holder.pid}", "--mount", "--net"]
         self.enter += [] if has_users else ["--user", "--preserve-credentials"]
-        self._names = {"localhost": "127.0.0.1"}
+        self._hosts = {"localhost": "127.0.0.1 localhost\n"}  # lines, by name
         self._last_host = 9
 
     def attach(self) -> str:
@@ -81,10 +84,12 @@ class Network:
         command = [*self.enter, "ip", "link", "delete", f"v{address}"]
         subprocess.run(command, check=True, timeout=DEADLINE_S)
 
-    def publish(self, name: str, address: str) -> None:
-        self._names[name] = address
-        lines = (f"{address} {name}\n" for name, address in self._names.items())
-        (self.directory / "hosts").write_text("".join(lines))
+    def publish(self, name: str, address: str, *shared_names: str) -> None:
+        """Set the address of `name`. A shared name resolves to all the hosts that have it."""
+        self._hosts[name] = "".join(f"{address} {one}\n" for one in (name, *shared_names))
+        # The file is never empty meanwhile. Blank lines overwrite the rest of a longer text.
+        with (self.directory / "hosts").open("r+") as file:
+            file.write("".join(self._hosts.values()).ljust(os.fstat(file.fileno()).st_size, "\n"))
 
     def status_of(self, url: str, timeout_s: int) -> int:
         """Return the status of a GET from the bridge, or 0 if there is no response."""
@@ -147,10 +152,21 @@ class Host:
             if programs is None
             else os.environ["PATH"]
         }
+        self._environment["RESOLV_MULTI"] = "on"  # a name may have several lines in /etc/hosts
         if programs is None:
             self._environment["PYTHONPATH"] = str(SOURCES)
         self._log = network.directory / f"{name}.log"
         self._log.touch()
+
+    def mount_token(self, path: str) -> None:
+        """Provide the network's join token at a path of the deployment."""
+        self._paths[path] = self.network.token_file
+
+    def wipe(self, volume: str) -> None:
+        """Kill the member, and give it a new, empty volume."""
+        self.stop(signal.SIGKILL)
+        shutil.rmtree(self.volumes[volume])
+        self.volumes[volume].mkdir()
 
     def localize(self, word: str) -> str:
         """Replace a path of the deployment with the local path that stands for it."""
@@ -230,11 +246,19 @@ def check_cluster(hosts: Sequence[Host], value: str) -> None:
     """Check that the hosts form one cluster, and add `value` to the keys written so far."""
     members = json.loads(hosts[0].etcdctl("member", "list", "-w", "json"))["members"]
     assert sorted(member["name"] for member in members) == [host.name for host in hosts]
+    assert not any(member.get("isLearner") for member in members)
     hosts[0].etcdctl("put", value, value)
     # The advertised client URLs must work from another host.
     for member in members:
         endpoints = f"--endpoints={','.join(member['clientURLs'])}"
         assert hosts[-1].etcdctl(endpoints, "get", value) == f"{value}\n{value}\n"
+
+
+def wait_for_voters(hosts: Sequence[Host]) -> None:
+    """Wait until each host serves linearizable reads, which a learner does not."""
+    for host in hosts:
+        read = ("/usr/local/bin/etcdctl", "get", "key")
+        host.wait_until(lambda host=host, read=read: host.run(*read).returncode == 0, "a voter")
 
 
 def keys_of(host: Host) -> set[str]:

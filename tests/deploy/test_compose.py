@@ -13,6 +13,7 @@ from tests.acceptance.environment import run_or_skip
 from tests.deploy import image
 from tests.deploy.network import DEPLOY, Host, Network, check_cluster, keys_of
 from tests.harness.process import ROOT
+from tests.style.blocks import get_block
 
 FILE = DEPLOY / "compose.yaml"
 
@@ -42,6 +43,19 @@ def test_each_member_keeps_its_data_on_a_volume_of_its_own() -> None:
         assert service["volumes"] == [f"{name}:{data_dir.parent}"]
 
 
+def test_the_manual_creates_a_token_that_only_the_containers_can_read(tmp_path: Path) -> None:
+    if shutil.which("openssl") is None:
+        pytest.skip("needs openssl")
+    script = get_block("docs/deployment.md", "endpoint health").text
+    stubs = "umask 077; docker() { :; }; etcdctl() { :; }\n"
+    subprocess.run(["sh", "-ec", stubs + script], cwd=tmp_path, check=True, timeout=60)
+    (secret,) = yaml.safe_load(FILE.read_text())["secrets"].values()
+    token = (tmp_path / DEPLOY.name / secret["file"]).resolve()
+    assert len(token.read_text().strip()) == 64
+    assert [path.stat().st_mode & 0o777 for path in (token.parent, token)] == [0o700, 0o644]
+    assert f"/{token.parent.name}/" in (ROOT / ".gitignore").read_text().split()
+
+
 @pytest.mark.soak
 @pytest.mark.timeout(900)
 def test_compose_accepts_the_file() -> None:
@@ -59,6 +73,8 @@ class Container(Host):
     def __init__(self, network: Network, name: str) -> None:
         self.service = services()[name]
         super().__init__(network, name, [one.split(":")[1] for one in self.service["volumes"]])
+        (secret,) = self.service["secrets"]
+        self.mount_token(f"/run/secrets/{secret}")
 
     def up(self) -> None:
         self.network.publish(self.name, self.address)
@@ -81,7 +97,7 @@ def bring_up(containers: list[Container]) -> None:
 
 @pytest.mark.soak
 @pytest.mark.timeout(600)
-def test_the_members_form_a_cluster_and_keep_its_data_through_restarts(network: Network) -> None:
+def test_the_members_form_a_cluster_and_survive_restarts_and_a_lost_volume(network: Network) -> None:
     first, second, third = containers = [Container(network, name) for name in services()]
     bring_up(containers)
     check_cluster(containers, "formed")
@@ -93,10 +109,15 @@ def test_the_members_form_a_cluster_and_keep_its_data_through_restarts(network: 
     bring_up([first])
     check_cluster(containers, "killed")
 
+    first.wipe("/var/lib/etcd")
+    first.move()
+    bring_up([first])
+    check_cluster(containers, "wiped")
+
     assert (second.stop(), third.stop()) == (0, 0)
     assert not first.is_healthy()
     assert first.stop() == 0
     for container in containers:  # `down` and `up` assign new addresses
         container.move()
     bring_up(containers)
-    assert [keys_of(container) for container in containers] == [{"formed", "killed"}] * 3
+    assert [keys_of(one) for one in containers] == [{"formed", "killed", "wiped"}] * 3

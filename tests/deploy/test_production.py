@@ -102,7 +102,8 @@ def secure(services: list[HardenedService]) -> tuple[list[dict[str, str]], list[
     for path in folder.iterdir():
         shutil.chown(path, services[0].user_id)
     shared = variables("Continuous backup to a directory") | {
-        "ETCD_INITIAL_CLUSTER": ",".join(f"{s.name}=https://{s.address}:2380" for s in services),
+        "ETCD_JOIN": ",".join(f"https://{service.address}:2380" for service in services),
+        "ETCD_CLUSTER_SIZE": str(len(services)),
         "ETCD_BACKUP_URL": str(services[0].volumes[BACKUP]),
         "ETCD_BACKUP_KEY_FILE": str(folder / "backup.key"),
         "ETCD_PEER_CERT_ALLOWED_CN": "member",
@@ -154,7 +155,6 @@ def test_a_secure_cluster_runs_and_is_restored(network_with_users: Network, user
         first.etcdctl(*flags, *command.split())
     first.etcdctl(*flags, "--user=root:secret", "snapshot", "save", f"{STATE}/backup.db")
     shutil.chown(first.volumes[STATE] / "backup.db", user_id)
-    shutil.copy(first.volumes[STATE] / "backup.db", services[1].volumes[STATE])
     listing = (ETCDPY, "backup", "list", backup)
     first.wait_until(
         lambda: "-2 " in first.run("env", f"PYTHONPATH={SOURCES}", *listing).stdout, "a backup"
@@ -171,13 +171,15 @@ def test_a_secure_cluster_runs_and_is_restored(network_with_users: Network, user
             ("snapshot", "restore", f"{STATE}/salvaged.db"),
         )
     ):
-        first.offline(settings[0] | {"ETCD_DATA_DIR": f"{STATE}/new{number}"}, *words)
+        alone = f"--initial-cluster={first.name}=https://{first.address}:2380"
+        first.offline(settings[0] | {"ETCD_DATA_DIR": f"{STATE}/new{number}"}, *words, alone)
         assert "\nkeys: 1\n" in first.offline({}, "verify", f"{STATE}/new{number}")
 
-    steps = get_block("docs/deployment.md", "chown -R").text
     for service, own in zip(services, settings, strict=True):
-        service.as_root(steps, own)
+        service.as_root(get_block("docs/deployment.md", "systemctl stop").text, own)
+    first.as_root(get_block("docs/deployment.md", "chown -R").text, settings[0])
     start_all()
+    first.wait_until(lambda: "to a voter" in first.log, "the other member is promoted")
     assert first.etcdctl(*flags, "--user=root:secret", "get", "kept") == "kept\nvalue\n"
     assert "Authentication Status: true" in first.etcdctl(*flags, "auth", "status")
     stop_all()

@@ -101,10 +101,8 @@ def test_the_stateful_set_is_restored(network: Network, tmp_path: Path) -> None:
     pods, is_patched = list(named.values()), False
     labels = objects("StatefulSet")[0]["spec"]["template"]["metadata"]["labels"]
     start_before_dns(pods)
-    for pod in pods:  # as the manual recommends
-        pod.config_maps["etcdpy"]["ETCD_INITIAL_CLUSTER_STATE"] = "existing"
     save_and_diverge(pods, tmp_path)
-    for call in calls_of("kubectl patch", tmp_path):
+    for call in calls_of("kubectl patch statefulset", tmp_path):
         match call:
             case ["scale", "statefulset/etcdpy", "--replicas=0"]:
                 stop_running(pods)
@@ -117,7 +115,8 @@ def test_the_stateful_set_is_restored(network: Network, tmp_path: Path) -> None:
                 assert patch["name"] == pods[0].container["name"]
                 assert all(patch[key] is None for key in pods[0].container if "Probe" in key)
                 is_patched = True
-            case ["exec", "-i", name, "--", *command] if is_patched:
+            case ["exec", *_, name, "--", "sh", "-ec", script] if is_patched:
+                command = ["sh", "-ec", script]
                 execute(named[name], command, named[name].variables(), tmp_path)
             case ["rollout", "undo", "statefulset/etcdpy"]:
                 is_patched = False

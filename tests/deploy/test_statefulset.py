@@ -1,23 +1,35 @@
-"""The Kubernetes manifest's pods form a cluster, pass their probes and survive restarts.
+"""The Kubernetes manifest's pods form a cluster, pass their probes and survive lost volumes.
 
 `tests/acceptance/test_deploy.py` submits the manifest to an API server.
 """
 
 import re
-import shutil
+import shlex
 import signal
+import subprocess
+from pathlib import Path
 
 import pytest
 import yaml
 
-from tests.deploy.network import DEPLOY, Host, Network, check_cluster, keys_of
+from tests.deploy.network import DEPLOY, SOURCES, Host, Network, check_cluster, keys_of
+from tests.harness.releases import FORMAT_5, unpack_release
+from tests.style.blocks import get_block
 
 NAMESPACE = "stores"
+VOLUME = "/var/lib/etcd"
 
 
-def objects(kind: str) -> list[dict]:
-    documents = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
+def objects(kind: str, manifest: str = "") -> list[dict]:
+    documents = yaml.safe_load_all(manifest or (DEPLOY / "kubernetes.yaml").read_text())
     return [document for document in documents if document["kind"] == kind]
+
+
+def secret_of_the_manual() -> tuple[str, str]:
+    """Return the name and the key of the Secret that the manual creates."""
+    text = get_block("docs/deployment.md", "kubectl apply").text
+    (found,) = re.findall(r"create secret generic (\S+) --from-literal=(\w+)=", text)
+    return found
 
 
 class Pod(Host):
@@ -26,12 +38,23 @@ class Pod(Host):
     def __init__(self, network: Network, name: str) -> None:
         (stateful_set,) = objects("StatefulSet")
         spec = stateful_set["spec"]
-        (self.container,) = spec["template"]["spec"]["containers"]
-        self.dns_name = f"{name}.{spec['serviceName']}.{NAMESPACE}.svc"
-        self.config_maps = {one["metadata"]["name"]: one["data"] for one in objects("ConfigMap")}
-        claims = {claim["metadata"]["name"] for claim in spec["volumeClaimTemplates"]}
-        mounts = self.container["volumeMounts"]
-        super().__init__(network, name, [m["mountPath"] for m in mounts if m["name"] in claims])
+        self.domain = f"{spec['serviceName']}.{NAMESPACE}.svc"
+        self.apply()
+        paths = {mount["name"]: mount["mountPath"] for mount in self.container["volumeMounts"]}
+        claims = [claim["metadata"]["name"] for claim in spec["volumeClaimTemplates"]]
+        super().__init__(network, name, [paths[claim] for claim in claims])
+        secret, key = secret_of_the_manual()
+        for volume in spec["template"]["spec"]["volumes"]:
+            if volume.get("secret", {}).get("secretName") == secret:
+                self.mount_token(f"{paths[volume['name']]}/{key}")
+
+    def apply(self, manifest: str = "", sources: Path = SOURCES) -> None:
+        """Use this manifest and image from the next start on; by default, the current ones."""
+        (stateful_set,) = objects("StatefulSet", manifest)
+        (self.container,) = stateful_set["spec"]["template"]["spec"]["containers"]
+        maps = objects("ConfigMap", manifest)
+        self.config_maps = {one["metadata"]["name"]: one["data"] for one in maps}
+        self._sources = sources
 
     def variables(self) -> dict[str, str]:
         fields = {"metadata.name": self.name, "metadata.namespace": NAMESPACE}
@@ -46,10 +69,10 @@ class Pod(Host):
         return found
 
     def up(self) -> None:
-        self.start(self.container["command"], self.variables())
+        self.start(self.container["command"], self.variables() | {"PYTHONPATH": str(self._sources)})
 
     def publish(self) -> None:
-        self.network.publish(self.dns_name, self.address)
+        self.network.publish(f"{self.name}.{self.domain}", self.address, self.domain)
 
     def passes(self, kind: str) -> bool:
         probe = self.container[f"{kind}Probe"]
@@ -78,6 +101,22 @@ def start_before_dns(started: list[Pod]) -> None:
         pod.publish()
     for pod in started:
         pod.wait_for("readiness")
+
+
+def replace_volume(pod: Pod) -> None:
+    """Delete a pod and its volume claim, and wait until the new pod is ready."""
+    pod.wipe(VOLUME)
+    pod.move()
+    start_before_dns([pod])
+
+
+def test_the_pods_run_the_program_itself_and_are_as_many_as_the_cluster_size() -> None:
+    (stateful_set,), (config_map,) = objects("StatefulSet"), objects("ConfigMap")
+    spec = stateful_set["spec"]["template"]["spec"]
+    assert [one["command"] for one in spec["containers"]] == [["/usr/local/bin/etcd"]]
+    assert "initContainers" not in spec
+    assert config_map["data"]["CLUSTER_SIZE"] == str(stateful_set["spec"]["replicas"])
+    assert objects("Secret") == []  # a token in the manifest would be public
 
 
 def test_no_pod_waits_for_a_readiness_that_needs_its_peers() -> None:
@@ -113,11 +152,14 @@ def test_pods_bootstrap_although_their_names_appear_late(pods: list[Pod]) -> Non
         pod.wait_for("startup")
     assert not pods[0].passes("readiness")
     pods[0].wait_for("liveness")
-    pods[1].stop(signal.SIGKILL)  # even a restart before the first election is harmless
-    pods[0].publish()
-    start_before_dns([pods[1]])
-    pods[0].wait_for("readiness")
-    start_before_dns([pods[2]])  # scheduled after the others have formed the cluster
+    pods[1].stop(signal.SIGKILL)  # even a restart before the founding is harmless
+    pods[1].up()
+    for pod in pods[:2]:
+        pod.publish()
+    pods[0].wait_until(lambda: "needs 3 members, and 2 were found" in pods[0].log, "the reason")
+    start_before_dns([pods[2]])
+    for pod in pods:
+        pod.wait_for("readiness")
     check_cluster(pods, "formed")
 
 
@@ -141,23 +183,83 @@ def test_pods_restart_at_new_addresses_one_by_one_and_all_at_once(pods: list[Pod
 
 @pytest.mark.soak
 @pytest.mark.timeout(600)
-def test_a_pod_that_lost_its_volume_is_replaced_as_the_manual_says(pods: list[Pod]) -> None:
+def test_each_pod_in_turn_survives_the_deletion_of_its_volume(pods: list[Pod]) -> None:
+    start_before_dns(pods)
+    check_cluster(pods, "formed")
+    for pod in pods:
+        replace_volume(pod)
+        check_cluster(pods, pod.name)
+    assert [keys_of(pod) for pod in pods] == [{"formed", *(pod.name for pod in pods)}] * 3
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(600)
+def test_empty_pods_wait_while_the_pod_with_the_data_is_down(pods: list[Pod]) -> None:
+    *lost, kept = pods
+    start_before_dns(pods)
+    check_cluster(pods, "formed")
+    kept.stop()
+    kept.network.publish(f"{kept.name}.{kept.domain}", kept.address)  # not in the Service
+    for pod in lost:
+        pod.wipe(VOLUME)
+    for pod in lost:
+        pod.up()
+    for pod in lost:
+        pod.wait_until(lambda pod=pod: "and 2 were found" in pod.log, "the reason")
+        assert (pod.passes("liveness"), pod.passes("readiness")) == (True, False)
+    kept.up()
+    kept.publish()
+    for pod in lost:
+        pod.wait_until(lambda pod=pod: "run 'etcdpy recover'" in pod.log, "the remedy")
+    assert kept.stop() == 0
+    kept.start([*kept.container["command"], "--force-new-cluster"], kept.variables())
+    for pod in pods:
+        pod.wait_for("readiness")
+    check_cluster(pods, "recovered")
+    assert keys_of(lost[0]) == {"formed", "recovered"}
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(600)
+def test_the_manual_scales_the_cluster_up_and_down(network: Network, pods: list[Pod]) -> None:
+    def resize(fragment: str) -> None:
+        first_line = get_block("docs/deployment.md", fragment).text.splitlines()[0]
+        command = ["/usr/local/bin/etcdctl", *shlex.split(first_line.partition("-- etcdctl")[2])]
+        # The strict reconfiguration check rejects removals during a member's first seconds.
+        pods[0].wait_until(lambda: pods[0].run(*command).returncode == 0, fragment)
+
+    start_before_dns(pods)
+    check_cluster(pods, "three")
+    resize("cluster resize 5")
+    added = [Pod(network, name) for name in ("etcdpy-3", "etcdpy-4")]
+    for pod in added:
+        pod.config_maps["etcdpy"]["CLUSTER_SIZE"] = "5"
+    start_before_dns(added)
+    check_cluster([*pods, *added], "five")
+    assert keys_of(added[1]) == {"three", "five"}
+    resize("cluster resize 3")
+    assert [pod.process.wait(120) for pod in added] == [0, 0]
+    check_cluster(pods, "three again")
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(600)
+def test_an_installation_of_an_earlier_release_is_updated_in_place(pods: list[Pod]) -> None:
+    sources = unpack_release(FORMAT_5)
+    show = ["git", "-C", str(DEPLOY), "show", f"{FORMAT_5}:deploy/kubernetes.yaml"]
+    manifest = subprocess.check_output(show, text=True)
+    (before,), (after,) = objects("StatefulSet", manifest), objects("StatefulSet")
+    for field in ("serviceName", "selector", "podManagementPolicy", "volumeClaimTemplates"):
+        assert before["spec"][field] == after["spec"][field]  # Kubernetes rejects a change
+    for pod in pods:
+        pod.apply(manifest, sources)
     start_before_dns(pods)
     check_cluster(pods, "before")
-    first, _, lost = pods
-    lost.stop(signal.SIGKILL)
-    shutil.rmtree(lost.localize(lost.variables()["ETCD_DATA_DIR"]))
-    lost.up()
-    assert lost.process.wait(120) == 1
-    assert "has already been bootstrapped" in lost.log
-
-    (member_id,) = re.findall(rf"^(\w+), \w+, {lost.name},", first.etcdctl("member", "list"), re.M)
-    url = lost.variables()["ETCD_INITIAL_ADVERTISE_PEER_URLS"]
-    lost.config_maps["etcdpy"]["ETCD_INITIAL_CLUSTER_STATE"] = "existing"
-    # The strict reconfiguration check rejects changes during the cluster's first seconds.
-    for words in (["remove", member_id], ["add", lost.name, f"--peer-urls={url}"]):
-        command = ["/usr/local/bin/etcdctl", "member", *words]
-        first.wait_until(lambda command=command: first.run(*command).returncode == 0, words[0])
-    start_before_dns([lost])
+    for pod in reversed(pods):
+        assert pod.stop() == 0
+        pod.apply()
+        pod.move()
+        start_before_dns([pod])
+    replace_volume(pods[0])
     check_cluster(pods, "after")
-    assert keys_of(lost) == {"before", "after"}
+    assert keys_of(pods[0]) == {"before", "after"}

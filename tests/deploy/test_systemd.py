@@ -23,6 +23,7 @@ from tests.deploy.network import (
     Network,
     check_cluster,
     keys_of,
+    wait_for_voters,
 )
 from tests.harness.filtered import filtered, service_calls
 
@@ -52,6 +53,7 @@ class Service(Host):
     def __init__(self, network: Network, name: str) -> None:
         writable = [f"/var/lib/{setting('StateDirectory')}", setting("ReadWritePaths").lstrip("-")]
         super().__init__(network, name, writable, {INSTALLED: PROGRAMS, "/usr/local/bin": PROGRAMS})
+        self.mount_token(variables("A member of a cluster")["ETCD_JOIN_TOKEN_FILE"])
         self._notify_path = network.directory / f"{name}.sock"
 
     def up(self, settings: dict[str, str]) -> socket.socket:
@@ -115,13 +117,13 @@ def test_the_backup_directory_is_writable(network: Network) -> None:
 
 @pytest.mark.soak
 @pytest.mark.timeout(600)
-def test_three_machines_form_a_cluster_and_restart(network: Network) -> None:
+def test_three_machines_form_a_cluster_restart_and_replace_a_disk(network: Network) -> None:
     services = [Service(network, f"infra{number}") for number in range(3)]
 
     def settings_of(service: Service) -> dict[str, str]:
         return {
             name: value
-            if "INITIAL_CLUSTER" in name
+            if name == "ETCD_JOIN"
             else value.replace("infra0", service.name).replace("10.0.1.10", service.address)
             for name, value in variables("A member of a cluster").items()
         }
@@ -130,4 +132,12 @@ def test_three_machines_form_a_cluster_and_restart(network: Network) -> None:
         wait_for_notifications(*[service.up(settings_of(service)) for service in services])
         check_cluster(services, value)
         assert keys_of(services[1]) == {"formed", value}
-        assert [service.stop() for service in services] == [0, 0, 0]
+        if value == "formed":
+            assert [service.stop() for service in services] == [0, 0, 0]
+
+    lost = services[0]
+    lost.wipe(f"/var/lib/{setting('StateDirectory')}")
+    wait_for_notifications(lost.up(settings_of(lost)))
+    wait_for_voters([lost])
+    check_cluster(services, "wiped")
+    assert keys_of(lost) == {"formed", "restarted", "wiped"}

@@ -11,7 +11,7 @@ def set_file_bytes(member: Member, file_bytes: int | None) -> None:
     Compiled modules inline their constants, so in a compiled member it does not affect rewrites.
     """
     if file_bytes is not None:
-        member.constants = {
+        member.constants = member.constants | {
             "etcdpy.mvcc.engine.version_file.FILE_BYTES": file_bytes,
             "etcdpy.mvcc.engine.rewriting.SMALL_FILE_BYTES": file_bytes // 16,
         }
