@@ -19,9 +19,11 @@ V3_ALARMS: Final = 4
 #: every copy of a duplicated permission.
 V3_ENGINE: Final = 5
 #: Protection against lost, old and full disks: member IDs are bound to stores, and each leader's
-#: first entry is unique. A member whose disk is full notifies its peers. Members can replace
-#: themselves, and the cluster can have a size.
+#: first entry is unique. A member whose disk is full notifies its peers.
 DISK_SAFETY: Final = 6
+#: Automatic membership changes and the cluster's size. Members fetch values and snapshots from
+#: each other, and compare checksums of their changes.
+SELF_HEALING: Final = 7
 
-LATEST: Final = DISK_SAFETY
+LATEST: Final = SELF_HEALING
 LEVELS: Final = range(V2, LATEST + 1)

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Final
 
 from etcdpy.base.errors import DivergedError, EtcdError, FatalError
-from etcdpy.base.levels import DISK_SAFETY
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.base.tasks import spawn, spawn_restarting
 from etcdpy.clustering.journal import Action, Journal
@@ -140,7 +140,7 @@ class ConsistencyChecker:
 
     async def _collect_reports(self) -> dict[int, Report]:
         transport, query = self._parts.transport, protocol.encode(Query())
-        if not (INTERVAL_S and transport.peers and self._parts.level.has(DISK_SAFETY)):
+        if not (INTERVAL_S and transport.peers and self._parts.level.has(SELF_HEALING)):
             return {}
         self._reports = {self._own_id: self._make_report()}
         members = [peer.member_id for peer in transport.peers if not peer.is_unknown]

@@ -1,4 +1,4 @@
-"""The service messages of the divergence check, from feature level 6 on. This is a wire format.
+"""The service messages of the divergence check, from feature level 7 on. This is a wire format.
 
 message = "checksums" msgpack([kind, fields ...])
 """

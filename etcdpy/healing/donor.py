@@ -5,7 +5,7 @@ from collections.abc import Callable
 from functools import partial
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.levels import DISK_SAFETY
+from etcdpy.base.levels import DISK_SAFETY, SELF_HEALING
 from etcdpy.consensus import terms
 from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.healing.components import StateComponents
@@ -75,7 +75,7 @@ class Donor:
             raise later("its own data is in doubt")
         if self._transfer_count >= parts.transport.limits.snapshots_max:
             raise later("it is sending other snapshots")
-        if parts.applier.applied < index_min or not parts.level.has(DISK_SAFETY):
+        if parts.applier.applied < index_min or not parts.level.has(SELF_HEALING):
             raise later(f"it has not applied entry {index_min} yet")
         meta = parts.start.storage.snapshot_meta()
         if meta.index < index_min:

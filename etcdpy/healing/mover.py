@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable
 
 from etcdpy.base.errors import ReconfigurationError
-from etcdpy.base.levels import DISK_SAFETY
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.base.os_errors import reason_of
 from etcdpy.clustering.conf_changes import change_to_move
 from etcdpy.clustering.journal import Action, Journal
@@ -108,9 +108,9 @@ class Mover:
         return True
 
     async def _find_obstacle(self, own: Member) -> str:
-        if not self._level.has(DISK_SAFETY):
+        if not self._level.has(SELF_HEALING):
             return (
-                f"that needs feature level {DISK_SAFETY}, which the cluster reaches once all"
+                f"that needs feature level {SELF_HEALING}, which the cluster reaches once all"
                 " members run this release; until then, use 'etcdctl member update'"
             )
         dialer, timeout_s = self._transport.dialer, self._transport.limits.dial_timeout_s

@@ -13,7 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from etcdpy.base.levels import DISK_SAFETY
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.clustering.conf_changes import change_to_add, change_to_remove, decided_on
 from etcdpy.clustering.journal import Action
 from etcdpy.consensus.messages import ConfChange
@@ -192,11 +192,11 @@ def may_delete_old_data(view: View) -> bool:
 
 def find_level_obstacle(view: View) -> str:
     """Return why an older release rules out automatic changes, or ""."""
-    if view.level >= DISK_SAFETY:
+    if view.level >= SELF_HEALING:
         return ""
     return (
         f"the cluster is at feature level {view.level}, and automatic changes need level"
-        f" {DISK_SAFETY}, which it reaches once all members run this release; until then, use"
+        f" {SELF_HEALING}, which it reaches once all members run this release; until then, use"
         " 'etcdctl member remove' and 'etcdctl member add'"
     )
 

@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.grpc_codes import Code
-from etcdpy.base.levels import DISK_SAFETY
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.base.loops import running_loop
 from etcdpy.consensus.quorum import majority
 from etcdpy.http.grpc.calls import Call
@@ -59,10 +59,10 @@ class Resize(AsyncMethod):
         active_for_s = backend.reconfiguration.active_for_s
         connected = {own_id, *(one.id for one in listed if active_for_s(one.id) is not None)}
         named = [one for one in listed if f"{one.id:x}" in request.remove]
-        if self._level.current < DISK_SAFETY:
+        if self._level.current < SELF_HEALING:
             obstacle = (
                 f"the cluster is at feature level {self._level.current}, and resizing needs level"
-                f" {DISK_SAFETY}, which it reaches once all members run this release"
+                f" {SELF_HEALING}, which it reaches once all members run this release"
             )
         elif not members.cluster_size(self._v2.tree):
             obstacle = (

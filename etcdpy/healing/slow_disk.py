@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from etcdpy.base.histograms import Histogram
-from etcdpy.base.levels import DISK_SAFETY
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.base.loops import running_loop
 from etcdpy.clustering.journal import Action, Journal
 from etcdpy.consensus.driver import Driver
@@ -20,7 +20,7 @@ from etcdpy.replica.level import Level
 #: How often `SlowDiskMonitor.tick` is to be called.
 INTERVAL_MS = 1000
 
-#: Begins a follower's sample, from feature level 6 on. Big-endian nanoseconds follow.
+#: Begins a follower's sample, from feature level 7 on. Big-endian nanoseconds follow.
 _PREFIX: Final = b"sync latency "
 
 
@@ -56,7 +56,7 @@ class SlowDiskMonitor:
         is_leader, voters = status.leader_id == own_id, status.conf.voters
         if (latency_ns := self._sample()) is not None:
             self._rule.add_sample(own_id, latency_ns, now_s)
-            if not is_leader and self._level.has(DISK_SAFETY):
+            if not is_leader and self._level.has(SELF_HEALING):
                 message = _PREFIX + latency_ns.to_bytes(8)
                 self._transport.send_service_message(status.leader_id, message)
         connected = [i for i in voters if is_leader and self._transport.is_active(i)]

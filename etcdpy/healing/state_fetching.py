@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final
 
 from etcdpy.base.errors import ConfigError, PeerError
-from etcdpy.base.levels import DISK_SAFETY
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.base.versions import PEER_VERSION
 from etcdpy.consensus import terms
@@ -76,8 +76,8 @@ class StateFetcher:
     def __init__(self, config: Config, data_dir: DataDir) -> None:
         """Read the log. Blocking. Raises: NoDonorError; FatalError on a disk error."""
         records = read_records(data_dir.files, data_dir.path, data_dir.store_id).records
-        if data_dir.format_version < DISK_SAFETY:
-            raise NoDonorError(f"that needs feature level {DISK_SAFETY} on all members")
+        if data_dir.format_version < SELF_HEALING:
+            raise NoDonorError(f"that needs feature level {SELF_HEALING} on all members")
         if records is None or not records.stores:
             raise NoDonorError("this member knows no peer")
         if withdrawal := find_withdrawal(data_dir):

@@ -1,7 +1,7 @@
 """Fetches a damaged v3 value from the peers, and serves this member's values to them.
 
 Queries and replies are service messages on the Raft streams. Only members of this cluster can
-therefore send them, and they need neither a leader nor a quorum. A peer below feature level 6 is
+therefore send them, and they need neither a leader nor a quorum. A peer below feature level 7 is
 not asked, because it would close the stream. `persistence.repair` verifies and writes the copy.
 
     message = "value" kind:u8 number:u64 revision:i64 (key | version | nothing)      big-endian
@@ -17,7 +17,7 @@ from typing import Final
 
 from etcdpy.base.daemon_threads import DaemonThreads
 from etcdpy.base.errors import FatalError, PeerError
-from etcdpy.base.levels import DISK_SAFETY
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.clustering.journal import Action, Journal
 from etcdpy.mvcc.encoded_kv import mod_revision
@@ -55,7 +55,7 @@ class Kind(IntEnum):
 _UNREACHABLE: Final = "is unreachable"
 _SILENT: Final = "has not replied"
 _NOT_READY: Final = "is not ready"
-_TOO_OLD: Final = f"does not support feature level {DISK_SAFETY}"
+_TOO_OLD: Final = f"does not support feature level {SELF_HEALING}"
 _LACKING: Final = "has no intact copy"
 _UNVERIFIED: Final = "has a copy that cannot be verified"
 _FINAL: Final = frozenset({_TOO_OLD, _LACKING, _UNVERIFIED})
@@ -167,7 +167,7 @@ class ValueExchange:
             if peer.is_unknown:
                 continue
             outcome = _TOO_OLD if peer.level else _UNREACHABLE
-            if peer.level >= DISK_SAFETY:
+            if peer.level >= SELF_HEALING:
                 is_sent = self._send(peer.member_id, Kind.QUERY, query.number, revision, key)
                 outcome = _SILENT if is_sent else _NOT_READY
             query.outcomes[peer.member_id] = outcome

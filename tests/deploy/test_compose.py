@@ -97,7 +97,9 @@ def bring_up(containers: list[Container]) -> None:
 
 @pytest.mark.soak
 @pytest.mark.timeout(600)
-def test_the_members_form_a_cluster_and_survive_restarts_and_a_lost_volume(network: Network) -> None:
+def test_the_members_form_a_cluster_and_survive_restarts_and_a_lost_volume(
+    network: Network,
+) -> None:
     first, second, third = containers = [Container(network, name) for name in services()]
     bring_up(containers)
     check_cluster(containers, "formed")

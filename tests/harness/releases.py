@@ -18,6 +18,8 @@ V2_ONLY = "1e02830"
 FORMAT_4 = "dc9be8a"
 #: The last one that does not bind member IDs to stores; it writes format 5.
 FORMAT_5 = "0d98e2d1"
+#: The last one whose members do not repair themselves; it writes format 6.
+FORMAT_6 = "eac5ed07"
 
 
 def unpack_release(commit: str) -> Path:

@@ -186,7 +186,7 @@ def test_a_move_waits_for_an_older_release_and_says_why(cluster):
     write_keys(a)
     move(cluster, {a: free_port()})
     cluster.restart()
-    a.wait_for_log("that needs feature level 6")
+    a.wait_for_log("that needs feature level 7")
     assert keys_of(a) == keys_of(old) == KEYS
     assert "rejected" not in old.log_text()
 

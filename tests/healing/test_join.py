@@ -121,7 +121,9 @@ def test_a_rolling_restart_adopts_join(tmp_path):
         ids = a.id, b.id
         check_replaced(cluster, c)
         assert (a.id, b.id) == ids
-        wait_until(lambda: metrics(c.client_url)["etcdpy_cluster_size", ""] == 3, DEADLINE_S, "size")
+        wait_until(
+            lambda: metrics(c.client_url)["etcdpy_cluster_size", ""] == 3, DEADLINE_S, "size"
+        )
 
 
 def test_joining_needs_the_token_which_is_never_sent(tmp_path):

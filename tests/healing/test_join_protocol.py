@@ -191,7 +191,9 @@ def test_a_waiting_member_survives_invalid_requests_and_many_grpc_clients(tmp_pa
         with ExitStack() as stack:
             for _ in range(5):
                 plain = socket.create_connection(("127.0.0.1", one.client_port), DEADLINE_S)
-                client = stack.enter_context(context.wrap_socket(plain, server_hostname="localhost"))
+                client = stack.enter_context(
+                    context.wrap_socket(plain, server_hostname="localhost")
+                )
                 client.sendall(PREFACE)
                 with suppress(ConnectionError):
                     assert client.recv(1) == b""

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from etcdpy.base.errors import PeerError, UnreadableVersionError
-from etcdpy.base.levels import DISK_SAFETY, V3_ENGINE
+from etcdpy.base.levels import SELF_HEALING, V3_ENGINE
 from etcdpy.healing.value_exchange import SERVED_MAX, Kind
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.watch.groups import WITH_PREV_KV, Watcher
@@ -33,7 +33,7 @@ class Peers:
     def __init__(self, rig: Rig, version: bytes) -> None:
         self.rig = rig
         self.version = version  # the intact one
-        self.levels = {2: DISK_SAFETY, 3: DISK_SAFETY}
+        self.levels = {2: SELF_HEALING, 3: SELF_HEALING}
         self.replies: dict[int, tuple[Kind, bytes]] = {}
         self.asked: list[int] = []
         self.received: list[tuple[Kind, bytes]] = []
@@ -177,7 +177,7 @@ async def test_a_rewrite_resumes_after_a_late_repair(caplog) -> None:
         peers.levels = {2: ABSENT}
         await discard_gone(rig)
         await rig.until(lambda: "is not released yet" in caplog.text)
-        peers.levels, peers.replies = {2: DISK_SAFETY}, {2: (Kind.FOUND, peers.version)}
+        peers.levels, peers.replies = {2: SELF_HEALING}, {2: (Kind.FOUND, peers.version)}
         await peers.until(lambda: rig.runner.rewriter.rewritten_bytes)
         assert await get(rig) == LARGE
 

@@ -279,7 +279,7 @@ def test_an_older_release_is_not_asked_until_it_is_upgraded(tmp_path: Path) -> N
         zero_record(new, b"a")
         with pytest.raises(UnreadableError):
             get(new, b"a")
-        assert f"{old[0].id} does not support feature level 6" in new.log_text()
+        assert f"{old[0].id} does not support feature level 7" in new.log_text()
         assert "lost the TCP streaming connection" not in new.log_text()
         for member in old:
             member.stop()

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from etcdpy.base.levels import DISK_SAFETY
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.healing.join_protocol import JoinRequest
 from etcdpy.healing.planner import View
 from etcdpy.tree.members import Member
@@ -39,7 +39,7 @@ def view_of(*members: Member, down: tuple[int, ...] = (), **fields: Any) -> View
         term=TERM,
         commit=COMMIT,
         is_current=True,
-        level=DISK_SAFETY,
+        level=SELF_HEALING,
         members=members,
         removals={},
         size=0,
@@ -55,5 +55,5 @@ def view_of(*members: Member, down: tuple[int, ...] = (), **fields: Any) -> View
 def request_of(number: int, **fields: Any) -> JoinRequest:
     """Return the request of a new joiner at the address of member `number`."""
     store_id = bytes([0xA0 + number]) * 16
-    request = JoinRequest(store_id, f"m{number}", (url_of(number),), (), DISK_SAFETY)
+    request = JoinRequest(store_id, f"m{number}", (url_of(number),), (), SELF_HEALING)
     return request._replace(**fields)

@@ -3,8 +3,6 @@
 from collections import Counter
 from collections.abc import Iterable
 
-import pytest
-
 from tests.simulation.healing.plans import self_healing
 from tests.simulation.run import run
 

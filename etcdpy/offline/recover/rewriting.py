@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.base.levels import DISK_SAFETY, V3_ENGINE
+from etcdpy.base.levels import SELF_HEALING, V3_ENGINE
 from etcdpy.base.machine import Machine
 from etcdpy.consensus.messages import ConfState, HardState, SnapshotMeta
 from etcdpy.mvcc import machine as keys_machine
@@ -72,7 +72,7 @@ def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bo
                 f"the cluster is at feature level {level}, and a recovery needs level {V3_ENGINE};"
                 " restart this member once with --force-new-cluster instead"
             )
-        has_places = keeps_places and level >= DISK_SAFETY
+        has_places = keeps_places and level >= SELF_HEALING
         for member in others if has_places else ():
             _keep_place(start, member)
         record_lost_stores(tree, unique_stores)

@@ -119,7 +119,7 @@ def test_a_member_without_data_gives_its_reason_although_there_is_no_quorum():
 
 @pytest.mark.parametrize(
     ("settings", "error"),
-    [({}, "its members run without --join"), ({"max_feature_level": 5}, "resizing needs level 6")],
+    [({}, "its members run without --join"), ({"max_feature_level": 5}, "resizing needs level 7")],
 )
 def test_resizing_needs_a_size_and_the_feature_level(settings, error):
     with Etcd(**settings) as etcd:

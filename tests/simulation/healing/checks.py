@@ -4,7 +4,7 @@ from collections import Counter
 from os.path import basename
 from typing import TYPE_CHECKING, NamedTuple
 
-from etcdpy.base.levels import DISK_SAFETY
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.clustering.conf_changes import peer_urls_of, token_of
 from etcdpy.clustering.identity import derive_cluster_id
 from etcdpy.clustering.journal import Action
@@ -164,7 +164,7 @@ class Checks:
         world, state = self._world, leader.core.state
         world.note(f"{leader.id} decides: {decision.detail}")
         roster, connected = _roster_of(leader), world.connected_ids(leader)
-        if not leader.is_leader or leader.level.current < DISK_SAFETY:
+        if not leader.is_leader or leader.level.current < SELF_HEALING:
             raise Violation(AS_DECIDED, f"{leader.id} decides at level {leader.level.current}")
         for voter in connected & {*state.voters} if roster == self.roster else ():
             if state.progress[voter].match < self._changed_index:

@@ -1,6 +1,6 @@
 """The end of a self-healing run: the cluster regains its size, and then stays as it is."""
 
-from etcdpy.base.levels import DISK_SAFETY
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.members import cluster_size, list_members
 from tests.simulation.healing.checks import REPAIRS_MAX
@@ -43,7 +43,7 @@ def finish(world: HealingWorld) -> None:
 def _find_problem(world: HealingWorld) -> str:
     """Return what the cluster has yet to do, or ""."""
     leader, roster = world.leader(), world.checks.roster
-    if leader is None or leader.id not in roster or leader.level.current < DISK_SAFETY:
+    if leader is None or leader.id not in roster or leader.level.current < SELF_HEALING:
         return "no leader can make changes"
     running = {one.id for one in world.alive() if one.id not in world.lost_ids} & roster.keys()
     for machine in world.machines:
@@ -100,8 +100,8 @@ def _find_limit(world: HealingWorld) -> str:
         is_lost = any(2 * len(running & {*one.voters}) <= len(one.voters) for one in confs)
         return "without a quorum" if is_lost else ""
     absent = [one for one in list_members(leader.tree) if one.id not in running]
-    if absent and leader.level.current < DISK_SAFETY:
-        return "with a disk that was lost before feature level 6"
+    if absent and leader.level.current < SELF_HEALING:
+        return "with a disk that was lost before feature level 7"
     if any(not one.name and one.id in leader.bindings.records.stores for one in absent):
         return "with a disk that was lost during its admission"
     return ""

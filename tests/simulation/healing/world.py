@@ -6,7 +6,7 @@ from random import Random
 from typing import NamedTuple
 
 from etcdpy.base.errors import RejectedStoreError, RemovedError, RolledBackError
-from etcdpy.base.levels import DISK_SAFETY
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.consensus.messages import Message, MessageKind, SoftState, Withdrawal
 from etcdpy.healing.join_protocol import JoinRequest, JoinResponse
 from etcdpy.run import repair
@@ -309,7 +309,7 @@ class HealingWorld(World):
             and self.lost_ids.isdisjoint(conf.voters)
             and {*conf.voters} <= self.connected_ids(leader)
             and all(one and one.core.state.conf == conf for one in members)
-            and all(one and one.level.current >= DISK_SAFETY for one in members)
+            and all(one and one.level.current >= SELF_HEALING for one in members)
         )
 
     # ---- members
