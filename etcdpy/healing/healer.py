@@ -17,7 +17,7 @@ from etcdpy.consensus.status import Status
 from etcdpy.healing import join_rules
 from etcdpy.healing.join_client import Credentials, fetch_response, read_incoming, send_response
 from etcdpy.healing.join_protocol import JoinRequest, JoinResponse, Verdict
-from etcdpy.healing.planner import Decision, Planner, View
+from etcdpy.healing.planner import Decision, Planner, View, may_delete_old_data
 from etcdpy.http.exchange import Exchange
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.replica.level import Level
@@ -74,10 +74,10 @@ class Healer:
         self._problem = ""  # why the last change failed
         self._joiners: dict[str, WaitingJoiner] = {}  # by first peer URL
         self._has_compared_size = False
-        self._has_old_data = self._may_delete_old_data()
+        self._has_old_data = self._has_disposable_data()
         self._deleting: asyncio.Task[None] | None = None
 
-    def _may_delete_old_data(self) -> bool:
+    def _has_disposable_data(self) -> bool:
         start = self._parts.start
         files, layout = start.data_dir.files, start.data_dir.layout
         if start.is_forced or self._standing is Standing.RESTORED:
@@ -118,9 +118,8 @@ class Healer:
         if not self.is_enabled or self._standing is Standing.CONTESTED:
             return
         view, size = self._observe(), self._config.cluster_size
-        is_voter = any(voter.id == view.own_id for voter in view.voters)
-        if self._has_old_data and (is_voter or 0 < view.size <= len(view.voters)):
-            self._has_old_data = False  # the cluster has as many copies as before
+        if self._has_old_data and may_delete_old_data(view):
+            self._has_old_data = False
             self._deleting = spawn(self._delete_old_data(view.own_id), "deleting old data")
         if self._is_changing:
             return
@@ -171,12 +170,15 @@ class Healer:
 
         outcome, problem = decide(), "the leader is making another change"
         if isinstance(outcome, Decision) and not self._is_changing:
-            urls = peer_urls_of(outcome.change)
-            if error := await self._confirm(request, urls):
+            dialled = outcome
+            if error := await self._confirm(request, peer_urls_of(dialled.change)):
                 return JoinResponse(Verdict.WAIT, error, is_final=True)
             outcome = decide()  # the cluster may have changed meanwhile
-            is_confirmed = isinstance(outcome, Decision) and peer_urls_of(outcome.change) == urls
-            if isinstance(outcome, Decision) and is_confirmed and not self._is_changing:
+            if (
+                isinstance(outcome, Decision)
+                and join_rules.is_confirmed(dialled, outcome)
+                and not self._is_changing
+            ):
                 self._changing = spawn(self._commit(outcome), "automatic membership change")
                 await asyncio.wait([self._changing])
                 outcome, problem = decide(), self._problem or problem
@@ -209,7 +211,7 @@ class Healer:
             found = await fetch_response(client, url, self._credentials, None)
         except PeerError as error:
             return f"the leader cannot reach it at {url}: {error}"
-        is_there = found.request is not None and found.request.store_id == request.store_id
+        is_there = join_rules.is_joiner(request, found)
         return "" if is_there else f"the leader finds another process at {url}"
 
     def _remember(self, request: JoinRequest, response: JoinResponse) -> None:

@@ -131,11 +131,7 @@ class JoinLoop:
         )
 
     def _on_peer(self, urls: tuple[str, ...]) -> None:
-        if urls and self._is_sole and self._joiner.request.loss is Loss.NEW:
-            # Only a former peer dials a sole founder. That proof stands even if it falls silent.
-            self._joiner.request = self._joiner.request._replace(loss=Loss.EMPTY)
-            self._has_news.set()
-        if self._joiner.learn(urls):
+        if self._joiner.on_dial(urls, is_sole=self._is_sole):
             self._has_news.set()
 
     async def _serve_join(self, exchange: Exchange) -> None:

@@ -39,13 +39,14 @@ class Joiner:
         return len(self.urls) > count
 
     def on_dial(self, urls: Collection[str], *, is_sole: bool) -> bool:
-        """Like `learn`, for the URLs of a member that has dialled this address.
+        """Learn the URLs of a member that has dialled this address; return whether that is news.
 
         `is_sole` means that the flags list only this member, so the other is a former peer.
         """
+        loss = self.request.loss
         if urls and is_sole:
             self._rule_out_founding()
-        return self.learn(urls)
+        return self.learn(urls) or self.request.loss is not loss
 
     def decide(self, responses: Responses, now_s: float) -> JoinResponse | None:
         """Return what to do after a round of requests. None means to bootstrap as without a repair.
