@@ -40,7 +40,7 @@ settings.load_profile("seeded")
 END_DEADLINE_S = 5.0
 
 #: Seconds that `make test` may take on 2 cores, without `make check` and the start of the workers.
-TEST_BUDGET_S = 345
+TEST_BUDGET_S = 520
 #: Seconds of it that are a suite's.  Shown, not enforced: a test that fails because a
 #: machine was busy teaches people to ignore failures.
 BUDGETS_S = {

@@ -74,6 +74,35 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has replaced members at least three times in a day"
 
+      - alert: EtcdpyDataRepaired
+        expr: |
+          increase(etcdpy_repair_actions_total{
+            job="etcdpy", action=~"repair_value|repair_file|fetch_snapshot"
+          }[1d]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired its data ({{ $labels.action }})"
+
+      - alert: EtcdpyRepairWithheld
+        expr: increase(etcdpy_repair_actions_withheld_total{job="etcdpy"}[1d]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} needs a repair by hand ({{ $labels.action }})"
+
+      - alert: EtcdpyScrubFails
+        expr: increase(etcdpy_scrub_failures_total{job="etcdpy"}[1d]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a file that the scrubber cannot read or repair"
+
+      - alert: EtcdpyScrubOverdue
+        expr: |
+          time() - (etcdpy_scrub_last_completed_timestamp_seconds{job="etcdpy"} > 0) > 14 * 86400
+        for: 6h
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} has not finished scrubbing its files for two weeks"
+
       - alert: EtcdpyUnreadableValue
         expr: etcdpy_unreadable_versions{job="etcdpy"} > 0
         labels: {severity: critical}

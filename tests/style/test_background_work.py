@@ -27,6 +27,7 @@ OWNED = {
     "client/aio_streams.py": (1, "`poll` reads the result of the opening, and `close` cancels it"),
     "consensus/log_reader.py": (1, "`_end` reads the result in a supervised callback"),
     "credentials/passwords.py": (1, "each request awaits the check"),
+    "ctl/commands/healing/status.py": (1, "`map` raises the error of each probe"),
     "ctl/commands/top/live.py": (1, "`_accept` reads the result of each fetch"),
     "ctl/v2/importing.py": (1, "`import_snapshot` reads the result of each writer"),
     "embed/control.py": (1, "`finish` passes it to the calling thread"),

@@ -1,4 +1,4 @@
-"""Each suite has its share of the six minutes that `make test` may take."""
+"""Each suite has its share of the ten minutes that `make check test` may take."""
 
 from tests.conftest import BUDGETS_S, TEST_BUDGET_S, TESTS
 
@@ -14,4 +14,4 @@ def test_every_suite_has_a_budget() -> None:
 def test_the_budgets_fit_into_what_all_may_take() -> None:
     shares = {suite: s for suite, s in BUDGETS_S.items() if suite not in APART}
     assert sum(shares.values()) <= TEST_BUDGET_S
-    assert TEST_BUDGET_S <= 345  # the workers need the rest to start
+    assert TEST_BUDGET_S <= 520  # the rest is for `make check` and the start of the workers

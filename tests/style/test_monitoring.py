@@ -158,7 +158,7 @@ def test_every_metric_of_ours_that_all_see_is_on_the_dashboard_or_named_as_a_det
         "etcdpy_disk_free_bytes",
         "etcdpy_disk_reserve_bytes",
         "etcdpy_expiring_keys",
-        "etcdpy_repair_actions_withheld_total",
+        "etcdpy_scrub_read_bytes_total",
         "etcdpy_store_index",
         "etcdpy_peer_streams_opened_total",
         "etcdpy_peer_streams_accepted_total",
