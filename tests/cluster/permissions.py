@@ -19,6 +19,8 @@ class Needs(Enum):
     CLUSTER = "the root user of whichever API has authentication enabled"
     RPC = "what the RPC behind it needs"
     PEER = "the handshake of a member of this cluster; no user's credentials replace it"
+    # Without a token, any process may ask. tests/healing/test_join.py checks which are accepted.
+    JOIN = "the join token, if the member has one; no user's credentials replace it"
 
 
 class Rpc(NamedTuple):
@@ -159,7 +161,7 @@ ROUTES = {
         ),
         "/raft": {"POST": Needs.PEER},
         "/raft/claim/etcdpy": {"POST": Needs.PEER},
-        "/raft/join/etcdpy": {"GET": Needs.PEER, "POST": Needs.PEER},
+        "/raft/join/etcdpy": {"GET": Needs.JOIN, "POST": Needs.JOIN},
         "/raft/pull/etcdpy": {"GET": Needs.PEER},
         "/raft/snapshot": {"POST": Needs.PEER},
         "/raft/snapshot/etcdpy": {"POST": Needs.PEER},

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.base.levels import LATEST, V3_ALARMS, V3_ENGINE
+from etcdpy.base.levels import DISK_SAFETY, LATEST, V3_ALARMS, V3_ENGINE
 from etcdpy.mvcc import command
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.cluster.campaign import Clients, Round
@@ -27,7 +27,7 @@ from tests.cluster.test_upgrade import (
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
 from tests.harness.process import ROOT, Kind, Member, run_to_end, wait_until
-from tests.harness.releases import FORMAT_4, FORMAT_5, unpack_release
+from tests.harness.releases import FORMAT_4, FORMAT_5, FORMAT_6, unpack_release
 from tests.mvcc.session import Session
 from tests.startup.test_from_backup import through_a_file
 
@@ -121,14 +121,20 @@ def test_a_rolling_upgrade_under_load_can_go_back_before_the_last_member(
         check_exits(last, f"unknown format version {LATEST}: this program reads versions 1 to 4")
 
 
-def test_an_upgrade_from_format_5_can_go_back_until_the_level_rises(tmp_path: Path) -> None:
-    previous = unpack_release(FORMAT_5)
+@pytest.mark.parametrize(
+    ("commit", "level"),
+    [(FORMAT_6, DISK_SAFETY), pytest.param(FORMAT_5, V3_ENGINE, marks=pytest.mark.soak)],
+)
+def test_an_upgrade_without_a_migration_can_go_back_until_the_level_rises(
+    tmp_path: Path, commit: str, level: int
+) -> None:
+    previous, held = unpack_release(commit), (f"--max-feature-level={level}", "--auto-repair")
     with Clients() as clients, make_cluster(tmp_path, previous) as cluster:
-        await_format(cluster.start(), V3_ENGINE)
+        await_format(cluster.start(), level)
         load = Round(cluster, PLAN, clients)
         load.begin()
-        for sources, options in ((ROOT, ("--max-feature-level=5",)), (previous, ()), (ROOT, ())):
-            assert formats(cluster) == {V3_ENGINE}
+        for sources, options in ((ROOT, held), (previous, ()), (ROOT, ())):
+            assert formats(cluster) == {level}
             for member in cluster.members:
                 member.options = (*OPTIONS, *options)
                 go_on_with(sources, member)

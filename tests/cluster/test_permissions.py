@@ -40,9 +40,12 @@ ACCEPTED = {
         Needs.V3_ROOT: [ROOT],
         Needs.CLUSTER: [ROOT],
         Needs.PEER: [],
+        Needs.JOIN: [],
     },
-    "v2": {Needs.V2_KEYS: [PERMITTED, ROOT], Needs.CLUSTER: [ROOT], Needs.PEER: []},
+    "v2": {Needs.V2_KEYS: [PERMITTED, ROOT], Needs.CLUSTER: [ROOT], Needs.PEER: [], Needs.JOIN: []},
 }
+#: The statuses that reject an HTTP request, where they are not 401.
+REJECTING = {Needs.PEER: (412, 505), Needs.JOIN: (403,)}
 REJECTION = re.compile("user name is empty|permission denied|invalid auth token|needs the root")
 RANGE_STREAM = "/etcdserverpb.KV/RangeStream"  # neither the JSON gateway nor the gRPC proxy has it
 REQUESTS = {target.path: target.request for target in METHODS.values()}
@@ -130,8 +133,10 @@ class Guarded:
 @pytest.fixture(scope="module", params=["v3", "v2"])
 def guarded(request, tmp_path_factory) -> Iterator[Guarded]:
     metrics_url = f"http://127.0.0.1:{free_port()}"
-    flags = ("--bcrypt-cost=4", "--discovery-service", "--log-level=debug")
     directory = tmp_path_factory.mktemp(request.param)
+    (directory / "token").write_text("a join token for this test")
+    flags = ("--bcrypt-cost=4", "--discovery-service", "--log-level=debug", "--auto-repair")
+    flags += (f"--join-token-file={directory / 'token'}",)
     with (
         Member(Kind.ETCDPY, directory, *flags, f"--listen-metrics-urls={metrics_url}") as member,
         Player(member.start().client_url) as player,
@@ -244,7 +249,7 @@ def test_http_routes_need_what_is_declared(guarded: Guarded) -> None:
                 statuses[caller] = connection.request(
                     method, path, "", guarded.headers(caller)
                 ).status
-        rejected = (412, 505) if needs is Needs.PEER else (401,)
+        rejected = REJECTING.get(needs, (401,))
         accepted = [caller for caller in CALLERS if statuses[caller] not in rejected]
         if accepted != guarded.expected(needs):
             found.append((port, method, path, statuses))

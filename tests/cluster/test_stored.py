@@ -26,7 +26,7 @@ NEW = "/v2/keys/apps/new"
 MIGRATED = {"LOCK", "etcdpy.format", "member"}
 SIZES = {"one": 1, "three": 3}
 ARCHIVES = [
-    *((f"format{n}-{name}", size) for n in (1, 2, 4, 5) for name, size in SIZES.items()),
+    *((f"format{n}-{name}", size) for n in (1, 2, 4, 5, 6) for name, size in SIZES.items()),
     ("format3-one", 1),
     pytest.param("format3-three", 3, marks=pytest.mark.soak),
 ]
@@ -38,7 +38,7 @@ def test_members_of_a_former_release_go_on(tmp_path: Path, name: str, size: int)
     v3 = known.pop("v3", EMPTY)
     # Each start adds one to the index: the member publishes its name anew.  One more is for the
     # cluster's version, where it is higher than the one that is stored.
-    known["index"] += size + (not name.startswith(("format4", "format5")))
+    known["index"] += size + name.startswith(("format1", "format2", "format3"))
     members = start(tmp_path, size)
     try:
         for member in members:

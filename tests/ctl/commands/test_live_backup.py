@@ -12,6 +12,7 @@ from threading import Event
 
 import pytest
 
+from etcdpy.base.levels import LATEST, V3_ALARMS
 from etcdpy.ctl.commands.storage import data_dir
 from etcdpy.ctl.commands.storage.frozen_files import FrozenFiles
 from etcdpy.store.datadir import DataDir
@@ -42,7 +43,7 @@ def count_keys(copy: Path, *flags: str) -> int:
     return len(found["kvs"])
 
 
-@pytest.mark.parametrize("level", [4, 6])
+@pytest.mark.parametrize("level", [V3_ALARMS, LATEST])
 def test_a_copy_made_under_load_has_every_earlier_write(level: int, tmp_path: Path) -> None:
     flag, stop, revisions, copies = f"--max-feature-level={level}", Event(), [1], {}
 
