@@ -166,7 +166,8 @@ class Healer:
             ):
                 return JoinResponse(Verdict.WAIT, f"member {view.own_id:x} is not admitted itself")
             outcome = join_rules.respond(request, view, self._planner, consent, founders)
-            return self._find_conflict(request, outcome) or outcome
+            evidence = self._parts.status.find_missing(*request.committed)
+            return join_rules.unless_conflicting(outcome, evidence)
 
         outcome, problem = decide(), "the leader is making another change"
         if isinstance(outcome, Decision) and not self._is_changing:
@@ -185,20 +186,6 @@ class Healer:
         if isinstance(outcome, Decision):
             return JoinResponse(Verdict.WAIT, problem, is_final=True)
         return outcome
-
-    def _find_conflict(
-        self, request: JoinRequest, outcome: JoinResponse | Decision
-    ) -> JoinResponse | None:
-        """Compare logs with a removed member, which was turned away before Raft could do that."""
-        is_taken = isinstance(outcome, Decision) or outcome.verdict is Verdict.ACCEPTED
-        if not (is_taken and (evidence := self._parts.status.find_missing(*request.committed))):
-            return None
-        reason = (
-            f"the leader has compared this member's log with its own: {evidence}; the member may"
-            " hold the only copy of acknowledged writes, so stop it, save its data with 'etcdpy"
-            " salvage', and only then remove its data directory"
-        )
-        return JoinResponse(Verdict.WAIT, reason, is_final=True)
 
     async def _confirm(self, request: JoinRequest, urls: Sequence[str]) -> str:
         """Dial the new member's URLs; return why the joiner is at none of them, or ""."""

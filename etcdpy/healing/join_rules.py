@@ -78,6 +78,21 @@ def respond(
     return outcome if isinstance(outcome, Decision) else response(Verdict.WAIT, outcome)
 
 
+def unless_conflicting(outcome: JoinResponse | Decision, evidence: str) -> JoinResponse | Decision:
+    """Return `outcome`, unless it takes a joiner whose `committed` entry this member lacks.
+
+    A removed member is turned away before Raft can compare its log.
+    """
+    if not (evidence and (isinstance(outcome, Decision) or outcome.verdict is Verdict.ACCEPTED)):
+        return outcome
+    reason = (
+        f"the leader has compared this member's log with its own: {evidence}; the member may"
+        " hold the only copy of acknowledged writes, so stop it, save its data with 'etcdpy"
+        " salvage', and only then remove its data directory"
+    )
+    return JoinResponse(Verdict.WAIT, reason, is_final=True)
+
+
 def is_joiner(request: JoinRequest, found: JoinResponse) -> bool:
     """Return whether the process that has sent `found` is the one that made `request`."""
     return found.request is not None and found.request.store_id == request.store_id

@@ -211,3 +211,12 @@ def test_a_confirmation_needs_the_same_joiner_and_the_same_change() -> None:
     for old in (Member(9, (url_of(3),), "m3"), Member(3, (url_of(3), url_of(9)), "m3")):
         view = view_of(voter(1), voter(2), old, down=(old.id,))
         assert not join_rules.is_confirmed(dialled, respond(WIPED, view))
+
+
+def test_a_joiner_whose_log_conflicts_is_not_taken() -> None:
+    evidence = "it has committed entry 9 of term 2, which this log lacks"
+    for taken in (respond(WIPED, LOST), JoinResponse(Verdict.ACCEPTED, member_id=3)):
+        assert join_rules.unless_conflicting(taken, "") == taken
+        assert evidence in reason_of(join_rules.unless_conflicting(taken, evidence))
+    for other in (JoinResponse(Verdict.WAIT, "no leader"), JoinResponse(Verdict.REJECTED)):
+        assert join_rules.unless_conflicting(other, evidence) == other
