@@ -72,7 +72,7 @@ class ChangeChecksums:
         return Sample(index, state, store.checksum << 32 | self._sum_events(), self._log)
 
     def _sum_events(self) -> int:
-        """Return the checksum of the open window's v2 events, with the values that they replaced."""
+        """Return the checksum of the open window's v2 events and the values that they replaced."""
         count = self._tree.index - self._tree_index
         checksum = total = 0
         for _, node, previous, _, _ in list(self._tree.history)[-count:] if count else ():

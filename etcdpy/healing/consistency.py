@@ -16,6 +16,7 @@ from etcdpy.base.errors import DivergedError, EtcdError, FatalError
 from etcdpy.base.levels import SELF_HEALING
 from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.base.tasks import spawn, spawn_restarting
+from etcdpy.base.versions import __version__
 from etcdpy.clustering.journal import Action, Journal
 from etcdpy.healing import consistency_protocol as protocol
 from etcdpy.healing import divergence
@@ -66,10 +67,7 @@ class ConsistencyChecker:
         self._fail = fail
         self._own_id = parts.start.member_id
         self._checksums = ChangeChecksums(parts.start.tree, parts.kv_machine, parts.applier.applied)
-        if INTERVAL_S:
-            parts.applier.on_applied = self._checksums.note
-        else:
-            parts.kv_machine.store.checksum = None
+        self._keep_checksums(is_wanted=True)  # the peers may only be known after the replay
         transport = parts.transport
         transport.on_service_message = partial(self._on_message, transport.on_service_message)
         self._reports: dict[int, Report] = {}  # of the current round, by member
@@ -84,6 +82,7 @@ class ConsistencyChecker:
 
     async def start(self) -> None:
         """Run the initial corruption check, and start the others. Raises: FatalError."""
+        self._keep_checksums(is_wanted=bool(self._parts.transport.peers))
         if detail := self._parts.start.fetched_snapshot:
             self._journal.record(Action.FETCH_SNAPSHOT, self._own_id, detail)
         if self._config.experimental_initial_corrupt_check and await self.compare_hashes():
@@ -104,6 +103,13 @@ class ConsistencyChecker:
         groups = divergence.group_equal(await fetch_hashes(self._backend, self._parts.transport))
         return [Mismatch(groups)] if len(groups) > 1 else []
 
+    def _keep_checksums(self, *, is_wanted: bool) -> None:
+        """Turn the checksums on or off. A window that they cover only in part is not compared."""
+        if is_wanted and INTERVAL_S:
+            self._parts.applier.on_applied = self._checksums.note
+        else:
+            self._parts.applier.on_applied = self._parts.kv_machine.store.checksum = None
+
     # The leader
 
     async def _run(self) -> None:
@@ -111,6 +117,7 @@ class ConsistencyChecker:
         hashed_s = loop.time()
         while True:
             await asyncio.sleep(min(filter(None, (INTERVAL_S, hash_interval_s))))
+            self._keep_checksums(is_wanted=bool(self._parts.transport.peers))
             if not self._is_leader:
                 self._differing_since_s = None
                 continue
@@ -158,7 +165,8 @@ class ConsistencyChecker:
             self._differing_since_s = now_s
         self._rebuilds = [one for one in self._rebuilds if now_s - one[1] < _DAY_S]
         rebuilt = [member_id for member_id, _ in self._rebuilds]
-        can_rebuild = all(
+        # Among different releases, the minority may be the one without the bug.
+        can_rebuild = all(report.release == __version__ for report in reports.values()) and all(
             one in reports and reports[one].repairs_itself and rebuilt.count(one) < REBUILDS_MAX
             for one in finding.suspects
         )
@@ -211,7 +219,7 @@ class ConsistencyChecker:
     def _make_report(self) -> Report:
         applier = self._parts.applier
         applied = None if applier.is_entry_in_progress else applier.applied
-        return Report(self._config.repairs_itself, self._checksums.samples(applied))
+        return Report(self._config.repairs_itself, __version__, self._checksums.samples(applied))
 
     def _on_message(self, other: Callable[[int, bytes], None], sender: int, payload: bytes) -> None:
         """Raises: PeerError if the message is malformed."""

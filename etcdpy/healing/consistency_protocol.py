@@ -21,6 +21,7 @@ class Report(NamedTuple):
     """A member's recent samples, and whether it would obey an `Order`."""
 
     repairs_itself: bool
+    release: str
     samples: list[Sample]
 
 
@@ -45,8 +46,8 @@ def decode(payload: bytes) -> Query | Report | Order:
         match msgpack.unpackb(payload[len(PREFIX) :]):
             case [0]:
                 return Query()
-            case [1, bool(repairs_itself), list(rows)]:
-                return Report(repairs_itself, [_read_sample(row) for row in rows])
+            case [1, bool(repairs_itself), str(release), list(rows)]:
+                return Report(repairs_itself, release, [_read_sample(row) for row in rows])
             case [2, int(index_min), list(donors)] if all(type(one) is int for one in donors):
                 return Order(index_min, donors)
     except (ValueError, msgpack.UnpackException) as error:

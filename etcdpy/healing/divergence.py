@@ -43,7 +43,7 @@ class Circumstances(NamedTuple):
 
     repairs_itself: bool  # the leader has --auto-repair
     is_from_hashes: bool  # a corruption check flag found it, which consents to the alarm
-    can_rebuild: bool  # the feature level, the suspects' flags and their past repairs allow it
+    can_rebuild: bool  # one release runs, and the suspects' flags and past repairs allow it
     has_alarm: bool
     is_overdue: bool  # members that have not reported had time to form a majority
 

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from etcdpy.base.errors import (
     AlreadyBootstrappedError,
     ConfigError,
+    DivergedError,
     FatalError,
     InterruptedFoundingError,
     RejectedStoreError,
@@ -70,6 +71,7 @@ class Need(NamedTuple):
     peer_urls: tuple[str, ...] = ()
     committed: tuple[int, int, int] = (0, 0, 0)  # as in `JoinRequest`
     obstacle: str = ""  # why it must wait for an operator instead
+    keeps_store: bool = False  # it only restarts, and fetches a peer's snapshot
 
 
 class Directory(NamedTuple):
@@ -85,6 +87,8 @@ def find_need_of(
     config: Config, files: Files, start: InitialState, member: Member, error: FatalError | None
 ) -> Need | None:
     """Return the repair for a member that has failed or, without `error`, has been removed."""
+    if isinstance(error, DivergedError) and not config.force_new_cluster:
+        return Need(Loss.DAMAGED, keeps_store=True)
     if error is not None:
         return find_need(config, files, error, start, member.admitter.peer_urls)
     if config.force_new_cluster or removals(start.tree).get(start.member_id) == "":
@@ -151,6 +155,8 @@ async def load(
         FatalError.
     """
     files, layout = directory.files, layout_of(config)
+    if need is not None and need.keeps_store:
+        need = None
     while True:
         data_dir, placement, start = None, None, None
         try:

@@ -49,7 +49,7 @@ from etcdpy.startup.standing import abandon, load_bindings, new_bindings
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import fatal_on_os_error
 from etcdpy.store.findings import RecoveryWarning
-from etcdpy.store.peer_records import Records, Standing
+from etcdpy.store.peer_records import Standing
 from etcdpy.store.rebuild_marker import remove_rebuild
 from etcdpy.store.snapshots import Snapshots
 from etcdpy.store.storage import Storage
@@ -209,7 +209,8 @@ async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> Initial
         disaster_recovery.force_new_cluster(start.storage, start.tree, start.member_id)
         with fatal_on_os_error("record the member's admission in", data_dir.path):
             # The former peers' logs now fork from this one, so none may provide a snapshot.
-            start.bindings.records = Records(Standing.ADMITTED, {})
+            records = start.bindings.records
+            start.bindings.records = records._replace(standing=Standing.ADMITTED, stores={})
             start.bindings.save()
     return start._replace(is_forced=config.force_new_cluster)
 

@@ -4,7 +4,7 @@ The log keeps its term and vote. It keeps its entries too if it has the snapshot
 Otherwise it restarts after the snapshot, as when a leader sends one: entries that follow a
 mismatch with a committed entry can never be committed. Everything here blocks.
 
-Source: the Raft paper, figure 13.
+Source: Raft (extended), Figure 13.
 """
 
 from collections.abc import Sequence
@@ -60,7 +60,7 @@ class KeptLog:
         other = meta.term if index == meta.index else terms.find_term_at(starts, index)
         if own == UNKNOWN_TERM or other in (None, own):
             return ""
-        return f"this member has committed entry {index} of term {own}, but the peer's has term {other}"
+        return f"this member has committed entry {index} in term {own}, the peer in term {other}"
 
     def join(self, meta: SnapshotMeta) -> list[RecoveryWarning]:
         """Make the durable, received snapshot at `meta` the one that the next recovery uses.

@@ -120,7 +120,7 @@ def test_the_response(finding, changed, response):
 
 
 @pytest.mark.parametrize(
-    "message", [Query(), Report(True, [RIGHT, Sample(600, 1)]), Order(7, [1, 2**64 - 1])]
+    "message", [Query(), Report(True, "1", [RIGHT, Sample(600, 1)]), Order(7, [1, 2**64 - 1])]
 )
 def test_a_message_survives_encoding(message):
     decoded = protocol.decode(protocol.encode(message))
@@ -132,8 +132,9 @@ def test_a_message_survives_encoding(message):
     [
         b"",
         b"\xc1",
-        *map(msgpack.packb, (5, [3], [0, 0], [1, True, [[1, 2]]], [1, True, [[1, [], 3, 4]]])),
-        *map(msgpack.packb, ([1, True, 5], [2, "x", []], [2, 1, [None]], {1: 2})),
+        *map(msgpack.packb, (5, [3], [0, 0], [1, True, "1", [[1, 2]]], [1, True, 1, []])),
+        msgpack.packb([1, True, "1", [[1, [], 3, 4]]]),
+        *map(msgpack.packb, ([1, True, "1", 5], [2, "x", []], [2, 1, [None]], {1: 2})),
     ],
 )
 def test_a_malformed_message_is_the_peers_fault(body):
