@@ -20,6 +20,7 @@ def make_port_and_checker(
     replica: Replica,
     v3: Backend,
     sources: MetricSources,
+    *,
     suspend: Callable[[str], None],
     fail: Callable[[FatalError], None],
 ) -> tuple[PeerPort, ConsistencyChecker]:

@@ -148,8 +148,9 @@ class Member:
         self.v2.monitor = self.monitor = self._make_telemetry(disk)
         self._versions = self._make_version_monitor()
         services = self._make_v3(start.cluster_id)
+        sources = self.monitor.sources
         port, self._checker = make_port_and_checker(
-            config, start, self.replica, self._v3, self.monitor.sources, self.suspend, self._fail
+            config, start, self.replica, self._v3, sources, suspend=self.suspend, fail=self._fail
         )
         self._servers = Servers(
             config,

@@ -63,8 +63,8 @@ def test_the_vote_and_the_entries_after_the_snapshot_stay(data_dir, index, term,
         (20, 3, [TermStart(3, 15, UNKNOWN)], ""),
         (20, 3, [SECOND, THIRD._replace(value=99)], "term 3 starts with different entries"),
         (20, 3, [SECOND, THIRD._replace(index=10)], "term 3 starts with different entries"),
-        (20, 4, [SECOND, TermStart(4, 8, 99)], "committed entry 8 of term 2"),
-        (7, 1, [], "committed entry 7 of term 2"),
+        (20, 4, [SECOND, TermStart(4, 8, 99)], "committed entry 8 in term 2"),
+        (7, 1, [], "committed entry 7 in term 2"),
     ],
 )
 def test_a_conflict_is_found(data_dir, index, term, starts, evidence):
