@@ -15,12 +15,18 @@ from benchmarks.v3 import calls, h2load
 from benchmarks.v3.caller import path_of
 from benchmarks.wrk import Load
 from tests.harness.cluster import Cluster
+from tests.harness.metrics import metrics
 from tests.harness.process import Kind, ServerError
 
 SECONDS = 3
 WITH, WITHOUT = "with checks", "without checks"
-#: Neither has a flag.
-TURNED_OFF = {"etcdpy.healing.consistency.INTERVAL_S": 0}
+SCRUBBED = ("etcdpy_scrub_read_bytes_total", "")
+_SCRUBBER = "etcdpy.healing.scrubber"
+#: Neither has a flag. The scrubber starts one pass after the other, instead of one a week.
+CONSTANTS = {
+    WITH: {f"{_SCRUBBER}.{name}": 1 for name in ("START_DELAY_S", "PASS_INTERVAL_S", "IDLE_S")},
+    WITHOUT: {"etcdpy.healing.consistency.INTERVAL_S": 0, f"{_SCRUBBER}.START_DELAY_S": 10**6},
+}
 
 #: Loads a client URL for some seconds.
 Run = Callable[[str, int], Load]
@@ -43,8 +49,9 @@ def measure(bench: Bench) -> None:
                 name: stack.enter_context(Cluster(Kind.ETCDPY, place / name, 3, steady=True))
                 for name in (WITH, WITHOUT)
             }
-            for member in clusters[WITHOUT].members:
-                member.constants |= TURNED_OFF
+            for name, cluster in clusters.items():
+                for member in cluster.members:
+                    member.constants |= CONSTANTS[name]
             members = [member for one in clusters.values() for member in one.start().members]
             for case, run in RUNS.items():
                 with sharing_a_core(members), ThreadPoolExecutor(len(clusters)) as pool:
@@ -57,6 +64,15 @@ def measure(bench: Bench) -> None:
                     bench.record(f"{case}, 3 members, {name}", "cpu us each", Kind.ETCDPY, value)
                 cost = each_us[WITH] / each_us[WITHOUT] - 1
                 bench.record(f"{case}, 3 members, checks", "% cost", Kind.ETCDPY, 100 * cost)
+            _check_scrubbers(clusters)
+
+
+def _check_scrubbers(clusters: dict[str, Cluster]) -> None:
+    """Fail if the baseline has scrubbed, or the other cluster has not."""
+    for name, cluster in clusters.items():
+        read_bytes = metrics(cluster.members[0].client_url)[SCRUBBED]
+        if (read_bytes > 0) != (name == WITH):
+            raise ServerError(f"the scrubber has read {read_bytes:.0f} bytes {name}")
 
 
 def _measure(run: Run, cluster: Cluster, seconds: int) -> float:

@@ -11,7 +11,7 @@ from tests.acceptance.conftest import took_on
 from tests.acceptance.kubernetes import ApiServer, Watch
 from tests.acceptance.test_kubernetes import MAPS, config_map, each
 from tests.harness.healing import DEADLINE_S, HealingCluster, wipe
-from tests.harness.process import Kind
+from tests.harness.process import Kind, wait_until
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.timeout(1200)]
 
@@ -71,9 +71,11 @@ async def lose_each_disk(server: ApiServer, cluster: HealingCluster, took) -> li
         writer.is_stopping = True
         await writing
         expected = [("ADDED", config_map(n)["metadata"]["name"]) for n in writer.created[OBJECTS:]]
-        async with asyncio.timeout(DEADLINE_S):
-            while len(watch.names) < len(expected) and not following.done():
-                await asyncio.sleep(PAUSE_S)
+
+        def has_ended() -> bool:
+            return len(watch.names) >= len(expected) or following.done()
+
+        await asyncio.to_thread(wait_until, has_ended, DEADLINE_S, "the watch has all events")
         if not following.cancel():
             following.result()
         assert watch.names == expected

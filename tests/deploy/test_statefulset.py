@@ -12,8 +12,10 @@ from pathlib import Path
 import pytest
 import yaml
 
+from etcdpy.base.levels import LATEST
 from tests.deploy.network import DEPLOY, SOURCES, Host, Network, check_cluster, keys_of
-from tests.harness.releases import FORMAT_5, unpack_release
+from tests.harness.process import ROOT
+from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
 from tests.style.blocks import get_block
 
 NAMESPACE = "stores"
@@ -211,8 +213,12 @@ def test_empty_pods_wait_while_the_pod_with_the_data_is_down(pods: list[Pod]) ->
     kept.publish()
     for pod in lost:
         pod.wait_until(lambda pod=pod: "run 'etcdpy recover'" in pod.log, "the remedy")
-    assert kept.stop() == 0
-    kept.start([*kept.container["command"], "--force-new-cluster"], kept.variables())
+    manual = (ROOT / "docs" / "deployment.md").read_text()
+    (words,) = re.findall(r"`kubectl exec -it \S+ -- etcdpy (recover [^`]+)`", manual)
+    confirmation = f"--confirm-stopped={','.join(pod.name for pod in lost)}"
+    program = ("env", f"PYTHONPATH={SOURCES}", "/usr/local/bin/etcdpy")
+    done = kept.run(*program, *words.split(), confirmation)
+    assert done.returncode == 0, done.stdout + done.stderr
     for pod in pods:
         pod.wait_for("readiness")
     check_cluster(pods, "recovered")
@@ -244,9 +250,10 @@ def test_the_manual_scales_the_cluster_up_and_down(network: Network, pods: list[
 
 @pytest.mark.soak
 @pytest.mark.timeout(600)
-def test_an_installation_of_an_earlier_release_is_updated_in_place(pods: list[Pod]) -> None:
-    sources = unpack_release(FORMAT_5)
-    show = ["git", "-C", str(DEPLOY), "show", f"{FORMAT_5}:deploy/kubernetes.yaml"]
+@pytest.mark.parametrize("release", [FORMAT_5, FORMAT_6])
+def test_an_earlier_release_is_updated_in_place(pods: list[Pod], release: str) -> None:
+    sources = unpack_release(release)
+    show = ["git", "-C", str(DEPLOY), "show", f"{release}:deploy/kubernetes.yaml"]
     manifest = subprocess.check_output(show, text=True)
     (before,), (after,) = objects("StatefulSet", manifest), objects("StatefulSet")
     for field in ("serviceName", "selector", "podManagementPolicy", "volumeClaimTemplates"):
@@ -260,6 +267,8 @@ def test_an_installation_of_an_earlier_release_is_updated_in_place(pods: list[Po
         pod.apply()
         pod.move()
         start_before_dns([pod])
+    raised = re.compile(rf"level of the cluster from \d+ to {LATEST}\b")
+    pods[1].wait_until(lambda: bool(raised.search(pods[1].log)), "the latest feature level")
     replace_volume(pods[0])
     check_cluster(pods, "after")
     assert keys_of(pods[0]) == {"before", "after"}

@@ -122,6 +122,7 @@ def run_round(directory: Path, label: str, end_s: float) -> Tally:
             with Client(cluster.start().client_urls, timeout=DEADLINE_S) as client:
                 for key, value in COLD.items():
                     client.put(key, value)
+                clients.revisions.first_revision = client.get(key).mod_revision
             load.begin()
             for fault in source.sample(FAULTS, len(FAULTS)):
                 nemesis.supervise(source.uniform(0.0, 3.0))
@@ -132,6 +133,9 @@ def run_round(directory: Path, label: str, end_s: float) -> Tally:
             for member in cluster.members:
                 check_cold_values(member)
             tally = load.end()
+            # Checksums catch every flipped bit, so none may have reached a member's state.
+            logs = "".join(member.log_path.read_text(errors="replace") for member in cluster.all)
+            assert [line for line in logs.splitlines() if "divergence:" in line] == []
         except BaseException as error:
             error.add_note(cluster.log_tail())
             raise

@@ -49,7 +49,7 @@ OTHER_FLAGS = {
     *("datastore-keyfile", "etcd-cafile", "etcd-certfile", "etcd-keyfile", "etcd-servers"),
     "etcd-servers-overrides",
     "ignore-preflight-errors",
-    *("for", "replicas", "rm"),  # kubectl and docker compose
+    *("build", "for", "from-literal", "replicas", "rm", "wait"),  # kubectl and docker compose
     "compiled",
     "connections",
     "etcd",
