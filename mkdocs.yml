@@ -54,6 +54,7 @@ nav:
       - clustering.md
       - discovery.md
       - membership.md
+      - self-healing.md
       - addresses.md
       - failures.md
       - scaling.md
