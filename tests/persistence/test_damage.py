@@ -1,10 +1,12 @@
 """Damaged version files: what is repaired, what is skipped, and what a member refuses to guess."""
 
 import asyncio
+import zlib
 from collections.abc import Iterator
 from random import Random
 from typing import Any
 
+import google_crc32c
 import pytest
 
 from etcdpy.base.errors import FatalError, UnreadableVersionError
@@ -158,6 +160,23 @@ async def test_the_log_yields_the_value_of_the_right_revision() -> None:
         checksum, (path, offset, size) = await compute_checksum(rig.keys), locate(rig, 1)
         flip(rig.disk, path, offset + size - 1)
         assert await compute_checksum(rig.keys) == checksum
+
+
+@in_loop
+async def test_values_that_end_in_their_own_crc_are_not_taken_for_each_other() -> None:
+    """All such values of one size give their record the same checksum."""
+    crc = google_crc32c.value if google_crc32c.implementation == "c" else zlib.crc32
+    first, second = (data + crc(data).to_bytes(4, "little") for data in (b"1" * 999, b"2" * 999))
+    async with running(Disk(), **NO_CACHE) as rig:
+        for value in (first, second):
+            put = rpc.RequestOp(request_put=rpc.PutRequest(key=KEY, value=value))
+            await txn(rig, success=[put])
+        await rig.snapshot()
+        path, offset, _ = locate(rig, 1)
+        flip(rig.disk, path, offset + 500)
+        with pytest.raises(UnreadableVersionError) as raised:
+            await get(rig)
+        assert raised.value.has_value(first) is None  # or a logged comparison would diverge
 
 
 @in_loop

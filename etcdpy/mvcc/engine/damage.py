@@ -74,11 +74,15 @@ class Remains(NamedTuple):
     def has_value(self, value: bytes) -> bool | None:
         """Return whether the version had this value, or None if that cannot be determined.
 
-        A checksum that differs proves nothing, because it may be damaged too.
+        A checksum that differs proves nothing, because it may be damaged too. Nor does an equal
+        one for a value that ends in its own CRC, because all such values of one size share it.
         """
         version = self.with_value(value)
         if len(version) != size_of(self.entry):
             return False
+        checksum = checksum_function(self.record.is_crc32c)
+        if checksum(0, value) == checksum(0, bytes(CHECKSUM_BYTES)):  # 0 is the CRC of nothing
+            return None
         return True if self.record.checksum_of(version) == self.checksum else None
 
 
