@@ -156,8 +156,8 @@ class OsFiles:
 
     def read_uncached(self, handle: int, offset: int, length: int) -> bytes:
         try:
-            if length and hasattr(os, "O_DIRECT"):
-                return _read_direct(handle, offset, length)
+            if length and (data := _read_direct(handle, offset, length)) is not None:
+                return data
         except OSError as error:
             if error.errno != errno.EINVAL:  # which means that the file system lacks direct I/O
                 raise
@@ -244,8 +244,10 @@ class OsFiles:
         return os.urandom(count)
 
 
-def _read_direct(handle: int, offset: int, length: int) -> bytes:
-    """Read with O_DIRECT. Raises: OSError."""
+def _read_direct(handle: int, offset: int, length: int) -> bytes | None:
+    """Read with O_DIRECT, or return None if the system lacks it. Raises: OSError."""
+    if not (hasattr(os, "O_DIRECT") and hasattr(os, "preadv")):
+        return None
     skipped = offset % _BLOCK_BYTES
     size = -(-(skipped + length) // _BLOCK_BYTES) * _BLOCK_BYTES
     flags = fcntl.fcntl(handle, fcntl.F_GETFL)

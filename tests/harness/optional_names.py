@@ -5,6 +5,7 @@ OPTIONAL = (
     "fcntl.F_FULLFSYNC",
     "os.EFD_CLOEXEC",
     "os.EFD_NONBLOCK",
+    "os.O_DIRECT",
     "os.POSIX_FADV_DONTNEED",
     "os.POSIX_FADV_WILLNEED",
     "os.RWF_NOWAIT",

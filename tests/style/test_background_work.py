@@ -34,6 +34,7 @@ OWNED = {
     "embed/instance.py": (7, "the instance's thread records it as the member's error"),
     "embed/life_cycle.py": (2, "`_astop` reads the result"),
     "embed/member_loop.py": (3, "the supervision of an embedded member"),
+    "healing/value_exchange.py": (1, "the peer is told that there is no copy, and asks again"),
     "http/server.py": (1, "`_served` logs it and responds with 500"),
     "offline/restore/downloads.py": (1, "the caller reads the result of each download it needs"),
     "peers/snapshot_stream.py": (1, "the transfer awaits the job"),

@@ -114,6 +114,7 @@ def inflict(member: Member, kind: str, damage: Damage, seed: int) -> Path:
 def test_every_file_of_a_member_is_of_a_kind_that_gets_damaged(original: Original) -> None:
     files = {path for path in original.copy.rglob("*") if path.is_file() and path.stat().st_size}
     files -= {*original.copy.rglob("etcdpy.reserve")}  # it is never read
+    files -= {*original.copy.rglob("scrub.json")}  # only a hint, and written after a minute
     assert files == {path for pattern in KINDS.values() for path in original.copy.rglob(pattern)}
     assert len(list(original.copy.rglob("*.versions"))) > 1
 
