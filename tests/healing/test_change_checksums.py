@@ -2,12 +2,18 @@
 
 import pytest
 
-from etcdpy.healing.change_checksums import WINDOW_ENTRIES, WINDOWS_KEPT, ChangeChecksums
+from etcdpy.healing.change_checksums import (
+    VALUE_BYTES_MAX,
+    WINDOW_ENTRIES,
+    WINDOWS_KEPT,
+    ChangeChecksums,
+)
 from etcdpy.healing.divergence import Sample
 from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import Store
 from etcdpy.tree.command import Command, CommandKind
+from etcdpy.tree.history import EVENTS_MAX, History
 from etcdpy.tree.tree import Tree
 
 
@@ -102,3 +108,21 @@ def test_the_oldest_windows_are_forgotten():
         copy.note()
     samples = copy.checksums.samples(copy.applied)
     assert (len(samples), samples[0].index) == (WINDOWS_KEPT, 2 * WINDOW_ENTRIES)
+
+
+def test_only_the_start_of_a_large_v2_value_counts():
+    def found(size: int) -> set[Sample]:
+        return {Copy().set(bytes(size - 1) + end).last for end in (b"a", b"b")}
+
+    assert (len(found(VALUE_BYTES_MAX)), len(found(VALUE_BYTES_MAX + 1))) == (2, 1)
+
+
+def test_more_events_than_the_history_holds_do_not_depend_on_earlier_ones():
+    def found(copy: Copy) -> Sample:
+        for number in range(EVENTS_MAX + 1):
+            copy.tree.set(Command(CommandKind.SET, 0, b"/1/%d" % number, b"value"))
+        return copy.note().last
+
+    restarted = Copy()
+    restarted.tree.history = History()
+    assert found(restarted) == found(Copy())

@@ -383,10 +383,15 @@ EXEMPT: Mapping[str, Table] = {
         "offline.restore.listing": "RUN_SEGMENTS_MAX SKEW_MS_MAX",
     },
     "It paces the scrubber, whose own tests cross it.": {"persistence.scrubbing": "STEP_BYTES"},
+    "It shapes the divergence checksums, whose own tests cross it.": {
+        "healing.change_checksums": "WINDOW_ENTRIES WINDOWS_KEPT VALUE_BYTES_MAX",
+    },
     "It limits the members or their join requests, which the tests of self-healing reach.": {
+        "healing.consistency": "REBUILDS_MAX",
         "healing.join_client": "TOKEN_BYTES_MIN TOKEN_FILE_BYTES_MAX",
         "healing.join_protocol": "BODY_BYTES_MAX URLS_MAX TEXT_CHARS_MAX",
         "healing.join_rules": "REPAIRS_MAX MEMBERS_MAX",
+        "healing.state_fetching": "URLS_MAX",
         "healing.value_exchange": "SERVED_MAX",
         "healing.waiting_server": "CONNECTIONS_MAX",
         "settings.flags.healing": "CLUSTER_SIZE_MAX",
