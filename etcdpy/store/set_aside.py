@@ -28,13 +28,14 @@ from etcdpy.store.layout import (
     Layout,
 )
 from etcdpy.store.peer_records import PEERS_NAME
+from etcdpy.store.rebuild_marker import REBUILD_NAME
+from etcdpy.store.scrub_file import SCRUB_NAME
 
 SET_ASIDE_NAME: Final = "set-aside"
 _MARKER_NAME: Final = "unfinished"
 _KEEP_NAME: Final = "keep"
-_MEMBER_FILE: Final = re.compile(
-    "|".join(re.escape(basename(name)) for name in (STORE_NAME, PEERS_NAME, WITHDRAWAL_NAME))
-)
+_MEMBER_NAMES: Final = (STORE_NAME, PEERS_NAME, WITHDRAWAL_NAME, REBUILD_NAME, SCRUB_NAME)
+_MEMBER_FILE: Final = re.compile("|".join(re.escape(basename(name)) for name in _MEMBER_NAMES))
 
 
 def root_of(layout: Layout) -> str:
@@ -65,22 +66,23 @@ def set_aside(files: Files, layout: Layout) -> str:
         make_dirs(files, target)
         write_whole(files, join(root, _MARKER_NAME), b"")
         for source, name, pattern in _parts(layout):
+            usual, beside = join(target, name), join(source, SET_ASIDE_NAME, number)
             if moved := [one for one in _list(files, source) if pattern.fullmatch(one)]:
-                directory = join(target, name)
                 # A log that was copied to --wal-dir has left files with the same names behind.
-                is_taken = not {*moved}.isdisjoint(_list(files, directory))
-                if is_taken or not files.can_move(join(source, "."), target):
-                    directory = join(source, SET_ASIDE_NAME, number)
+                is_taken = not {*moved}.isdisjoint(_list(files, usual))
+                is_usual = not is_taken and files.can_move(join(source, "."), target)
+                directory = usual if is_usual else beside
                 make_dirs(files, directory)
                 for one in moved:
                     files.rename(join(source, one), join(directory, one))
-                files.fsync_dir(directory)
-                files.fsync_dir(source)
+            for directory in (usual, beside, source):  # also for an interrupted call's renames
+                with suppress(FileNotFoundError, NotADirectoryError):
+                    files.fsync_dir(directory)
         if FORMAT_NAME in files.list_names(layout.path):  # `member/` may be a volume of its own
             format_path = join(layout.path, FORMAT_NAME)
             write_whole(files, join(target, FORMAT_NAME), read_whole(files, format_path))
             files.unlink(format_path)
-            files.fsync_dir(layout.path)
+        files.fsync_dir(layout.path)
         files.unlink(join(root, _MARKER_NAME))
         files.fsync_dir(root)
     return target

@@ -14,8 +14,10 @@ from etcdpy.base.levels import V3_ALARMS, V3_ENGINE
 from etcdpy.consensus.messages import HardState, SnapshotMeta, Withdrawal
 from etcdpy.store import set_aside
 from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import Files, UnsyncedFiles, make_dirs
+from etcdpy.store.files import Files, UnsyncedFiles, make_dirs, write_whole
 from etcdpy.store.layout import Layout
+from etcdpy.store.rebuild_marker import Rebuild, write_rebuild
+from etcdpy.store.scrub_file import SCRUB_NAME
 from etcdpy.store.storage import Storage
 from etcdpy.store.withdrawal_file import write_withdrawal
 from tests.store.helpers import (
@@ -69,7 +71,7 @@ def mount(monkeypatch: pytest.MonkeyPatch, path: str) -> None:
 
 
 def create(files: Files, layout: Layout, version: int = V3_ENGINE) -> None:
-    """Create a store with a log, a snapshot and a withdrawal."""
+    """Create a store with a log, a snapshot and each of the files that describe them."""
     with closing(DataDir.open(files, *layout)) as data_dir:
         assert data_dir.is_fresh
         if version == V3_ENGINE:
@@ -80,6 +82,8 @@ def create(files: Files, layout: Layout, version: int = V3_ENGINE) -> None:
             storage.mark_persisted(HardState(1, 1, 4), ENTRIES)
             save_snapshot(storage, SnapshotMeta(2, 1, CONF), ENTRIES[:2])
         write_withdrawal(data_dir, Withdrawal(True, "evidence"))
+        write_rebuild(data_dir, Rebuild())
+        write_whole(files, os.path.join(layout.path, SCRUB_NAME), b"{}")
 
 
 def data_of(files: SimulatedFiles, *, is_aside: bool) -> Counter[tuple[str, bytes]]:
