@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from etcdpy.base.addresses import canonical_ip
 from etcdpy.base.errors import ConfigError, PeerError
+from etcdpy.base.gotext import go_value
 from etcdpy.base.libraries import aiohttp
 from etcdpy.base.os_errors import reason_of
 from etcdpy.healing.join_protocol import (
@@ -137,7 +138,7 @@ async def fetch_response(
     if response.status != 200:
         text = body[:200].decode("ascii", "replace").strip()
         kind = NoJoinRouteError if response.status == 404 else PeerError
-        raise kind(f"it responded {response.status} {text!r}")
+        raise kind(f"it responded {response.status} {go_value(text)}")
     if token and not is_proven(response.headers.get(PROOF, ""), token, body, sent):
         raise PeerError("it runs without --join-token-file")
     return JoinResponse.decode(body)

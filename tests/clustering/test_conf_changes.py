@@ -7,9 +7,11 @@ from etcdpy.base.errors import PeerError
 from etcdpy.clustering.conf_changes import (
     apply_change,
     change_to_add,
+    change_to_join,
     change_to_remove,
     change_to_update,
     check_data,
+    decided_on,
     peer_urls_of,
     token_of,
 )
@@ -52,6 +54,28 @@ def test_a_removed_id_is_never_used_again(tree: Tree) -> None:
     assert apply_change(tree, change_to_add(TWO), 9) is MembershipFailure.ID_REMOVED
     assert apply_change(tree, change_to_remove(2), 9) is MembershipFailure.ID_REMOVED
     assert (list_members(tree), tree.index) == ([ONE], index)
+
+
+@pytest.mark.parametrize(
+    "earlier",
+    [
+        change_to_add(Member(3, ("http://127.0.0.1:3",))),
+        change_to_add(Member(2, TWO.peer_urls)),
+        change_to_update(2, ("http://127.0.0.1:9",)),
+        change_to_remove(2),
+    ],
+    ids=["add", "promote", "update", "remove"],
+)
+def test_an_automatic_change_needs_the_member_list_that_it_was_decided_on(
+    tree: Tree, earlier: ConfChange
+) -> None:
+    change = change_to_join(Member(4, ("http://127.0.0.1:4",), "m4"), bytes(16))
+    outdated = decided_on(change, 1, list_members(tree))
+    assert apply_change(tree, earlier, 9) is None
+    listed = list_members(tree)
+    assert apply_change(tree, outdated, 9) is MembershipFailure.OUTDATED
+    assert list_members(tree) == listed
+    assert apply_change(tree, decided_on(change, 1, listed), 9) is None
 
 
 def test_a_change_carries_its_urls_and_its_proposers_token() -> None:

@@ -4,14 +4,17 @@ import asyncio
 import shutil
 from contextlib import ExitStack, suppress
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from etcdpy import Client, Cluster, ConfigError, Error, Server
 from etcdpy.embed import control
 from etcdpy.healing import join_client, join_rules, planner
+from etcdpy.healing.join_protocol import UNTRUSTED
 from tests.harness.ports import free_port
 from tests.harness.process import wait_until
+from tests.harness.secure import Files
 
 DEADLINE_S = 60.0
 FAST = {"unsafe_no_fsync": True, "heartbeat_interval": 50, "election_timeout": 1000}
@@ -72,6 +75,7 @@ def test_a_cluster_replaces_an_empty_and_a_rolled_back_member(tmp_path: Path) ->
         assert len({*ids, control.status(server).member_id}) == 3
 
 
+@pytest.mark.soak
 def test_an_evicted_member_returns_but_a_removed_one_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(planner, "EVICT_AFTER_S", 1)
     seed = f"http://127.0.0.1:{free_port()}"
@@ -122,6 +126,38 @@ def test_a_remote_peer_needs_a_token_and_the_members_are_limited(
                 await second.astop()
 
     asyncio.run(run())
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("proof", ["token", "certificate", "tls_only"])
+def test_a_remote_peer_joins_only_with_the_token_or_a_verified_certificate(
+    proof: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(join_client, "is_local", lambda _: False)
+    settings: dict[str, Any] = {"cluster_size": 2, **FAST}
+    if proof == "token":
+        (tmp_path / "token").write_text("a join token for this test")
+        settings["join_token_file"] = tmp_path / "token"
+    elif proof == "tls_only":
+        settings["peer_auto_tls"] = True
+    else:
+        files = Files.make(tmp_path)
+        settings |= {"peer_cert_file": files.server.cert, "peer_key_file": files.server.key}
+        settings |= {"peer_trusted_ca_file": files.authority.path, "peer_client_cert_auth": True}
+    scheme = "http" if proof == "token" else "https"
+    seed, url = (f"{scheme}://127.0.0.1:{free_port()}" for _ in range(2))
+    first = Server(name="first", listen_peer_urls=seed, join=seed, **settings)
+    second = Server(name="second", listen_peer_urls=url, join=seed, **settings)
+    with ExitStack() as stack:
+        stack.callback(first.stop)
+        first.start(wait=False)
+        if proof == "tls_only":  # not even a founder is believed
+            wait_until(lambda: UNTRUSTED in caplog.text, DEADLINE_S, "it is rejected")
+            assert not control.status(first).is_ready
+        else:
+            first.start(timeout=DEADLINE_S)
+            put(first, "value")
+            wait_for_value(stack.enter_context(second), "value")
 
 
 def test_a_waiting_member_can_be_stopped() -> None:

@@ -7,7 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
-from etcdpy import Client
+from etcdpy import Client, Error
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, ServerError, wait_until
@@ -15,6 +15,11 @@ from tests.harness.process import Kind, ServerError, wait_until
 DEADLINE_S = 60.0
 #: A learner is promoted as soon as it has caught up.
 QUICK = {"etcdpy.healing.planner.PROMOTE_AFTER_S": 0}
+#: A removed member exits at once.
+NO_LINGER = {
+    "etcdpy.clustering.members.LINGER_S": 0,
+    "etcdpy.clustering.members.LINGER_ELECTIONS": 0,
+}
 TIMERS = ("--heartbeat-interval=50", "--election-timeout=1000")
 KEYS = [f"/key/{number:02}" for number in range(20)]
 
@@ -88,6 +93,18 @@ def _unless_unavailable(check) -> bool:
     with suppress(ConnectionError, TimeoutError):  # during an election
         return bool(check())
     return False
+
+
+def make_leader(cluster: Cluster, member: ClusterMember) -> None:
+    """Transfer leadership to `member`, unless it leads."""
+
+    def leads() -> bool:
+        if (leader := cluster.leader()) is not member:
+            with suppress(Error), Client(leader.client_url, timeout=DEADLINE_S) as client:
+                client.maintenance.move_leader(int(member.id, 16))
+        return leader is member
+
+    wait_until(leads, DEADLINE_S, f"{member.name} leads")
 
 
 def write_keys(member: ClusterMember, keys: Iterable[str] = KEYS) -> None:

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import pytest
 
-from etcdpy import Client, Error
+from etcdpy import Client, Error, PermissionDeniedError
 from tests.cluster.storage.damage import read_files
 from tests.harness.certificates import Authority
 from tests.harness.cluster import ClusterMember
@@ -15,11 +15,13 @@ from tests.harness.dns import NameServer
 from tests.harness.healing import (
     DEADLINE_S,
     KEYS,
+    NO_LINGER,
     QUICK,
     TIMERS,
     HealingCluster,
     check_replaced,
     keys_of,
+    make_leader,
     wait_for_reason,
     wipe,
     write_keys,
@@ -66,6 +68,7 @@ def test_a_single_member_grows_to_its_size_and_a_standby_takes_over(tmp_path):
         assert keys_of(standby) == KEYS
 
         # The evicted machine returns as a standby, but not after an operator has removed it.
+        third.constants |= NO_LINGER
         third.launch()
         wait_until(lambda: third.name in cluster.listed(), DEADLINE_S, "the machine returns")
         assert "must be removed" not in third.wait_for_log("deleted the data that was set aside")
@@ -210,12 +213,14 @@ def test_a_running_member_that_is_evicted_still_obeys_signals(tmp_path):
         assert keys_of(standby) == KEYS
 
 
-@pytest.mark.parametrize("has_withdrawn", [False, pytest.param(True, marks=pytest.mark.soak)])
+@pytest.mark.soak
+@pytest.mark.parametrize("has_withdrawn", [False, True])
 def test_a_conflicting_log_is_kept_even_after_an_eviction(tmp_path, has_withdrawn):
     """A and B acknowledge writes. B is rolled back, and forms a quorum with C."""
     only_on_a = ["/key/a1", "/key/a2"]
     with HealingCluster(tmp_path, 3, size=3) as cluster:
         a, b, c = cluster.start().members
+        make_leader(cluster, a)  # or a write would wait for an election, and time out
         assert keys_of(b) == keys_of(c) == KEYS
         c.kill()
         b.send_signal(signal.SIGSTOP)
@@ -258,6 +263,7 @@ def test_a_repair_with_mutual_tls_and_authentication(tmp_path):
             member.constants |= QUICK
             member.peers = []
         cluster.start()
+        member = cluster.members[-1]
 
         def attempt(call, **login):
             """Return the result of a call to `member`, once it succeeds."""
@@ -285,9 +291,9 @@ def test_a_repair_with_mutual_tls_and_authentication(tmp_path):
         after = attempt(lambda client: client.members.list(), **root)
         assert [one.name for one in after if one.id not in before] == [member.name]
         assert [one.is_learner for one in after] == [False] * 3
-        with Client(member.client_url, ssl_context=files.context(), timeout=DEADLINE_S) as client:
-            with pytest.raises(PermissionError):
-                client.get("key")
+        anonymous = Client(member.client_url, ssl_context=files.context(), timeout=DEADLINE_S)
+        with anonymous, pytest.raises(PermissionDeniedError):
+            anonymous.get("key")
 
 
 class Pod(ClusterMember):
@@ -308,7 +314,8 @@ class Pod(ClusterMember):
         return f"{self.scheme}://{self.name}.etcd.test:{self.peer_port}"
 
 
-@pytest.mark.parametrize("scheme", [pytest.param("http", marks=pytest.mark.soak), "https"])
+@pytest.mark.soak
+@pytest.mark.parametrize("scheme", ["http", "https"])
 def test_one_dns_name_lists_all_members(tmp_path, scheme):
     flags = []
     if scheme == "https":

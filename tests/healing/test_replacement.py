@@ -7,23 +7,26 @@ from contextlib import suppress
 import pytest
 
 from etcdpy import Client, Error
+from etcdpy.base.levels import DISK_SAFETY, V3_ENGINE
 from etcdpy.healing.join_rules import REPAIRS_MAX
 from tests.cluster.storage.damage import flip, read_files, records_of, segments_of
 from tests.harness.cluster import CAMPAIGN_AT_ONCE
 from tests.harness.healing import (
     DEADLINE_S,
     KEYS,
+    NO_LINGER,
     HealingCluster,
     check_replaced,
     damage_log,
     keys_of,
+    make_leader,
     wait_for_reason,
     wipe,
     write_keys,
 )
 from tests.harness.loop_disk import open_or_skip
 from tests.harness.process import LISTEN_MS, Kind, run_to_end, wait_until
-from tests.harness.releases import FORMAT_5, unpack_release
+from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
 from tests.offline.salvage.checking import Contents, salvage
 
 NOT_STRICT = "--strict-reconfig-check=false"  # or a manual change waits for five seconds
@@ -112,7 +115,8 @@ def test_an_old_copy_of_the_disk_is_replaced(cluster, tmp_path):
 
 
 def test_an_empty_member_waits_beside_a_lagging_one(cluster):
-    a, b, c = cluster.start().members
+    a = cluster.start().leader()
+    b, c = (one for one in cluster.members if one is not a)
     c.kill()
     write_keys(a, ["/key/later"])
     a.kill()
@@ -122,6 +126,25 @@ def test_an_empty_member_waits_beside_a_lagging_one(cluster):
     wait_for_reason(b, "the cluster has no leader")
     a.launch()
     check_replaced(cluster, b, [*KEYS, "/key/later"])
+
+
+def test_two_empty_members_found_no_cluster_when_the_survivor_falls_silent(cluster, tmp_path):
+    """They are a majority of the initial members, but they have seen that the cluster exists."""
+    a, b, survivor = cluster.start().members
+    a.kill()
+    a.data_dir.rename(tmp_path / "disk")
+    wipe(b)
+    for member in (a, b):
+        member.launch()
+        wait_for_reason(member, "the cluster has no leader")
+    survivor.kill()
+    for member in (a, b):
+        wait_for_reason(member, "has belonged to a cluster, none of whose members responds")
+
+    wipe(a)
+    (tmp_path / "disk").rename(a.data_dir)
+    cluster.restart([a, survivor])
+    check_replaced(cluster, b)
 
 
 def test_the_first_node_of_kubeadm_is_replaced_each_time(tmp_path):
@@ -183,6 +206,7 @@ def test_a_damaged_last_record_is_set_aside_where_salvage_reads_it(cluster, tmp_
     check_replaced(cluster, member, [*KEYS, "/key/later"])
 
 
+@pytest.mark.soak
 def test_repairs_stop_after_three_in_a_day_and_a_tool_takes_precedence(cluster):
     member = cluster.start().followers()[0]
     for _ in range(REPAIRS_MAX):
@@ -223,25 +247,33 @@ def test_a_member_that_is_restored_alone_waits(cluster, tmp_path):
     check_replaced(cluster, b, [*KEYS, "/key/later"])
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize("old_names", [("m1",), ("m2",), ("m1", "m2")], ids="+".join)
-def test_repairs_wait_while_the_previous_release_runs(tmp_path, old_names):
+@pytest.mark.parametrize(
+    ("commit", "old_names"),
+    [
+        (FORMAT_6, "m1"),
+        *(pytest.param(FORMAT_6, names, marks=pytest.mark.soak) for names in ("m2", "m1+m2")),
+        *(pytest.param(FORMAT_5, names, marks=pytest.mark.soak) for names in ("m1", "m2", "m1+m2")),
+    ],
+)
+def test_repairs_wait_while_an_earlier_release_runs(tmp_path, commit, old_names):
     """m1 leads. The remedy works without restarting the member that waits."""
+    level = DISK_SAFETY if commit == FORMAT_6 else V3_ENGINE
     steady = "--election-timeout=5000"
     with HealingCluster(tmp_path, 3, NOT_STRICT, steady) as cluster:
         leader, _, member = cluster.members
-        for old in map(cluster.member, old_names):
-            old.sources, old.options, old.constants = unpack_release(FORMAT_5), cluster.options, {}
+        for old in map(cluster.member, old_names.split("+")):
+            old.sources, old.options, old.constants = unpack_release(commit), cluster.options, {}
         leader.constants |= CAMPAIGN_AT_ONCE
+        member.constants |= NO_LINGER
         cluster.restart()
         cluster.identify()
         for one in cluster.members:
-            one.wait_for_log(" to 5\n")
+            one.wait_for_log(f" to {level}\n")
         write_keys(member)
-        assert cluster.leader() is leader
+        make_leader(cluster, leader)
         wipe(member)
         member.launch()
-        wait_for_reason(member, "older release" if len(old_names) == 2 else "at feature level 5")
+        wait_for_reason(member, "older release" if "+" in old_names else f"feature level {level}")
         wait_for_reason(member, "use 'etcdctl member remove' and 'etcdctl member add'")
 
         added_id = remove_and_add(cluster, member)
@@ -251,6 +283,33 @@ def test_repairs_wait_while_the_previous_release_runs(tmp_path, old_names):
         cluster.remove(member)
         assert member.wait_exit(DEADLINE_S) == 0
         assert "permanently removed" in member.log_text()
+
+
+@pytest.mark.soak
+def test_a_rolling_upgrade_enables_repairs(cluster):
+    today = {
+        member: (member.sources, member.options, member.constants) for member in cluster.members
+    }
+    for member in cluster.members:
+        member.sources, member.options, member.constants = (
+            unpack_release(FORMAT_6),
+            cluster.options,
+            {},
+        )
+    cluster.restart()
+    cluster.identify()
+    for one in cluster.members:
+        one.wait_for_log(f" to {DISK_SAFETY}\n")
+    write_keys(member)
+    for member in cluster.members:
+        member.stop()
+        member.sources, member.options, member.constants = today[member]
+        cluster.restart()
+        assert keys_of(member) == KEYS
+    cluster.start()
+    damage_log(member)
+    member.launch()
+    check_replaced(cluster, member)
 
 
 @pytest.mark.soak
