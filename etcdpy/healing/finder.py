@@ -11,6 +11,7 @@ from contextlib import suppress
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.peers.client import pin_address
+from etcdpy.peers.dialer import may_try
 from etcdpy.peers.transport import PeerTransport
 from etcdpy.settings.config import Config
 
@@ -55,7 +56,8 @@ class Finder:
         if not lost:
             return
         # Their own URLs are dialled anyway, and need a question only if another member is there.
-        urls = self._urls.difference(url for peer in lost for url in peer.urls)
+        urls = {url for url in self._urls if any(may_try(url, peer.urls) for peer in lost)}
+        urls.difference_update(url for peer in lost for url in peer.urls)
         urls.update(url for peer in lost for url in peer.mismatched_urls)
         # What was found earlier may have changed since.
         urls.update(self._occupants)

@@ -55,6 +55,7 @@ class Mover:
         self._reconfiguration = reconfiguration
         self._level = level
         self._logged = ""  # why the move waits
+        self._proposed = ""  # describes the move that may have been committed
         urls, bindings = config.initial_advertise_peer_urls, transport.bindings
         # Operators often drop the `initial` flags after the first start. That is not a move.
         self._flag = transport.dialer.own_urls = () if urls == (DEFAULT_PEER_URL,) else urls
@@ -66,29 +67,33 @@ class Mover:
 
         `is_current` returns whether the member has applied all that was committed before its start.
         """
+        own_id = self._transport.identity.member_id
         while self._flag:
+            listed = self._cluster.members if is_current() else ()
+            if own := next((one for one in listed if one.id == own_id), None):
+                # A proposal that has timed out may still be committed, so watch the member list.
+                if self._proposed and own.peer_urls == self._flag:
+                    journal.record(Action.MOVE, own_id, self._proposed)
+                    await self._record(own)
+                    return
+                if await self._record(own) and await self._move(own, journal):
+                    continue
             await asyncio.sleep(INTERVAL_MS / 1000)
-            if is_current() and (own := await self._record()) and await self._move(own, journal):
-                await self._record()
-                return
 
-    async def _record(self) -> Member | None:
-        """Bring the record up to date, and return this member if its move is due."""
-        bindings, own_id = self._transport.bindings, self._transport.identity.member_id
-        own = next((one for one in self._cluster.members if one.id == own_id), None)
-        if own is None:
-            return None
+    async def _record(self, own: Member) -> bool:
+        """Bring the record up to date, and return whether a move is due."""
+        bindings = self._transport.bindings
         address = next_address(bindings.records.address, self._flag, own)
         try:
             if address != bindings.records.address:
                 await bindings.record_address(address)
         except OSError as error:
             self._wait(f"cannot record them: {reason_of(error)}")
-            return None
-        return own if address.moving_from else None
+            return False
+        return bool(address.moving_from)
 
     async def _move(self, own: Member, journal: Journal) -> bool:
-        """Try to register the flag's URLs, and return whether nothing more is to be done."""
+        """Try to register the flag's URLs, and return whether that has succeeded."""
         old, new = ",".join(own.peer_urls), ",".join(self._flag)
         if not self._may_move:
             remedy = f"run 'etcdctl member update {own.id:x} --peer-urls {new}'"
@@ -99,12 +104,12 @@ class Mover:
         if obstacle := await self._find_obstacle(own):
             self._wait(obstacle)
             return False
+        self._proposed = f"moved {describe(own)} from {old} to {new}"
         try:
             await self._reconfiguration.propose(change_to_move(own, self._flag))
         except ReconfigurationError as error:
             self._wait(error.cause)
             return False
-        journal.record(Action.MOVE, own.id, f"moved {describe(own)} from {old} to {new}")
         return True
 
     async def _find_obstacle(self, own: Member) -> str:
@@ -114,10 +119,15 @@ class Mover:
                 " members run this release; until then, use 'etcdctl member update'"
             )
         dialer, timeout_s = self._transport.dialer, self._transport.limits.dial_timeout_s
+        found = await asyncio.gather(*(dialer.identify(url, timeout_s) for url in self._flag))
+        astray = {url for url, one in zip(self._flag, found, strict=True) if one != own.id}
         for other in self._cluster.members:
-            for url in {*other.peer_urls} & {*self._flag} if other.id != own.id else ():
-                if await dialer.identify(url, timeout_s) != own.id:
-                    return f"{url} belongs to {describe(other)}, and does not lead to this member"
+            if other.id != own.id and (taken := astray.intersection(other.peer_urls)):
+                url = min(taken)
+                return f"{url} belongs to {describe(other)}, and does not lead to this member"
+        # A typing error, or the plain URL that an unset flag gets with a listener on 0.0.0.0.
+        if own.id not in found:
+            return "it cannot reach itself there; if its peers can, use 'etcdctl member update'"
         return ""
 
     def _wait(self, reason: str) -> None:

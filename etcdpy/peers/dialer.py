@@ -153,10 +153,13 @@ def order_urls(
     `advertised` are those in its own handshake, and `occupants` says which member was found where.
     """
     hints = [*advertised, *(url for url in occupants if occupants[url] == member_id)]
-    if all(map(_is_tls, registered)):  # a flag that predates TLS must not switch it off
-        hints = [url for url in hints if _is_tls(url)]
-    urls = dict.fromkeys((*registered, *hints))
+    urls = dict.fromkeys((*registered, *(url for url in hints if may_try(url, registered))))
     return [url for url in urls if occupants.get(url, member_id) == member_id]
+
+
+def may_try(hint: str, registered: Sequence[str]) -> bool:
+    """Return whether a hint is usable. A flag that predates TLS must not switch it off."""
+    return _is_tls(hint) or not all(map(_is_tls, registered))
 
 
 def _is_tls(url: str) -> bool:

@@ -198,7 +198,9 @@ class Peer:
     @property
     def _addresses(self) -> list[str]:
         """All candidate URLs, with the registered ones first. There may be none."""
-        return order_urls(self.member_id, self.urls, self._advertised_urls, self._occupants)
+        # A stale hint would halve the dials that a wiped peer listens for before it bootstraps.
+        advertised = self._advertised_urls if self._incoming else ()
+        return order_urls(self.member_id, self.urls, advertised, self._occupants)
 
     @property
     def level(self) -> int:

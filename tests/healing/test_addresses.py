@@ -11,7 +11,7 @@ from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of, wip
 from tests.harness.metrics import metrics
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, ServerError, wait_until
-from tests.harness.releases import FORMAT_5, unpack_release
+from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
 
 INTERVAL_MS = "etcdpy.healing.mover.INTERVAL_MS"
 
@@ -135,17 +135,22 @@ def test_a_move_survives_a_crash_and_never_undoes_member_update(cluster):
 
 
 @pytest.mark.soak
-def test_a_flag_does_not_take_the_url_of_a_running_member(cluster):
+def test_a_url_that_does_not_lead_to_the_member_is_not_registered(cluster):
     a, b, _ = cluster.start().members
     before = registered(cluster)
-    a.kill()
-    a.proxy_port = b.peer_port
-    cluster.restart()
-    a.wait_for_log(f"{b.peer_url} belongs to member {b.name}")
-    assert registered(cluster) == before
+    for port, reason in (
+        (b.peer_port, f"{b.peer_url} belongs to member {b.name}"),
+        (free_port(), "cannot reach itself there"),
+    ):
+        a.kill()
+        a.proxy_port = port
+        cluster.restart()
+        a.wait_for_log(reason)
+        assert registered(cluster) == before
     assert keys_of(a) == KEYS
 
 
+@pytest.mark.soak
 def test_without_the_flag_members_reconnect_and_send_snapshots_but_register_nothing(tmp_path):
     options = ("--snapshot-count=5", "--experimental-snapshot-catchup-entries=5")
     with Cluster(Kind.ETCDPY, tmp_path, 3, *options) as cluster:
@@ -178,9 +183,10 @@ def test_without_the_flag_members_reconnect_and_send_snapshots_but_register_noth
 
 
 @pytest.mark.soak
-def test_a_move_waits_for_an_older_release_and_says_why(cluster):
+@pytest.mark.parametrize("release", [FORMAT_5, FORMAT_6])
+def test_a_move_waits_for_an_older_release_and_says_why(cluster, release):
     a, _, old = cluster.members
-    old.sources, old.constants = unpack_release(FORMAT_5), {}
+    old.sources, old.constants = unpack_release(release), {}
     old.options = tuple(set(old.options) - {"--auto-repair"})
     cluster.restart()
     write_keys(a)
@@ -204,9 +210,9 @@ class Pod(ClusterMember):
 @pytest.mark.soak
 def test_members_find_each_other_through_one_dns_name_with_tls(tmp_path):
     authority, port = Authority(tmp_path), free_port()
-    first, second = ([f"127.0.{net}.{host}" for host in (2, 3, 4)] for net in (8, 9))
-    # The new addresses are not in the certificate, so only the name can verify them.
-    pair = authority.issue("peer", "peer", dns=("etcd.test",), ips=(*first, "127.0.0.1"))
+    first, second, third = ([f"127.0.{net}.{host}" for host in (2, 3, 4)] for net in (8, 9, 10))
+    # The second addresses are not in the certificate, so only the name can verify them.
+    pair = authority.issue("peer", "peer", dns=("etcd.test",), ips=(*first, *third, "127.0.0.1"))
     options = (
         *pair.flags("peer-"),
         f"--peer-trusted-ca-file={authority.path}",
@@ -217,7 +223,7 @@ def test_members_find_each_other_through_one_dns_name_with_tls(tmp_path):
     with NameServer(tmp_path) as names, Cluster(Kind.ETCDPY, tmp_path, 0) as cluster:
         names.private("true")  # skips the test without the right to mount
         cluster.members = [Pod(Kind.ETCDPY, tmp_path / n, *options, name=n) for n in "abc"]
-        for hosts, keys in ((first, KEYS[:10]), (second, KEYS[10:])):
+        for hosts, keys in ((first, KEYS[:5]), (second, KEYS[5:10]), (third, KEYS[10:])):
             names.clear()
             names.add("etcd.test.", "A", *hosts)
             for pod, host in zip(cluster.members, hosts, strict=True):
@@ -225,6 +231,8 @@ def test_members_find_each_other_through_one_dns_name_with_tls(tmp_path):
                 pod.host, pod.peer_port, pod.resolv_conf = host, port, names.resolv_conf
             cluster.restart()
             write_keys(cluster.members[0], keys)
+            if hosts is second:
+                cluster.members[0].wait_for_log(f"at https://etcd.test[{second[1]}]:{port}")
+                cluster.members[0].wait_for_log("cannot reach itself there")
         wait_until_registered(cluster)
         assert [keys_of(pod) for pod in cluster.members] == 3 * [KEYS]
-        assert f"at https://etcd.test[{second[1]}]:{port}" in cluster.members[0].log_text()

@@ -192,6 +192,39 @@ def test_a_peer_that_moved_unbeknown_is_answered_where_it_says_it_is() -> None:
     run(test)
 
 
+def test_a_peer_that_is_gone_is_dialled_only_at_its_registered_url() -> None:
+    """A wiped member that lists only itself listens for one redial before it founds a cluster."""
+
+    async def test() -> None:
+        one, two = Node(1), Node(2)
+        one.knows(two)
+        two.knows(one)
+        two.transport.dialer.own_urls = (closed_port_url(),)
+        try:
+            await one.start()
+            await two.start()
+            peer = one.find_peer(2)
+            assert peer is not None
+            await until(lambda: peer.incoming and one.has_dialled(two), "connected both ways")
+        finally:
+            await two.stop()
+        try:
+            await until(lambda: peer.incoming is None, "disconnected")
+            dialled, open_stream = [], one.transport.dialer.open_stream
+
+            def record(to: int, url: str, owner: Any) -> Any:
+                dialled.append(url)
+                return open_stream(to, url, owner)
+
+            one.transport.dialer.open_stream = record  # type: ignore[method-assign]
+            await until(lambda: len(dialled) >= 3, "dialled repeatedly")
+            assert set(dialled) == {two.url}
+        finally:
+            await one.stop()
+
+    run(test)
+
+
 def test_an_update_to_the_same_address_keeps_the_stream() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
