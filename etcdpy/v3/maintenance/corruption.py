@@ -52,7 +52,9 @@ async def compute_checksum(kv_machine: KVStateMachine, revision: int = 0) -> Che
 
 async def fetch_hashes(backend: Backend, transport: PeerTransport) -> dict[int, int]:
     """Return the checksums at this member's revision by member ID, and log each mismatch."""
-    peers = [peer for peer in transport.peers if not peer.is_unknown]
+    known = (peer for peer in transport.peers if not peer.is_unknown)
+    # A member that has taken over a peer's address would count twice.
+    peers = [peer for peer in known if peer.current_url not in peer.mismatched_urls]
     try:
         own = await compute_checksum(backend.kv_machine)
     except UnreadableVersionError as error:

@@ -37,7 +37,12 @@ def test_only_comparable_hashes_are_returned(
             return None if theirs is None else await compute_checksum(other.kv_machine, revision)
 
         monkeypatch.setattr(corruption, "_fetch_checksum", fetch)
-        peers = [SimpleNamespace(member_id=PEER_ID, is_unknown=False)]
+        # Another member responds at the second peer's URL, and must not be counted twice.
+        both = {"is_unknown": False, "current_url": "url"}
+        peers = [
+            SimpleNamespace(member_id=PEER_ID, mismatched_urls=set(), **both),
+            SimpleNamespace(member_id=PEER_ID + 1, mismatched_urls={"url"}, **both),
+        ]
         return await fetch_hashes(own, cast("PeerTransport", SimpleNamespace(peers=peers)))
 
     hashes = asyncio.run(compare())
