@@ -291,6 +291,13 @@ cluster-size: 0
 # --peer-client-cert-auth, only members on loopback may join.
 join-token-file: ''
 
+# What members do if none of them has data but --backup-url has a backup: `wait` for an operator,
+# `restore` its newest state, which loses the writes that were not shipped, or start a `new`, empty
+# cluster. The first two also wait while --backup-url is unreachable, and need --join or
+# --auto-repair.
+# (wait, restore or new; empty means wait with --join, and otherwise new)
+if-empty: ''
+
 # --- Proxy ---
 
 # Run as a v2 proxy for the members of --initial-cluster instead of as a member. `readonly` forwards

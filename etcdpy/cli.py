@@ -74,6 +74,10 @@ USAGE = """Usage:
     Create a new member's data directory from a continuous backup, at any retained moment.
     Example: etcdpy restore s3://backups/etcd --to-revision 1234 --data-dir restored.etcd
 
+  etcdpy recover DIR [flags]
+    Recover a cluster that has permanently lost its quorum. Run it beside a surviving member.
+    Example: etcdpy recover default.etcd --accept-data-loss
+
   etcdpy salvage DIR FILE [flags]
     Write a snapshot file of all that is readable in a damaged data directory, and list the losses.
     Example: etcdpy salvage default.etcd salvaged.db
@@ -93,6 +97,7 @@ USAGE = """Usage:
 _OFFLINE_COMMANDS = {
     "backup": "restore.list_command:COMMAND",
     "import": "importing.command:COMMAND",
+    "recover": "recover.command:COMMAND",
     "restore": "restore.command:COMMAND",
     "salvage": "salvage.command:COMMAND",
     "verify": "verify.command:COMMAND",

@@ -24,6 +24,8 @@ class Action(StrEnum):
     TRANSFER = "transfer"
     REPAIR_VALUE = "repair_value"
     REPAIR_FILE = "repair_file"
+    RECOVER = "recover"
+    RESTORE = "restore"
 
 
 class Journal:

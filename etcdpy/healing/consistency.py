@@ -83,8 +83,8 @@ class ConsistencyChecker:
     async def start(self) -> None:
         """Run the initial corruption check, and start the others. Raises: FatalError."""
         self._keep_checksums(is_wanted=bool(self._parts.transport.peers))
-        if detail := self._parts.start.fetched_snapshot:
-            self._journal.record(Action.FETCH_SNAPSHOT, self._own_id, detail)
+        for action, detail in self._parts.start.actions:  # only now is the audit log attached
+            self._journal.record(action, self._own_id, detail)
         if self._config.experimental_initial_corrupt_check and await self.compare_hashes():
             raise FatalError(f"{self._own_id:x} found data inconsistency with peers")
         if INTERVAL_S or self._config.corruption_check_s:
@@ -97,6 +97,11 @@ class ConsistencyChecker:
             await asyncio.gather(self._task, return_exceptions=True)
         if self._stopping is not None:
             await self._stopping  # it must not outlast the directory's lock
+
+    def is_diverged(self) -> bool:
+        """Return whether this member is about to be rebuilt, or the CORRUPT alarm may mean it."""
+        named = {member_id for _, member_id in self._parts.kv_machine.store.alarms.find(CORRUPT)}
+        return self._stopping is not None or bool(named & {0, self._own_id})
 
     async def compare_hashes(self) -> list[Mismatch]:
         """Compare all v3 data with that of the peers that respond."""

@@ -27,6 +27,7 @@ from etcdpy.store import set_aside
 from etcdpy.store.peer_records import Standing
 from etcdpy.tree import members
 from etcdpy.tree.command import Command
+from etcdpy.tree.lost_stores import is_any_lost
 from etcdpy.tree.members import Member
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -35,6 +36,8 @@ log = logging.getLogger("etcdpy.etcdserver")
 INTERVAL_S = 0.5
 #: A joiner counts as waiting for this long after its last request.
 JOINER_EXPIRY_S = 10.0
+
+_KEPT = "%s may have writes that this cluster lacks; salvage or remove it by hand"
 
 
 class HealerComponents(NamedTuple):
@@ -85,8 +88,7 @@ class Healer:
         if not (self.is_enabled and set_aside.has_set_aside(files, layout)):
             return False
         if is_kept := set_aside.is_kept(files, layout):
-            message = "%s may have writes that this cluster lacks; salvage or remove it by hand"
-            log.warning(message, set_aside.root_of(layout))
+            log.warning(_KEPT, set_aside.root_of(layout))
         return not is_kept
 
     @property
@@ -226,8 +228,14 @@ class Healer:
 
     async def _delete_old_data(self, own_id: int) -> None:
         data_dir = self._parts.start.data_dir
+        files, layout = data_dir.files, data_dir.layout
         try:
-            await to_thread(set_aside.delete_set_aside, data_dir.files, data_dir.layout)
+            store_ids = await to_thread(set_aside.read_store_ids, files, layout)
+            if is_any_lost(self._parts.start.tree, store_ids):
+                await to_thread(set_aside.keep_set_aside, files, layout)
+                log.warning(_KEPT, set_aside.root_of(layout))
+                return
+            await to_thread(set_aside.delete_set_aside, files, layout)
         except FatalError as error:
             log.warning("%s; remove it by hand, or restart the member to try again", error)
         else:

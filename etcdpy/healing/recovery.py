@@ -7,6 +7,7 @@
 
 import asyncio
 import logging
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from etcdpy.base.errors import FatalError, PeerError
@@ -15,25 +16,23 @@ from etcdpy.base.loops import to_thread
 from etcdpy.base.os_errors import reason_of
 from etcdpy.consensus.messages import EntryKind
 from etcdpy.consensus.quorum import majority
-from etcdpy.consensus.status import Status
 from etcdpy.healing import recovery_rules
+from etcdpy.healing.components import StateComponents
 from etcdpy.healing.recovery_rules import Plan, Survey, Survivor
 from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
 from etcdpy.peers.client import read_body
 from etcdpy.peers.failures import describe_request_error
-from etcdpy.peers.protocol import STATUSES, Cause
-from etcdpy.peers.transport import PeerTransport
-from etcdpy.startup.bootstrap import InitialState
+from etcdpy.peers.protocol import STATUSES, SURVEY_PATH, Cause
 from etcdpy.store import recover_files
 from etcdpy.store.files import OsFiles
 from etcdpy.store.peer_records import Standing
 from etcdpy.store.recover_files import Reply, Request, Step
+from etcdpy.tree.lost_stores import label_of
 from etcdpy.tree.members import Member, list_members
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-SURVEY_PATH: Final = "/raft/survey/etcdpy"
 #: How often a member checks its data directory for a request.
 POLL_S = 1.0
 #: A member that does not respond within this time counts as lost.
@@ -60,13 +59,12 @@ class RecoveryConfirmedError(FatalError):
 class Surveyor:
     """One member's part in recoveries. Use it on the loop."""
 
-    def __init__(
-        self, name: str, start: InitialState, status: Status, transport: PeerTransport
-    ) -> None:
+    def __init__(self, name: str, parts: StateComponents, is_diverged: Callable[[], bool]) -> None:
         self._name = name
-        self._start = start
-        self._status = status
-        self._transport = transport
+        self._start = parts.start
+        self._status = parts.status
+        self._transport = parts.transport
+        self._is_diverged = is_diverged
         self._offer: tuple[str, Plan] | None = None  # the last survey's token and plan
         self._is_recovering = False
 
@@ -114,12 +112,13 @@ class Surveyor:
         return Survivor(
             member_id=start.member_id,
             cluster_id=start.cluster_id,
-            store_id=start.data_dir.store_id.hex(),
+            store_id=label_of(start.data_dir.store_id),
             name=self._name,
             last_term=start.storage.term(last_index),
             last_index=last_index,
             has_data=is_admitted and any(one.id == start.member_id for one in members),
             is_withdrawn=status.withdrawal is not None,
+            is_diverged=self._is_diverged(),
             leads_quorum=status.leader_id == start.member_id and has_quorum,
             is_recovering=self._is_recovering,
             connected=connected,
@@ -138,7 +137,7 @@ class Surveyor:
         has_change = len(unapplied) < count or any(
             entry.kind == EntryKind.CONF_CHANGE for entry in unapplied
         )
-        stores = {one.id: start.bindings.expected(one.id).hex() for one in members}
+        stores = {one.id: label_of(start.bindings.expected(one.id)) for one in members}
         return Survey(self._describe_self(), members, stores, responses, has_change)
 
     async def _ask(self, member: Member) -> Survivor | str:

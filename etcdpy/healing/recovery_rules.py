@@ -19,12 +19,13 @@ class Survivor(NamedTuple):
 
     member_id: int = 0
     cluster_id: int = 0
-    store_id: str = ""  # in hex
+    store_id: str = ""  # its `label_of`
     name: str = ""
     last_term: int = 0
     last_index: int = 0
     has_data: bool = False  # its store is admitted, and its log lists it as a member
     is_withdrawn: bool = False
+    is_diverged: bool = False  # its log may be right, but its state must not be copied
     leads_quorum: bool = False
     is_recovering: bool = False  # an operator has confirmed a recovery on it
     connected: tuple[int, ...] = ()  # the IDs of the members that it exchanges messages with
@@ -52,7 +53,7 @@ class Survey(NamedTuple):
 
     own: Survivor
     members: Sequence[Member]  # as applied, including this one
-    stores: Mapping[int, str]  # the store that each member ID is bound to, in hex, or ""
+    stores: Mapping[int, str]  # the label of the store that each member ID is bound to, or ""
     responses: Mapping[int, Survivor | str]  # from each other member's URLs, or why there is none
     has_pending_change: bool  # the log has a membership change that is not applied
 
@@ -69,11 +70,9 @@ def decide(survey: Survey) -> Plan | str:
     """Return the plan of a recovery on this member, or why there must not be one."""
     own, survivors = survey.own, _find_survivors(survey)
     voters = {member.id for member in survey.members if not member.is_learner}
-    witnesses = {one.member_id for one in survivors if not one.is_withdrawn}
-    if obstacle := _find_running_cluster(survey):
+    witnesses = {one.member_id for one in survivors if _is_sound(one)}
+    if obstacle := _find_running_cluster(survey) or _find_own_defect(own):
         return obstacle
-    if not own.has_data:
-        return "this member has not received the cluster's data; run the command on a survivor"
     if (count := len(voters & witnesses)) >= majority(len(voters)):
         return (
             f"{count} of {len(voters)} voters respond, which is a quorum; if they elect no leader,"
@@ -134,8 +133,23 @@ def _find_running_cluster(survey: Survey) -> str:
     return ""
 
 
-def _rank(one: Survivor) -> tuple[bool, int, int]:
-    return not one.is_withdrawn, one.last_term, one.last_index
+def _find_own_defect(own: Survivor) -> str:
+    if not own.has_data:
+        return "this member has not received the cluster's data; run the command on a survivor"
+    if own.is_diverged:
+        return (
+            "this member's state may have diverged; run the command on another survivor, or if none"
+            " is left, restore a backup or restart this one with --force-new-cluster"
+        )
+    return ""
+
+
+def _is_sound(one: Survivor) -> bool:
+    return not (one.is_withdrawn or one.is_diverged)
+
+
+def _rank(one: Survivor) -> tuple[bool, bool, int, int]:
+    return not one.is_diverged, not one.is_withdrawn, one.last_term, one.last_index
 
 
 def _name_of(member: Member) -> str:
@@ -159,6 +173,8 @@ def describe(survey: Survey) -> tuple[str, ...]:
                 state = f"member {found.member_id:x} has its peer URL; that {state}"
             elif found.is_withdrawn:
                 state += "; it has withdrawn from the cluster"
+            elif found.is_diverged:
+                state += "; its state may have diverged"
         role = "learner" if member.is_learner else "voter"
         place = ", this member" if found is survey.own else ""
         lines.append(f"{_name_of(member)} ({role} {member.id:x}{place}): {state}")

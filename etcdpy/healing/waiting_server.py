@@ -18,7 +18,14 @@ from etcdpy.http.protocol_detection import ProtocolDetector
 from etcdpy.http.server import Server
 from etcdpy.ops.metrics.exposition import CONTENT_TYPE, render
 from etcdpy.ops.metrics.healing import WAITING
-from etcdpy.peers.protocol import PROTOCOL, PROTOCOL_VERSION, STATUSES, Cause, read_peer_urls
+from etcdpy.peers.protocol import (
+    PROTOCOL,
+    PROTOCOL_VERSION,
+    STATUSES,
+    SURVEY_PATH,
+    Cause,
+    read_peer_urls,
+)
 from etcdpy.startup.tls_setup import MemberTls
 
 log: Final = logging.getLogger("etcdpy.etcdserver")
@@ -37,11 +44,13 @@ class Waiting:
         reason: str,
         on_peer: Callable[[tuple[str, ...]], None],
         serve_join: Callable[[Exchange], Coroutine[Any, Any, None]] | None = None,
+        serve_survey: Callable[[Exchange], None] | None = None,
     ) -> None:
         """`on_peer` gets the URLs of each member that dials, expecting a member here."""
         self.reason = reason
         self.on_peer = on_peer
         self.serve_join = serve_join
+        self.serve_survey = serve_survey
 
 
 class _WaitingServer(Server):
@@ -61,6 +70,8 @@ class _WaitingServer(Server):
             exchange.respond(_respond_to_client(path, waiting.reason)._replace(is_closing=True))
         elif path == JOIN_PATH.encode() and waiting.serve_join is not None:
             self.spawn(exchange, waiting.serve_join(exchange))
+        elif path == SURVEY_PATH.encode() and waiting.serve_survey is not None:
+            waiting.serve_survey(exchange)
         else:
             waiting.on_peer(read_peer_urls(exchange.head.fields.headers))
             body = gojson.dumps({"message": waiting.reason})

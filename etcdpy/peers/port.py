@@ -35,6 +35,7 @@ from etcdpy.peers.protocol import (
     STORE_ID,
     STREAM_PATH,
     STREAM_SEED,
+    SURVEY_PATH,
     UPGRADE,
     Cause,
     Handshake,
@@ -65,12 +66,16 @@ class PeerPort:
     on_fatal: Callable[[FatalError], None]  # called on a disk error; must stop the member
     # Sends a snapshot that a peer asks for, or raises PeerConnectionError.
     serve_pull: Callable[[Handshake, Exchange], Awaitable[None]] | None = None
+    serve_survey: Callable[[Exchange], None] | None = None  # for `etcdpy recover`
     _logged_snapshots: LoggedOnce = field(default_factory=LoggedOnce)
     _is_receiving: bool = False
 
     async def serve(self, exchange: Exchange) -> None:
         """Handle one request. For a stream, return only after it has closed."""
         path, stream_path = exchange.path, STREAM_PATH.encode() + b"/"
+        if path == SURVEY_PATH.encode() and self.serve_survey is not None:
+            self.serve_survey(exchange)
+            return
         is_claim = path == CLAIM_PATH.encode()
         serve_pull = self.serve_pull if path == PULL_PATH.encode() else None
         is_addressed = path == SNAPSHOT_PATH.encode() or path.startswith(stream_path)

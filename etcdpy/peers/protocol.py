@@ -43,6 +43,7 @@ TWO_WAY_VERSION = 2
 STREAM_PATH = "/raft/stream/etcdpy"
 SNAPSHOT_PATH = "/raft/snapshot/etcdpy"
 CLAIM_PATH = "/raft/claim/etcdpy"
+SURVEY_PATH = "/raft/survey/etcdpy"
 UPGRADE = "etcdpy-peer"
 
 CLUSTER_ID = "X-Etcd-Cluster-ID"

@@ -346,15 +346,18 @@ def write_snapshot_now(
     meta: SnapshotMeta,
     level: int,
     origin: bytes = b"",
+    *,
+    replaces_log: bool = False,
 ) -> None:
     """Write a snapshot of state machines that are not in use yet. Blocking.
 
     The files that its closing rows name must be complete and durable. `origin` stands in for the
     first entry of the snapshot's term, so that members with different origins find a conflict.
+    With `replaces_log`, the snapshot lies beyond the log and needs `Storage.install` to count.
 
     Raises: FatalError on a disk error, or if the file is incomplete.
     """
-    writer = storage.begin_snapshot()
+    writer = storage.snapshots.begin_received() if replaces_log else storage.begin_snapshot()
     start = start_of(Entry(meta.term, meta.index, EntryKind.NORMAL, origin))
     captures: dict[int, Capture] = {}
     begin_captures(machines, lambda: [start], level, captures)

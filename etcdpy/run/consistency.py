@@ -6,6 +6,7 @@ from etcdpy.base.errors import FatalError
 from etcdpy.healing.components import StateComponents
 from etcdpy.healing.consistency import ConsistencyChecker
 from etcdpy.healing.donor import Donor
+from etcdpy.healing.recovery import Surveyor
 from etcdpy.ops.metrics.sources import MetricSources
 from etcdpy.peers.port import PeerPort
 from etcdpy.run.replica import Replica
@@ -14,7 +15,7 @@ from etcdpy.startup.bootstrap import InitialState
 from etcdpy.v3.backend import Backend
 
 
-def make_port_and_checker(
+def make_peer_services(
     config: Config,
     start: InitialState,
     replica: Replica,
@@ -23,8 +24,8 @@ def make_port_and_checker(
     *,
     suspend: Callable[[str], None],
     fail: Callable[[FatalError], None],
-) -> tuple[PeerPort, ConsistencyChecker]:
-    """Return the handler of the /raft routes, and the checker. The v3 services must exist."""
+) -> tuple[PeerPort, ConsistencyChecker, Surveyor]:
+    """Return the handler of the /raft routes, the checker and the surveyor. v3 must exist."""
     parts = StateComponents(
         start,
         replica.driver.status,
@@ -35,5 +36,7 @@ def make_port_and_checker(
         replica.snapshotter,
         is_suspended=lambda: sources.probes.is_suspended,
     )
-    port = PeerPort(replica.transport, replica.received, fail, Donor(parts, fail).serve)
-    return port, ConsistencyChecker(config, parts, v3, sources.journal, suspend=suspend, fail=fail)
+    checker = ConsistencyChecker(config, parts, v3, sources.journal, suspend=suspend, fail=fail)
+    donor, surveyor = Donor(parts, fail), Surveyor(config.name, parts, checker.is_diverged)
+    port = PeerPort(replica.transport, replica.received, fail, donor.serve, surveyor.serve)
+    return port, checker, surveyor

@@ -6,6 +6,7 @@ restores it instead, as its only member, and the others then join as they join a
 
 import asyncio
 import logging
+from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from math import inf
 
@@ -20,7 +21,7 @@ from etcdpy.run.continuous_backup import open_archive
 from etcdpy.run.servers import Listeners
 from etcdpy.settings.config import Config
 from etcdpy.settings.flags.healing import IfEmpty
-from etcdpy.startup.initial_cluster import NewCluster, derive_members
+from etcdpy.startup.initial_cluster import NewCluster, Placement, derive_members
 from etcdpy.startup.standing import abandon
 from etcdpy.startup.tls_setup import MemberTls
 from etcdpy.store.datadir import DataDir
@@ -45,10 +46,9 @@ class BackupGuard:
         self._expiry_s = -inf  # of the next two
         self._obstacle = ""
         self._has_timeline = False
-        #: Whether to call `restore` instead of acting on the last decision.
-        self.must_restore = False
+        self._must_restore = False  # instead of acting on the last decision
         #: For the journal, after a restore.
-        self.action: tuple[Action, str] | None = None
+        self.actions: tuple[tuple[Action, str], ...] = ()
 
     def new_joiner(self, request: JoinRequest, cluster_token: str) -> Joiner:
         """Return a joiner whose decisions pass through `review`."""
@@ -63,11 +63,11 @@ class BackupGuard:
             is_founding = decision.verdict is Verdict.FOUND and all(one.request for one in found)
         # The members that leave the founding to another say what to do too.
         new_count = sum(one.request is not None and one.request.loss is Loss.NEW for one in found)
-        self.must_restore = False
+        self._must_restore = False
         if is_founding or (decision is not None and 0 < new_count == len(responses)):
             if obstacle := self._find_obstacle():
                 return JoinResponse(Verdict.WAIT, obstacle)
-            self.must_restore = is_founding and self._has_timeline
+            self._must_restore = is_founding and self._has_timeline
         return decision
 
     def _find_obstacle(self) -> str:
@@ -97,14 +97,25 @@ class BackupGuard:
                 )
         self._expiry_s = running_loop().time() + CHECK_INTERVAL_S
 
-    async def restore(self, listeners: Listeners, tls: MemberTls) -> None:
+    async def join_or_restore(
+        self, join: Callable[[], Awaitable[Placement | None]], listeners: Listeners, tls: MemberTls
+    ) -> Placement | None:
+        """Return the result of `join`, which uses `new_joiner`, or None after a restore."""
+        while True:
+            placement = await join()
+            if not self._must_restore:
+                return placement
+            if await self._try_restore(listeners, tls):
+                return None
+
+    async def _try_restore(self, listeners: Listeners, tls: MemberTls) -> bool:
         """Fill the unlocked data directory. After a failure it is fresh, and `review` says why."""
         url = self._archive.target.url
         waiting = Waiting(f"the member is restoring its cluster from {url}", lambda _urls: None)
         log.warning("%s", waiting.reason)
         async with serving(waiting, [*listeners.clients, *listeners.metrics], listeners.peers, tls):
             try:
-                self.action = Action.RESTORE, await to_thread(self._restore)
+                self.actions = ((Action.RESTORE, await to_thread(self._restore)),)
             except (ConfigError, FatalError) as error:
                 await to_thread(self.discard_interrupted_restore)
                 self._expiry_s = running_loop().time() + RETRY_S
@@ -112,6 +123,8 @@ class BackupGuard:
                     f"cannot restore {url}; stop this member and run 'etcdpy restore' for it, or"
                     f" remove the cause: {' '.join(str(error).split())}"
                 )
+                return False
+        return True
 
     def _restore(self) -> str:
         from etcdpy.offline.restore import restoring  # noqa: PLC0415 - rarely needed

@@ -40,7 +40,7 @@ from etcdpy.run import usage as usage_wiring
 from etcdpy.run.admission import Admitter
 from etcdpy.run.api_status import ApiStatus
 from etcdpy.run.cluster import ClusterManager
-from etcdpy.run.consistency import make_port_and_checker
+from etcdpy.run.consistency import make_peer_services
 from etcdpy.run.cross_api_auth import guard_both_apis
 from etcdpy.run.replica import Replica
 from etcdpy.run.servers import Listeners, Servers
@@ -149,7 +149,7 @@ class Member:
         self._versions = self._make_version_monitor()
         services = self._make_v3(start.cluster_id)
         sources = self.monitor.sources
-        port, self._checker = make_port_and_checker(
+        port, self._checker, self.surveyor = make_peer_services(
             config, start, self.replica, self._v3, sources, suspend=self.suspend, fail=self._fail
         )
         self._servers = Servers(

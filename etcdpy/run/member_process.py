@@ -10,7 +10,7 @@ import asyncio
 import logging
 import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
@@ -28,6 +28,8 @@ from etcdpy.base.system import (
     run_on_loop,
 )
 from etcdpy.base.tasks import spawn
+from etcdpy.clustering.journal import Action
+from etcdpy.healing.recovery import Order, RecoveryConfirmedError
 from etcdpy.ops.disk import MeasuredFiles, MeasuredUnsyncedFiles
 from etcdpy.run import preload
 from etcdpy.run.build_advice import recommend_compiled_build
@@ -104,6 +106,7 @@ class _Process(NamedTuple):
     archive: "Archive | None"
     audit_file: "AuditFile | None"
     stack: ExitStack  # closed after the event loop has ended
+    actions: tuple[tuple[Action, str], ...] = ()  # for the member's journal
 
 
 def _run_member(config: Config) -> int:
@@ -112,8 +115,8 @@ def _run_member(config: Config) -> int:
     tune_gc()
     tune_scheduling()
     log_settings(config)
-    need = None
-    while True:  # a repair starts a new member
+    cause: Need | Order | None = None
+    while True:  # a repair or a recovery starts a new member
         with ExitStack() as stack:
             tls, archive = build_tls(config), open_backup(config)
             audit_file = open_audit_file(config, stack)
@@ -122,26 +125,48 @@ def _run_member(config: Config) -> int:
             process = _Process(
                 config, listeners, tls, files, clients_max, archive, audit_file, stack
             )
+            if isinstance(cause, Order):
+                from etcdpy.run.recovery import carry_out  # noqa: PLC0415 - rarely needed
+
+                actions = run_on_loop(carry_out(config, cause, listeners, tls))
+                process, cause = process._replace(actions=actions), None
             if config.repairs_itself:
-                end = run_on_loop(_serve_with_repairs(process, need))
+                end = run_on_loop(_serve_once(partial(_serve_with_repairs, process, cause)))
             else:
-                end = run_on_loop(_serve(process, _lock_data_dir(process)))
+                end = run_on_loop(_serve_once(partial(_serve, process, _lock_data_dir(process))))
         if end is None or isinstance(end, signal.Signals):
             return exit_by_signal(end)
-        need = end
+        cause = end
 
 
-async def _serve(process: _Process, data_dir: DataDir) -> signal.Signals | None:
+async def _serve_once(
+    serve: Callable[[_Caught], Awaitable["signal.Signals | Need | None"]],
+) -> "signal.Signals | Need | Order | None":
+    """Run one member. Return the signal that stopped it, or what the next one needs, if any."""
+    caught: _Caught = []
+    end: signal.Signals | Need | Order | None
+    try:
+        end = await serve(caught)
+    except RecoveryConfirmedError as error:
+        end = error.order
+    if caught and caught[0].done():  # perhaps while the member was stopping
+        return caught[0].result()
+    if caught:
+        release_signals()
+    return end
+
+
+async def _serve(process: _Process, data_dir: DataDir, caught: _Caught) -> signal.Signals | None:
     """Start the member, run it and stop it. Return the signal that stopped it, if any.
 
     Raises: FatalError if the member failed.
     """
     start = await recover(process.config, data_dir, process.listeners, process.tls)
-    return await _run(_make_member(process, start), process.listeners, [])
+    return await _run(_make_member(process, start), process.listeners, caught)
 
 
 async def _serve_with_repairs(
-    process: _Process, need: "Need | None"
+    process: _Process, need: "Need | None", caught: _Caught
 ) -> "signal.Signals | Need | None":
     """Like `_serve`, but return the repair that the member needs, if one can help."""
     from etcdpy.run import repair  # noqa: PLC0415 - optional
@@ -154,7 +179,6 @@ async def _serve_with_repairs(
     except RemovedError:
         return None
     member = _make_member(process, start)
-    caught: _Caught = []
     try:
         if received := await _run(member, listeners, caught):
             return received
@@ -162,15 +186,12 @@ async def _serve_with_repairs(
     except FatalError as error:
         if (need := repair.find_need_of(config, files, start, member, error)) is None:
             raise
-    if caught and caught[0].done():  # while the member was stopping
-        return caught[0].result()
-    if caught:
-        release_signals()
     return need
 
 
 def _make_member(process: _Process, start: InitialState) -> Member:
-    config, _, tls, files, clients_max, archive, audit_file, _ = process
+    config, _, tls, files, clients_max, archive, audit_file, _, actions = process
+    start = start._replace(actions=actions + start.actions)
     return Member(
         config, start, clients_max, tls, files.stats, archive=archive, audit_file=audit_file
     )
@@ -179,9 +200,11 @@ def _make_member(process: _Process, start: InitialState) -> Member:
 async def _run(member: Member, listeners: Listeners, caught: _Caught) -> signal.Signals | None:
     trimmer = HeapTrimmer(find_malloc_trim())
     member.replica.keys_sweeper.on_freed = trimmer.note_freed
+    watching = spawn(member.surveyor.watch(member.failed), "waiting for 'etcdpy recover'")
     try:
         return await _run_until_stopped(member, listeners, caught)
     finally:
+        watching.cancel()
         await trimmer.stop()
         await member.stop()
 

@@ -2,6 +2,7 @@
 
 import logging
 
+from etcdpy.clustering.journal import Action
 from etcdpy.healing.state_fetching import NoDonorError, StateFetcher
 from etcdpy.healing.waiting_server import serving
 from etcdpy.run.servers import Listeners
@@ -27,7 +28,7 @@ async def rebuild(
         log.warning("cannot fetch a snapshot from a peer: %s", error)
         raise NoSnapshotError(problem) from None
     start = await start_up(config, data_dir, tls.dialing)
-    return start._replace(fetched_snapshot=detail)
+    return start._replace(actions=((Action.FETCH_SNAPSHOT, detail),))
 
 
 async def _fetch(

@@ -2,6 +2,7 @@
 
 import logging
 from contextlib import closing
+from functools import partial
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.loops import to_thread
@@ -18,6 +19,7 @@ from etcdpy.startup.tls_setup import MemberTls
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 from etcdpy.store.recover_files import Reply
+from etcdpy.tree.lost_stores import label_of
 
 log = logging.getLogger("etcdpy.etcdserver")
 
@@ -26,8 +28,8 @@ _REASON = "the member is recovering its cluster from a lost quorum"
 
 async def carry_out(
     config: Config, order: Order, listeners: Listeners, tls: MemberTls
-) -> tuple[Action, str] | None:
-    """Rewrite the store and reply to the command. Return the action, or None if it has failed.
+) -> tuple[tuple[Action, str], ...]:
+    """Rewrite the store and reply to the command. Return the action, unless it has failed.
 
     Probes are served meanwhile, so that no supervisor kills the process. So are peers: silence
     would let empty members found a cluster, and another survivor recover too.
@@ -39,8 +41,8 @@ async def carry_out(
             response = JoinResponse(Verdict.WAIT, _REASON, True, cluster_id=order.own.cluster_id)
             send_response(exchange, incoming, response, credentials)
 
-    waiting = Waiting(_REASON, lambda _urls: None, serve_join)
-    waiting.serve_survey = lambda exchange: send_survivor(exchange, order.own)
+    serve_survey = partial(send_survivor, own=order.own)
+    waiting = Waiting(_REASON, lambda _urls: None, serve_join, serve_survey)
     log.warning("%s", _REASON)
     async with serving(waiting, [*listeners.clients, *listeners.metrics], listeners.peers, tls):
         try:
@@ -48,18 +50,19 @@ async def carry_out(
         except (ConfigError, FatalError) as error:
             log.error("the recovery has failed: %s", error)
             await to_thread(send_reply, order.request, Reply(problem=str(error)))
-            return None
+            return ()
         await to_thread(send_reply, order.request, Reply(_explain(config, result)))
     loss = "acknowledged writes may be lost" if order.plan.may_lose_writes else "no write is lost"
-    return Action.RECOVER, (
+    detail = (
         f"an operator has recovered the cluster without [{' '.join(order.plan.lost)}], from"
         f" revision {result.old_revision} to {result.new_revision}; {loss}"
     )
+    return ((Action.RECOVER, detail),)
 
 
 def _rewrite(config: Config, order: Order) -> Rewritten:
     with closing(DataDir.open(OsFiles(), config.data_dir, config.wal_dir)) as data_dir:
-        if data_dir.is_fresh or data_dir.store_id.hex() != order.own.store_id:
+        if data_dir.is_fresh or label_of(data_dir.store_id) != order.own.store_id:
             raise ConfigError(f"{config.data_dir} has been replaced while the member was running")
         data_dir.limit_format(config.max_feature_level)
         return rewrite(data_dir, order.plan.unique_stores, keeps_places=config.repairs_itself)

@@ -8,8 +8,9 @@ import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
+from functools import partial
 from os.path import join, normpath
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpy.base.errors import (
     AlreadyBootstrappedError,
@@ -33,6 +34,7 @@ from etcdpy.run.member import Member
 from etcdpy.run.member_startup import log_removal, recover
 from etcdpy.run.servers import Listeners
 from etcdpy.settings.config import Config
+from etcdpy.settings.flags.healing import IfEmpty
 from etcdpy.startup.bootstrap import InitialState
 from etcdpy.startup.initial_cluster import Placement
 from etcdpy.startup.tls_setup import MemberTls
@@ -44,6 +46,9 @@ from etcdpy.store.layout import MEMBER_NAME, Layout, has_store
 from etcdpy.store.peer_records import Standing
 from etcdpy.store.withdrawal_file import find_withdrawal, has_conflict
 from etcdpy.tree.members import list_members, removals
+
+if TYPE_CHECKING:
+    from etcdpy.run.if_empty import BackupGuard
 
 log = logging.getLogger("etcdpy.etcdserver")
 
@@ -154,7 +159,7 @@ async def load(
     Raises: RemovedError, which is logged, if an operator has removed the member; ConfigError;
         FatalError.
     """
-    files, layout = directory.files, layout_of(config)
+    files, layout, guard = directory.files, layout_of(config), _make_guard(config)
     if need is not None and need.keeps_store:
         need = None
     while True:
@@ -166,7 +171,8 @@ async def load(
                 directory.close(data_dir)
                 need = Need(Loss.EMPTY if set_aside.has_set_aside(files, layout) else Loss.NEW)
             if need is not None:
-                placement = await _join(config, directory, listeners, tls, need)
+                ask = partial(_join, config, directory, listeners, tls, need, guard=guard)
+                placement = await (guard.join_or_restore(ask, listeners, tls) if guard else ask())
                 data_dir = directory.open()
             assert data_dir is not None
             start = await recover(config, data_dir, listeners, tls, placement)
@@ -185,7 +191,18 @@ async def load(
             if need is None:
                 raise
         else:
-            return start
+            return start._replace(actions=guard.actions) if guard and guard.actions else start
+
+
+def _make_guard(config: Config) -> "BackupGuard | None":
+    """Return what keeps empty members from founding a cluster over a backup, if anything does."""
+    if not config.backup_url or config.when_empty is IfEmpty.NEW:
+        return None
+    from etcdpy.run.if_empty import BackupGuard  # noqa: PLC0415 - optional
+
+    guard = BackupGuard(config)
+    guard.discard_interrupted_restore()
+    return guard
 
 
 def _check_not_rolled_back(config: Config, start: InitialState) -> None:
@@ -200,7 +217,13 @@ def layout_of(config: Config) -> Layout:
 
 
 async def _join(
-    config: Config, directory: Directory, listeners: Listeners, tls: MemberTls, need: Need
+    config: Config,
+    directory: Directory,
+    listeners: Listeners,
+    tls: MemberTls,
+    need: Need,
+    *,
+    guard: "BackupGuard | None",
 ) -> Placement | None:
     """Wait for a place in a cluster, and leave the directory fresh. None means to use the flags."""
     files, layout, listed = directory.files, layout_of(config), _listed(config)
@@ -219,7 +242,7 @@ async def _join(
         config.join,
         committed=need.committed,
     )
-    joiner = Joiner(request, config.initial_cluster_token)
+    joiner = (Joiner if guard is None else guard.new_joiner)(request, config.initial_cluster_token)
     joiner.learn(need.peer_urls)
     joiner.learn(url for urls in listed.values() for url in urls)
     with directory.lock():

@@ -50,6 +50,7 @@ _FOR_PEERS = {
     b"/raft/pull/etcdpy": Route(ExchangeRoute.PEERS, b"GET"),
     b"/raft/snapshot": Route(ExchangeRoute.PEERS, b"POST"),
     b"/raft/snapshot/etcdpy": Route(ExchangeRoute.PEERS, b"POST"),
+    b"/raft/survey/etcdpy": Route(ExchangeRoute.PEERS, b"GET"),
 }
 
 CLIENT_ROUTES = Routes(_FOR_CLIENTS, {**_CLIENT_SUBTREES, **_GATEWAY})

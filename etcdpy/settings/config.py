@@ -126,6 +126,11 @@ class Config(
         self.check_history()
         self.check_hash_check_time()
         self.check_backup()
+        has_others = any(
+            one.partition("=")[0] != self.name for one in self.initial_cluster.split(",") if one
+        )
+        is_discovered = bool(self.discovery or self.discovery_srv or self.discovery_token)
+        self.check_restore_if_empty(self.backup_url, has_other_founders=has_others or is_discovered)
         _ = self.token_options  # raises if --auth-token is invalid
 
     def _check_start(self) -> None:

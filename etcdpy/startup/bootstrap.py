@@ -23,6 +23,7 @@ from etcdpy.base.errors import (
 )
 from etcdpy.base.levels import LATEST, V2
 from etcdpy.clustering.conf_changes import change_to_add
+from etcdpy.clustering.journal import Action
 from etcdpy.consensus.membership import bootstrap_entries, bootstrap_hard_state
 from etcdpy.mvcc import machine as keys_machine
 from etcdpy.mvcc.snapshot.restorer import Restorer as KeysRestorer
@@ -101,7 +102,7 @@ class InitialState(NamedTuple):
     has_v2_quota: bool = True  # as in `Identity`
     # The highest feature level that this member announces to its peers; at least `level`.
     level_max: int = LATEST
-    fetched_snapshot: str = ""  # for the journal, if the snapshot has just come from a peer
+    actions: tuple[tuple[Action, str], ...] = ()  # that produced this state, for the journal
 
 
 async def start_up(

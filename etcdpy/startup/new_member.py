@@ -55,8 +55,12 @@ class NewMember:
         self._snapshot_path = ""
 
     @classmethod
-    async def begin(cls, config: Config, data_dir: DataDir) -> Self:
+    async def begin(
+        cls, config: Config, data_dir: DataDir, cluster: NewCluster | None = None
+    ) -> Self:
         """Check the settings, and durably mark the directory as incomplete.
+
+        `cluster` overrides the `initial-*` settings.
 
         Raises: ConfigError if the directory has data or the settings do not describe a cluster;
             FatalError if the disk fails.
@@ -68,7 +72,7 @@ class NewMember:
             raise ConfigError(
                 f"a restore needs --max-feature-level of at least {V3_ALARMS} (set to {level})"
             )
-        cluster = await plan_bootstrap(config)
+        cluster = cluster or await plan_bootstrap(config)
         data_dir.begin_restore(level)
         data_dir.versions.list_numbers()
         return cls(config, data_dir, cluster)

@@ -183,7 +183,7 @@ class DataDir:
         """
         base = basename(path)
         is_data = own.LOG_FILE.fullmatch(base) or own.SNAPSHOT_FILE.fullmatch(base)
-        if is_data or base in (LOG_LOCK_NAME, RESERVE_NAME):
+        if is_data or base in (LOG_LOCK_NAME, RESERVE_NAME) or own.RECOVER_FILE.fullmatch(base):
             return True
         ours = [join(self.path, name) for name in _OUR_NAMES]
         ours += (self.path, self.wal_path, self.snapshots_path)

@@ -26,6 +26,9 @@ VERSION_FILE: Final = re.compile(rf"{_NUMBER}\.(?:versions|index)")
 #: A point-in-time restore downloads a checkpoint's snapshot into the version directory.
 CHECKPOINT_NAME: Final = "checkpoint.tmp"
 
+#: In the data directory itself; see `recover_files`. The groups are the token and the suffix.
+RECOVER_FILE: Final = re.compile(rf"recover\.{_NUMBER}\.(survey|confirm|reply|reply\.tmp)")
+
 
 def exactly(name: str) -> re.Pattern[str]:
     """Return the pattern for one name."""

@@ -13,7 +13,9 @@ from contextlib import suppress
 from os.path import basename, join
 from typing import Final
 
+from etcdpy.base.errors import FatalError
 from etcdpy.store import names
+from etcdpy.store.descriptions import read_descriptions
 from etcdpy.store.files import Files, fatal_on_os_error, make_dirs, read_whole, write_whole
 from etcdpy.store.layout import (
     FORMAT_NAME,
@@ -102,6 +104,19 @@ def is_kept(files: Files, layout: Layout) -> bool:
     """Return whether `keep_set_aside` has left the deletion to the operator."""
     with fatal_on_os_error("read", root_of(layout)):
         return _KEEP_NAME in _list(files, root_of(layout))
+
+
+def read_store_ids(files: Files, layout: Layout) -> list[bytes]:
+    """Return the ID of each store that was set aside, or b"" where it is unreadable."""
+    root, found = root_of(layout), []
+    with fatal_on_os_error("read", root):
+        for path in (join(root, name) for name in _list(files, root) if name.isdigit()):
+            store = None
+            with suppress(FatalError):
+                outer, inner, _ = read_descriptions(files, path, _list(files, path))
+                store = inner or outer
+            found.append(b"" if store is None else store.store_id)
+    return found
 
 
 def delete_set_aside(files: Files, layout: Layout) -> None:

@@ -4,7 +4,7 @@ If such a store returns, its member sets it aside and rejoins, and only an opera
 The list is in the v2 store, where clients cannot access it and older releases preserve it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from etcdpy.tree.node import create_with_parents
@@ -14,16 +14,27 @@ from etcdpy.tree.tree import Tree
 _NAME: Final = b"lost_stores"
 
 
+def label_of(store_id: bytes) -> str:
+    """Return a name for a store that may be shown. Only peers should know its whole ID."""
+    return store_id[:8].hex()
+
+
 def find_lost_stores(tree: Tree) -> list[str]:
-    """Return the store IDs in hex. An empty one stands for a store whose ID is not known."""
+    """Return the stores' labels. An empty one stands for a store whose ID is not known."""
     node = tree.find_node(CLUSTER_ROOT + b"/" + _NAME)
     return [] if node is None else node.value.decode(errors="replace").split(",")
 
 
-def record_lost_stores(tree: Tree, store_ids: Sequence[str]) -> None:
+def is_any_lost(tree: Tree, store_ids: Iterable[bytes]) -> bool:
+    """Return whether one of these stores may be in the list. An empty ID is an unknown one."""
+    lost = find_lost_stores(tree)
+    return bool(lost) and any("" in (*lost, one) or one in lost for one in map(label_of, store_ids))
+
+
+def record_lost_stores(tree: Tree, labels: Sequence[str]) -> None:
     """Add to the list during a recovery, without an event or an index increment."""
-    if store_ids:
-        value = ",".join(sorted({*find_lost_stores(tree), *store_ids})).encode()
+    if labels:
+        value = ",".join(sorted({*find_lost_stores(tree), *labels})).encode()
         parent = tree.find_node(CLUSTER_ROOT)
         assert parent is not None
         create_with_parents(parent, [_NAME], tree.index).value = value

@@ -165,6 +165,7 @@ ROUTES = {
         "/raft/pull/etcdpy": {"GET": Needs.PEER},
         "/raft/snapshot": {"POST": Needs.PEER},
         "/raft/snapshot/etcdpy": {"POST": Needs.PEER},
+        "/raft/survey/etcdpy": _GET,
         "/raft/stream": {"GET": Needs.PEER},
     },
 }

@@ -51,7 +51,7 @@ def test_all_disks_are_lost_and_one_member_restores_by_consent(tmp_path):
         relaunch(cluster, "--if-empty=restore")
         cluster.wait_for_voters(cluster.members)
         assert [keys_of(member) for member in cluster.members] == 3 * [KEYS]
-        assert sum("is restoring" in member.log_text() for member in cluster.members) == 1
+        assert sum("Restoring the" in member.log_text() for member in cluster.members) == 1
         assert cluster.count_actions("restore") == 1
         with Client(cluster.client_urls, timeout=DEADLINE_S) as client:
             assert client.get_prefix("/key/").revision > BUMP_STEP
@@ -65,7 +65,7 @@ def test_all_disks_are_lost_and_one_member_restores_by_consent(tmp_path):
         member.launch()
         cluster.wait_for_voters(cluster.members, but=member.id)
         assert keys_of(member) == [*KEYS, "/key/later"]
-        assert sum(one.log_text().count("is restoring") for one in cluster.members) == 1
+        assert "Restoring the" not in member.log_text()
 
 
 def test_a_single_member_waits_for_its_backup_and_resumes_a_restore(tmp_path):

@@ -196,7 +196,7 @@ def test_the_survivor_with_the_most_recent_log_recovers_with_tls_and_auth(tmp_pa
         ahead.launch()
         behind.launch()
         for member in (ahead, behind):
-            member.wait_for_log("listening for peers", 2)
+            member.wait_for_log("listening for peers")
         confirmed = (ACCEPT, "--confirm-stopped=m3,m4,m5")
         wait_until(lambda: behind.look("/livez") and ahead.look("/livez"), DEADLINE_S, "probes")
         code, output = recover(behind, *confirmed)

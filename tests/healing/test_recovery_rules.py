@@ -46,6 +46,10 @@ def survey(voter_count, *running, learner_count=0, has_pending_change=False):
             survey(3, survivor(1), survivor(2, is_withdrawn=True, last_term=9)),
             Plan(("m3",), True, ("store2", "store3")),
         ),
+        (
+            survey(3, survivor(1), survivor(2, is_diverged=True, last_term=9)),
+            Plan(("m3",), True, ("store2", "store3")),
+        ),
         (survey(2, survivor(1, is_withdrawn=True)), Plan(("m2",), True, ("store2",))),
     ],
 )
@@ -67,6 +71,7 @@ def test_writes_may_be_lost_unless_every_majority_has_a_survivor(found, plan):
         (survey(5, survivor(1), survivor(2, last_term=3, last_index=9)), "m2 has a more recent"),
         (survey(5, survivor(1, is_withdrawn=True, last_term=3), survivor(2)), "m2 has a more"),
         (survey(5, survivor(1), survivor(2, is_recovering=True)), "in progress on m2"),
+        (survey(3, survivor(1, is_diverged=True)), "may have diverged"),
         (survey(3, survivor(1, has_data=False)), "has not received the cluster's data"),
     ],
 )

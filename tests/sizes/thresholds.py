@@ -390,6 +390,7 @@ EXEMPT: Mapping[str, Table] = {
         "healing.consistency": "REBUILDS_MAX",
         "healing.join_client": "TOKEN_BYTES_MIN TOKEN_FILE_BYTES_MAX",
         "healing.join_protocol": "BODY_BYTES_MAX URLS_MAX TEXT_CHARS_MAX",
+        "healing.recovery": "_RESPONSE_BYTES_MAX",
         "healing.join_rules": "REPAIRS_MAX MEMBERS_MAX",
         "healing.state_fetching": "URLS_MAX",
         "healing.value_exchange": "SERVED_MAX",

@@ -43,6 +43,7 @@ OWNED = {
     "proxy/v2/relay.py": (1, "the task is handed to `Server.keep`"),
     "replica/data_format.py": (1, "the apply loop reads the result"),
     "replica/snapshot_taking.py": (1, "`_run` logs it and ends the member"),
+    "run/if_empty.py": (1, "`begin` is one coroutine, whose exception fails the restore"),
     "run/member_startup.py": (1, "`start_serving` reads the result of the start"),
     "run/restore_command.py": (1, "a restore is one coroutine, whose exception ends the command"),
     "run/v2_proxy.py": (1, "`_live` reads the result, which ends the proxy"),

@@ -56,6 +56,7 @@ async def resume(context: Context, term: int) -> Progress:
     await _check_encryption(context, timeline)
     if not timeline:
         log.info("the cluster has no backup timeline")
+        await _warn_of_earlier_cluster(context)
     elif has_other_key(context):
         log.warning(
             "cannot continue backup timeline %s, because this member's --backup-key-file differs"
@@ -76,6 +77,20 @@ async def resume(context: Context, term: int) -> Progress:
             return _progress_at(context, timeline, tip)
         log.warning("cannot continue backup timeline %s, because %s", timeline, conflict)
     return _progress_at(context, await _begin_timeline(context, term), Tip(None, None))
+
+
+async def _warn_of_earlier_cluster(context: Context) -> None:
+    """Warn if this cluster may have started empty by accident, after the loss of all disks."""
+    archive = context.archive
+    if find_lineage(context.source.tree):
+        return
+    timelines = await context.log_worker.run(archive.list_timelines)
+    if timelines:
+        log.warning(
+            "%s has the backup of an earlier cluster; if its data is missing here, run 'etcdpy"
+            " restore', and set --if-empty so that members do not start empty again",
+            archive.target.url,
+        )
 
 
 async def _check_encryption(context: Context, timeline: str) -> None:

@@ -6,6 +6,7 @@ import sys
 import time
 from collections.abc import Sequence
 from math import inf
+from os.path import exists, join
 from typing import Final
 
 from etcdpy.base.errors import ConfigError, FatalError
@@ -14,6 +15,7 @@ from etcdpy.offline.progress import printable, say
 from etcdpy.store import recover_files
 from etcdpy.store.files import OsFiles, fatal_on_os_error
 from etcdpy.store.layout import has_store
+from etcdpy.store.rebuild_marker import REBUILD_NAME
 from etcdpy.store.recover_files import Reply, Request, Step
 
 #: How long a member may take to notice a request and to survey the others.
@@ -77,11 +79,7 @@ def _exchange(request: Request, timeout_s: float) -> Reply:
             waited_s = time.monotonic() - began_s
             if waited_s > timeout_s:
                 recover_files.withdraw(files, request)
-                raise FatalError(
-                    f"no member responds in {request.path}. Start it as usual, even without a"
-                    " quorum. If it runs, its /readyz says why it cannot use its data; if it is an"
-                    " older release, upgrade it"
-                )
+                raise FatalError(_explain_silence(request.path))
             if waited_s > notice_s:
                 notice_s += _NOTICE_INTERVAL_S
                 notice = f"Waiting for the member that runs in {request.path}"
@@ -92,6 +90,20 @@ def _exchange(request: Request, timeout_s: float) -> Reply:
     if reply.problem:
         raise FatalError(reply.problem)
     return reply
+
+
+def _explain_silence(path: str) -> str:
+    if exists(join(path, REBUILD_NAME)):
+        return (
+            f"the member in {path} needs a peer's snapshot, so its own state must not be used. Run"
+            " the command on another survivor. If none is left, restore a backup, or restart this"
+            " member once with --force-new-cluster"
+        )
+    return (
+        f"no member responds in {path}. Start it as usual, even without a quorum. If it runs, its"
+        " /readyz says why it cannot use its data; if it is embedded or an older release, run it"
+        " with this release's 'etcdpy' command instead"
+    )
 
 
 def _take_reply(files: OsFiles, request: Request) -> Reply | None:

@@ -8,7 +8,7 @@ old store or the new one.
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.levels import SELF_HEALING, V3_ENGINE
@@ -35,9 +35,9 @@ from etcdpy.tree.lost_stores import record_lost_stores
 from etcdpy.tree.machine import TreeMachine
 from etcdpy.tree.members import Member, Removal
 
-_RANDOM_BYTES = 16
+_RANDOM_BYTES: Final = 16
 #: More elections than the lost members can have held on their own.
-_TERM_STEP = 10**6
+_TERM_STEP: Final = 10**6
 
 
 class Rewritten(NamedTuple):
@@ -83,7 +83,9 @@ def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bo
         _install(start, replayer, forced.hard_state)
     # Last, because the withdrawal must stay if the old log does.
     with fatal_on_os_error("record the member's admission in", data_dir.path):
-        start.bindings.set_standing(Standing.ADMITTED)
+        # The former peers' logs now fork from this one, so none may provide a snapshot.
+        records = start.bindings.records
+        start.bindings.records = records._replace(standing=Standing.ADMITTED, stores={})
         start.bindings.save()
     remove_withdrawal(data_dir)
     return result

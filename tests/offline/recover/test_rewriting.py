@@ -13,6 +13,8 @@ from etcdpy.offline.recover.rewriting import rewrite
 from etcdpy.offline.restore.bump import BUMP_STEP
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import UnsyncedFiles
+from etcdpy.store.rebuild_marker import Rebuild, write_rebuild
+from etcdpy.store.recovery import NoSnapshotError
 from tests.harness.healing import KEYS, keys_of, write_keys
 from tests.harness.process import Kind, Member
 
@@ -67,6 +69,17 @@ def test_a_recovery_that_is_killed_at_any_step_can_be_repeated(stopped, tmp_path
         with Client(member.client_url) as client:
             assert client.get_prefix("/key/").revision == 4 * BUMP_STEP
             assert client.get(KEYS[0]).value == KEYS[0].encode()
+
+
+def test_a_store_that_awaits_a_rebuild_is_not_recovered(stopped, tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr(command, "SURVEY_TIMEOUT_S", 0)
+    path = shutil.copytree(stopped.data_dir, tmp_path / "data")
+    with closing(DataDir.open(UnsyncedFiles(), str(path))) as data_dir:
+        write_rebuild(data_dir, Rebuild())
+    assert run(command.COMMAND, ["recover", str(path)], lambda line: None) == 1
+    assert "its own state must not be used" in capsys.readouterr().err
+    with pytest.raises(NoSnapshotError):
+        rewrite_with(UnsyncedFiles(), path)
 
 
 def test_the_command_says_what_it_lacks(stopped, tmp_path, monkeypatch, capsys):
