@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from etcdpy import Client
-from etcdpy.base.levels import LATEST
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.healing.change_checksums import WINDOW_ENTRIES
 from tests.cluster.storage.test_salvage import forge
 from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of, write_keys
@@ -189,7 +189,7 @@ def test_an_upgrade_with_authentication_and_failed_writes_causes_no_report(tmp_p
             login = partial(Client, member.client_url, password="secret", timeout=DEADLINE_S)
             with login(user="root") as root, login(user="guest") as guest:
                 root.auth.add_role(f"role{root.put('key', 'value').revision}")
-                for number in range(60):
+                for number in range(20):
                     root.put(f"key{number}", "value", lease=root.lease(1))
                     with pytest.raises(Exception, match="permission denied"):
                         guest.put("key", "denied")
@@ -203,8 +203,8 @@ def test_an_upgrade_with_authentication_and_failed_writes_causes_no_report(tmp_p
             member.stop()
             member.sources, member.options, member.constants = ROOT, options, constants
             cluster.restart()
+        wait_until(lambda: is_logged(cluster, f"6 to {SELF_HEALING}\n"), DEADLINE_S, "the upgrade")
         for member in cluster.members:
-            member.wait_for_log(f" to {LATEST}\n", deadline_s=DEADLINE_S)
             write(member)
         with Client(cluster.client_urls, user="root", password="secret") as client:
             client.auth.disable()

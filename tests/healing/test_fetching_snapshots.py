@@ -259,7 +259,7 @@ def test_a_member_beside_the_previous_release_says_why_it_cannot_fetch(cluster):
     c.options = cluster.options
     cluster.restart()
     cluster.identify()
-    c.wait_for_log(" to 6\n")
+    c.wait_for_log(" to 6\n", deadline_s=DEADLINE_S)
     write_keys(a)
     c.stop()
     write_keys(a, MORE)
