@@ -99,6 +99,7 @@ class UnreadableVersionError(FatalError):
     whether the value equals its argument, or None if that cannot be determined. The message names
     the key, so a client, which may have no permission for that key, gets `client_text` instead.
     With `may_recover`, a peer may still supply the value, so such an entry waits and tries again.
+    With `is_compacted`, a peer has discarded the version, so its state is past every such entry.
     """
 
     def __init__(
@@ -108,9 +109,11 @@ class UnreadableVersionError(FatalError):
         has_value: Callable[[bytes], bool | None],
         *,
         may_recover: bool = False,
+        is_compacted: bool = False,
     ) -> None:
         super().__init__(message)
         self.may_recover = may_recover
+        self.is_compacted = is_compacted
         self.client_text = f"etcdserver: a value of revision {revision} is damaged on this member"
         self.has_value = has_value
 

@@ -48,8 +48,9 @@ class Kind(IntEnum):
 
     QUERY = 1
     FOUND = 2
-    LACKING = 3  # the version is compacted or damaged
+    LACKING = 3  # the member has no intact copy, or cannot send it
     LATER = 4  # the revision is not applied yet, or the member is busy
+    COMPACTED = 5  # the version is no longer retained
 
 
 _UNREACHABLE: Final = "is unreachable"
@@ -58,7 +59,14 @@ _NOT_READY: Final = "is not ready"
 _TOO_OLD: Final = f"does not support feature level {SELF_HEALING}"
 _LACKING: Final = "has no intact copy"
 _UNVERIFIED: Final = "has a copy that cannot be verified"
-_FINAL: Final = frozenset({_TOO_OLD, _LACKING, _UNVERIFIED})
+_COMPACTED: Final = "has compacted it"
+_FINAL: Final = frozenset({_TOO_OLD, _LACKING, _UNVERIFIED, _COMPACTED})
+_OUTCOMES: Final = {
+    Kind.FOUND: _UNVERIFIED,
+    Kind.LACKING: _LACKING,
+    Kind.LATER: _NOT_READY,
+    Kind.COMPACTED: _COMPACTED,
+}
 
 
 class _Query:
@@ -76,7 +84,8 @@ class _Query:
         outcomes = self.outcomes
         detail = ", ".join(f"{member_id:x} {outcome}" for member_id, outcome in outcomes.items())
         finals = [outcome in _FINAL for outcome in outcomes.values()]
-        self.answer = PeerAnswer(None, detail, all(finals), any(finals)) if outcomes else NO_PEERS
+        answer = PeerAnswer(None, detail, all(finals), any(finals), _COMPACTED in outcomes.values())
+        self.answer = answer if outcomes else NO_PEERS
         if _SILENT not in outcomes.values():
             self.done.set()
 
@@ -181,8 +190,7 @@ class ValueExchange:
             query.answer = PeerAnswer(version, f"member {sender:x}")
             query.done.set()
             return
-        outcomes = {Kind.FOUND: _UNVERIFIED, Kind.LACKING: _LACKING, Kind.LATER: _NOT_READY}
-        query.outcomes[sender] = outcomes[kind]
+        query.outcomes[sender] = _OUTCOMES[kind]
         query.summarize()
 
     def tick(self) -> None:
@@ -228,7 +236,7 @@ class ValueExchange:
                 hold = self._runner.directory.hold(file.number)
                 self._server.submit(self._read, file.record_at(position), hold, reply)
                 return
-        reply(None)
+        self._send(to, Kind.COMPACTED, number, revision)
 
     def _read(self, record: Record, _: Hold, reply: Callable[[bytes | None], None]) -> None:
         """Runs in the server's thread. A failed read counts as a missing copy."""
@@ -246,7 +254,9 @@ class ValueExchange:
     def _reply(self, to: int, number: int, revision: int, version: bytes | None) -> None:
         # Only a restore can store a version that exceeds a frame.
         bytes_max = self._transport.limits.frame_bytes_max - _HEADER.size
-        if version is None or mod_revision(version) != revision or len(version) > bytes_max:
+        if version is not None and mod_revision(version) != revision:
+            self._send(to, Kind.COMPACTED, number, revision)
+        elif version is None or len(version) > bytes_max:
             self._send(to, Kind.LACKING, number, revision)
         else:
             self._send(to, Kind.FOUND, number, revision, version)

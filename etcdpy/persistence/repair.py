@@ -45,6 +45,7 @@ class PeerAnswer(NamedTuple):
     detail: str  # the member that sent it, or why each one did not
     is_final: bool = False  # no peer that is absent or lagging could still have it
     is_denied: bool = False  # at least one peer is known to be unable to supply it
+    is_compacted: bool = False  # at least one peer has discarded it
 
 
 #: Takes a key, a revision and a function that accepts or rejects each peer's copy. Blocking.
@@ -166,7 +167,7 @@ class Repairer:
         now_s = time.monotonic()
         since_s = before.since_s if answer.is_denied else now_s
         may_recover = not answer.is_final and now_s <= since_s + PATIENCE_S
-        after = Unreadable(before.remains, since_s, answer.detail, may_recover)
+        after = Unreadable(before.remains, since_s, answer.detail, may_recover, answer.is_compacted)
         self._unreadable[record] = after
         if not before.reason or (before.may_recover and not may_recover):
             self._log_unreadable(after)
@@ -177,7 +178,8 @@ class Repairer:
         if found.may_recover:
             log.warning(
                 "%s; waiting for a peer's copy (%s); until then, reads of this value fail and a"
-                " logged write that needs it is not applied",
+                " logged write that needs it is not applied; if no peer will return, stop this"
+                " member and run 'etcdpy salvage'",
                 error,
                 found.reason,
             )
@@ -236,4 +238,5 @@ def new_unreadable_error(directory: VersionDirectory, found: Unreadable) -> Unre
         mod_revision(entry),
         found.remains.has_value,
         may_recover=found.may_recover,
+        is_compacted=found.is_compacted,
     )

@@ -21,7 +21,9 @@ from etcdpy.base.errors import (
     RejectedStoreError,
     RemovedError,
     RolledBackError,
+    UnreadableVersionError,
 )
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.base.loops import running_loop
 from etcdpy.healing.join_client import Credentials
 from etcdpy.healing.join_loop import RETRY_MAX_S, JoinLoop
@@ -44,6 +46,7 @@ from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import ROOM_BYTES_MIN, Files
 from etcdpy.store.layout import MEMBER_NAME, Layout, has_store
 from etcdpy.store.peer_records import Standing
+from etcdpy.store.rebuild_marker import Rebuild, write_rebuild
 from etcdpy.store.withdrawal_file import find_withdrawal, has_conflict
 from etcdpy.tree.members import list_members, removals
 
@@ -92,7 +95,9 @@ def find_need_of(
     config: Config, files: Files, start: InitialState, member: Member, error: FatalError | None
 ) -> Need | None:
     """Return the repair for a member that has failed or, without `error`, has been removed."""
-    if isinstance(error, DivergedError) and not config.force_new_cluster:
+    if not config.force_new_cluster and (
+        isinstance(error, DivergedError) or _request_rebuild(start, member, error)
+    ):
         return Need(Loss.DAMAGED, keeps_store=True)
     if error is not None:
         return find_need(config, files, error, start, member.admitter.peer_urls)
@@ -106,6 +111,24 @@ def find_need_of(
     if need is None or need.loss is not Loss.REMOVED:
         return need
     return need._replace(committed=member.replica.driver.status.last_committed())
+
+
+def _request_rebuild(start: InitialState, member: Member, error: FatalError | None) -> bool:
+    """Write the rebuild marker if an entry needs a lost value that a peer has compacted.
+
+    Every restart would stop at that entry, and the peer's state is past it. Raises: FatalError.
+    """
+    cause = error and error.__cause__
+    if not (isinstance(cause, UnreadableVersionError) and cause.is_compacted):
+        return False
+    if start.data_dir.format_version < SELF_HEALING:
+        return False
+    index = member.replica.applier.applied + 1
+    log.error("auto-repair: fetching a snapshot, because entry %d needs a value: %s", index, cause)
+    peers = [peer for peer in list_members(start.tree) if peer.id != start.member_id]
+    urls = tuple(url for peer in peers for url in peer.peer_urls)
+    write_rebuild(start.data_dir, Rebuild(index, peer_urls=urls))
+    return True
 
 
 def find_need(

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from etcdpy.base.errors import PeerError, UnreadableVersionError
-from etcdpy.base.levels import SELF_HEALING, V3_ENGINE
+from etcdpy.base.levels import DISK_SAFETY, SELF_HEALING
 from etcdpy.healing.value_exchange import SERVED_MAX, Kind
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.watch.groups import WITH_PREV_KV, Watcher
@@ -140,7 +140,7 @@ async def test_apply_waits_for_an_absent_or_lagging_peer(write: str, caplog) -> 
         assert (outcome.result().revision, driver.status.is_apply_stuck) == (3, False)
 
 
-@pytest.mark.parametrize("level", [ABSENT, V3_ENGINE])
+@pytest.mark.parametrize("level", [ABSENT, DISK_SAFETY])
 @in_loop
 async def test_apply_stops_the_member_if_no_peer_can_help(level: int, monkeypatch) -> None:
     if level == ABSENT:
@@ -185,19 +185,19 @@ async def test_a_rewrite_resumes_after_a_late_repair(caplog) -> None:
 @in_loop
 async def test_a_member_serves_only_the_intact_version_of_that_revision() -> None:
     async with with_peers() as peers:
-        rig, lacking = peers.rig, (Kind.LACKING, b"")
+        rig, lacking, compacted = peers.rig, (Kind.LACKING, b""), (Kind.COMPACTED, b"")
         await rig.put(b"queued", 1000)
         await rig.compact()
         assert await peers.query(KEY, 2) == (Kind.FOUND, peers.version)
         assert await peers.query(b"queued", 3) == (Kind.FOUND, rig.keys.store.find(b"queued", 3))
         assert await peers.query(KEY, 4) == (Kind.LATER, b"")
         for key, revision in ((KEY, 3), (KEY, -1), (b"missing", 2), (b"", 0)):
-            assert await peers.query(key, revision) == lacking
+            assert await peers.query(key, revision) == compacted
         damage_value(rig)
         assert (await peers.query(KEY, 2), peers.asked) == (lacking, [])
         await rig.put(KEY, 1000)
         await rig.compact()
-        assert await peers.query(KEY, 2) == lacking
+        assert await peers.query(KEY, 2) == compacted
 
 
 @in_loop

@@ -19,7 +19,7 @@ from tests.cluster.storage.served import DEADLINE_S, Served, UnreadableError, ca
 from tests.harness.cluster import Cluster
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, Member, run_to_end, wait_until
-from tests.harness.releases import FORMAT_5, unpack_release
+from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
 
 VALUES = {name: random.Random(name).randbytes(3000) for name in (b"a", b"b", b"c", b"d", b"e")}
 GONE = random.Random(0).randbytes(BATCH_BYTES)
@@ -154,10 +154,19 @@ def test_every_reader_gets_its_value_from_the_one_member_that_has_it(cluster: Cl
         call(a, "KV/Put", rpc.PutRequest(key=b"b", ignore_value=True), rpc.PutResponse)
         put(a, b"c", b"new")
         assert next(events).prev_kv.value == VALUES[b"c"]
-    expected = Served.read(a)
-    expected.check_all(c)
+    Served.read(a).check_all(c)
 
-    # A replay waits for the peers to start.
+
+@pytest.mark.soak
+def test_a_replay_waits_for_the_peers_to_start(cluster: Cluster) -> None:
+    a, b, c = cluster.members
+    c.stop()
+    c.constants["etcdpy.persistence.retention.RELEASE_INTERVAL_S"] = 3600
+    c.constants["etcdpy.persistence.log_shrinking.SNAPSHOTS_MAX"] = 0  # one would skip the replay
+    cluster.restart()
+    put_if_not_empty(c, b"a")
+    put(c, b"next", b"this makes the commit index durable")
+    expected = Served.read(c)
     cluster.close()
     flip_values(c, b"a")
     c.launch()
@@ -165,6 +174,32 @@ def test_every_reader_gets_its_value_from_the_one_member_that_has_it(cluster: Cl
     cluster.restart([a, b])
     c.wait_ready(DEADLINE_S)
     expected.check_all(c)
+
+
+@pytest.mark.soak
+def test_a_member_fetches_a_snapshot_if_its_peers_have_compacted_a_needed_value(
+    tmp_path: Path,
+) -> None:
+    with new_cluster(tmp_path) as cluster:
+        fill(cluster)
+        leader, (behind, _) = cluster.leader(), cluster.followers()
+        behind.stop()
+        flip_values(behind, b"a")
+        put_if_not_empty(leader, b"a")
+        compact(leader, put(leader, b"a", b"new"))
+        put(leader, b"after", b"the second compaction")
+        expected = Served.read(leader)
+        for member in cluster.running:
+            expected.check_all(member)
+        behind.launch()
+        behind.wait_for_log("cannot apply entry", deadline_s=DEADLINE_S)
+        wait_until(lambda: not behind.is_running, DEADLINE_S, "it exits without --auto-repair")
+        assert "has compacted it" in behind.log_text()
+        behind.options += ("--auto-repair",)
+        cluster.restart()
+        behind.wait_for_log("fetched the snapshot at index", deadline_s=DEADLINE_S)
+        expected.check_all(behind)
+        assert "must join its cluster again" not in behind.log_text()
 
 
 def test_the_scrubbers_repair_all_members_before_any_client_reads(cluster: Cluster) -> None:
@@ -263,12 +298,13 @@ def test_a_backup_fetches_what_it_uploads(tmp_path: Path) -> None:
 
 
 @pytest.mark.soak
-def test_an_older_release_is_not_asked_until_it_is_upgraded(tmp_path: Path) -> None:
+@pytest.mark.parametrize("release", [FORMAT_5, FORMAT_6])
+def test_an_older_release_is_not_asked_until_it_is_upgraded(tmp_path: Path, release: str) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, *storage_options(10, cache_bytes=0)) as cluster:
         new, *old = cluster.members
         sources = new.sources
         for member in old:
-            member.sources = unpack_release(FORMAT_5)
+            member.sources = unpack_release(release)
         cluster.start(DEADLINE_S)
         for key, value in VALUES.items():
             put(new, key, value)
@@ -287,3 +323,17 @@ def test_an_older_release_is_not_asked_until_it_is_upgraded(tmp_path: Path) -> N
             cluster.restart()
         wait_until_intact(new)
         assert get(new, b"a") == VALUES[b"a"]
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(("release", "level"), [(FORMAT_5, 5), (FORMAT_6, 6)])
+def test_an_older_release_opens_a_scrubbed_directory(
+    tmp_path: Path, release: str, level: int
+) -> None:
+    with Member(Kind.ETCDPY, tmp_path, f"--max-feature-level={level}") as member:
+        member.constants |= SCRUB_AT_ONCE
+        put(member.start(DEADLINE_S), b"a", VALUES[b"a"])
+        member.wait_for_log("finished scrubbing", deadline_s=DEADLINE_S)
+        member.stop()
+        member.sources, member.constants = unpack_release(release), {}
+        assert get(member.start(DEADLINE_S), b"a") == VALUES[b"a"]

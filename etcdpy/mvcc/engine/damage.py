@@ -93,6 +93,7 @@ class Unreadable(NamedTuple):
     since_s: float  # when the wait for the remaining peers began, on the monotonic clock
     reason: str = ""  # why no peer has supplied it; empty until they have been asked
     may_recover: bool = True  # whether it is worth waiting for a peer
+    is_compacted: bool = False  # whether a peer has replied that it has discarded the version
 
 
 class CopyJudge:
