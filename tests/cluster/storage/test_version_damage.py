@@ -259,7 +259,8 @@ def test_the_corruption_check_skips_a_damaged_value(member: Member) -> None:
 def test_a_leader_with_a_damaged_value_lets_another_member_send_the_snapshot(
     tmp_path: Path,
 ) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS) as cluster:
+    # At a higher feature level, the leader would fetch the value from its peers.
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, "--max-feature-level=6") as cluster:
         put(cluster.start(DEADLINE_S).leader(DEADLINE_S), b"large", LARGE)
         behind = cluster.followers()[0]
         behind.kill()
