@@ -67,7 +67,6 @@ class Healer:
 
     def __init__(self, config: Config, parts: HealerComponents) -> None:
         """Raises: ConfigError if the join token cannot be read; FatalError on a disk error."""
-        self.is_enabled = config.repairs_itself
         self._is_stopped = False
         self._config = config
         self._parts = parts
@@ -90,6 +89,11 @@ class Healer:
         if is_kept := set_aside.is_kept(files, layout):
             log.warning(_KEPT, set_aside.root_of(layout))
         return not is_kept
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether this member repairs. A test cluster turns that on while the member runs."""
+        return self._config.repairs_itself
 
     @property
     def _standing(self) -> Standing:
