@@ -141,7 +141,10 @@ class Surveyor:
         return Survey(self._describe_self(), members, stores, responses, has_change)
 
     async def _ask(self, member: Member) -> Survivor | str:
-        found = await asyncio.gather(*map(self._fetch, member.peer_urls))
+        # Without a quorum, a member cannot register its new address.
+        reached = [one.connected_url for one in self._transport.peers if one.member_id == member.id]
+        urls = dict.fromkeys((*filter(None, reached), *member.peer_urls))
+        found = await asyncio.gather(*map(self._fetch, urls))
         return next((one for one in found if isinstance(one, Survivor)), found[0])
 
     async def _fetch(self, url: str) -> Survivor | str:

@@ -12,6 +12,7 @@ from tests.harness.metrics import metrics
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, ServerError, wait_until
 from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
+from tests.healing.test_recover import recover
 
 INTERVAL_MS = "etcdpy.healing.mover.INTERVAL_MS"
 
@@ -195,6 +196,25 @@ def test_a_move_waits_for_an_older_release_and_says_why(cluster, release):
     a.wait_for_log("that needs feature level 7")
     assert keys_of(a) == keys_of(old) == KEYS
     assert "rejected" not in old.log_text()
+
+
+@pytest.mark.soak
+def test_recover_consults_a_survivor_whose_new_address_is_not_registered(tmp_path):
+    with HealingCluster(tmp_path, 4) as cluster:
+        a, b, c, d = cluster.start().members
+        c.kill()
+        d.kill()
+        move(cluster, {a: free_port(), b: free_port()})
+        a.launch()
+        b.launch()
+        a.wait_for_log(f"reached peer {b.id} at {b.peer_url}")
+        b.wait_for_log(f"reached peer {a.id} at {a.peer_url}")
+        flags = ("--accept-data-loss", f"--confirm-stopped={c.name},{d.name}")
+        code, output = recover(a, *flags)
+        if "has a more recent log" in output:
+            a, (code, output) = b, recover(b, *flags)
+        assert code == 0, output
+        assert keys_of(a) == KEYS
 
 
 class Pod(ClusterMember):
