@@ -66,6 +66,7 @@ nav:
       - verify.md
       - point-in-time-restore.md
       - disaster-recovery.md
+      - damage.md
       - upgrading.md
       - maintenance.md
       - monitoring.md

@@ -376,6 +376,7 @@ EXEMPT: Mapping[str, Table] = {
         "offline.salvage.records": "_SERIAL_DISTANCE_MAX",
         "offline.salvage.snapshots": "_BLOCK_BYTES_MAX",
         "offline.salvage.source": "SECTOR_BYTES",
+        "offline.recover.rewriting": "_TERM_STEP",
         "offline.restore.bump": "BUMP_STEP",
         "offline.restore.command": "_NUMBER_MAX",
         "offline.restore.downloads": "AHEAD_BYTES",

@@ -1,4 +1,4 @@
-"""The remedies of `docs/disaster-recovery.md`: a salvage, and that for the CORRUPT alarm."""
+"""The manual's remedies: a salvage, and that for the CORRUPT alarm."""
 
 import base64
 import json
