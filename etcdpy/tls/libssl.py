@@ -9,7 +9,6 @@ Source: SSL_CTX_set_cert_verify_callback(3), CRYPTO_get_ex_new_index(3), X509_ST
 
 import atexit
 import ctypes
-import functools
 import importlib.util
 import ssl
 from collections.abc import Callable
@@ -108,10 +107,18 @@ class Libssl:
         return der.raw
 
 
-@functools.cache
-def find_libssl() -> Libssl | None:
-    """Return the library, or None if it is hidden, as in a Python with a static OpenSSL."""
+def _load() -> Libssl | None:
     try:
         return Libssl()
     except (AttributeError, OSError, MemoryError):
         return None
+
+
+# Created under the import lock. With `functools.cache`, two threads could each create one, and
+# OpenSSL would go on calling the callback of the one that is freed.
+_LIBRARY = _load()
+
+
+def find_libssl() -> Libssl | None:
+    """Return the library, or None if it is hidden, as in a Python with a static OpenSSL."""
+    return _LIBRARY
