@@ -68,6 +68,7 @@ def test_all_disks_are_lost_and_one_member_restores_by_consent(tmp_path):
         assert "Restoring the" not in member.log_text()
 
 
+@pytest.mark.soak
 def test_a_single_member_waits_for_its_backup_and_resumes_a_restore(tmp_path):
     backup, away = tmp_path / "backup", tmp_path / "away"
     with HealingCluster(tmp_path, 1, f"--backup-url={backup}") as cluster:

@@ -1,16 +1,23 @@
 """`etcdpy recover` brings back a cluster that has lost its quorum, in one command."""
 
+import io
+import json
 import re
 import secrets
 import subprocess
+from contextlib import redirect_stderr, redirect_stdout
+from unittest.mock import patch
 
 import pytest
 
 from etcdpy import Client, CompactedError
+from etcdpy.offline import command
+from etcdpy.offline.recover.command import COMMAND
 from etcdpy.offline.restore.bump import BUMP_STEP
 from etcdpy.store import recover_files
 from etcdpy.store.files import OsFiles
 from etcdpy.store.recover_files import Request, Step
+from tests.ctl.here import run as etcdctl
 from tests.harness.certificates import Authority
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.healing import (
@@ -48,12 +55,32 @@ def run(member, *words, typed=""):
     return done.returncode, done.stdout
 
 
-def recover(member, *flags, typed=""):
-    for _ in range(10):
-        code, output = run(member, "recover", str(member.data_dir), *flags, typed=typed)
-        if not any(text in output for text in PASSING):
-            break
-    return code, output
+def run_here(_member, *words, typed=""):
+    """Like `run` for `recover`, but without the cost of a process."""
+    output, stdin = io.StringIO(), io.TextIOWrapper(io.BytesIO(typed.encode()))
+    with redirect_stdout(output), redirect_stderr(output), patch("sys.stdin", stdin):
+        return command.run(COMMAND, words, lambda _flags: None), output.getvalue()
+
+
+def recover(member, *flags, typed="", runner=run_here):
+    results = []
+
+    def is_settled():
+        results.append(runner(member, "recover", str(member.data_dir), *flags, typed=typed))
+        return not any(text in results[-1][1] for text in PASSING)
+
+    wait_until(is_settled, DEADLINE_S, "the survivor notices that the others are gone")
+    return results[-1]
+
+
+def wait_until_status_names_the_command(member):
+    words = ["cluster", "status", "--dial-timeout=500ms", "--command-timeout=500ms"]
+
+    def is_named():
+        _, out, err = etcdctl(words, {"ETCDCTL_ENDPOINTS": member.client_url}, b"", "/")
+        return b"run 'etcdpy recover' on a survivor" in out + err
+
+    wait_until(is_named, DEADLINE_S, "the status names the command")
 
 
 def start(cluster):
@@ -91,6 +118,7 @@ def test_two_of_three_disks_are_lost(tmp_path):
         for member in (b, c):
             member.launch()
         wait_for_reason(b, "run 'etcdpy recover' on a survivor")
+        wait_until_status_names_the_command(a)
 
         code, output = recover(a, typed="yes\n")
         assert (code, output.split()[-1]) == (1, ACCEPT)
@@ -101,7 +129,7 @@ def test_two_of_three_disks_are_lost(tmp_path):
         assert "recovering" not in a.log_text()
 
         own_id, pid = a.id, a.pid
-        code, output = recover(a, ACCEPT, typed="yes\n")
+        code, output = recover(a, ACCEPT, typed="yes\n", runner=run)
         assert (code, f"with the data of revision {revision}." in output) == (0, True)
         cluster.wait_for_voters(cluster.members)
         assert (a.id, a.pid) == (own_id, pid)
@@ -138,6 +166,7 @@ def test_lost_members_that_return_rejoin_and_keep_the_writes_that_only_they_have
         a.launch()
         request = Request(str(a.data_dir), secrets.token_hex(8), Step.SURVEY)
         assert exchange(a, request).lost == ("m2", "m3")
+        wait_until_status_names_the_command(a)
         a.kill()
         a.launch()
         assert "run the command again" in exchange(a, request._replace(step=Step.CONFIRM)).problem
@@ -172,6 +201,22 @@ def test_one_of_two_voters_has_every_write_and_needs_no_repair_flags(tmp_path):
         b.launch()
         assert b.wait_exit(DEADLINE_S) == 0
         assert "permanently removed" in b.log_text()
+
+
+@pytest.mark.soak
+def test_a_survivor_that_the_corrupt_alarm_names_is_not_chosen(tmp_path):
+    with Cluster(Kind.ETCDPY, tmp_path, 2, *TIMERS) as cluster:
+        a, b = start(cluster)
+        write_keys(a)
+        alarm = {"action": "ACTIVATE", "memberID": str(int(a.id, 16)), "alarm": "CORRUPT"}
+        assert a.request("POST", "/v3/maintenance/alarm", json.dumps(alarm).encode()).status == 200
+        b.kill()
+        wait_until(lambda: "may have diverged;" in recover(a)[1], DEADLINE_S, "the refusal")
+        a.kill()
+        b.launch()
+        assert recover(b, ACCEPT, "--confirm-stopped=m1")[0] == 0
+        b.wait_ready()
+        assert keys_of(b) == KEYS
 
 
 @pytest.mark.soak

@@ -21,6 +21,10 @@ _COLUMNS: Final = (
     Column("LAG"),
     *(Column(title, is_text=True) for title in ("STATE", "DETAIL")),
 )
+_NO_QUORUM: Final = (
+    "etcdctl: if the quorum is lost, start the other members. Only if the data of a majority is"
+    " lost for good, run 'etcdpy recover' on a survivor"
+)
 _NO_STATUS: Final = (
     "the server has no cluster status: it is etcd, or an older release of etcdpy; use 'etcdctl"
     " endpoint status --cluster'"
@@ -71,6 +75,8 @@ def _explain_endpoints(invocation: Invocation) -> None:
         for endpoint, reason in zip(endpoints, pool.map(find, endpoints), strict=True):
             if reason:
                 print(safe_text(f"etcdctl: {endpoint} is not ready: {reason}"), file=sys.stderr)
+    # Without a quorum, a restarted member serves no report, and no password is accepted.
+    print(_NO_QUORUM, file=sys.stderr)
 
 
 def render(report: Document) -> Iterator[str]:
