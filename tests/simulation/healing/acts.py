@@ -33,6 +33,7 @@ def lose(world: HealingWorld, action: Action) -> None:
     if not machine.is_on or (world.healing.is_guarded and not is_whole):
         return
     world.may_be_stuck |= not is_whole
+    world.kill_count = 0
     if kind < 3 and _roll_back(world, machine, action):
         return
     if kind in (3, 4, 5) and machine.member is not None:

@@ -10,7 +10,7 @@ from etcdpy.clustering.identity import derive_cluster_id
 from etcdpy.clustering.journal import Action
 from etcdpy.consensus.codec import decode_conf_change
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
-from etcdpy.healing.join_protocol import JoinRequest, JoinResponse, Loss, Verdict
+from etcdpy.healing.join_protocol import JoinRequest, JoinResponse, Verdict
 from etcdpy.healing.planner import Decision, View
 from etcdpy.startup.initial_cluster import derive_members
 from etcdpy.store import names
@@ -134,14 +134,15 @@ class Checks:
         is_dismissed = old_id in self.dismissed_ids and old_id not in world.wiped_ids
         if is_dismissed and decision.verdict is not Verdict.REJECTED:
             raise Violation(STAYS_OUT, f"{old_id} returns as {decision.member_id}")
-        assert machine.process is not None
-        assert machine.process.joiner is not None
-        is_new = machine.process.joiner.request.loss is Loss.NEW
-        return set() if is_new else _segments(machine)
+        # An interrupted creation may have left segments of another store, which hold nothing.
+        return {data for data in _segments(machine) if world.admissions.stores[old_id] in data}
 
     def kept(self, machine: HealingMachine, segments: set[bytes]) -> None:
         """Check that a new store has left the `segments` of the old one on the disk."""
-        if segments and not segments <= _segments(machine):
+        if not segments:
+            return
+        self._world.count("healing: logs that were set aside")
+        if not segments <= _segments(machine):
             raise Violation(KEEPS_DATA, f"the log before member {machine.member_id} is gone")
 
     def rejected(self, machine: HealingMachine) -> None:
@@ -184,6 +185,8 @@ class Checks:
         machine = world.by_id.get(old_id)
         if old_id in connected:
             raise Violation(ONLY_LOST, f"{old_id} is connected")
+        if not world.has_losses and old_id in world.admissions.stores:
+            raise Violation(ONLY_LOST, f"{old_id} is replaced in a run that loses nothing")
         if machine is None or old_id in world.wiped_ids or old_id in self.removed_ids:
             return  # a learner's machine may have been killed before it created the store
         if machine is world.machine_of(*peer_urls_of(change)):

@@ -23,6 +23,8 @@ QUIET = PROMOTE_AFTER + EVICT_AFTER
 def finish(world: HealingWorld) -> None:
     """Heal, and wait for the repairs."""
     world.heal()
+    if not world.has_losses:
+        world.count("healing: runs with only crashes and partitions")
     scheduler = world.scheduler
     scheduler.run_until(scheduler.now + 3 * ELECTION)  # for the requests that were on their way
     stuck_count = 0
@@ -32,7 +34,7 @@ def finish(world: HealingWorld) -> None:
         if not problem:
             _check_quiet(world)
             return
-        limit = _find_limit(world) if world.may_be_stuck else ""
+        limit = _find_limit(world) if world.may_be_stuck and not world.must_heal else ""
         stuck_count = stuck_count + 1 if limit else 0
         if stuck_count > STUCK_ELECTIONS:
             world.count(f"healing: runs that end {limit}")
@@ -48,8 +50,8 @@ def _find_problem(world: HealingWorld) -> str:
     running = {one.id for one in world.alive() if one.id not in world.lost_ids} & roster.keys()
     for machine in world.machines:
         if machine.member_id in running:
-            is_free = all(machine.url not in urls for _, urls in roster.values())
-            if is_free or machine.member.applied < world.agreement.truth.committed:
+            is_misplaced = machine.url not in roster[machine.member_id][1]
+            if is_misplaced or machine.member.applied < world.agreement.truth.committed:
                 return f"{machine.member_id} is behind, or has not updated its address"
         elif machine.is_on and not _needs_operator(world, machine, running):
             return f"machine {machine.slot} has no member"

@@ -1,18 +1,21 @@
-"""Runs the planner and the join rules for one store, in the steps of `etcdpy.healing.healer`."""
+"""Runs the pure decisions for one store, in the steps of `etcdpy.healing.healer` and `.mover`."""
 
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpy.base.levels import SELF_HEALING
 from etcdpy.clustering import admission
-from etcdpy.clustering.conf_changes import change_to_update, peer_urls_of, with_token
+from etcdpy.clustering.conf_changes import change_to_move, peer_urls_of, with_token
 from etcdpy.consensus.status import Status
 from etcdpy.healing import join_rules, planner
 from etcdpy.healing.join_protocol import JoinRequest, JoinResponse, Verdict
+from etcdpy.healing.mover import next_address
 from etcdpy.healing.planner import Decision, Planner, View
 from etcdpy.startup.bootstrap import InitialState
 from etcdpy.startup.standing import read_founders
 from etcdpy.store import set_aside
+from etcdpy.store.peer_records import Address, Standing
 from etcdpy.tree import members
 from tests.simulation.healing.checks import Leadership
 from tests.simulation.healing.machine import HealingMachine
@@ -43,6 +46,9 @@ class SimulatedHealer:
         self._has_old_data = set_aside.has_set_aside(start.data_dir.files, start.data_dir.layout)
         self._changing: dict[bytes, Callable[[], None]] = {}  # by token; at most one
         self._proposed_at = -CHANGE_TIMEOUT  # its size or its address
+        self._listed: tuple[int, list[members.Member]] = (-1, [])  # as of an index of the tree
+        if start.bindings.records.standing is Standing.WAITING:  # the admission saves it
+            self._record(Address((machine.url,)))
 
     @property
     def _is_running(self) -> bool:
@@ -64,17 +70,27 @@ class SimulatedHealer:
             self._commit(decision, lambda: None)
 
     def _propose_settings(self, member: SimulatedMember, view: View) -> None:
-        world, urls = self._world, (self._machine.url,)
+        world, bindings = self._world, self.start.bindings
+        own = next((one for one in view.members if one.id == member.id), None)
+        if own is None:
+            return
+        address = next_address(bindings.records.address, (self._machine.url,), own)
+        if address != bindings.records.address:
+            self._record(address)
+            bindings.save()
         if world.healing.join and not view.size and not self._planner.find_obstacle(view):
             size = world.profile.voter_count
             member.propose_without_result(
                 members.set_cluster_size(size, member.now_ns, is_first=True)
             )
-        elif all(one.peer_urls != urls for one in view.members):
-            member.propose_change(change_to_update(member.id, urls))
+        elif address.moving_from and view.level >= SELF_HEALING:
+            member.propose_change(change_to_move(own, address.flag))
         else:
             return
         self._proposed_at = world.scheduler.now
+
+    def _record(self, address: Address) -> None:
+        self.start.bindings.records = self.start.bindings.records._replace(address=address)
 
     def _delete_old_data(self, member: SimulatedMember) -> None:
         world, machine, data_dir = self._world, self._machine, self.start.data_dir
@@ -130,7 +146,10 @@ class SimulatedHealer:
         founders = self._founders if is_blank else ()
         if self._machine.member is None and not founders:
             return JoinResponse(Verdict.WAIT, "it is not admitted itself")
-        return join_rules.respond(request, view, self._planner, consent, founders)
+        outcome = join_rules.respond(request, view, self._planner, consent, founders)
+        member = self._machine.member
+        evidence = Status(member.core).find_missing(*request.committed) if member else ""
+        return join_rules.unless_conflicting(outcome, evidence)
 
     def _commit(self, decision: Decision, on_done: Callable[[], None]) -> None:
         world, member, change = self._world, self._machine.member, decision.change
@@ -157,7 +176,9 @@ class SimulatedHealer:
 
     def _observe(self) -> View:
         world, start, member = self._world, self.start, self._machine.member
-        listed, status = members.list_members(start.tree), member and Status(member.core)
+        if self._listed[0] != start.tree.index:  # parsing it each time takes a fifth of a run
+            self._listed = start.tree.index, members.list_members(start.tree)
+        listed, status = self._listed[1], member and Status(member.core)
         view = View(
             own_id=start.member_id,
             cluster_id=start.cluster_id,

@@ -35,7 +35,7 @@ def self_healing(seed: int) -> Plan:
     acts = random.choices(list(_FAULTS), list(_FAULTS.values()), k=random.choice((0, 6, 20)))
     acts += [Act.REPLAY] * 8
     if random.random() < 0.75:
-        acts += [Act.LOSE] * random.choice((1, 3, 8)) + [Act.BACK_UP] * 6
+        acts += [Act.LOSE] * random.choice((2, 5, 12)) + [Act.BACK_UP] * 6
         acts += [Act.MOVE] * random.choice((0, 0, 1, 4))
         acts += [Act.OPERATE] * random.choice((0, 0, 2, 6))
     # In some runs, the faults gather around the founding of the cluster.
@@ -72,7 +72,7 @@ def _draw_profile(seed: int, random: Random) -> Profile:
         machine_count=size + random.choice((0, 1, 1, 2)),
         is_guarded=random.random() < 0.6,
         is_first_alone=random.random() < 0.5,
-        kill_share=random.choice((0.0, 0.05, 0.2)),
+        kill_share=random.choice((0.0, 0.1, 0.2)),
     )
     faults = LinkFaults(
         100 * US,

@@ -35,7 +35,8 @@ from tests.store.simulated_files import SimulatedCrash
 if TYPE_CHECKING:
     from tests.simulation.healing.world import HealingWorld
 
-#: About as many file operations as it takes to set a store aside and to create another.
+#: About as many file operations as it takes to set a store aside, and to create another too.
+SETTING_ASIDE_OPERATIONS = 50
 REPLACING_OPERATIONS = 160
 
 Reply = Callable[[JoinResponse], None]
@@ -169,9 +170,10 @@ class Process:
         world, machine = self.world, self.machine
         world.note(f"{machine.slot} is told {decision and (decision.verdict, decision.member_id)}")
         old_log = world.checks.placed(machine, decision)
-        if world.is_kill_due(weight=3):
-            files = machine.files
-            files.crash_at = files.operation_count + machine.random.randrange(REPLACING_OPERATIONS)
+        if world.is_kill_due(weight=4 if old_log else 2):
+            is_early = old_log and machine.random.random() < 0.7
+            count = SETTING_ASIDE_OPERATIONS if is_early else REPLACING_OPERATIONS
+            machine.files.crash_at = machine.files.operation_count + machine.random.randrange(count)
         self._resume(decision)
         if machine.process is self:
             world.checks.kept(machine, old_log)

@@ -5,10 +5,11 @@ from functools import cache
 from random import Random
 from typing import NamedTuple
 
-from etcdpy.base.errors import RejectedStoreError, RemovedError, RolledBackError
+from etcdpy.base.errors import ConfigError, RejectedStoreError, RemovedError, RolledBackError
 from etcdpy.base.levels import SELF_HEALING
 from etcdpy.consensus.messages import Message, MessageKind, SoftState, Withdrawal
-from etcdpy.healing.join_protocol import JoinRequest, JoinResponse
+from etcdpy.consensus.status import Status
+from etcdpy.healing.join_protocol import JoinRequest, JoinResponse, Loss
 from etcdpy.run import repair
 from etcdpy.settings.config import Config
 from etcdpy.startup import standing
@@ -24,16 +25,22 @@ from tests.simulation.healing.process import ChangedFlagsError, Process
 from tests.simulation.healing.timers import ELECTION, HEALER_TICKS, REQUEST_TIMEOUT, TICK
 from tests.simulation.invariants import Watch
 from tests.simulation.member import SimulatedMember
+from tests.simulation.plan import Act
 from tests.simulation.scheduler import MS, SECOND
+from tests.simulation.violation import Violation
 from tests.simulation.world import World
+
+DAMAGE_REPAIRED = "a damaged store is repaired without an operator"
 
 DNS_NAME = "http://members:2380"
 #: How often DNS omits a machine, and how often a request or a proposal is very late.
 OMISSION_SHARE = 0.1
 LATE_SHARE = 0.1
-#: More would leave no time for a repair to finish.
+#: After each loss. More would leave no time for a repair to finish.
 KILLS_MAX = 6
 
+#: Without these, a run has only crashes, partitions and torn writes.
+LOSSES = (Act.LOSE, Act.MOVE, Act.OPERATE)
 _VOTING = (MessageKind.PRE_VOTE, MessageKind.VOTE, MessageKind.TIMEOUT_NOW)
 
 
@@ -55,6 +62,11 @@ class HealingWorld(World):
     def _found(self) -> None:
         assert self.profile.healing is not None
         self.healing = self.profile.healing
+        acts = {one.act for one in self.plan.actions}
+        self.has_losses = not acts.isdisjoint(LOSSES)
+        self.must_heal = Act.OPERATE not in acts and (
+            self.healing.is_guarded or not self.has_losses
+        )
         seed = self.plan.seed
         self.network = MachineNetwork(
             self.scheduler, str(seed), self.profile.faults, self._deliver, self._lost
@@ -71,7 +83,7 @@ class HealingWorld(World):
         self.move_count = 0
         self.removal_count = 0  # that the operator has asked for
         self._chance = Random(f"{seed}/healing/world")
-        self._kill_count = 0
+        self.kill_count = 0
         del self.machines[self.healing.machine_count :]
         for machine in self.machines:
             self.identify(machine, machine.slot + 1)
@@ -241,11 +253,15 @@ class HealingWorld(World):
             process.config, machine.files, error, process.healer.start
         )
         if need is not None:
+            if need.loss is Loss.REMOVED and machine.member is not None:  # as in `find_need_of`
+                need = need._replace(committed=Status(machine.member.core).last_committed())
             self.end(machine, is_power_lost=False, is_in_write=False)
             self.boot(machine, need)
         elif isinstance(error, RemovedError):
             self.rejected(machine)
-        else:
+        elif machine.is_damaged and not isinstance(error, ConfigError):
+            raise Violation(DAMAGE_REPAIRED, f"{machine.member_id}: {error}") from error
+        else:  # a missing identity file may mean a wrong mount, so an operator wipes the disk
             super().stopped(machine, error)
 
     def stop_later(self, machine: HealingMachine, delay: int, error: Exception) -> None:
@@ -273,7 +289,7 @@ class HealingWorld(World):
 
     def is_kill_due(self, weight: int = 1) -> bool:
         """Return whether the current step ends in a kill."""
-        may_kill = not self.is_healed and self._kill_count < KILLS_MAX
+        may_kill = not self.is_healed and self.kill_count < KILLS_MAX
         return may_kill and self._chance.random() < weight * self.healing.kill_share
 
     def reach(self, step: str, machine: HealingMachine | None) -> None:
@@ -292,7 +308,7 @@ class HealingWorld(World):
 
     def kill(self, machine: HealingMachine, step: str) -> None:
         """End a process amid its writes, and start it again soon."""
-        self._kill_count += 1
+        self.kill_count += 1
         self.count(f"healing: kills while {step}")
         self.end(machine, is_power_lost=self._chance.random() < 0.5, is_in_write=True)
         self.boot_later(machine, self._chance.randrange(3 * ELECTION))

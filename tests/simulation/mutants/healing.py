@@ -1,24 +1,37 @@
-"""Defects in replacing, promoting and evicting members, and in founding a cluster with --join.
+"""Defects in self-healing: membership, founding, damaged data, divergence, addresses, slow disks.
 
-Each removes one condition from the source of a pure function.
+Each removes one condition from the source of a function that makes a decision.
 """
 
 from functools import partial
 
 from etcdpy.clustering import conf_changes
 from etcdpy.consensus import membership
-from etcdpy.healing import join_rules, joiner, planner
+from etcdpy.healing import divergence, join_rules, joiner, mover, planner
+from etcdpy.healing.change_checksums import ChangeChecksums
 from etcdpy.healing.joiner import Joiner
 from etcdpy.healing.planner import Planner
+from etcdpy.healing.slow_disk_rule import SlowDiskRule
+from etcdpy.healing.value_exchange import ValueExchange
+from etcdpy.mvcc.engine.damage import CopyJudge
+from etcdpy.peers import dialer
+from etcdpy.store.kept_log import KeptLog
 from etcdpy.tree import members
 from tests.simulation.mutants.harness import rewriting
 
 #: The names of the mutants that the self-healing runs can reveal begin with these.
-SIMULATED = ("healing, planner", "healing, join rules", "healing, joiner")
+SIMULATED = ("healing, planner", "healing, join rules", "healing, joiner", "healing, mover")
 
 of_planner = partial(rewriting, SIMULATED[0], tests="healing/test_planner.py")
 of_rules = partial(rewriting, SIMULATED[1], tests="healing/test_join_rules.py")
 of_joiner = partial(rewriting, SIMULATED[2], tests="healing/test_joiner.py")
+of_mover = partial(rewriting, SIMULATED[3], tests="healing/test_mover.py")
+of_dialer = partial(rewriting, "healing, dialer", tests="peers/test_dialer.py")
+of_values = partial(rewriting, "healing, values", tests="healing/test_value_exchange.py")
+of_kept_log = partial(rewriting, "healing, kept log", tests="store/test_kept_log.py")
+of_checksums = partial(rewriting, "healing, checksums", tests="healing/test_change_checksums.py")
+of_divergence = partial(rewriting, "healing, divergence", tests="healing/test_divergence.py")
+of_slow_disk = partial(rewriting, "healing, slow disk", tests="healing/test_slow_disk_rule.py")
 
 of_planner(
     conf_changes.decided_on,
@@ -38,7 +51,7 @@ of_planner(
 )
 of_planner(
     Planner.find_obstacle,
-    change_below_level_6=("obstacle := find_level_obstacle(view)", 'obstacle := ""'),
+    change_below_the_feature_level=("obstacle := find_level_obstacle(view)", 'obstacle := ""'),
     change_before_the_leader_has_applied_the_last=("not view.is_current", "False"),
     change_before_the_voters_have_the_last=("< self._changed_index", "< 0"),
     change_waits_for_a_voter_that_is_down=("voter.id in view.connected and", ""),
@@ -76,6 +89,10 @@ of_rules(
         "True",
     ),
     any_joiner_confirms_a_request=("and found.request.store_id == request.store_id", ""),
+)
+of_rules(
+    join_rules.unless_conflicting,
+    conflicting_log_set_aside=("not (evidence and", "not (False and"),
 )
 of_rules(
     join_rules.is_confirmed,
@@ -159,4 +176,84 @@ of_joiner(
     dns_name_needs_one_member=("1 if is_listed else own.size", "1"),
     founders_with_different_lists=("one.candidates != candidates", "False"),
     every_founder_decides=("joiners[0].store_id == own.store_id", "True"),
+)
+
+of_mover(
+    mover.next_address,
+    move_undoes_an_operators_update=("recorded.flag not in ((), flag)", "True"),
+    changed_flag_ignored=("has_changed or", ""),
+    move_forgotten_before_it_is_made=("or recorded.moving_from == own.peer_urls", ""),
+    displaced_member_stays=("or own.is_displaced", ""),
+)
+of_mover(
+    members.move_member,
+    move_overwrites_an_earlier_update=("found.peer_urls != expected", "False"),
+    two_members_share_a_url=("other.id == member_id or kept == other.peer_urls", "True"),
+)
+of_dialer(
+    dialer.order_urls,
+    only_the_registered_urls_dialled=("(*registered, *hints)", "registered"),
+    hint_turns_tls_off=("all(map(_is_tls, registered))", "False"),
+    url_of_another_member_dialled=("if occupants.get(url, member_id) == member_id", ""),
+)
+
+of_values(
+    CopyJudge.accepts,
+    copy_not_verified=("remains.record.checksum_of(version) == remains.checksum", "True"),
+    two_equal_copies_prove_nothing=("or version in self._seen", ""),
+)
+of_values(ValueExchange._take_reply, any_reply_is_taken=("and query.accepts(version)", ""))
+of_values(ValueExchange._reply, other_revision_served=("or mod_revision(version) != revision", ""))
+of_values(ValueExchange._send_query, older_release_asked=("peer.level >= SELF_HEALING", "True"))
+of_values(ValueExchange._serve, lagging_peer_denies_a_value=("revision > store.revision or", ""))
+of_kept_log(KeptLog.__init__, short_log_counts_as_intact=("found.index > log.end.index", "False"))
+of_kept_log(
+    KeptLog.find_conflict,
+    starts_of_terms_not_compared=("self._starts.get(start.term, start) != start", "False"),
+    committed_entry_not_compared=("other in (None, own)", "True"),
+)
+of_kept_log(
+    KeptLog.join,
+    entries_after_the_snapshot_dropped=("not self._log.joins(meta.index, meta.term)", "True"),
+    vote_forgotten=("meta.term > term", "True"),
+)
+
+of_checksums(
+    ChangeChecksums.note,
+    log_not_summed=("crc32(data, self._log)", "0"),
+    window_with_a_gap_counts_as_whole=("index != self._index + 1", "False"),
+)
+of_checksums(
+    ChangeChecksums._sample,
+    changes_of_v2_not_summed=("| self._sum_events()", ""),
+    changes_of_v3_not_summed=("store.checksum << 32 |", ""),
+)
+of_divergence(divergence._compare, changes_not_compared=("len(split) > 1", "False"))
+of_divergence(
+    divergence.judge,
+    half_is_a_majority=("> len(voters)", ">= len(voters)"),
+    learners_form_a_majority=("group.intersection(voters)", "group"),
+    different_majorities_trusted=("frozenset.intersection(*majorities)", "majorities[0]"),
+    split_majority_trusted=("if is_split or", "if"),
+)
+of_divergence(
+    divergence.choose_response,
+    rebuild_although_the_logs_differ=("and finding.logs_agree", ""),
+    rebuild_without_a_majority=("and finding.suspects and", "and"),
+    rebuild_although_it_is_ruled_out=("and given.can_rebuild", ""),
+    rebuild_without_auto_repair=("if given.repairs_itself and", "if"),
+    alarm_without_consent=("or not (given.repairs_itself or given.is_from_hashes)", ""),
+    repair_during_an_alarm=("given.has_alarm or", ""),
+)
+
+of_slow_disk(
+    SlowDiskRule.decide,
+    transfer_without_delay=("now_s - self._slow_since_s < SLOW_FOR_S or", ""),
+    transfer_during_the_pause=("or now_s < self._paused_until_s", ""),
+    manual_transfer_causes_no_pause=("view.transfer_count != self._transfer_count", "False"),
+)
+of_slow_disk(
+    SlowDiskRule._find_faster,
+    fast_disk_counts_as_slow=("own_ns <= SLOW_NS or", ""),
+    one_fast_follower_is_enough=("majority(view.voter_count)", "1"),
 )
