@@ -1,6 +1,7 @@
 """What is done to a cluster that repairs itself, besides the usual faults."""
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from etcdpy.clustering import admission
@@ -30,7 +31,10 @@ def lose(world: HealingWorld, action: Action) -> None:
     """LOSE: a disk is wiped, damaged or rolled back, or its machine dies."""
     machine, kind = world.machine_at(action.a), action.c % 10
     member_id, is_whole = machine.member_id, world.can_spare(machine.member_id)
-    if not machine.is_on or (world.healing.is_guarded and not is_whole):
+    if not machine.is_on or world.is_healed:
+        return
+    if world.healing.is_guarded and not is_whole:  # it strikes as soon as the last repair ends
+        world.scheduler.after(ELECTION, partial(lose, world), action)
         return
     world.may_be_stuck |= not is_whole
     world.kill_count = 0

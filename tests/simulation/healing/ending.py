@@ -55,6 +55,11 @@ def _find_problem(world: HealingWorld) -> str:
                 return f"{machine.member_id} is behind, or has not updated its address"
         elif machine.is_on and not _needs_operator(world, machine, running):
             return f"machine {machine.slot} has no member"
+    return _find_due_change(world, leader, running)
+
+
+def _find_due_change(world: HealingWorld, leader: SimulatedMember, running: set[int]) -> str:
+    """Return what the leader has yet to do, or ""."""
     size, voters = cluster_size(leader.tree), {*leader.core.state.voters}
     learners = world.checks.managed_ids & {*leader.core.state.learners}
     if world.healing.join and not size:

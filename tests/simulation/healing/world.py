@@ -423,9 +423,12 @@ class _HealingAdmissions(Admissions):
         is_removed = machine and machine.member and claimant_id in machine.member.core.state.removed
         if not is_removed:
             super()._respond(what)
-        elif claimant and claimant.applicant is applicant:
-            if not world.network.is_blocked(claimant_id, own_id):
-                world.stop_later(claimant, delay, RemovedError("the member was removed"))
+        elif (
+            claimant
+            and claimant.applicant is applicant
+            and not world.network.is_blocked(claimant_id, own_id)
+        ):
+            world.stop_later(claimant, delay, RemovedError("the member was removed"))
 
     def _reject(self, machine: HealingMachine, applicant: Applicant) -> None:
         self._check_disputed({machine.member_id}, "rejected")
