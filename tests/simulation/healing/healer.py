@@ -96,7 +96,7 @@ class SimulatedHealer:
         world, machine, data_dir = self._world, self._machine, self.start.data_dir
         self._has_old_data = False
         world.checks.deletes(machine, member)
-        if world.is_kill_due(weight=2):
+        if world.is_kill_due(weight=3):
             count = machine.random.randrange(DELETING_OPERATIONS)
             machine.files.crash_at = machine.files.operation_count + count
         try:

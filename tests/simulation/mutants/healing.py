@@ -192,8 +192,8 @@ of_mover(
 )
 of_dialer(
     dialer.order_urls,
-    only_the_registered_urls_dialled=("(*registered, *hints)", "registered"),
-    hint_turns_tls_off=("all(map(_is_tls, registered))", "False"),
+    only_the_registered_urls_dialled=("for url in hints", "for url in ()"),
+    hint_turns_tls_off=("may_try(url, registered)", "True"),
     url_of_another_member_dialled=("if occupants.get(url, member_id) == member_id", ""),
 )
 
@@ -203,7 +203,9 @@ of_values(
     two_equal_copies_prove_nothing=("or version in self._seen", ""),
 )
 of_values(ValueExchange._take_reply, any_reply_is_taken=("and query.accepts(version)", ""))
-of_values(ValueExchange._reply, other_revision_served=("or mod_revision(version) != revision", ""))
+of_values(
+    ValueExchange._reply, other_revision_served=("mod_revision(version) != revision", "False")
+)
 of_values(ValueExchange._send_query, older_release_asked=("peer.level >= SELF_HEALING", "True"))
 of_values(ValueExchange._serve, lagging_peer_denies_a_value=("revision > store.revision or", ""))
 of_kept_log(KeptLog.__init__, short_log_counts_as_intact=("found.index > log.end.index", "False"))

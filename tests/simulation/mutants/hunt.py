@@ -92,6 +92,8 @@ class Catch:
 
 def hunt(defect: Mutant, seeds_max: int) -> Catch:
     """Let the tests of what has the defect, and up to `seeds_max` seeds, try to catch it."""
+    if defect.tests:
+        _check_passing(defect.tests)
     with sabotaged(defect):
         if defect.tests:
             return _hunt_decision(defect, seeds_max)
@@ -109,6 +111,12 @@ def _hunt_decision(defect: Mutant, seeds_max: int) -> Catch:
         if violation is not None:
             return Catch(defect.name, seed + 1, violation.invariant, "")
     return Catch(defect.name, 0, "", test)
+
+
+@cache
+def _check_passing(paths: tuple[str, ...]) -> None:
+    """A test that fails anyway would seem to catch every mutant."""
+    assert not (test := failing_test(paths)), f"{test} fails without a mutant"
 
 
 def failing_test(paths: Sequence[str]) -> str:
