@@ -102,6 +102,12 @@ def test_a_snapshot_spoils_only_its_own_window():
     assert whole.last.changes is not None
 
 
+def test_a_window_with_skipped_entries_has_only_the_totals():
+    whole, skipping = Copy().note().note().note(), Copy().note()
+    skipping.applied += 1
+    assert skipping.note().last == Sample(3, whole.last.state)
+
+
 def test_the_oldest_windows_are_forgotten():
     copy = Copy()
     for _ in range((WINDOWS_KEPT + 1) * WINDOW_ENTRIES):

@@ -62,6 +62,8 @@ def test_a_member_without_the_whole_window_takes_no_side_on_its_changes():
         ([mismatch("12", "34")], (1, 2, 3, 4), set()),
         ([mismatch("12", "3"), mismatch("13", "2")], VOTERS, set()),
         ([mismatch("12", "3"), mismatch("1", "2")], VOTERS, set()),
+        ([mismatch("12", "3")], (1, 2, 3, 4), set()),
+        ([mismatch("123", "4"), mismatch("345", "6")], (1, 2, 3, 4, 5), set()),
     ],
     ids=[
         "one follower",
@@ -75,6 +77,8 @@ def test_a_member_without_the_whole_window_takes_no_side_on_its_changes():
         "half",
         "two majorities",
         "the majority differs elsewhere",
+        "half while one is silent",
+        "two majorities that barely overlap",
     ],
 )
 def test_only_one_majority_of_voters_makes_suspects(mismatches, voters, suspects):
