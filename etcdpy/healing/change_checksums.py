@@ -13,7 +13,7 @@ from zlib_ng.zlib_ng import crc32
 from etcdpy.consensus.messages import EntryKind
 from etcdpy.healing.divergence import Sample
 from etcdpy.mvcc.machine import KVStateMachine
-from etcdpy.tree.paths import CLUSTER_ROOT
+from etcdpy.tree.paths import BACKUP_ROOT, CLUSTER_ROOT
 from etcdpy.tree.tree import Tree
 
 #: Changing it needs a new feature level. v2's history of 1,000 events holds a whole window, unless
@@ -25,6 +25,8 @@ WINDOWS_KEPT: Final = 256
 VALUE_BYTES_MAX: Final = 64 * 1024
 
 _NORMAL: Final = int(EntryKind.NORMAL)
+#: Founders and restores write these rows without the log, so equal states may spell them otherwise.
+_BOOKKEEPING: Final = (CLUSTER_ROOT, BACKUP_ROOT)
 
 
 class ChangeChecksums:
@@ -77,7 +79,7 @@ class ChangeChecksums:
         checksum = total = 0
         for _, node, previous, _, _ in list(self._tree.history)[-count:] if count else ():
             key, value, _, expiration_ns, _, _, _, created_index = node
-            if key.startswith(CLUSTER_ROOT):
+            if key.startswith(_BOOKKEEPING):
                 continue
             checksum = crc32((value or b"")[:VALUE_BYTES_MAX], crc32(key, checksum))
             total += created_index + (expiration_ns or 0)

@@ -14,6 +14,7 @@ from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import Store
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.history import EVENTS_MAX, History
+from etcdpy.tree.paths import BACKUP_LINEAGE
 from etcdpy.tree.tree import Tree
 
 
@@ -81,6 +82,10 @@ def test_the_spelling_of_the_membership_does_not_count():
         return Copy().note(urls, kind=1).set(urls, b"/0/members/1/raftAttributes").last
 
     assert found(b"a,b") == found(b"b,a")
+
+
+def test_the_lineage_that_a_restore_has_written_does_not_count():
+    assert Copy().set(b"a", BACKUP_LINEAGE).last == Copy().set(b"b", BACKUP_LINEAGE).last
 
 
 def test_a_snapshot_spoils_only_its_own_window():
