@@ -76,7 +76,7 @@ def remove(world: World, action: Action) -> None:
         target = lost[0]
     elif action.act is Act.REMOVE_LEADER and leader is not None:
         target = leader.id
-    _propose(world, asked, ConfChange(ConfChangeKind.REMOVE, target))
+    _propose(world, asked, change_to_remove(target))
 
 
 def update_member(world: World, action: Action) -> None:
