@@ -36,6 +36,9 @@ log = logging.getLogger("etcdpy.etcdserver")
 INTERVAL_S = 0.5
 #: A joiner counts as waiting for this long after its last request.
 JOINER_EXPIRY_S = 10.0
+#: How long a response waits for its change. A joiner whose request times out learns nothing, so
+#: this and `join_client.CONFIRM_TIMEOUT_S` must add up to less than `join_client.TIMEOUT_S`.
+COMMIT_WAIT_S = 1.0
 
 _KEPT = "%s may have writes that this cluster lacks; salvage or remove it by hand"
 
@@ -175,11 +178,16 @@ class Healer:
             evidence = self._parts.status.find_missing(*request.committed)
             return join_rules.unless_conflicting(outcome, evidence)
 
-        outcome, problem = decide(), "the leader is making another change"
+        def wait(reason: str) -> JoinResponse:
+            """The cluster ID keeps the joiner from founding a cluster if this one falls silent."""
+            cluster_id = self._parts.transport.identity.cluster_id
+            return JoinResponse(Verdict.WAIT, reason, is_final=True, cluster_id=cluster_id)
+
+        outcome, problem = decide(), "the leader is committing a membership change"
         if isinstance(outcome, Decision) and not self._is_changing:
             dialled = outcome
             if error := await self._confirm(request, peer_urls_of(dialled.change)):
-                return JoinResponse(Verdict.WAIT, error, is_final=True)
+                return wait(error)
             outcome = decide()  # the cluster may have changed meanwhile
             if (
                 isinstance(outcome, Decision)
@@ -187,11 +195,9 @@ class Healer:
                 and not self._is_changing
             ):
                 self._changing = spawn(self._commit(outcome), "automatic membership change")
-                await asyncio.wait([self._changing])
+                await asyncio.wait([self._changing], timeout=COMMIT_WAIT_S)
                 outcome, problem = decide(), self._problem or problem
-        if isinstance(outcome, Decision):
-            return JoinResponse(Verdict.WAIT, problem, is_final=True)
-        return outcome
+        return wait(problem) if isinstance(outcome, Decision) else outcome
 
     async def _confirm(self, request: JoinRequest, urls: Sequence[str]) -> str:
         """Dial the new member's URLs; return why the joiner is at none of them, or ""."""

@@ -30,7 +30,7 @@ from etcdpy.settings.config import Config
 #: A shorter token could be guessed from a recorded proof.
 TOKEN_BYTES_MIN = 16
 TOKEN_FILE_BYTES_MAX = 4096
-#: The leader responds only after its change is committed.
+#: The leader dials the joiner, and waits briefly for its change, before it responds.
 TIMEOUT_S = 5.0
 #: The leader's own request must time out first, so that the joiner learns why.
 CONFIRM_TIMEOUT_S = 3.0

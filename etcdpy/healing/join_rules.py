@@ -12,6 +12,7 @@ from typing import NamedTuple
 from etcdpy.base.strconv import UINT64_MAX
 from etcdpy.clustering.conf_changes import change_to_join, peer_urls_of
 from etcdpy.clustering.journal import Action
+from etcdpy.consensus.quorum import majority
 from etcdpy.healing.join_protocol import UNTRUSTED, JoinRequest, JoinResponse, Loss, Verdict
 from etcdpy.healing.planner import Decision, Planner, View, describe, find_level_obstacle
 from etcdpy.tree.members import Member
@@ -21,6 +22,10 @@ REPAIRS_MAX = 3
 REPAIRS_PERIOD_S = 24 * 3600
 #: The leader sends every entry to every member, so the number of standbys needs a limit.
 MEMBERS_MAX = 16
+
+_NO_QUORUM_REMEDY = (
+    "start the other members, or if a majority is lost, run 'etcdpy recover' on a survivor"
+)
 
 
 class Consent(NamedTuple):
@@ -126,12 +131,15 @@ def _find_obstacle(request: JoinRequest, view: View, planner: Planner) -> str:
     if obstacle := find_level_obstacle(view):
         return obstacle
     if not view.leader_id:
-        return (
-            "the cluster has no leader; start its other members, or if a majority of them is lost,"
-            " run 'etcdpy recover' on a survivor"
-        )
+        return f"the cluster has no leader; {_NO_QUORUM_REMEDY}"
     if view.leader_id != view.own_id:
         return f"the leader, member {view.leader_id:x}, has not responded"
+    # The change would stay in the log. If the old disk came back, it could commit its own removal
+    # and leave the cluster without a quorum.
+    connected_count = sum(voter.id in view.connected for voter in view.voters)
+    if connected_count < majority(len(view.voters)):
+        counts = f"{connected_count} of the {len(view.voters)}"
+        return f"only {counts} voters are connected; {_NO_QUORUM_REMEDY}"
     if request.loss is Loss.REMOVED and request.former_id not in view.removals:
         return f"the leader has not removed member {request.former_id:x}"
     return planner.find_obstacle(view)

@@ -96,6 +96,7 @@ def test_a_repeated_request_is_accepted_by_any_member_without_a_change() -> None
         (WIPED, LOST._replace(level=SELF_HEALING - 1), "automatic changes need level 7"),
         (WIPED, LOST._replace(leader_id=0), "the cluster has no leader"),
         (WIPED, LOST._replace(leader_id=2), "the leader, member 2, has not responded"),
+        (WIPED, view_of(*VOTERS, down=(2, 3)), "only 1 of the 3 voters are connected"),
         (WIPED, LOST._replace(is_current=False), "has not finished its previous change"),
         (WIPED, LOST._replace(match={1: COMMIT}), "member m2 (2) has not stored"),
         (WIPED._replace(loss=Loss.REMOVED, former_id=3), LOST, "has not removed member 3"),

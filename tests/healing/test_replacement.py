@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import signal
 from contextlib import suppress
 
 import pytest
@@ -10,11 +11,12 @@ from etcdpy import Client, Error
 from etcdpy.base.levels import DISK_SAFETY, V3_ENGINE
 from etcdpy.healing.join_rules import REPAIRS_MAX
 from tests.cluster.storage.damage import flip, read_files, records_of, segments_of
-from tests.harness.cluster import CAMPAIGN_AT_ONCE
+from tests.harness.cluster import CAMPAIGN_AT_ONCE, STEADY
 from tests.harness.healing import (
     DEADLINE_S,
     KEYS,
     NO_LINGER,
+    TIMERS,
     HealingCluster,
     check_replaced,
     damage_log,
@@ -128,23 +130,49 @@ def test_an_empty_member_waits_beside_a_lagging_one(cluster):
     check_replaced(cluster, b, [*KEYS, "/key/later"])
 
 
-def test_two_empty_members_found_no_cluster_when_the_survivor_falls_silent(cluster, tmp_path):
-    """They are a majority of the initial members, but they have seen that the cluster exists."""
-    a, b, survivor = cluster.start().members
-    a.kill()
-    a.data_dir.rename(tmp_path / "disk")
-    wipe(b)
-    for member in (a, b):
-        member.launch()
-        wait_for_reason(member, "the cluster has no leader")
-    survivor.kill()
-    for member in (a, b):
-        wait_for_reason(member, "has belonged to a cluster, none of whose members responds")
+def test_two_empty_members_found_no_cluster_when_the_survivor_falls_silent(tmp_path):
+    """They are a majority of the initial members, but they have seen that the cluster exists.
 
-    wipe(a)
-    (tmp_path / "disk").rename(a.data_dir)
-    cluster.restart([a, survivor])
-    check_replaced(cluster, b)
+    The survivor still leads when they ask. It must not log a replacement that it cannot commit.
+    """
+    with HealingCluster(tmp_path, 3, *STEADY) as cluster:
+        survivor, a, b = cluster.members
+        survivor.constants |= CAMPAIGN_AT_ONCE
+        make_leader(cluster.start(), survivor)
+        ids = survivor.id, a.id
+        a.kill()
+        a.data_dir.rename(tmp_path / "disk")
+        wipe(b)
+        for member in (a, b):
+            member.launch()
+            wait_for_reason(member, "run 'etcdpy recover' on a survivor")
+        survivor.kill()
+        for member in (a, b):
+            wait_for_reason(member, "has belonged to a cluster, none of whose members responds")
+
+        wipe(a)
+        (tmp_path / "disk").rename(a.data_dir)
+        for member in (a, survivor):
+            member.options += TIMERS  # for a quick election
+        cluster.restart([a, survivor])
+        check_replaced(cluster, b)
+        assert (survivor.id, a.id) == ids
+
+
+@pytest.mark.soak
+def test_a_joiner_learns_of_its_cluster_while_a_replacement_cannot_be_committed(tmp_path):
+    """Without a response, it would go on to bootstrap from its flags."""
+    with HealingCluster(tmp_path, 3, *STEADY) as cluster:
+        leader, frozen, member = cluster.members
+        leader.constants |= CAMPAIGN_AT_ONCE
+        make_leader(cluster.start(), leader)
+        wipe(member)
+        frozen.send_signal(signal.SIGSTOP)
+        member.launch()
+        wait_for_reason(member, "the member waits to join its cluster")
+        frozen.send_signal(signal.SIGCONT)
+        check_replaced(cluster, member)
+        assert "its member ID has run before" not in member.log_text()
 
 
 def test_the_first_node_of_kubeadm_is_replaced_each_time(tmp_path):
@@ -258,8 +286,7 @@ def test_a_member_that_is_restored_alone_waits(cluster, tmp_path):
 def test_repairs_wait_while_an_earlier_release_runs(tmp_path, commit, old_names):
     """m1 leads. The remedy works without restarting the member that waits."""
     level = DISK_SAFETY if commit == FORMAT_6 else V3_ENGINE
-    steady = "--election-timeout=5000"
-    with HealingCluster(tmp_path, 3, NOT_STRICT, steady) as cluster:
+    with HealingCluster(tmp_path, 3, NOT_STRICT, *STEADY) as cluster:
         leader, _, member = cluster.members
         for old in map(cluster.member, old_names.split("+")):
             old.sources, old.options, old.constants = unpack_release(commit), cluster.options, {}
