@@ -11,6 +11,7 @@ from unittest.mock import patch
 import pytest
 
 from etcdpy import Client, CompactedError
+from etcdpy.base.levels import DISK_SAFETY, LATEST, V3_ENGINE
 from etcdpy.offline import command
 from etcdpy.offline.recover.command import COMMAND
 from etcdpy.offline.restore.bump import BUMP_STEP
@@ -185,8 +186,11 @@ def test_lost_members_that_return_rejoin_and_keep_the_writes_that_only_they_have
         assert f"keys: {len(KEYS) + 1}\n" in run(b, "salvage", str(old_data), str(saved))[1]
 
 
-def test_one_of_two_voters_has_every_write_and_needs_no_repair_flags(tmp_path):
-    with Cluster(Kind.ETCDPY, tmp_path, 2, *TIMERS) as cluster:
+@pytest.mark.parametrize(
+    "level", [LATEST, *(pytest.param(n, marks=pytest.mark.soak) for n in (V3_ENGINE, DISK_SAFETY))]
+)
+def test_one_of_two_voters_has_every_write_and_needs_no_repair_flags(tmp_path, level):
+    with Cluster(Kind.ETCDPY, tmp_path, 2, *TIMERS, f"--max-feature-level={level}") as cluster:
         a, b = start(cluster)
         write_keys(a)
         b.kill()
@@ -201,6 +205,9 @@ def test_one_of_two_voters_has_every_write_and_needs_no_repair_flags(tmp_path):
         b.launch()
         assert b.wait_exit(DEADLINE_S) == 0
         assert "permanently removed" in b.log_text()
+        a.stop()
+        assert "shutting down" in a.log_text()
+        assert run(a, "verify", str(a.data_dir))[0] == 0
 
 
 @pytest.mark.soak
