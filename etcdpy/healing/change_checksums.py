@@ -74,16 +74,16 @@ class ChangeChecksums:
         return Sample(index, state, store.checksum << 32 | self._sum_events(), self._log)
 
     def _sum_events(self) -> int:
-        """Return the checksum of the open window's v2 events and the values that they replaced."""
+        """Return the checksum of the nodes that the open window's v2 events have written.
+
+        A replaced value does not count: a difference in it has just ended, and reading it would
+        double the cost (`python -m benchmarks --activity checks`).
+        """
         count = self._tree.index - self._tree_index
         checksum = total = 0
-        for _, node, previous, _, _ in list(self._tree.history)[-count:] if count else ():
-            key, value, _, expiration_ns, _, _, _, created_index = node
-            if key.startswith(_BOOKKEEPING):
-                continue
-            checksum = crc32((value or b"")[:VALUE_BYTES_MAX], crc32(key, checksum))
-            total += created_index + (expiration_ns or 0)
-            if previous is not None:
-                checksum = crc32((previous.value or b"")[:VALUE_BYTES_MAX], checksum)
-                total += previous.modified_index
+        for event in list(self._tree.history)[-count:] if count else ():
+            node = event.node
+            if not node.key.startswith(_BOOKKEEPING):
+                checksum = crc32(node.key + (node.value or b"")[:VALUE_BYTES_MAX], checksum)
+                total += node.expiration_ns or 0
         return int(crc32(b"%d" % total, checksum))

@@ -56,14 +56,22 @@ def test_equal_changes_have_equal_samples():
     [
         lambda: Copy().set(b"odd").put(),
         lambda: Copy().set().put(b"odd"),
-        lambda: Copy(b"odd").set().put(),
     ],
-    ids=["v2 value", "v3 value", "replaced v2 value"],
+    ids=["v2 value", "v3 value"],
 )
 def test_another_value_changes_only_the_checksum_of_the_changes(make):
     right, odd = Copy().set().put().last, make().last
     assert odd.changes != right.changes
     assert odd._replace(changes=right.changes) == right
+
+
+def test_an_old_v2_value_counts_only_if_a_write_keeps_it():
+    def refresh(copy: Copy) -> Sample:
+        copy.tree.set(Command(CommandKind.SET, 0, b"/1/key", is_refresh=True))
+        return copy.note().last
+
+    assert refresh(Copy(b"odd")) != refresh(Copy())
+    assert Copy(b"odd").set().last == Copy().set().last
 
 
 def test_the_totals_reveal_a_difference_without_a_whole_window():

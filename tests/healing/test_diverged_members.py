@@ -63,6 +63,11 @@ def swap(cluster, key):
     cluster.ask("PUT", path, also=(404, 412))
 
 
+def refresh(cluster, key):
+    """Write each member's own value again, which leaves the totals equal."""
+    cluster.ask("PUT", f"/v2/keys{key}?refresh=true&ttl=3600")
+
+
 def test_the_minority_is_only_reported_without_the_flag_and_rebuilt_with_it(tmp_path):
     with make_cluster(tmp_path, *FEW_ENTRIES) as cluster:
         for member in cluster.members:
@@ -112,7 +117,7 @@ def test_a_member_whose_log_differs_too_is_named_in_the_alarm_and_keeps_its_data
 
 
 @pytest.mark.soak
-def test_a_diverged_leader_rebuilds_itself_after_a_value_is_overwritten(tmp_path):
+def test_a_diverged_leader_rebuilds_itself_after_a_value_is_refreshed(tmp_path):
     with make_cluster(tmp_path, *FEW_ENTRIES) as cluster:
         c = cluster.start().members[2]
         diverge(cluster, c, "/a")
@@ -121,7 +126,7 @@ def test_a_diverged_leader_rebuilds_itself_after_a_value_is_overwritten(tmp_path
         while (leader := cluster.leader()) is not c:
             with Client(leader.client_url, timeout=DEADLINE_S) as client:
                 client.maintenance.move_leader(int(c.id, 16))
-        set_v2(c, "/a", "overwritten")
+        refresh(cluster, "/a")
         c.wait_for_log("fetched the snapshot", deadline_s=DEADLINE_S)
         assert f"rebuilding member {c.id}" in c.log_text()
         assert_equal_states(cluster)
@@ -165,8 +170,9 @@ def test_a_member_that_was_alone_is_compared_once_it_has_peers(tmp_path):
         for _ in range(WINDOW_ENTRIES):
             set_v2(first, "/b", "value")
         assert not is_logged(cluster, "divergence")
-        set_v2(first, "/a", "overwritten")  # the totals stay equal
+        refresh(cluster, "/a")
         wait_until(lambda: is_logged(cluster, "no majority agrees"), DEADLINE_S, "the report")
+        set_v2(first, "/a", "<right>")
         assert_equal_states(cluster)
 
 
