@@ -107,9 +107,7 @@ class Member:
         With an `archive`, the member takes part in continuous backup. The caller closes
         `audit_file` after `stop`.
         """
-        self._config = config
-        self._tls = tls
-        self._data_dir = start.data_dir
+        self._config, self._tls, self._data_dir = config, tls, start.data_dir
         self._reported = ReportedVersion(config.reported_version)
         self.member_id = start.member_id
         self.failed: asyncio.Future[FatalError] = running_loop().create_future()
@@ -119,7 +117,7 @@ class Member:
             client_connections_max, config.peer_connections_max
         )
         self._stats = ServerStats(config.name, start.member_id, self._clock.now_ns())
-        idle_time = idle_time or IdleTime()
+        idle_time, disk = idle_time or IdleTime(), disk or DiskStats()
         self.replica = Replica(
             config,
             start,
@@ -137,13 +135,11 @@ class Member:
         self._quota = Quota(
             start.tree, config.quota_keys, self._v2_bytes_max, is_default=config.quota_bytes < 0
         )
-        disk = disk or DiskStats()
         self._space = self._make_space_guard(disk)
         self._audit_log = None if audit_file is None else self._make_audit_log(audit_file)
         self.usage = Usage()
         self._limiter = usage_wiring.make_limiter(config)
         self.v2 = self._make_v2(start)
-        self.journal = self.replica.journal
         self.healer = self._make_healer(start)
         self.v2.monitor = self.monitor = self._make_telemetry(disk)
         self._versions = self._make_version_monitor()
@@ -192,7 +188,7 @@ class Member:
             replica.transport,
             self.cluster.reconfiguration,
             self._clock,
-            self.journal,
+            self.replica.journal,
             self.v2.propose,
             self.admitter.blank_founders,
         )
@@ -218,7 +214,7 @@ class Member:
             v2=self.v2,
             v3=self._v3,
             lessor=self.lessor,
-            journal=self.journal,
+            journal=self.replica.journal,
         )
         self._timers.repeat(FLUSH_INTERVAL_S, audit_log.tick)
 
@@ -322,7 +318,7 @@ class Member:
             repairs=self._data_dir.repairs,
             unreadable=self._data_dir.versions.unreadable,
             disk_space=self._space.disk,
-            journal=self.journal,
+            journal=self.replica.journal,
             healer=self.healer,
             clocks=self.cluster.clocks,
             quota=self._quota,
