@@ -128,8 +128,15 @@ def _find_obstacle(request: JoinRequest, view: View, planner: Planner) -> str:
     """Return why this member cannot make the joiner a learner now, or ""."""
     if request.level < view.level:
         return f"the cluster is at feature level {view.level}, above this member's {request.level}"
-    if obstacle := find_level_obstacle(view):
+    if obstacle := find_level_obstacle(view) or _find_quorum_obstacle(view):
         return obstacle
+    if request.loss is Loss.REMOVED and request.former_id not in view.removals:
+        return f"the leader has not removed member {request.former_id:x}"
+    return planner.find_obstacle(view)
+
+
+def _find_quorum_obstacle(view: View) -> str:
+    """Return why this member could not commit a change, or ""."""
     if not view.leader_id:
         return f"the cluster has no leader; {_NO_QUORUM_REMEDY}"
     if view.leader_id != view.own_id:
@@ -140,9 +147,7 @@ def _find_obstacle(request: JoinRequest, view: View, planner: Planner) -> str:
     if connected_count < majority(len(view.voters)):
         counts = f"{connected_count} of the {len(view.voters)}"
         return f"only {counts} voters are connected; {_NO_QUORUM_REMEDY}"
-    if request.loss is Loss.REMOVED and request.former_id not in view.removals:
-        return f"the leader has not removed member {request.former_id:x}"
-    return planner.find_obstacle(view)
+    return ""
 
 
 def _add(request: JoinRequest, view: View, consent: Consent) -> Decision | str:
