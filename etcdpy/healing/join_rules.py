@@ -208,6 +208,7 @@ def _learner(
 def _new_id(request: JoinRequest, view: View) -> int:
     """Return the joiner's member ID. It may have lost an earlier one before it learned of it."""
     member_id = int.from_bytes(request.store_id[:8], "big") or 1
-    while view.removals.get(member_id):
+    taken = {member.id for member in view.members}  # no member can be replaced by itself
+    while view.removals.get(member_id) or member_id in taken:
         member_id = member_id % UINT64_MAX + 1
     return member_id

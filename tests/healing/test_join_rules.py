@@ -221,3 +221,10 @@ def test_a_joiner_whose_log_conflicts_is_not_taken() -> None:
         assert evidence in reason_of(join_rules.unless_conflicting(taken, evidence))
     for other in (JoinResponse(Verdict.WAIT, "no leader"), JoinResponse(Verdict.REJECTED)):
         assert join_rules.unless_conflicting(other, evidence) == other
+
+
+def test_a_store_id_that_spells_a_members_id_does_not_get_that_id() -> None:
+    """A change that replaces a member by itself is malformed, so no member could apply it."""
+    request = WIPED._replace(store_id=(3).to_bytes(8, "big") + bytes(8))
+    change = respond(request, LOST).change
+    assert (change.replaces, change.member_id) == (3, 4)

@@ -48,6 +48,7 @@ OTHER_FLAGS = {
     *("config", "datastore-cafile", "datastore-certfile", "datastore-endpoint"),
     *("datastore-keyfile", "etcd-cafile", "etcd-certfile", "etcd-keyfile", "etcd-servers"),
     "etcd-servers-overrides",
+    "healing",  # of the simulator
     "ignore-preflight-errors",
     *("build", "for", "from-literal", "replicas", "rm", "wait"),  # kubectl and docker compose
     "compiled",

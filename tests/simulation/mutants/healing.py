@@ -141,7 +141,15 @@ of_rules(
     interrupted_repair_counts_again=("not old.is_learner or view.match.get(old.id, 0)", "True"),
     replacement_takes_the_requested_urls=("old.peer_urls", "request.peer_urls"),
 )
-of_rules(join_rules._new_id, removed_id_given_again=("view.removals.get(member_id)", "False"))
+of_rules(
+    join_rules._find_quorum_obstacle,
+    change_without_a_connected_quorum=("connected_count < majority(len(view.voters))", "False"),
+)
+of_rules(
+    join_rules._new_id,
+    removed_id_given_again=("view.removals.get(member_id)", "False"),
+    id_of_a_member_given_again=("or member_id in taken", ""),
+)
 of_rules(
     members.join_member,
     replacement_counts_as_an_operators_removal=("Removal.REPLACED", '""'),
