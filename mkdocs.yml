@@ -48,6 +48,7 @@ nav:
       - etcdctl.md
   - Python:
       - python.md
+      - python-coordination.md
       - python-testing.md
       - python-reference.md
   - Clusters:
