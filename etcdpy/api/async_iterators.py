@@ -3,7 +3,6 @@
 import weakref
 from collections.abc import Generator
 from contextlib import suppress
-from time import monotonic
 from typing import Any, Self
 
 from etcdpy.api.aio import AsyncCaller
@@ -17,6 +16,7 @@ from etcdpy.api.watch_state import (
     busy_error,
     poll_deadline_s,
 )
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.aio_streams import AsyncWatcher
 from etcdpy.client.streams import StreamError
 from etcdpy.exceptions import ClientClosedError, RequestError

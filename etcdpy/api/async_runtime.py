@@ -4,7 +4,6 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
-from time import monotonic
 from typing import Any, TypeVar
 
 from etcdpy.api.aio import AsyncCaller
@@ -13,6 +12,7 @@ from etcdpy.api.calls import Call
 from etcdpy.api.errors import error_of
 from etcdpy.api.runtime import ReopenableStream, Runtime, Signal, WatchStream, finite, settings_for
 from etcdpy.api.settings import Settings
+from etcdpy.base.real_clock import monotonic
 from etcdpy.base.tasks import spawn
 from etcdpy.client.aio_session import AsyncSession
 from etcdpy.client.aio_streams import AsyncWatcher

@@ -3,7 +3,6 @@
 import math
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from time import monotonic
 from typing import Any, TypeVar
 
 from etcdpy.api.arguments import to_timeout_s
@@ -20,6 +19,7 @@ from etcdpy.api.runtime import (
     settings_for,
 )
 from etcdpy.api.settings import Settings
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.blocking import BlockingStream
 from etcdpy.client.pool import ChannelPool
 from etcdpy.client.streams import Watcher

@@ -2,7 +2,6 @@
 
 import threading
 import weakref
-from time import monotonic
 from typing import Self
 
 from etcdpy.api.arguments import to_timeout_s
@@ -16,6 +15,7 @@ from etcdpy.api.watch_state import (
     busy_error,
     poll_deadline_s,
 )
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.streams import StreamError, Watcher
 from etcdpy.exceptions import ClientClosedError, RequestError
 

@@ -8,11 +8,11 @@ without an event loop. Deadlines are on the monotonic clock, and `math.inf` mean
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from time import monotonic
 from typing import Any, Protocol, TypeVar
 
 from etcdpy.api.calls import Call
 from etcdpy.api.settings import Settings, make_settings
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.balancer import Balancer
 from etcdpy.client.credentials import Credentials
 from etcdpy.exceptions import Error

@@ -7,10 +7,10 @@ raised, and nothing is logged. A call on an open connection creates no task, loc
 import asyncio
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
-from time import monotonic
 from typing import TypeVar
 
 from etcdpy.base.grpc_codes import Code
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.aio import AsyncChannel
 from etcdpy.client.balancer import CONNECT_TIMEOUT_S, Backoff, Balancer, earliest
 from etcdpy.client.credentials import LOGIN_PATH, Credentials

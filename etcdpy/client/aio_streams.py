@@ -5,8 +5,8 @@ of the same loop may close the watcher. Cancelling a poll loses no response.
 """
 
 import asyncio
-from time import monotonic
 
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.aio_session import AsyncSession
 from etcdpy.client.options import CANCELED, CLOSED
 from etcdpy.client.retry import REQUIRE_LEADER

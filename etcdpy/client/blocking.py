@@ -4,17 +4,17 @@ Nothing runs in the background. Sockets are read and pings are sent while the ca
 of these methods. A failure is returned as a status, never raised.
 """
 
-import select
 from collections.abc import Sequence
-from time import monotonic
 from typing import Final
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.base.lazy import ssl
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.balancer import HEALTH_PATH, Balancer, DialSchedule, earliest
 from etcdpy.client.cancellation import Cancellation, milliseconds
 from etcdpy.client.credentials import LOGIN_PATH, Credentials
 from etcdpy.client.options import CANCELED, ChannelOptions
+from etcdpy.client.polling import POLLIN, new_poller
 from etcdpy.client.retry import CallRetry, is_alive
 from etcdpy.client.sockets import SocketConnection
 from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, ClientCall, Status
@@ -184,7 +184,7 @@ class BlockingChannel:
 
     def _poll(self, others: Sequence[int], timeout_s: float | None) -> dict[int, int]:
         """Send, wait and receive once; return the events of the descriptors that were ready."""
-        poller, has_closed = select.poll(), False
+        poller, has_closed = new_poller(), False
         for conn in self._conns:
             if conn.failure is not None:
                 has_closed = True
@@ -197,10 +197,10 @@ class BlockingChannel:
         if has_closed:
             self._forget_closed()
         for number in others:
-            poller.register(number, select.POLLIN)
+            poller.register(number, POLLIN)
         cancellation = self.cancellation
         if cancellation is not None and timeout_s != 0:
-            poller.register(cancellation.fileno(), select.POLLIN)
+            poller.register(cancellation.fileno(), POLLIN)
         ready = dict(poller.poll(milliseconds(timeout_s)))
         if ready and cancellation is not None and cancellation.fileno() in ready:
             cancellation.drain()

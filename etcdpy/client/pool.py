@@ -11,12 +11,12 @@ from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
 from queue import Empty, SimpleQueue
-from time import monotonic
 from typing import Final, Self
 from weakref import WeakSet
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.base.lazy import ssl
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.balancer import Balancer, earliest
 from etcdpy.client.blocking import BlockingChannel
 from etcdpy.client.cancellation import SharedWakeup

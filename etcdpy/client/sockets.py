@@ -7,18 +7,18 @@ with a server whose certificate has to be verified by Go's rules blocks (see `tl
 
 import errno
 import os
-import select
 import socket
-from time import monotonic
 from typing import Final, cast
 
 from etcdpy.base.grpc_codes import Code
 from etcdpy.base.lazy import ssl
 from etcdpy.base.lookups import Address, Lookup, LookupTimeoutError, address_of, start_lookup
 from etcdpy.base.os_errors import reason_of
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.balancer import CONNECT_TIMEOUT_S
 from etcdpy.client.cancellation import WakeupPipe
 from etcdpy.client.options import ChannelOptions
+from etcdpy.client.polling import POLLIN, POLLOUT, new_poller
 from etcdpy.http.grpc.client_connection import ClientConnection, Status
 from etcdpy.http.grpc.endpoints import (
     Endpoint,
@@ -49,7 +49,7 @@ class SocketConnection:
         )
         self.failure: Status | None = None
         self._dial_error: OSError | None = None
-        self.events = select.POLLOUT
+        self.events = POLLOUT
         self._endpoint = endpoint
         self._tls = tls
         self._options = options
@@ -62,7 +62,7 @@ class SocketConnection:
         self._deadline_s = 0.0  # the deadline for the current step of the dial
         self._keepalive: Keepalive | None = None
         self._unsent = bytearray()
-        self._poller = select.poll()  # for input on the open socket
+        self._poller = new_poller()  # for input on the open socket
 
     @property
     def due_s(self) -> float | None:
@@ -104,7 +104,7 @@ class SocketConnection:
             self._fail_dial(error)
             return
         # The dial timeout is too short for a resolver that has to try its second name server.
-        self._deadline_s, self.events = now_s + CONNECT_TIMEOUT_S, select.POLLIN
+        self._deadline_s, self.events = now_s + CONNECT_TIMEOUT_S, POLLIN
         self._lookup = (lookup, pipe)
         lookup.notify(pipe.write)
 
@@ -137,7 +137,7 @@ class SocketConnection:
             if not self._would_block(error):
                 # the next read reports the error, after any data from the server
                 self._unsent.clear()
-        self.events = select.POLLIN | (select.POLLOUT if self._unsent else 0)
+        self.events = POLLIN | (POLLOUT if self._unsent else 0)
 
     def is_quiet(self, now_s: float) -> bool:
         """Return whether a call can start, with nothing to read first and no ping due."""
@@ -183,7 +183,7 @@ class SocketConnection:
     def _start_dial(self, now_s: float) -> None:
         self._drop_socket()
         family, address = self._addresses[0]
-        self._deadline_s, self.events = now_s + self._options.dial_timeout_s, select.POLLOUT
+        self._deadline_s, self.events = now_s + self._options.dial_timeout_s, POLLOUT
         try:
             self._socket = socket.socket(family)
             self._socket.setblocking(False)
@@ -211,7 +211,7 @@ class SocketConnection:
             self._dial_next(error, now_s)
             return
         if self._is_open:
-            self._poller.register(self.fileno(), select.POLLIN)
+            self._poller.register(self.fileno(), POLLIN)
             self._deadline_s = now_s + CONNECT_TIMEOUT_S
             if self._options.keepalive is not None:
                 self._keepalive = Keepalive(self._options.keepalive, now_s)
@@ -241,7 +241,7 @@ class SocketConnection:
             secured.do_handshake()
         except (ssl.SSLWantReadError, ssl.SSLWantWriteError) as error:
             is_reading = isinstance(error, ssl.SSLWantReadError)
-            self.events = select.POLLIN if is_reading else select.POLLOUT
+            self.events = POLLIN if is_reading else POLLOUT
             return False
         check_protocol(secured.selected_alpn_protocol())
         return True

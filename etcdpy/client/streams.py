@@ -4,10 +4,10 @@ Both require a leader, so that a member which is cut off from its cluster ends t
 """
 
 from collections.abc import Sequence
-from time import monotonic
 from typing import Final
 
 from etcdpy.base.grpc_codes import Code
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.balancer import RESPONSE_TIMEOUT_S, earliest
 from etcdpy.client.blocking import BlockingChannel, BlockingStream
 from etcdpy.client.leases import LeaseTimer

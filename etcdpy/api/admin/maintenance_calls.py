@@ -1,13 +1,13 @@
 """The requests of the Maintenance service, apart from snapshots."""
 
 from dataclasses import dataclass
-from time import monotonic
 from typing import Final
 
 from etcdpy.api.admin.member_calls import Member, to_member_id
 from etcdpy.api.arguments import to_positive
 from etcdpy.api.calls import Call
 from etcdpy.api.runtime import Runtime, run_at
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.balancer import RESPONSE_TIMEOUT_S
 from etcdpy.exceptions import DeadlineExceededError, RequestError, UnavailableError
 from etcdpy.pb.messages import maintenance

@@ -10,13 +10,13 @@ import tempfile
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from time import monotonic
 from typing import Final
 
 from etcdpy.api.runtime import ReopenableStream, Runtime
 from etcdpy.base.api_warnings import V2_IS_OMITTED
 from etcdpy.base.directories import sync_directory
 from etcdpy.base.durability import fsync
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.retry import StreamRetry
 from etcdpy.exceptions import RequestError
 from etcdpy.pb.messages.maintenance import SnapshotResponse

@@ -11,7 +11,6 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
 from threading import RLock
-from time import monotonic
 from typing import Any, NamedTuple, Self
 
 from etcdpy.api import kv, txn
@@ -21,6 +20,7 @@ from etcdpy.api.coordination.keeper import Keeper, check_callback
 from etcdpy.api.coordination.lease_state import LeaseState, to_ttl
 from etcdpy.api.coordination.observer import next_events
 from etcdpy.api.runtime import Latch, left_until, wait_for_any
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client import contention
 from etcdpy.client.contention import Ticket, Turn
 from etcdpy.exceptions import (

@@ -12,7 +12,6 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from threading import RLock
-from time import monotonic
 from typing import Final
 from weakref import WeakSet
 
@@ -22,6 +21,7 @@ from etcdpy.api.coordination.lease_state import LeaseInfo, LeaseState, lease_clo
 from etcdpy.api.coordination.renewals import Renewals
 from etcdpy.api.errors import closed_error
 from etcdpy.api.runtime import Latch, Runtime, left_until, wait_for_any
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.leases import LeaseTimer
 from etcdpy.exceptions import (
     DeadlineExceededError,

@@ -4,12 +4,12 @@ import math
 import os
 from dataclasses import dataclass
 from threading import RLock
-from time import monotonic
 from typing import Final
 
 from etcdpy.api.arguments import to_seconds
 from etcdpy.api.calls import Call
 from etcdpy.api.runtime import Latch
+from etcdpy.base.real_clock import monotonic
 from etcdpy.base.steady_clock import steady_ns
 from etcdpy.client.leases import LeaseTimer
 from etcdpy.pb import tags

@@ -4,7 +4,6 @@ import math
 from collections import deque
 from collections.abc import Sequence
 from itertools import groupby
-from time import monotonic
 
 from etcdpy.api.arguments import to_seconds
 from etcdpy.api.calls import Call
@@ -14,6 +13,7 @@ from etcdpy.api.kv import RANGE_PATH
 from etcdpy.api.results import KeyValue
 from etcdpy.api.runtime import WatchStream
 from etcdpy.base.grpc_codes import Code
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client import contention
 from etcdpy.client.streams import StreamError
 from etcdpy.exceptions import CompactedError, DeadlineExceededError

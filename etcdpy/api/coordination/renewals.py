@@ -2,7 +2,6 @@
 
 import logging
 from collections.abc import Sequence
-from time import monotonic
 from typing import Final
 
 from etcdpy.api.coordination.lease_state import (
@@ -13,6 +12,7 @@ from etcdpy.api.coordination.lease_state import (
 )
 from etcdpy.api.runtime import Runtime
 from etcdpy.base.grpc_codes import Code
+from etcdpy.base.real_clock import monotonic
 from etcdpy.client.retry import REQUIRE_LEADER, StreamRetry, is_transient
 from etcdpy.http.grpc.client_connection import TIMED_OUT
 from etcdpy.pb.messages.lease import LeaseKeepAliveResponse

@@ -9,12 +9,12 @@ import asyncio
 import math
 import ssl
 from collections.abc import Callable, Sequence
-from time import monotonic
 from typing import Final, cast
 
 from etcdpy.base.dialing import dial
 from etcdpy.base.grpc_codes import Code
 from etcdpy.base.loops import running_loop
+from etcdpy.base.real_clock import monotonic
 from etcdpy.http.grpc.client_connection import (
     MESSAGE_BYTES_MAX,
     TIMED_OUT,
