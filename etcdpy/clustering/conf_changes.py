@@ -150,15 +150,19 @@ def apply_silently(tree: Tree, change: ConfChange) -> MembershipFailure | None:
         member = Member(change.member_id, urls, name, client_urls, True, True, repairs)
         return members.join_member(tree, member, store_id, change.replaces, now_ns)
     if change.kind == ConfChangeKind.UPDATE:
-        urls, others = peer_urls_of(change), _fields(change)[2]
-        if others:
-            return members.move_member(tree, change.member_id, urls, others[0], now_ns)
-        return members.update_member_urls(tree, change.member_id, urls, now_ns)
+        return _apply_update(tree, change, now_ns)
     is_learner = change.kind == ConfChangeKind.ADD_LEARNER
     member = Member(change.member_id, peer_urls_of(change), is_learner=is_learner)
     if not is_learner and _is_learner(tree, change.member_id):
         return members.promote_member(tree, change.member_id, now_ns)
     return members.add_member(tree, member, now_ns)
+
+
+def _apply_update(tree: Tree, change: ConfChange, now_ns: int) -> MembershipFailure | None:
+    urls, others = peer_urls_of(change), _fields(change)[2]
+    if others:
+        return members.move_member(tree, change.member_id, urls, others[0], now_ns)
+    return members.update_member_urls(tree, change.member_id, urls, now_ns)
 
 
 def _is_outdated(tree: Tree, change: ConfChange) -> bool:

@@ -140,7 +140,8 @@ def test_a_standby_takes_over_after_five_minutes() -> None:
     decision = plan_after(300, FAILING_OVER)
     assert summary(decision) == (Action.EVICT, 3)
     assert decision.detail == (
-        "evicted member m3 (3): it has been silent for 300 s, and standby member m4 (4) can take over"
+        "evicted member m3 (3): it has been silent for 300 s,"
+        " and standby member m4 (4) can take over"
     )
 
 
