@@ -397,6 +397,7 @@ EXEMPT: Mapping[str, Table] = {
         "healing.value_exchange": "SERVED_MAX",
         "healing.waiting_server": "CONNECTIONS_MAX",
         "settings.flags.healing": "CLUSTER_SIZE_MAX",
+        "testing.cluster": "_REPAIRABLE_SIZE_MIN",
     },
     "It is free disk space or a quota, which the tests of full disks and of quotas reach.": {
         "persistence.disk_space": "RESERVE_BYTES_MIN TOMBSTONE_BYTES TRICKLE_BYTES EXHAUSTED_BYTES"
