@@ -41,6 +41,7 @@ __all__ = [
     "AsyncLock",
     "AsyncMaintenance",
     "AsyncMembers",
+    "AsyncView",
     "AsyncWatch",
     "Auth",
     "AuthStatus",
@@ -91,6 +92,8 @@ __all__ = [
     "TxnResult",
     "UnavailableError",
     "User",
+    "View",
+    "ViewSnapshot",
     "Watch",
     "__version__",
 ]
@@ -106,6 +109,7 @@ _MODULES: dict[str, str] = {
     "AsyncLock": "etcdpy.api.coordination.locks",
     "AsyncMaintenance": "etcdpy.api.admin.maintenance",
     "AsyncMembers": "etcdpy.api.admin.members",
+    "AsyncView": "etcdpy.api.views",
     "AsyncWatch": "etcdpy.api.async_iterators",
     "Auth": "etcdpy.api.admin.auth",
     "AuthStatus": "etcdpy.api.admin.auth_calls",
@@ -140,6 +144,8 @@ _MODULES: dict[str, str] = {
     "Txn": "etcdpy.api.txn",
     "TxnResult": "etcdpy.api.results",
     "User": "etcdpy.api.admin.auth_calls",
+    "View": "etcdpy.api.views",
+    "ViewSnapshot": "etcdpy.api.view_state",
     "Watch": "etcdpy.api.iterators",
 }
 
@@ -169,6 +175,8 @@ if TYPE_CHECKING:
         TxnResult,
     )
     from etcdpy.api.txn import Compare, Delete, Get, Key, KeyField, Operation, Put, Txn
+    from etcdpy.api.view_state import ViewSnapshot
+    from etcdpy.api.views import AsyncView, View
     from etcdpy.embed.cluster import Cluster
     from etcdpy.embed.server import Server
 else:  # hidden from type checkers, which would otherwise accept any misspelled name

@@ -36,6 +36,7 @@ SECTIONS = {
     "Servers": ("embed.server", "embed."),
     "Clients": ("api.client", "api.async_client"),
     "Results and watches": ("api.results", "api.iterators", "api.async_iterators"),
+    "Views": ("api.views", "api.view_state"),
     "Transactions": ("api.txn",),
     "Leases, locks and elections": ("api.coordination.lease", "api.coordination.lock", "api.coo"),
     "Administration": ("api.admin.",),

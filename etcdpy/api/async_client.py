@@ -19,12 +19,15 @@ from etcdpy.api.coordination.elections import AsyncElection
 from etcdpy.api.coordination.keeper import Keeper
 from etcdpy.api.coordination.leases import AsyncLease, LeaseSpec
 from etcdpy.api.coordination.locks import AsyncLock
+from etcdpy.api.results import Event
 from etcdpy.api.settings import (
     DEFAULT_ENDPOINT,
     explains_foreign_arguments,
     make_settings,
     make_tls,
 )
+from etcdpy.api.view_updater import ViewUpdater
+from etcdpy.api.views import AsyncView
 from etcdpy.api.watch_state import WatchState
 from etcdpy.base.lazy import ssl
 
@@ -142,6 +145,21 @@ class AsyncClient(AsyncKvMethods):
         """Like `watch`, for the keys with start <= key < end. An end of None is unlimited."""
         state = WatchState(to_range(start, end), start_revision, prev_kv, self.endpoints)
         return AsyncWatch(self._caller, state, timeout)
+
+    def view(
+        self,
+        prefix: str | bytes,
+        *,
+        on_change: Callable[[AsyncView, tuple[Event, ...]], object] | None = None,
+        timeout: float | None = None,
+    ) -> AsyncView:
+        """Return a mapping of the keys with a prefix, which updates itself in the background.
+
+        `on_change(view, events)` is called in the view's task: first with a PUT event for each
+        existing key, then once per revision, and after an outage once with the net changes. The
+        view does not change during a call. `timeout` limits the start and each page that is read.
+        """
+        return AsyncView(ViewUpdater(self._keeper, to_prefix_range(prefix), timeout), on_change)
 
     def lease(
         self,

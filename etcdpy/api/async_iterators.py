@@ -84,6 +84,7 @@ class AsyncWatch:
         self._state = state
         self._is_waiting = False
         self._watcher = AsyncWatcher(caller.session)
+        self._watcher.listen(state.log)
         self._watcher.add(state.options, state.start_revision)
         # A watch that is dropped without `close`, as after `break`, must not keep its stream.
         weakref.finalize(self, _close_soon, caller, self._watcher)
@@ -98,6 +99,16 @@ class AsyncWatch:
         if not (self._state.is_created or self._state.start_revision):
             raise RuntimeError("the revision is not known yet; await or enter the watch first")
         return self._state.revision
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether the watch is receiving changes, rather than reconnecting or ended.
+
+        It is updated while the watch is iterated or polled. A member that hangs is noticed within
+        15 seconds, and one without a leader within a few election timeouts.
+        """
+        has_ended = self._state.is_closed or self._state.error or self._caller.is_closed
+        return self._watcher.is_connected and not has_ended
 
     async def poll(self, timeout: float | None = None) -> Event | None:
         """Return the next event, or None if there is none within `timeout` seconds.

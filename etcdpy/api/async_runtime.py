@@ -12,10 +12,12 @@ from etcdpy.api.calls import Call
 from etcdpy.api.errors import error_of
 from etcdpy.api.runtime import ReopenableStream, Runtime, Signal, WatchStream, finite, settings_for
 from etcdpy.api.settings import Settings
+from etcdpy.api.watch_state import ConnectionLog
 from etcdpy.base.real_clock import monotonic
 from etcdpy.base.tasks import spawn
 from etcdpy.client.aio_session import AsyncSession
 from etcdpy.client.aio_streams import AsyncWatcher
+from etcdpy.client.watches import ConnectionListener
 from etcdpy.exceptions import Error
 from etcdpy.http.grpc.client import Stream
 from etcdpy.http.grpc.client_connection import TIMED_OUT, ClientCall, Status
@@ -154,6 +156,14 @@ class _ReopenableStream:
 class _WatchStream:
     def __init__(self, session: AsyncSession) -> None:
         self._watcher = AsyncWatcher(session)
+        self.listen(ConnectionLog("the watch of a lock or election"))
+
+    @property
+    def cause(self) -> str:
+        return self._watcher.cause
+
+    def listen(self, listener: ConnectionListener) -> None:
+        self._watcher.listen(listener)
 
     def add(self, options: bytes, start_revision: int) -> None:
         self._watcher.add(options, start_revision)

@@ -19,10 +19,12 @@ from etcdpy.api.runtime import (
     settings_for,
 )
 from etcdpy.api.settings import Settings
+from etcdpy.api.watch_state import ConnectionLog
 from etcdpy.base.real_clock import monotonic
 from etcdpy.client.blocking import BlockingStream
 from etcdpy.client.pool import ChannelPool
 from etcdpy.client.streams import Watcher
+from etcdpy.client.watches import ConnectionListener
 from etcdpy.exceptions import Error
 from etcdpy.http.grpc.client_connection import TIMED_OUT, ClientCall, Status
 from etcdpy.http.http2.hpack import Field
@@ -156,6 +158,14 @@ class _WatchStream:
     def __init__(self, pool: ChannelPool) -> None:
         self._channel = pool.dedicate()
         self._watcher = Watcher(self._channel)
+        self.listen(ConnectionLog("the watch of a lock or election"))
+
+    @property
+    def cause(self) -> str:
+        return self._watcher.cause
+
+    def listen(self, listener: ConnectionListener) -> None:
+        self._watcher.listen(listener)
 
     def add(self, options: bytes, start_revision: int) -> None:
         with self._channel:

@@ -20,6 +20,7 @@ from etcdpy.api.coordination.leases import Lease, LeaseSpec
 from etcdpy.api.coordination.locks import Lock
 from etcdpy.api.iterators import Watch
 from etcdpy.api.kv_methods import KvMethods
+from etcdpy.api.results import Event
 from etcdpy.api.runtime import finish
 from etcdpy.api.settings import (
     DEFAULT_ENDPOINT,
@@ -27,6 +28,8 @@ from etcdpy.api.settings import (
     make_settings,
     make_tls,
 )
+from etcdpy.api.view_updater import ViewUpdater
+from etcdpy.api.views import View
 from etcdpy.api.watch_state import WatchState
 from etcdpy.base.lazy import ssl
 
@@ -150,6 +153,21 @@ class Client(KvMethods):
         """Like `watch`, for the keys with start <= key < end. An end of None is unlimited."""
         state = WatchState(to_range(start, end), start_revision, prev_kv, self.endpoints)
         return Watch(self._caller, state, timeout)
+
+    def view(
+        self,
+        prefix: str | bytes,
+        *,
+        on_change: Callable[[View, tuple[Event, ...]], object] | None = None,
+        timeout: float | None = None,
+    ) -> View:
+        """Return a mapping of the keys with a prefix, which updates itself in the background.
+
+        `on_change(view, events)` is called in the view's thread: first with a PUT event for each
+        existing key, then once per revision, and after an outage once with the net changes. The
+        view does not change during a call. `timeout` limits the start and each page that is read.
+        """
+        return View(ViewUpdater(self._keeper, to_prefix_range(prefix), timeout), on_change)
 
     def lease(
         self,

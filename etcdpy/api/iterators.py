@@ -87,6 +87,7 @@ class Watch:
         # A watch that is dropped without `close`, as after `break`, must not keep its connection.
         self._release = weakref.finalize(self, self._channel.retire)
         self._watcher = Watcher(self._channel)
+        self._watcher.listen(state.log)
         self._watcher.add(state.options, state.start_revision)
         try:
             if not self._receive(poll_deadline_s(timeout_s, monotonic())):
@@ -104,6 +105,16 @@ class Watch:
         this one has returned a part of a transaction.
         """
         return self._state.revision
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether the watch is receiving changes, rather than reconnecting or ended.
+
+        It is updated while the watch is iterated or polled. A member that hangs is noticed within
+        15 seconds, and one without a leader within a few election timeouts.
+        """
+        has_ended = self._state.is_closed or self._state.error or self._caller.is_closed
+        return self._watcher.is_connected and not has_ended
 
     def poll(self, timeout: float | None = None) -> Event | None:
         """Return the next event, or None if there is none within `timeout` seconds.

@@ -15,6 +15,7 @@ from etcdpy.api.settings import Settings, make_settings
 from etcdpy.base.real_clock import monotonic
 from etcdpy.client.balancer import Balancer
 from etcdpy.client.credentials import Credentials
+from etcdpy.client.watches import ConnectionListener
 from etcdpy.exceptions import Error
 from etcdpy.http.grpc.client_connection import Status
 from etcdpy.http.http2.hpack import Field
@@ -63,6 +64,13 @@ class ReopenableStream(Protocol):
 
 class WatchStream(Protocol):
     """Watches on one stream, which resume after a lost connection."""
+
+    @property
+    def cause(self) -> str:
+        """Why the last dial has failed, or else why the last stream has ended."""
+
+    def listen(self, listener: ConnectionListener) -> None:
+        """Report each loss and recovery of the connection here, instead of logging it."""
 
     def add(self, options: bytes, start_revision: int) -> None:
         """Add an encoded WatchCreateRequest that has no start revision or ID."""

@@ -4,6 +4,7 @@ The client core resumes the stream. A response is read from it only when all ear
 been taken, so HTTP/2 flow control holds back the server when the caller is slow.
 """
 
+import logging
 import math
 from collections import deque
 from collections.abc import Sequence
@@ -15,6 +16,7 @@ from etcdpy.api.arguments import to_positive, to_seconds
 from etcdpy.api.calls import Call
 from etcdpy.api.errors import compacted_error, error_of, rollback_error, status_of_reason
 from etcdpy.api.results import Event, decode_event, revision_of
+from etcdpy.base.real_clock import monotonic
 from etcdpy.exceptions import (
     ClientClosedError,
     DeadlineExceededError,
@@ -28,12 +30,37 @@ from etcdpy.pb import field_numbers as numbers
 from etcdpy.pb.fields import read_fields
 from etcdpy.pb.messages.watch import WatchCreateRequest
 
+log = logging.getLogger("etcdpy.client")
+
 #: Each watch has a stream of its own, so that a slow consumer does not delay the others.
 WATCH_ID: Final = 1
 #: The limit of one attempt at the rollback check, by which `poll` may exceed its timeout.
 CHECK_TIMEOUT_S: Final = 1.0
 #: After this many attempts the watch continues unchecked, so that slow reads cannot stall it.
 _CHECKS_MAX: Final = 10
+
+
+class ConnectionLog:
+    """A `ConnectionListener` that logs the start of an outage, each new cause, and its end."""
+
+    def __init__(self, subject: str) -> None:
+        self._subject = subject
+        self._cause: str | None = None  # None while connected
+        self._lost_s = 0.0
+
+    def __call__(self, is_connected: bool, cause: str) -> None:
+        """Log a change of the connection."""
+        if is_connected and self._cause is not None:
+            self._cause = None
+            # A warning too, so that a log which shows the outage also shows its end.
+            log.warning(
+                "%s has reconnected after %.1f s", self._subject, monotonic() - self._lost_s
+            )
+        elif not is_connected and cause != self._cause:
+            if self._cause is None:
+                self._lost_s = monotonic()
+            self._cause = cause
+            log.warning("%s is disconnected: %s", self._subject, cause)
 
 
 class WatchState:
@@ -50,6 +77,7 @@ class WatchState:
         self.options = WatchCreateRequest(
             key=key, range_end=end, prev_kv=bool(prev_kv), progress_notify=True
         ).encode()
+        self.log = ConnectionLog(f"the watch of {kv.describe(span)}")
         self.events = deque[Event]()
         self.is_created = False
         self.is_closed = False  # by the user

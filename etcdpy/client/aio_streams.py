@@ -11,7 +11,7 @@ from etcdpy.client.aio_session import AsyncSession
 from etcdpy.client.options import CANCELED, CLOSED
 from etcdpy.client.retry import REQUIRE_LEADER
 from etcdpy.client.streams import StreamError
-from etcdpy.client.watches import WATCH_PATH, Watches
+from etcdpy.client.watches import WATCH_PATH, ConnectionListener, Watches
 from etcdpy.http.grpc.client import Stream
 from etcdpy.http.grpc.client_connection import Status
 
@@ -32,6 +32,15 @@ class AsyncWatcher:
     def cause(self) -> str:
         """Why the last dial has failed, or else why the last stream has ended."""
         return self._session.cause or self._watches.cause
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether a server has confirmed the watches, and no poll has found the stream lost."""
+        return self._watches.is_connected
+
+    def listen(self, listener: ConnectionListener) -> None:
+        """Report each change of `is_connected`, from within the poll that finds it."""
+        self._watches.listener = listener
 
     def close(self) -> None:
         """Cancel the stream; the current wait and all later ones raise `StreamError`."""

@@ -13,7 +13,7 @@ from etcdpy.client.blocking import BlockingChannel, BlockingStream
 from etcdpy.client.leases import LeaseTimer
 from etcdpy.client.responses import MessageFields
 from etcdpy.client.retry import REQUIRE_LEADER, StreamRetry, is_transient
-from etcdpy.client.watches import PROGRESS_REQUEST, WATCH_PATH, Watches
+from etcdpy.client.watches import PROGRESS_REQUEST, WATCH_PATH, ConnectionListener, Watches
 from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
 from etcdpy.pb import field_numbers, tags
 from etcdpy.pb.wire import number_field
@@ -49,6 +49,15 @@ class Watcher:
     def cause(self) -> str:
         """Why the last dial has failed, or else why the last stream has ended."""
         return self._channel.cause or self._watches.cause
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether a server has confirmed the watches, and no poll has found the stream lost."""
+        return self._watches.is_connected
+
+    def listen(self, listener: ConnectionListener) -> None:
+        """Report each change of `is_connected`, from within the poll that finds it."""
+        self._watches.listener = listener
 
     def add(self, options: bytes, start_revision: int) -> None:
         """Add a WatchCreateRequest that has no start revision or ID. IDs count from 1."""

@@ -3,6 +3,7 @@
 Source: spec/v3/watch.md.
 """
 
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from etcdpy.base.grpc_codes import Code
@@ -16,6 +17,9 @@ from etcdpy.pb.wire import length_delimited, number_field
 
 WATCH_PATH: Final = "/etcdserverpb.Watch/Watch"
 PROGRESS_REQUEST: Final = length_delimited(tags.WATCH_REQUEST_PROGRESS_REQUEST, b"")
+
+#: Receives whether the watches are connected, and why not, whenever that changes.
+ConnectionListener = Callable[[bool, str], None]
 
 
 class _WatchResponse(NamedTuple):
@@ -83,6 +87,8 @@ class Watches:
         self._uncreated: set[int] = set()  # watches not yet confirmed on the current stream
         self.was_created = False  # whether any watch was ever confirmed
         self.cause = ""  # why the last stream has ended
+        self.is_connected = False  # whether the current stream has confirmed the watches
+        self.listener: ConnectionListener | None = None
         self._leaderless: list[str] = []  # endpoints without a leader, since a stream last worked
         self._leaderless_s = 0.0  # when the first of them reported that
 
@@ -118,6 +124,7 @@ class Watches:
         if not self._uncreated:
             self._retry.on_response()
             self._leaderless.clear()
+            self._set_connected(True, "")
         return True
 
     def retry_delay_s(
@@ -127,7 +134,8 @@ class Watches:
 
         With `needs_leader`, the watches end once no reachable endpoint has a leader.
         """
-        self.cause = f"{endpoint}: {status.text}"
+        self.cause = f"{endpoint}: {status.text or 'the server has ended the stream'}"
+        self._set_connected(False, self.cause)
         if self._retry.should_reauthenticate(status.text):
             return 0.0
         if not is_transient(status) or (status.code != Code.UNAVAILABLE and not self.was_created):
@@ -141,6 +149,12 @@ class Watches:
             elif not may_be_election:
                 return None
         return self._retry.on_loss(now_s)
+
+    def _set_connected(self, is_connected: bool, cause: str) -> None:
+        if is_connected != self.is_connected:
+            self.is_connected = is_connected
+            if self.listener is not None:
+                self.listener(is_connected, cause)
 
     def _request(self, watch_id: int) -> bytes:
         self._uncreated.add(watch_id)

@@ -255,7 +255,7 @@ def test_the_package_lists_only_its_public_names():
     assert {name for name in dir(etcdpy) if name[0] != "_"} <= set(etcdpy.__all__)
 
 
-@pytest.mark.parametrize("name", ["Client", "Watch", "Listing"])
+@pytest.mark.parametrize("name", ["Client", "Watch", "Listing", "View"])
 def test_the_blocking_and_async_classes_have_the_same_signatures(name):
     def describe(cls):
         members = {k: getattr(v, "fget", v) for k, v in inspect.getmembers(cls) if k[0] != "_"}
