@@ -12,7 +12,7 @@ from etcdpy.api.arguments import (
     to_prefix_range,
 )
 from etcdpy.api.calls import Call
-from etcdpy.api.results import DeleteResult, KeyValue, PutResult
+from etcdpy.api.results import DeleteResult, GetResult, KeyValue, PutResult
 from etcdpy.pb import tags
 from etcdpy.pb.interval import NO_END
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest
@@ -80,6 +80,14 @@ def get(key: object, revision: object = None, serializable: bool = False) -> Cal
     else:
         message = range_request(single(key), revision, serializable).encode()
     return Call(RANGE_PATH, message, results.decode_single)
+
+
+def get_result(key: object, revision: object = None, serializable: bool = False) -> Call[GetResult]:
+    """Read one key, together with the revision of the read."""
+    request = range_request(single(key), revision, serializable)
+    return Call(
+        RANGE_PATH, request.encode(), lambda data: results.decode_get(data, request.revision)
+    )
 
 
 def count(span: Span, revision: object = None, serializable: bool = False) -> Call[int]:

@@ -1,14 +1,16 @@
 """The reads and writes of `Client`. Keep them in step with `async_kv_methods`."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from typing import Literal
 
-from etcdpy.api import kv
+from etcdpy.api import kv, writes
 from etcdpy.api.arguments import to_prefix_range, to_range
 from etcdpy.api.blocking import Caller
 from etcdpy.api.coordination.leases import AsyncLease, Lease
 from etcdpy.api.iterators import Listing
-from etcdpy.api.paged_read import PagedRead
-from etcdpy.api.results import DeleteResult, KeyValue, PutResult, TxnResult
+from etcdpy.api.paged_read import PagedRead, RevisionFilter
+from etcdpy.api.results import DeleteResult, GetResult, KeyValue, PutResult, TxnResult
+from etcdpy.api.runtime import Runtime, finish
 from etcdpy.api.txn import Compare, Operation, txn
 
 
@@ -16,6 +18,7 @@ class KvMethods:
     """The base class of `Client`, whose constructor sets the attributes."""
 
     _caller: Caller
+    _runtime: Runtime
 
     def get(
         self,
@@ -34,6 +37,17 @@ class KvMethods:
         """
         return self._caller.run(kv.get(key, revision, serializable), timeout)
 
+    def get_result(
+        self,
+        key: str | bytes,
+        *,
+        revision: int | None = None,
+        serializable: bool = False,
+        timeout: float | None = None,
+    ) -> GetResult:
+        """Like `get`, but the result has the revision of the read, even if the key is missing."""
+        return self._caller.run(kv.get_result(key, revision, serializable), timeout)
+
     def get_prefix(
         self,
         prefix: str | bytes,
@@ -43,12 +57,21 @@ class KvMethods:
         keys_only: bool = False,
         limit: int | None = None,
         reverse: bool = False,
+        sort_by: Literal["key", "value", "version", "create_revision", "mod_revision"] = "key",
+        min_mod_revision: int | None = None,
+        max_mod_revision: int | None = None,
+        min_create_revision: int | None = None,
+        max_create_revision: int | None = None,
         timeout: float | None = None,
     ) -> Listing:
         """Return an iterator over the keys with a prefix, in byte order and at one revision.
 
         The empty prefix selects all keys. `keys_only` leaves the values empty, `limit` is the
         largest number of keys, and `reverse` starts with the last. `timeout` applies to each page.
+
+        `sort_by` orders the pairs by another field. Unless `limit` is at most 500, the client then
+        fetches the whole range before it returns the first pair. The `min_` and `max_` arguments
+        select pairs by their revisions, inclusively. `limit` applies after filtering and sorting.
         """
         read = PagedRead(
             to_prefix_range(prefix),
@@ -57,6 +80,10 @@ class KvMethods:
             keys_only=keys_only,
             limit=limit,
             reverse=reverse,
+            sort_by=sort_by,
+            revisions=RevisionFilter(
+                min_mod_revision, max_mod_revision, min_create_revision, max_create_revision
+            ),
         )
         return Listing(self._caller, read, timeout)
 
@@ -70,6 +97,11 @@ class KvMethods:
         keys_only: bool = False,
         limit: int | None = None,
         reverse: bool = False,
+        sort_by: Literal["key", "value", "version", "create_revision", "mod_revision"] = "key",
+        min_mod_revision: int | None = None,
+        max_mod_revision: int | None = None,
+        min_create_revision: int | None = None,
+        max_create_revision: int | None = None,
         timeout: float | None = None,
     ) -> Listing:
         """Like `get_prefix`, for the keys with start <= key < end. An end of None is unlimited."""
@@ -80,6 +112,10 @@ class KvMethods:
             keys_only=keys_only,
             limit=limit,
             reverse=reverse,
+            sort_by=sort_by,
+            revisions=RevisionFilter(
+                min_mod_revision, max_mod_revision, min_create_revision, max_create_revision
+            ),
         )
         return Listing(self._caller, read, timeout)
 
@@ -112,6 +148,7 @@ class KvMethods:
         value: str | bytes,
         *,
         lease: int | Lease | AsyncLease | None = None,
+        ttl: float | None = None,
         prev_kv: bool = False,
         timeout: float | None = None,
     ) -> PutResult:
@@ -120,9 +157,50 @@ class KvMethods:
         With `lease` (a lease or its ID), the key is deleted when the lease ends; without it, the
         key loses any lease that it had. `prev_kv` adds the replaced pair to the result.
 
+        With `ttl` instead, the key is deleted after that many seconds, rounded up. Each such call
+        grants a lease, which is not renewed.
+
         Raises: LeaseNotFoundError, NoSpaceError.
         """
-        return self._caller.run(kv.put(key, value, lease, prev_kv), timeout)
+        if ttl is None:
+            return self._caller.run(kv.put(key, value, lease, prev_kv), timeout)
+        return finish(
+            writes.put_with_ttl(
+                self._runtime, key, value, lease=lease, ttl=ttl, prev_kv=prev_kv, timeout=timeout
+            )
+        )
+
+    def put_if_absent(
+        self,
+        key: str | bytes,
+        value: str | bytes,
+        *,
+        lease: int | Lease | AsyncLease | None = None,
+        ttl: float | None = None,
+        timeout: float | None = None,
+    ) -> bool:
+        """Like `put`, but only if the key does not exist. Return whether it was created."""
+        return finish(
+            writes.put_if_absent(self._runtime, key, value, lease=lease, ttl=ttl, timeout=timeout)
+        )
+
+    def update(
+        self,
+        key: str | bytes,
+        function: Callable[[bytes | None], str | bytes],
+        *,
+        timeout: float | None = None,
+    ) -> KeyValue:
+        """Atomically replace a key's value with `function(value)`, and return the new pair.
+
+        `function` gets None if the key does not exist. It is called again whenever another client
+        has changed the key meanwhile, so it should have no side effects. If it raises, nothing is
+        written. The key keeps its lease. `timeout` covers all attempts.
+
+        The update is never applied twice. If a response is lost and the client cannot establish
+        the outcome, the error has `may_have_applied` set.
+        """
+        return finish(writes.update(self._runtime, key, function, timeout))
 
     def delete(
         self, key: str | bytes, *, prev_kv: bool = False, timeout: float | None = None

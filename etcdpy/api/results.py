@@ -1,6 +1,6 @@
 """The immutable results of key-value requests, and their decoders."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 
 from etcdpy.pb import field_numbers as numbers
@@ -51,9 +51,18 @@ class DeleteResult:
 
 @dataclass(frozen=True, slots=True)
 class GetResult:
-    """The pairs that a `Get` in a transaction has read, in key order. It is true if it has any."""
+    """The pairs that `get_result` or a `Get` has read, in key order. It is true if it has any.
+
+    `revision` is the revision of the read. Watch from `revision + 1` to get every later change.
+    """
 
     kvs: tuple[KeyValue, ...]
+    revision: int = field(default=0, compare=False)
+
+    @property
+    def kv(self) -> KeyValue | None:
+        """The first pair, or None if there is none."""
+        return self.kvs[0] if self.kvs else None
 
     def __bool__(self) -> bool:
         return bool(self.kvs)
@@ -143,6 +152,13 @@ def decode_single(data: bytes) -> KeyValue | None:
     return _decode_optional(read_fields(data).get(numbers.RANGE_RESPONSE_KVS))
 
 
+def decode_get(data: bytes, requested_revision: int = 0) -> GetResult:
+    """Decode a RangeResponse, whose header has the current revision even for a read of the past."""
+    fields = read_fields(data, numbers.RANGE_RESPONSE_KVS)
+    kvs = tuple(map(decode_key_value, fields[numbers.RANGE_RESPONSE_KVS]))
+    return GetResult(kvs, requested_revision or revision_of(fields))
+
+
 def decode_count(data: bytes) -> int:
     """Decode the number of keys in a RangeResponse."""
     count: int = read_fields(data).get(numbers.RANGE_RESPONSE_COUNT, 0)
@@ -202,5 +218,4 @@ def _decode_operation(
         return decode_delete(delete)
     if (txn := get(numbers.RESPONSE_OP_RESPONSE_TXN)) is not None:
         return decode_txn(txn, revision)
-    fields = read_fields(get(numbers.RESPONSE_OP_RESPONSE_RANGE, b""), numbers.RANGE_RESPONSE_KVS)
-    return GetResult(tuple(map(decode_key_value, fields[numbers.RANGE_RESPONSE_KVS])))
+    return decode_get(get(numbers.RESPONSE_OP_RESPONSE_RANGE, b""))
