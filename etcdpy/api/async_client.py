@@ -51,6 +51,7 @@ class AsyncClient(AsyncKvMethods):
         key_file: str | PathLike[str] | None = None,
         ssl_context: "ssl.SSLContext | None" = None,
         timeout: float | None = 10,
+        namespace: str | bytes = "",
     ) -> None:
         """Check the arguments and read the TLS files. The first call connects.
 
@@ -59,9 +60,12 @@ class AsyncClient(AsyncKvMethods):
         `ca_file` replaces the system's certificate authorities, and `cert_file` and `key_file` are
         the client's certificate; `ssl_context` is the alternative to these three. `timeout` is the
         default limit for each call in seconds, including retries; None is no limit.
+
+        `namespace` is a prefix that the client adds to every key that it sends, and removes from
+        every key that it receives. The keys of permissions in `auth` are not changed.
         """
         tls = make_tls(ca_file, cert_file, key_file, ssl_context, is_blocking=False)
-        self._settings = make_settings(endpoints, user, password, tls, timeout)
+        self._settings = make_settings(endpoints, user, password, tls, timeout, namespace=namespace)
         self._caller = AsyncCaller(self._settings)
         self._runtime = AsyncRuntime(self._caller, self._settings)
         self._keeper = Keeper(self._runtime)
@@ -118,8 +122,7 @@ class AsyncClient(AsyncKvMethods):
         previous pair to each event. `timeout` limits only the start of the watch; use its `poll`
         method to limit the wait for an event.
         """
-        state = WatchState(kv.single(key), start_revision, prev_kv, self.endpoints)
-        return AsyncWatch(self._caller, state, timeout)
+        return self._watch(kv.single(key), start_revision, prev_kv, timeout)
 
     def watch_prefix(
         self,
@@ -130,8 +133,7 @@ class AsyncClient(AsyncKvMethods):
         timeout: float | None = None,
     ) -> AsyncWatch:
         """Like `watch`, for all keys with a prefix. The empty prefix selects all keys."""
-        state = WatchState(to_prefix_range(prefix), start_revision, prev_kv, self.endpoints)
-        return AsyncWatch(self._caller, state, timeout)
+        return self._watch(to_prefix_range(prefix), start_revision, prev_kv, timeout)
 
     def watch_range(
         self,
@@ -143,8 +145,7 @@ class AsyncClient(AsyncKvMethods):
         timeout: float | None = None,
     ) -> AsyncWatch:
         """Like `watch`, for the keys with start <= key < end. An end of None is unlimited."""
-        state = WatchState(to_range(start, end), start_revision, prev_kv, self.endpoints)
-        return AsyncWatch(self._caller, state, timeout)
+        return self._watch(to_range(start, end), start_revision, prev_kv, timeout)
 
     def view(
         self,
@@ -226,3 +227,9 @@ class AsyncClient(AsyncKvMethods):
         """
         spec = ContenderSpec.of(name, ttl, None, on_lost)
         return AsyncElection(Contender(self._keeper, spec, "election"))
+
+    def _watch(
+        self, span: kv.Span, start_revision: int | None, prev_kv: bool, timeout: float | None
+    ) -> AsyncWatch:
+        state = WatchState(span, start_revision, prev_kv, self.endpoints, self._caller.namespace)
+        return AsyncWatch(self._caller, state, timeout)

@@ -7,6 +7,7 @@ from typing import NoReturn, TypeVar
 from etcdpy.api.arguments import to_timeout_s
 from etcdpy.api.calls import Call, result_of
 from etcdpy.api.errors import closed_error, pickling_error
+from etcdpy.api.namespace import Namespace
 from etcdpy.api.settings import OPTIONS, Settings
 from etcdpy.client.pool import ChannelPool
 
@@ -19,6 +20,7 @@ class Caller:
     def __init__(self, settings: Settings) -> None:
         self.endpoints = settings.endpoints
         self.timeout_s = settings.timeout_s
+        self.namespace = Namespace(settings.namespace) if settings.namespace else None
         self.pool = ChannelPool(
             settings.endpoints,
             settings.tls,
@@ -44,6 +46,8 @@ class Caller:
     def run(self, call: Call[T], timeout: float | None = None) -> T:
         """Execute a call; `timeout` is the user's argument. Raises: Error."""
         timeout_s = to_timeout_s(timeout, self.timeout_s)
+        if self.namespace is not None:
+            call = self.namespace.wrap(call)
         result = self.pool.call(
             call.path, call.message, timeout_s=timeout_s, is_idempotent=call.is_idempotent
         )

@@ -58,6 +58,7 @@ class Client(KvMethods):
         key_file: str | PathLike[str] | None = None,
         ssl_context: "ssl.SSLContext | None" = None,
         timeout: float | None = 10,
+        namespace: str | bytes = "",
     ) -> None:
         """Check the arguments and read the TLS files. The first call connects.
 
@@ -66,9 +67,12 @@ class Client(KvMethods):
         `ca_file` replaces the system's certificate authorities, and `cert_file` and `key_file` are
         the client's certificate; `ssl_context` is the alternative to these three. `timeout` is the
         default limit for each call in seconds, including retries; None is no limit.
+
+        `namespace` is a prefix that the client adds to every key that it sends, and removes from
+        every key that it receives. The keys of permissions in `auth` are not changed.
         """
         tls = make_tls(ca_file, cert_file, key_file, ssl_context, is_blocking=True)
-        self._settings = make_settings(endpoints, user, password, tls, timeout)
+        self._settings = make_settings(endpoints, user, password, tls, timeout, namespace=namespace)
         self._caller = Caller(self._settings)
         self._runtime = BlockingRuntime(self._caller, self._settings)
         self._keeper = Keeper(self._runtime)
@@ -126,8 +130,7 @@ class Client(KvMethods):
         previous pair to each event. `timeout` limits only the start of the watch; use its `poll`
         method to limit the wait for an event.
         """
-        state = WatchState(kv.single(key), start_revision, prev_kv, self.endpoints)
-        return Watch(self._caller, state, timeout)
+        return self._watch(kv.single(key), start_revision, prev_kv, timeout)
 
     def watch_prefix(
         self,
@@ -138,8 +141,7 @@ class Client(KvMethods):
         timeout: float | None = None,
     ) -> Watch:
         """Like `watch`, for all keys with a prefix. The empty prefix selects all keys."""
-        state = WatchState(to_prefix_range(prefix), start_revision, prev_kv, self.endpoints)
-        return Watch(self._caller, state, timeout)
+        return self._watch(to_prefix_range(prefix), start_revision, prev_kv, timeout)
 
     def watch_range(
         self,
@@ -151,8 +153,7 @@ class Client(KvMethods):
         timeout: float | None = None,
     ) -> Watch:
         """Like `watch`, for the keys with start <= key < end. An end of None is unlimited."""
-        state = WatchState(to_range(start, end), start_revision, prev_kv, self.endpoints)
-        return Watch(self._caller, state, timeout)
+        return self._watch(to_range(start, end), start_revision, prev_kv, timeout)
 
     def view(
         self,
@@ -234,3 +235,9 @@ class Client(KvMethods):
         """
         spec = ContenderSpec.of(name, ttl, None, on_lost)
         return Election(Contender(self._keeper, spec, "election"))
+
+    def _watch(
+        self, span: kv.Span, start_revision: int | None, prev_kv: bool, timeout: float | None
+    ) -> Watch:
+        state = WatchState(span, start_revision, prev_kv, self.endpoints, self._caller.namespace)
+        return Watch(self._caller, state, timeout)

@@ -1,15 +1,18 @@
 """Confines a client to the keys under a prefix, as Go's `clientv3/namespace` does.
 
 The prefix is added to encoded requests and removed from encoded responses, below everything that
-builds or decodes them. Locks, elections and other recipes therefore need not know about it,
-provided that they send calls through a caller's `run` and take watchers from its `new_watcher`.
+builds or decodes them. Locks, elections and other recipes therefore need not know about it:
+the callers wrap each call, the runtimes each stream, and `WatchState` its own messages.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 
 from etcdpy.api.calls import Call
+from etcdpy.api.runtime import ReopenableStream, WatchStream
+from etcdpy.client.watches import WATCH_PATH
+from etcdpy.http.http2.hpack import Field
 from etcdpy.pb import field_numbers as numbers
 from etcdpy.pb.interval import NO_END, prefix_end
 from etcdpy.pb.wire import LENGTH_DELIMITED, VARINT, Reader, length_delimited, tag_of, varint
@@ -44,14 +47,22 @@ class Namespace:
             decode=lambda data: call.decode(_rewrite(response, data)),
         )
 
+    def wrap_stream(self, stream: ReopenableStream) -> ReopenableStream:
+        """Return a stream that translates its messages while it is a Watch call."""
+        return cast("ReopenableStream", _Stream(self, stream))
+
+    def wrap_watch_stream(self, stream: WatchStream) -> WatchStream:
+        """Return a watch stream that translates its messages."""
+        return cast("WatchStream", _WatchStream(self, stream))
+
     def add_to_watch(self, options: bytes) -> bytes:
         """Add the prefix to a WatchCreateRequest."""
         rules = self._span(numbers.WATCH_CREATE_REQUEST_KEY, numbers.WATCH_CREATE_REQUEST_RANGE_END)
         return _rewrite(rules, options)
 
-    def strip_from_watch(self, message: bytes | None) -> bytes | None:
-        """Remove the prefix from a WatchResponse, if there is one. Raises: MalformedError."""
-        return message and _rewrite(self._watch_response, message)
+    def strip_from_watch(self, message: bytes) -> bytes:
+        """Remove the prefix from a WatchResponse. Raises: MalformedError."""
+        return _rewrite(self._watch_response, message)
 
     def _request_rules(self) -> dict[str, _Rules]:
         span = self._span(numbers.RANGE_REQUEST_KEY, numbers.RANGE_REQUEST_RANGE_END)
@@ -102,6 +113,50 @@ class Namespace:
     def _strip(self, key: bytes) -> bytes | None:
         """Return None for a key outside the namespace, which only a lease can report."""
         return (key[len(self._prefix) :] or None) if key.startswith(self._prefix) else None
+
+
+class _Stream:
+    """Implements `ReopenableStream`. Of all streaming calls, only Watch carries keys."""
+
+    def __init__(self, namespace: Namespace, inner: ReopenableStream) -> None:
+        self._namespace = namespace
+        self._inner = inner
+        self._is_watch = False
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._inner, name)
+
+    async def open(self, path: str, metadata: Sequence[Field], until_s: float) -> None:
+        self._is_watch = path == WATCH_PATH
+        await self._inner.open(path, metadata, until_s)
+
+    def send(self, message: bytes, *, is_last: bool = False) -> None:
+        if self._is_watch:
+            rules = {numbers.WATCH_REQUEST_CREATE_REQUEST: self._namespace.add_to_watch}
+            message = _rewrite(rules, message)
+        self._inner.send(message, is_last=is_last)
+
+    async def receive(self, until_s: float) -> bytes | None:
+        message = await self._inner.receive(until_s)
+        return self._namespace.strip_from_watch(message) if message and self._is_watch else message
+
+
+class _WatchStream:
+    """Implements `WatchStream`."""
+
+    def __init__(self, namespace: Namespace, inner: WatchStream) -> None:
+        self._namespace = namespace
+        self._inner = inner
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._inner, name)
+
+    def add(self, options: bytes, start_revision: int) -> None:
+        self._inner.add(self._namespace.add_to_watch(options), start_revision)
+
+    async def poll(self, until_s: float) -> bytes | None:
+        message = await self._inner.poll(until_s)
+        return message and self._namespace.strip_from_watch(message)
 
 
 def _nested(rules: _Rules) -> Callable[[bytes], bytes]:

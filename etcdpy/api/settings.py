@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable
 from functools import wraps
 from typing import Final, NamedTuple, ParamSpec
 
-from etcdpy.api.arguments import to_key, to_timeout_s
+from etcdpy.api.arguments import to_bytes, to_key, to_timeout_s
 from etcdpy.base.lazy import ssl
 from etcdpy.client.credentials import Credentials
 from etcdpy.client.options import ChannelOptions
@@ -41,11 +41,14 @@ class Settings(NamedTuple):
     credentials: Credentials
     user: str | None
     timeout_s: float | None
+    namespace: bytes = b""
 
     def describe(self, class_name: str, *, is_closed: bool) -> str:
         """Return the repr of a client, which never contains its password."""
         user = "" if self.user is None else f" user={self.user!r}"
-        return f"<{class_name} {','.join(self.endpoints)}{user}{' closed' if is_closed else ''}>"
+        namespace = f" namespace={self.namespace!r}" if self.namespace else ""
+        closed = " closed" if is_closed else ""
+        return f"<{class_name} {','.join(self.endpoints)}{user}{namespace}{closed}>"
 
 
 def explains_foreign_arguments(init: Callable[P, None]) -> Callable[P, None]:
@@ -70,6 +73,8 @@ def make_settings(
     password: object,
     tls: "ssl.SSLContext | None",
     timeout: object,
+    *,
+    namespace: object = b"",
 ) -> Settings:
     """Raises: TypeError or ValueError for an invalid argument."""
     if (user is None) != (password is None):
@@ -82,7 +87,9 @@ def make_settings(
         raise ValueError(f"endpoints must not be empty; {_AS_URL}")
     for text in texts:
         _check_endpoint(text, has_tls=tls is not None)
-    return Settings(texts, tls, credentials, user, to_timeout_s(timeout, None))
+    return Settings(
+        texts, tls, credentials, user, to_timeout_s(timeout, None), to_bytes(namespace, "namespace")
+    )
 
 
 def _split(endpoints: object) -> list[str]:

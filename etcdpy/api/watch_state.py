@@ -15,6 +15,7 @@ from etcdpy.api import kv
 from etcdpy.api.arguments import to_positive, to_seconds
 from etcdpy.api.calls import Call
 from etcdpy.api.errors import compacted_error, error_of, rollback_error, status_of_reason
+from etcdpy.api.namespace import Namespace
 from etcdpy.api.results import Event, decode_event, revision_of
 from etcdpy.base.real_clock import monotonic
 from etcdpy.exceptions import (
@@ -67,7 +68,12 @@ class WatchState:
     """The events that have arrived but have not been taken, and how the watch has ended."""
 
     def __init__(
-        self, span: kv.Span, start_revision: int | None, prev_kv: bool, endpoints: Sequence[str]
+        self,
+        span: kv.Span,
+        start_revision: int | None,
+        prev_kv: bool,
+        endpoints: Sequence[str],
+        namespace: Namespace | None = None,
     ) -> None:
         key, end = span
         if key == end != b"\0":
@@ -78,6 +84,9 @@ class WatchState:
             key=key, range_end=end, prev_kv=bool(prev_kv), progress_notify=True
         ).encode()
         self.log = ConnectionLog(f"the watch of {kv.describe(span)}")
+        if namespace is not None:
+            self.options = namespace.add_to_watch(self.options)
+        self._namespace = namespace
         self.events = deque[Event]()
         self.is_created = False
         self.is_closed = False  # by the user
@@ -108,6 +117,8 @@ class WatchState:
 
     def on_response(self, message: bytes, position: int) -> None:
         """Handle a WatchResponse that takes the stream to `position`; `events` must be empty."""
+        if self._namespace is not None:
+            message = self._namespace.strip_from_watch(message)
         fields = read_fields(message, numbers.WATCH_RESPONSE_EVENTS)
         if compact_revision := fields.get(numbers.WATCH_RESPONSE_COMPACT_REVISION):
             self.error = compacted_error(self.position + 1, compact_revision)

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from time import monotonic
 
 from etcdpy.api import kv
 from etcdpy.api.arguments import to_bytes, to_key, to_lease_id
@@ -11,6 +10,7 @@ from etcdpy.api.coordination import lease_state
 from etcdpy.api.results import KeyValue, PutResult, TxnResult
 from etcdpy.api.runtime import Runtime, left_until
 from etcdpy.api.txn import Get, Key, Put, txn
+from etcdpy.base.real_clock import monotonic
 from etcdpy.exceptions import DeadlineExceededError, Error, RequestError, UnavailableError
 
 
