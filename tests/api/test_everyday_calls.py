@@ -4,6 +4,7 @@ import itertools
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from operator import attrgetter
+from threading import Event
 
 import pytest
 
@@ -15,6 +16,8 @@ from etcdpy.base.grpc_codes import Code
 from etcdpy.client import paging
 from tests.api.test_arguments import check_errors
 from tests.client.servers import Scripted
+from tests.harness.cluster import Cluster
+from tests.harness.process import wait_until
 
 WAIT_S = 30
 
@@ -235,3 +238,35 @@ def test_wrong_arguments_say_what_to_do(client, prefix):
         ]
     )
     assert client.get(prefix) is None
+
+
+@pytest.mark.soak
+def test_a_counter_has_each_acknowledged_update_once_across_crashes(kind, connect, tmp_path):
+    written, unknown, is_done = [], [], Event()
+
+    def count(client):
+        while not is_done.is_set():
+            try:
+                written.append(int(client.update("counter", increment).value))
+            except (etcdpy.UnavailableError, etcdpy.DeadlineExceededError) as error:
+                unknown.append(error.may_have_applied)
+
+    def wait_for_progress():
+        goal = len(written) + 10
+        wait_until(lambda: len(written) >= goal, 2 * WAIT_S, "more updates")
+
+    with Cluster(kind, tmp_path, 3).start() as cluster, ThreadPoolExecutor(3) as threads:
+        client = connect([member.client_url for member in cluster.running], timeout=3)
+        counters = [threads.submit(count, client) for _ in range(3)]
+        try:
+            for member in cluster.running:  # one of them is the client's endpoint
+                wait_for_progress()
+                member.kill()
+                wait_for_progress()
+                member.start()
+        finally:
+            is_done.set()
+        for counter in counters:
+            counter.result()
+        total = int(client.get("counter", timeout=WAIT_S).value)
+    assert len(set(written)) == len(written) <= total <= len(written) + sum(unknown)
