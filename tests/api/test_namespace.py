@@ -94,3 +94,12 @@ def test_an_election_is_observed_in_the_namespace(inner, client, prefix):
 def test_a_namespace_must_be_a_string():
     with pytest.raises(TypeError, match="namespace must be str or bytes"):
         etcdpy.Client(namespace=None)
+
+
+def test_a_view_stays_in_the_namespace(inner, client, prefix):
+    inner.put("a", "1")
+    with inner.view("") as view:
+        client.put(prefix[:-1] + "1", "outside")
+        last = inner.put("b", "2").revision
+        wait_until(lambda: view.revision >= last, WAIT_S, "the view")
+        assert {key: kv.key for key, kv in view.items()} == {b"a": b"a", b"b": b"b"}
