@@ -7,8 +7,9 @@ Without endpoints, the example starts its own server.
 """
 
 import sys
-from collections.abc import Generator, Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Iterator
+from contextlib import contextmanager
+from queue import Queue
 
 import etcdpy
 
@@ -23,34 +24,25 @@ def registered(client: etcdpy.Client, name: str, address: str) -> Iterator[etcdp
         yield lease
 
 
-def follow(client: etcdpy.Client) -> Generator[list[str], None, None]:
-    """Yield the current addresses, and then again after each change."""
-    while True:
-        try:
-            listing = client.get_prefix(PREFIX)
-            addresses = {kv.key: kv.value.decode() for kv in listing}
-            yield sorted(addresses.values())
-            # Starting right after the listing's revision leaves no gap between the two.
-            with client.watch_prefix(PREFIX, start_revision=listing.revision + 1) as watch:
-                for event in watch:
-                    if event.type is etcdpy.EventType.PUT:
-                        addresses[event.key] = event.value.decode()
-                    else:
-                        del addresses[event.key]
-                    yield sorted(addresses.values())
-        except etcdpy.CompactedError:
-            continue  # the missed events are gone, so list again
+def addresses(view: etcdpy.View) -> list[str]:
+    """Return the current addresses, without a request. In an outage, these are the last known."""
+    return [kv.value.decode() for kv in view.values()]
 
 
 def main(endpoints: str) -> None:
     """Start and stop two instances, and print what the consumer sees."""
-    with etcdpy.Client(endpoints) as client, closing(follow(client)) as views:
+    seen: Queue[list[str]] = Queue()
+    with (
+        etcdpy.Client(endpoints) as client,
+        client.view(PREFIX, on_change=lambda view, _: seen.put(addresses(view))),
+    ):
+        print(seen.get(timeout=60))
         with registered(client, "a", "10.0.0.1:80"):
-            print(next(views))
+            print(seen.get(timeout=60))
             with registered(client, "b", "10.0.0.2:80"):
-                print(next(views))
-            print(next(views))
-        print(next(views))
+                print(seen.get(timeout=60))
+            print(seen.get(timeout=60))
+        print(seen.get(timeout=60))
 
 
 if __name__ == "__main__":

@@ -91,6 +91,7 @@ BUDGETS_S = {
 #: Modules and tests that run on etcdpy and on the real etcd.  The `etcd` case only confirms that
 #: the expectations are right, or repeats the `etcdpy` case, so it runs in `make soak`.
 REFERENCE_IN_SOAK = {
+    "api/test_views.py",
     "cluster/test_lifecycle.py",
     "conformance/test_etcdctl.py",
     "conformance/test_golden.py",

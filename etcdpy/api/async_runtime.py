@@ -78,6 +78,7 @@ class AsyncRuntime:
 
     def start(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
         """Run work in a task."""
+        self._tasks = [task for task in self._tasks if not task.done()]
         self._tasks.append(spawn(work(), name))
 
     async def join(self, until_s: float) -> None:

@@ -40,7 +40,7 @@ class BlockingRuntime:
         self.credentials = settings.credentials
         self._caller = caller
         self._settings = settings
-        self._threads: list[threading.Thread] = []
+        self._threads: dict[threading.Thread, None] = {}  # an ordered set
 
     def resolve_timeout_s(self, timeout: float | None) -> float:
         """Return a caller's timeout, or the client's default for None."""
@@ -86,11 +86,14 @@ class BlockingRuntime:
         """Run work in a daemon thread, so that an unclosed client does not delay the exit."""
         thread = threading.Thread(target=lambda: finish(work()), name=name, daemon=True)
         thread.start()
-        self._threads.append(thread)
+        self._threads[thread] = None
+        for other in self._threads.copy():
+            if not other.is_alive():
+                self._threads.pop(other, None)
 
     async def join(self, until_s: float) -> None:
         """Wait for the background threads. A callback may call this, so skip its thread."""
-        for thread in self._threads:
+        for thread in self._threads.copy():
             if thread is not threading.current_thread():
                 thread.join(max(0.0, until_s - monotonic()))
 

@@ -1,6 +1,8 @@
 """Views of a prefix while the cluster is healthy; test_view_faults.py has the outages."""
 
 import asyncio
+import subprocess
+import sys
 import threading
 from queue import SimpleQueue
 
@@ -8,6 +10,7 @@ import pytest
 
 import etcdpy
 from etcdpy import Delete, EventType, Put
+from etcdpy.api.view_state import ViewState
 from tests.api.view_checker import WAIT_S, ViewChecker, unwrapped
 from tests.harness.process import wait_until
 
@@ -102,3 +105,61 @@ def test_an_async_view_must_be_awaited(server, prefix):
                 assert view == {}
 
     asyncio.run(main())
+
+
+def test_a_reader_waits_until_a_revision_is_applied():
+    state, seen = ViewState(), []
+    reader = threading.Thread(target=lambda: seen.extend(state.snapshot()))
+
+    def events():
+        yield etcdpy.Event(EventType.PUT, etcdpy.KeyValue(b"a", b"", 2, 2, 1, 0), None)
+        reader.start()
+        reader.join(0.02)
+        yield etcdpy.Event(EventType.PUT, etcdpy.KeyValue(b"b", b"", 2, 2, 1, 0), None)
+
+    state.apply(events(), 2)
+    reader.join()
+    assert seen == [b"a", b"b"]
+
+
+@pytest.mark.soak
+def test_a_view_is_stale_in_a_forked_child_and_continues_in_the_parent(server, prefix):
+    program = f"""
+import os, time, etcdpy
+with etcdpy.Client({server.client_url!r}) as client, client.view({prefix!r}) as view:
+    if not os.fork():
+        print(view.is_stale, len(view), flush=True)
+    else:
+        os.wait()
+        client.put({prefix!r}, "")
+        while not view:
+            time.sleep(0.01)
+        print(view.is_stale, len(view))
+"""
+    done = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, timeout=WAIT_S, check=True
+    )
+    assert done.stdout == b"True 0\nFalse 1\n"
+
+
+def test_a_view_of_a_namespace_has_only_its_keys(server, connect, client, prefix):
+    scoped = connect(server.client_url, namespace=prefix)
+    client.txn(success=[Put(prefix + "a", ""), Put(prefix[:-1] + "0", "outside")])
+    with ViewChecker(scoped, "") as checker:
+        client.txn(success=[Put(prefix + "b", ""), Delete(prefix[:-1] + "0")])
+    assert list(checker.view) == [b"a", b"b"]
+
+
+def test_a_client_forgets_the_worker_of_a_closed_view(client, prefix):
+    runtime = unwrapped(client)._runtime
+
+    def workers():
+        return list(runtime._threads if isinstance(client, etcdpy.Client) else runtime._tasks)
+
+    def is_forgotten():
+        client.view(prefix).close()
+        return first not in workers()
+
+    with client.view(prefix):
+        (first,) = workers()
+    wait_until(is_forgotten, WAIT_S, "the first view's worker to be dropped")

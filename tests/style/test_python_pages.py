@@ -24,7 +24,7 @@ OUTPUTS = {
     ),
     "lock": "counter: 20\n",
     "service_discovery": re.escape(
-        "['10.0.0.1:80']\n['10.0.0.1:80', '10.0.0.2:80']\n['10.0.0.1:80']\n[]\n"
+        "[]\n['10.0.0.1:80']\n['10.0.0.1:80', '10.0.0.2:80']\n['10.0.0.1:80']\n[]\n"
     ),
 }
 examples = pytest.mark.parametrize("path", python_files("examples"), ids=lambda path: path.stem)
