@@ -123,7 +123,11 @@ def _check_quiet(world: HealingWorld) -> None:
         _probe(member, waiting)
     for source, request in list(world.requests):
         world.fetch(source, world.by_id[leader.id].url, request, lambda _: None)
-    world.scheduler.run_until(world.scheduler.now + QUIET)
+    world.scheduler.run_until(world.scheduler.now + QUIET // 2)
+    for member in members:
+        if member.id in waiting:  # a write that arrives in a snapshot gets no response
+            _probe(member, waiting)
+    world.scheduler.run_until(world.scheduler.now + QUIET - QUIET // 2)
     if checks.change_count > count:
         raise Violation(STAYS, f"from {before} to {checks.roster}")
     if waiting:
