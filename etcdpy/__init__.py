@@ -41,6 +41,7 @@ __all__ = [
     "AsyncLock",
     "AsyncMaintenance",
     "AsyncMembers",
+    "AsyncSemaphore",
     "AsyncView",
     "AsyncWatch",
     "Auth",
@@ -86,6 +87,7 @@ __all__ = [
     "PutResult",
     "RequestError",
     "Role",
+    "Semaphore",
     "Server",
     "ServerError",
     "Txn",
@@ -109,6 +111,7 @@ _MODULES: dict[str, str] = {
     "AsyncLock": "etcdpy.api.coordination.locks",
     "AsyncMaintenance": "etcdpy.api.admin.maintenance",
     "AsyncMembers": "etcdpy.api.admin.members",
+    "AsyncSemaphore": "etcdpy.api.coordination.locks",
     "AsyncView": "etcdpy.api.views",
     "AsyncWatch": "etcdpy.api.async_iterators",
     "Auth": "etcdpy.api.admin.auth",
@@ -140,6 +143,7 @@ _MODULES: dict[str, str] = {
     "Put": "etcdpy.api.txn",
     "PutResult": "etcdpy.api.results",
     "Role": "etcdpy.api.admin.auth_calls",
+    "Semaphore": "etcdpy.api.coordination.locks",
     "Server": "etcdpy.embed.server",
     "Txn": "etcdpy.api.txn",
     "TxnResult": "etcdpy.api.results",
@@ -163,7 +167,7 @@ if TYPE_CHECKING:
     from etcdpy.api.coordination.elections import AsyncElection, Election
     from etcdpy.api.coordination.lease_state import LeaseInfo
     from etcdpy.api.coordination.leases import AsyncLease, Lease
-    from etcdpy.api.coordination.locks import AsyncLock, Lock
+    from etcdpy.api.coordination.locks import AsyncLock, AsyncSemaphore, Lock, Semaphore
     from etcdpy.api.iterators import Listing, Watch
     from etcdpy.api.results import (
         DeleteResult,

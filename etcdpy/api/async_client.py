@@ -18,7 +18,7 @@ from etcdpy.api.coordination.contender import Contender, ContenderSpec
 from etcdpy.api.coordination.elections import AsyncElection
 from etcdpy.api.coordination.keeper import Keeper
 from etcdpy.api.coordination.leases import AsyncLease, LeaseSpec
-from etcdpy.api.coordination.locks import AsyncLock
+from etcdpy.api.coordination.locks import AsyncLock, AsyncSemaphore
 from etcdpy.api.results import Event
 from etcdpy.api.settings import (
     DEFAULT_ENDPOINT,
@@ -212,6 +212,22 @@ class AsyncClient(AsyncKvMethods):
         """
         spec = ContenderSpec.of(name, ttl, timeout, on_lost)
         return AsyncLock(Contender(self._keeper, spec, "lock"))
+
+    def semaphore(
+        self,
+        name: str | bytes,
+        count: int,
+        *,
+        ttl: float = 60,
+        timeout: float | None = None,
+        on_lost: Callable[[AsyncSemaphore], object] | None = None,
+    ) -> AsyncSemaphore:
+        """Return a lock that admits up to `count` holders; the other arguments are as for `lock`.
+
+        All users of a name should pass the same `count`, because each applies its own.
+        """
+        spec = ContenderSpec.of(name, ttl, timeout, on_lost, count)
+        return AsyncSemaphore(Contender(self._keeper, spec, "semaphore"))
 
     def election(
         self,

@@ -17,7 +17,7 @@ from etcdpy.api.coordination.contender import Contender, ContenderSpec
 from etcdpy.api.coordination.elections import Election
 from etcdpy.api.coordination.keeper import Keeper
 from etcdpy.api.coordination.leases import Lease, LeaseSpec
-from etcdpy.api.coordination.locks import Lock
+from etcdpy.api.coordination.locks import Lock, Semaphore
 from etcdpy.api.iterators import Watch
 from etcdpy.api.kv_methods import KvMethods
 from etcdpy.api.results import Event
@@ -220,6 +220,22 @@ class Client(KvMethods):
         """
         spec = ContenderSpec.of(name, ttl, timeout, on_lost)
         return Lock(Contender(self._keeper, spec, "lock"))
+
+    def semaphore(
+        self,
+        name: str | bytes,
+        count: int,
+        *,
+        ttl: float = 60,
+        timeout: float | None = None,
+        on_lost: Callable[[Semaphore], object] | None = None,
+    ) -> Semaphore:
+        """Return a lock that admits up to `count` holders; the other arguments are as for `lock`.
+
+        All users of a name should pass the same `count`, because each applies its own.
+        """
+        spec = ContenderSpec.of(name, ttl, timeout, on_lost, count)
+        return Semaphore(Contender(self._keeper, spec, "semaphore"))
 
     def election(
         self,

@@ -2,13 +2,15 @@
 
 Each contender creates the key `name/LEASE`, where the lease ID is hexadecimal. The oldest key under
 the name belongs to the owner. Each other contender waits until the key before its own is deleted,
-so a release wakes only one of them. Both transactions can be repeated safely.
+so a release wakes only one of them. Both transactions can be repeated safely. A semaphore is the
+same queue, in which the oldest `count` keys are owners.
 """
 
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from etcdpy.pb import requests
-from etcdpy.pb.messages.kv import TxnResponse
+from etcdpy.pb.messages.kv import KeyValue, TxnResponse
 from etcdpy.pb.requests import PutRequest, RangeRequest
 from etcdpy.pb.txn import Compare, TxnRequest
 
@@ -25,7 +27,13 @@ class Turn(NamedTuple):
 
     revision: int
     is_queued: bool
-    predecessor: bytes | None
+    #: Up to `count` of the older keys, the nearest first.
+    ahead: Sequence[KeyValue]
+
+    @property
+    def predecessor(self) -> bytes | None:
+        """The key just before the contender's."""
+        return self.ahead[0].key if self.ahead else None
 
 
 def key_of(name: bytes, lease_id: int) -> bytes:
@@ -38,36 +46,41 @@ def key_range(name: bytes) -> tuple[bytes, bytes]:
     return name + b"/", name + b"0"  # "0" is the byte after "/"
 
 
-def owner_request(name: bytes) -> RangeRequest:
-    """Return the request for the oldest key."""
-    return _first_by_age(name, requests.SORT_ASCEND)
+def owner_request(name: bytes, count: int = 1) -> RangeRequest:
+    """Return the request for the `count` oldest keys."""
+    return _first_by_age(name, requests.SORT_ASCEND, count)
 
 
-def enqueue_request(name: bytes, lease_id: int, value: bytes) -> bytes:
+def enqueue_request(name: bytes, lease_id: int, value: bytes, count: int = 1) -> bytes:
     """Return the transaction that creates a contender's key unless it exists."""
     key, request = key_of(name, lease_id), TxnRequest()
     request.compare = [_created_at(key, 0)]
-    request.success = [PutRequest(key, value, lease_id), owner_request(name)]
-    request.failure = [RangeRequest(key), owner_request(name)]
+    request.success = [PutRequest(key, value, lease_id), owner_request(name, count)]
+    request.failure = [RangeRequest(key), owner_request(name, count)]
     return request.encode()
 
 
 def read_enqueued(name: bytes, lease_id: int, response: TxnResponse) -> tuple[Ticket, bool]:
     """Return the contender's ticket, and whether it is already the owner."""
-    existing, oldest = (one.response_range for one in response.responses)
+    existing = response.responses[0].response_range
     revision = existing.kvs[0].create_revision if existing else response.header.revision
     key = key_of(name, lease_id)
-    return Ticket(key, revision), oldest is not None and oldest.kvs[0].key == key
+    return Ticket(key, revision), any(one.key == key for one in read_oldest(response))
 
 
-def turn_request(name: bytes, ticket: Ticket) -> bytes:
-    """Return the transaction that finds the previous key, provided that the contender's exists.
+def read_oldest(response: TxnResponse) -> Sequence[KeyValue]:
+    """Return the owners' keys from the response to `enqueue_request`."""
+    oldest = response.responses[1].response_range
+    return oldest.kvs if oldest else ()
+
+
+def turn_request(name: bytes, ticket: Ticket, count: int = 1) -> bytes:
+    """Return the transaction that finds the previous keys, provided that the contender's exists.
 
     Without that condition, a contender whose lease has expired would take itself for the owner.
     """
-    previous, request = _first_by_age(name, requests.SORT_DESCEND), TxnRequest()
+    previous, request = _first_by_age(name, requests.SORT_DESCEND, count), TxnRequest()
     previous.max_create_revision = ticket.revision - 1
-    previous.keys_only = True
     request.compare = [_created_at(ticket.key, ticket.revision)]
     request.success = [previous]
     return request.encode()
@@ -76,8 +89,7 @@ def turn_request(name: bytes, ticket: Ticket) -> bytes:
 def read_turn(response: TxnResponse) -> Turn:
     """Return the contender's position from the response to `turn_request`."""
     found = response.responses[0].response_range if response.succeeded else None
-    predecessor = found.kvs[0].key if found and found.kvs else None
-    return Turn(response.header.revision, response.succeeded, predecessor)
+    return Turn(response.header.revision, response.succeeded, found.kvs if found else ())
 
 
 def _created_at(key: bytes, revision: int) -> Compare:
@@ -86,7 +98,7 @@ def _created_at(key: bytes, revision: int) -> Compare:
     return compare
 
 
-def _first_by_age(name: bytes, order: int) -> RangeRequest:
+def _first_by_age(name: bytes, order: int, count: int) -> RangeRequest:
     request = RangeRequest(*key_range(name))
-    request.sort_order, request.sort_target, request.limit = order, requests.BY_CREATE, 1
+    request.sort_order, request.sort_target, request.limit = order, requests.BY_CREATE, count
     return request

@@ -269,3 +269,30 @@ def test_the_real_etcdctl_shares_the_queue(server, client, name, recipe):
         finally:
             second.terminate()
     assert waiting.result(WAIT_S)
+
+
+@pytest.mark.live
+@pytest.mark.soak
+@pytest.mark.needs("etcdctl")
+def test_the_real_etcdctl_observes_deposes_and_blocks_an_election(server, client, name, caplog):
+    etcdctl = [find_original("etcdctl"), f"--endpoints={server.client_url}"]
+    election = client.election(name, ttl=600)
+    election.campaign("python")
+    with subprocess.Popen([*etcdctl, "elect", "--listen", name], stdout=subprocess.PIPE) as listener:
+        try:
+            lines = in_background(lambda: [listener.stdout.readline().strip() for _ in range(2)])
+            assert lines.result(WAIT_S) == [election.key, b"python"]
+        finally:
+            listener.terminate()
+    with subprocess.Popen([*etcdctl, "elect", name, "go"], stdout=subprocess.PIPE) as rival:
+        try:
+            _, key = wait_for_queue(client, name, 2)
+            subprocess.run([*etcdctl, "del", election.key], check=True, capture_output=True)
+            assert in_background(rival.stdout.readline).result(WAIT_S).strip() == key.key
+            assert election.wait_lost(WAIT_S)
+            assert election.leader().value == b"go"
+            with pytest.raises(etcdpy.LockTimeoutError, match=f"by another .*{key.key.decode()}"):
+                client.lock(name).acquire(timeout=0)
+            assert "is blocked" not in caplog.text
+        finally:
+            rival.terminate()

@@ -1,50 +1,44 @@
-"""Acquires and releases a lock or the leadership of an election.
+"""Acquires and releases a lock, a slot of a semaphore or the leadership of an election.
 
 Each attempt has a lease of its own, and revoking that lease is the only way in which it ends. This
 deletes the key if it exists, and also keeps a request that is still in flight from creating it
 later. A failed revocation is repeated in the background until the lease has expired.
 """
 
+import logging
 import math
-from collections.abc import Callable
-from contextlib import closing, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
 from threading import RLock
 from typing import Any, NamedTuple, Self
+from weakref import WeakSet
 
-from etcdpy.api import kv, txn
-from etcdpy.api.arguments import to_key, to_seconds
-from etcdpy.api.calls import Call
+from etcdpy.api import txn
+from etcdpy.api.arguments import to_int, to_key, to_seconds
+from etcdpy.api.coordination.held_keys import confirm
 from etcdpy.api.coordination.keeper import Keeper, check_callback
 from etcdpy.api.coordination.lease_state import LeaseState, to_ttl
-from etcdpy.api.coordination.observer import next_events
+from etcdpy.api.coordination.queueing import Attempt, DroppedError, describe_foreign, quoted
 from etcdpy.api.runtime import Latch, left_until, wait_for_any
 from etcdpy.base.real_clock import monotonic
-from etcdpy.client import contention
-from etcdpy.client.contention import Ticket, Turn
-from etcdpy.exceptions import (
-    CompactedError,
-    DeadlineExceededError,
-    Error,
-    LeaseLostError,
-    LeaseNotFoundError,
-    LockTimeoutError,
-    RequestError,
-    UnavailableError,
-)
-from etcdpy.pb.messages.kv import TxnResponse
-from etcdpy.pb.messages.watch import WatchCreateRequest
-from etcdpy.pb.requests import EVENT_DELETE
+from etcdpy.client.contention import Ticket, key_of
+from etcdpy.exceptions import Error, LeaseLostError, LeaseNotFoundError, LockTimeoutError
+
+log = logging.getLogger("etcdpy.client")
 
 
 class ContenderSpec(NamedTuple):
-    """The arguments of `lock` or `election`."""
+    """The arguments of `lock`, `election` or `semaphore`."""
 
     name: bytes
     ttl_s: int
     timeout: float | None
     on_lost: Callable[[Any], object] | None
+    #: The number of holders.
+    slots_count: int
 
     @classmethod
     def of(
@@ -53,11 +47,13 @@ class ContenderSpec(NamedTuple):
         ttl: float,
         timeout: float | None,
         on_lost: Callable[[Any], object] | None,
+        count: int = 1,
     ) -> Self:
         """Check the arguments. Raises: TypeError, ValueError."""
         check_callback(on_lost)
+        count = to_int(count, "count", minimum=1)
         timeout_s = None if timeout is None else to_seconds(timeout, "timeout")
-        return cls(to_key(name, "name"), to_ttl(ttl), timeout_s, on_lost)
+        return cls(to_key(name, "name"), to_ttl(ttl), timeout_s, on_lost, count)
 
 
 @dataclass(slots=True)
@@ -75,38 +71,55 @@ class Tenure:
         is_lease_lost = self.lease.is_lost  # first, because a release also ends the lease
         return self.was_lost if self.is_over else is_lease_lost
 
+    def end(self) -> None:
+        """Record the start of the release."""
+        self.was_lost = self.lease.is_lost
+        self.is_over = True
+
     @property
     def guard(self) -> txn.Compare:
         """The comparison that holds as long as the key exists."""
         return txn.Key(self.ticket.key).create_revision == self.ticket.revision
 
 
+@dataclass(slots=True, eq=False)
+class _Block:
+    """A `with` block of an election."""
+
+    contender: "Contender"
+    is_open: bool = True
+
+
+#: The blocks that the running code is in. A task inherits them, so a campaign belongs to its block
+#: even if it runs in a task of its own, as under `asyncio.wait_for`.
+_blocks: ContextVar[tuple[_Block, ...]] = ContextVar("etcdpy election blocks", default=())
+
+
 class _Occupant(NamedTuple):
     """The thread or task that is using a contender, from its attempt until it releases."""
 
     owner: object
+    block: _Block | None
+    #: The other threads or tasks that have tried to acquire in the meantime.
+    rivals: WeakSet[object]
     left: Latch
 
 
 class Contender:
-    """One lock or election object. Threads or tasks that share it take turns."""
+    """One lock, election or semaphore object. Threads or tasks that share it take turns."""
 
     def __init__(self, keeper: Keeper, spec: ContenderSpec, noun: str) -> None:
-        """`noun` is "lock" or "election", for messages."""
+        """`noun` is "lock", "election" or "semaphore", for messages."""
         keeper.check_open()
         self.keeper = keeper
         self.spec = spec
-        self.title = f"{noun} {spec.name.decode(errors='backslashreplace')!r}"
+        self.title = f"{noun} {quoted(spec.name)}"
         #: The current tenure, or else the last one.
         self.tenure: Tenure | None = None
         self._runtime = keeper.runtime
         self._mutex = RLock()
         self._occupant: _Occupant | None = None
-
-    @property
-    def is_acquired(self) -> bool:
-        """Whether there is a tenure that has not been released yet, even if it is lost."""
-        return self.tenure is not None and not self.tenure.is_over
+        self._foreign_key = b""  # the last one that was logged
 
     def get_tenure(self) -> Tenure:
         """Return the tenure that has not been released yet. Raises: RuntimeError."""
@@ -124,17 +137,20 @@ class Contender:
         timeout = self.spec.timeout if timeout is None else timeout
         timeout_s = math.inf if timeout is None else to_seconds(timeout, "timeout")
         end_s = monotonic() + timeout_s if blocking else 0.0
-        if await self._enter(end_s, blocking=blocking):
-            try:
-                is_owner = await self._contend(facade, value, end_s)
-            except BaseException:
-                self._leave()
-                raise
-            if is_owner:
+        if not await self._enter(end_s, blocking=blocking):
+            if not blocking:
+                return False
+            raise LockTimeoutError(
+                f"{self.title} is not acquired after {timeout_s:g} s: another thread or task that"
+                " shares this object holds it or is waiting for it"
+            )
+        try:
+            if await self._contend(facade, value, end_s, timeout_s if blocking else None):
                 return True
+        except BaseException:
             self._leave()
-        if blocking:
-            raise LockTimeoutError(f"{self.title} is still held by another after {timeout_s:g} s")
+            raise
+        self._leave()
         return False
 
     async def release(self, timeout: float | None) -> None:
@@ -142,29 +158,65 @@ class Contender:
         end_s = monotonic() + self._runtime.resolve_timeout_s(timeout)
         with self._mutex:
             tenure = self.get_tenure()
-            tenure.was_lost = tenure.lease.is_lost
-            tenure.is_over = True
+            tenure.end()
+        await self._give_up(tenure, end_s)
+
+    async def resign(self, timeout: float | None, block: _Block | None = None) -> None:
+        """Release if there is a tenure, unless a rival of the caller has won it.
+
+        Any other thread or task may resign, such as one that shuts the program down.
+        """
+        end_s = monotonic() + self._runtime.resolve_timeout_s(timeout)
+        with self._mutex:
+            tenure, occupant = self.tenure, self._occupant
+            if tenure is None or tenure.is_over or occupant is None:
+                return
+            caller, winner = self._runtime.current(), occupant.block
+            if caller is not occupant.owner and (block is None or block is not winner):
+                is_other_block = block is not None and winner is not None and winner.is_open
+                if is_other_block or caller in occupant.rivals:
+                    return
+            tenure.end()
+        await self._give_up(tenure, end_s)
+
+    def enter_block(self) -> None:
+        """Note that the caller has entered the `with` block of an election."""
+        _blocks.set((*(one for one in _blocks.get() if one.is_open), _Block(self)))
+
+    async def resign_on_exit(self, error: BaseException | None) -> None:
+        """Leave the block of an election, and resign unless another block has won."""
+        if (block := self._find_block()) is not None:
+            block.is_open = False
+            _blocks.set(tuple(one for one in _blocks.get() if one.is_open))
+        await self._exit(self.resign(None, block), error)
+
+    async def release_on_exit(self, error: BaseException | None) -> None:
+        """Release at the end of the block of a lock or a semaphore."""
+        await self._exit(self.release(None), error)
+
+    async def _exit(self, releasing: Awaitable[None], error: BaseException | None) -> None:
+        """A failure to release does not replace the block's own `error`."""
+        try:
+            await releasing
+        except (Error, RuntimeError) as failure:
+            if error is None:
+                raise
+            error.add_note(f"In addition, {self.title} was not released cleanly: {failure}")
+
+    async def _give_up(self, tenure: Tenure, end_s: float) -> None:
         try:
             # A retried revocation cannot tell whether the lease had been lost, but a read can.
-            if tenure.was_lost or not await self._has_key(tenure.ticket, left_until(end_s)):
+            check = confirm(tenure.ticket)
+            if tenure.was_lost or await self._runtime.run(check, left_until(end_s)) is None:
                 tenure.was_lost = True
                 self.keeper.lose(tenure.lease)
-                raise self._lost("while it was held")
+                raise self._lost(tenure.lease, "while it was held")
             await self.keeper.revoke(tenure.lease, left_until(end_s))
         except BaseException:
             await self.keeper.abandon(tenure.lease, end_s)
             raise
         finally:
             self._leave()
-
-    async def release_on_exit(self, error: BaseException | None) -> None:
-        """Release at the end of a block. A failure does not replace the block's own `error`."""
-        try:
-            await self.release(None)
-        except (Error, RuntimeError) as failure:
-            if error is None:
-                raise
-            error.add_note(f"In addition, {self.title} was not released cleanly: {failure}")
 
     async def proclaim(self, value: bytes, timeout: float | None) -> None:
         """Change the key's value. Raises: LeaseLostError, RuntimeError."""
@@ -175,8 +227,8 @@ class Contender:
             with suppress(LeaseNotFoundError):
                 if (await self._runtime.run(txn.txn([tenure.guard], [put], []), timeout)).succeeded:
                     return
-        self.keeper.lose(tenure.lease)
-        raise self._lost("while it was held")
+        self.keeper.on_key_deleted(tenure.lease)
+        raise self._lost(tenure.lease, "while it was held")
 
     async def wait_lost(self, timeout: float | None) -> bool:
         """Wait for a loss, a release or the timeout, and return whether it was a loss."""
@@ -191,8 +243,9 @@ class Contender:
             self.keeper.check_open()
             with self._mutex:
                 if (occupant := self._occupant) is None:
-                    self._occupant = _Occupant(owner, Latch())
+                    self._occupant = _Occupant(owner, self._find_block(), WeakSet(), Latch())
                     return True
+                occupant.rivals.add(owner)
             if occupant.owner is owner and blocking:
                 raise RuntimeError(f"{self.title} is not reentrant: release it first")
             if monotonic() >= end_s:
@@ -205,100 +258,56 @@ class Contender:
         assert occupant is not None
         occupant.left.set()
 
-    async def _contend(self, facade: object, value: bytes, end_s: float) -> bool:
-        """Queue up and wait. Unless this returns true, it leaves no key behind."""
-        lease = await self.keeper.grant(self.spec.ttl_s, None)
-        try:
-            self.keeper.keep_alive(lease, is_for_lock=True)
-            ticket, is_owner = await self._enqueue(lease, value)
-            if is_owner or await self._wait_for_turn(lease, ticket, end_s):
-                self._check_alive(lease)
-                if self.spec.on_lost is not None:
-                    self.keeper.call_when_lost(lease, partial(self.spec.on_lost, facade))
-                self.tenure = Tenure(lease, ticket)
-                return True
-            await self.keeper.revoke(lease, None)
-        except BaseException:
-            await self.keeper.abandon(lease)
-            raise
-        return False
+    def _find_block(self) -> _Block | None:
+        blocks = reversed(_blocks.get())
+        return next((one for one in blocks if one.contender is self and one.is_open), None)
 
-    async def _enqueue(self, lease: LeaseState, value: bytes) -> tuple[Ticket, bool]:
-        request = contention.enqueue_request(self.spec.name, lease.id, value)
-        try:
-            response = await self._runtime.run(_transaction(request))
-        except LeaseNotFoundError:
-            self.keeper.check_open()
-            raise self._lost("while waiting for it") from None
-        return contention.read_enqueued(self.spec.name, lease.id, response)
+    async def _contend(
+        self, facade: object, value: bytes, end_s: float, timeout_s: float | None
+    ) -> bool:
+        """Queue up and wait. Unless this returns true, it leaves no key behind.
 
-    async def _wait_for_turn(self, lease: LeaseState, ticket: Ticket, end_s: float) -> bool:
-        """Wait until the key is the oldest; return false at the deadline. Raises: LeaseLostError.
-
-        A watch only says when to check again, so a compaction or a missed event does no harm.
+        At the deadline it raises LockTimeoutError, or returns false if `timeout_s` is None.
         """
-        check = _transaction(contention.turn_request(self.spec.name, ticket), is_read_only=True)
-        while monotonic() < end_s:
-            left_s = left_until(min(end_s, lease.expires_s))
-            self._check_alive(lease)
-            try:
-                response = await self._runtime.run(
-                    check, min(left_s, self._runtime.resolve_timeout_s(None))
-                )
-            except (UnavailableError, DeadlineExceededError):
-                continue  # the place in the queue is safe for as long as the lease is
-            turn = contention.read_turn(response)
-            if not turn.is_queued:
-                self.keeper.check_open()
-                raise self._lost("while waiting for it")
-            if turn.predecessor is None:
+        keeper, spec = self.keeper, self.spec
+        lease = await keeper.grant(spec.ttl_s, None)
+        attempt = Attempt(keeper, lease, spec.name, spec.slots_count, self._warn_of_foreign)
+        try:
+            keeper.keep_alive(lease, is_for_lock=True)
+            ticket, revision = await attempt.enqueue(value)
+            if revision := revision or await attempt.wait_for_turn(ticket, end_s):
+                attempt.check_alive()
+                self._begin(facade, Tenure(lease, ticket), revision)
                 return True
-            with suppress(CompactedError):
-                await self._wait_for_deletion(lease, ticket, turn, end_s)
+            reason = None if timeout_s is None else await attempt.explain_timeout(timeout_s)
+            await keeper.revoke(lease, None)
+        except BaseException as error:
+            await keeper.abandon(lease)
+            if isinstance(error, DroppedError):
+                keeper.check_open()
+                raise self._lost(lease, "while waiting for it") from None
+            raise
+        if reason is not None:
+            raise LockTimeoutError(f"{self.title} {reason}")
         return False
 
-    async def _wait_for_deletion(
-        self, lease: LeaseState, ticket: Ticket, turn: Turn, end_s: float
-    ) -> None:
-        """Wait until the predecessor's or the own key is deleted, and at most for one TTL."""
-        until_s = min(end_s, lease.expires_s)
-        with (
-            closing(self._runtime.new_watch_stream()) as changes,
-            lease.ended.calling(changes.close),
-        ):
-            for key in (turn.predecessor, ticket.key):
-                changes.add(WatchCreateRequest(key=key).encode(), turn.revision)
-            try:
-                while events := await next_events(self.keeper, changes, until_s):
-                    if any(event.type == EVENT_DELETE for event in events):
-                        return
-            except RequestError:
-                self._check_alive(lease)  # the end of the lease interrupts the watch
-                raise
+    def _begin(self, facade: object, tenure: Tenure, revision: int) -> None:
+        self.keeper.watch_key(tenure.lease, tenure.ticket, revision)
+        if self.spec.on_lost is not None:
+            self.keeper.call_when_lost(tenure.lease, partial(self.spec.on_lost, facade))
+        self.tenure = tenure
 
-    async def _has_key(self, ticket: Ticket, timeout_s: float) -> bool:
-        found = await self._runtime.run(kv.get(ticket.key), timeout_s)
-        return found is not None and found.create_revision == ticket.revision
+    def _warn_of_foreign(self, key: bytes) -> None:
+        """Log the key, because a caller without a timeout gets no exception that names it."""
+        if key != self._foreign_key:
+            self._foreign_key = key
+            log.warning("%s is blocked: %s", self.title, describe_foreign(key))
 
-    def _check_alive(self, lease: LeaseState) -> None:
-        if lease.is_lost:
-            self.keeper.check_open()
-            raise self._lost("while waiting for it") from None
-
-    def _lost(self, when: str) -> LeaseLostError:
-        reason = "its lease has expired or was revoked, or its key was deleted"
+    def _lost(self, lease: LeaseState, when: str) -> LeaseLostError:
+        key = quoted(key_of(self.spec.name, lease.id))
+        reason = f"its lease has expired or was revoked, or its key {key} was deleted"
         if self.keeper.closed.is_set:
             reason = "the client was closed"
-        elif self.tenure is not None and self.tenure.lease.is_inherited:
+        elif lease.is_inherited:
             reason = "it belongs to the parent process"
         return LeaseLostError(f"{self.title} was lost {when}: {reason}")
-
-
-def _transaction(request: bytes, *, is_read_only: bool = False) -> Call[TxnResponse]:
-    return Call(
-        "/etcdserverpb.KV/Txn",
-        request,
-        TxnResponse.read,
-        is_idempotent=True,
-        is_read_only=is_read_only,
-    )

@@ -5,6 +5,7 @@ from contextlib import closing
 from typing import Self
 
 from etcdpy.api.arguments import to_bytes
+from etcdpy.api.coordination.leases import AsyncLease, Lease
 from etcdpy.api.coordination.locks import Holder
 from etcdpy.api.coordination.observer import Observer, find_leader
 from etcdpy.api.results import KeyValue
@@ -14,7 +15,7 @@ from etcdpy.api.runtime import finish
 class _Election(Holder):
     @property
     def is_leader(self) -> bool:
-        """Whether this object has won the election, and has neither resigned nor lost its lease."""
+        """Whether this object has won the election, and has neither resigned nor lost its key."""
         return self._is_held()
 
     async def _leader(self, timeout: float | None) -> KeyValue | None:
@@ -33,12 +34,20 @@ class Election(_Election):
     Closing the client resigns as well.
     """
 
+    @property
+    def lease(self) -> Lease:
+        """The leader's lease. Keys attached to it are deleted when the leadership ends.
+
+        Raises: RuntimeError unless elected.
+        """
+        return Lease(self._contender.keeper, self._lease_spec())
+
     def __enter__(self) -> Self:
+        self._contender.enter_block()
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        if self._contender.is_acquired:
-            finish(self._contender.release_on_exit(error))
+        finish(self._contender.resign_on_exit(error))
 
     def campaign(
         self, value: str | bytes, *, blocking: bool = True, timeout: float | None = None
@@ -59,9 +68,11 @@ class Election(_Election):
         finish(self._contender.proclaim(to_bytes(value, "value"), timeout))
 
     def resign(self, *, timeout: float | None = None) -> None:
-        """Give up the leadership, if this object has won it. Raises: LeaseLostError."""
-        if self._contender.is_acquired:
-            finish(self._contender.release(timeout))
+        """Give up the leadership, if this object has won it. Raises: LeaseLostError.
+
+        It does nothing in a thread whose campaign has failed because another thread has won.
+        """
+        finish(self._contender.resign(timeout))
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the leadership ends or the timeout has passed, and return `is_lost`."""
@@ -91,12 +102,20 @@ class AsyncElection(_Election):
     Closing the client resigns as well.
     """
 
+    @property
+    def lease(self) -> AsyncLease:
+        """The leader's lease. Keys attached to it are deleted when the leadership ends.
+
+        Raises: RuntimeError unless elected.
+        """
+        return AsyncLease(self._contender.keeper, self._lease_spec())
+
     async def __aenter__(self) -> Self:
+        self._contender.enter_block()
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        if self._contender.is_acquired:
-            await self._contender.release_on_exit(error)
+        await self._contender.resign_on_exit(error)
 
     async def campaign(
         self, value: str | bytes, *, blocking: bool = True, timeout: float | None = None
@@ -117,9 +136,11 @@ class AsyncElection(_Election):
         await self._contender.proclaim(to_bytes(value, "value"), timeout)
 
     async def resign(self, *, timeout: float | None = None) -> None:
-        """Give up the leadership, if this object has won it. Raises: LeaseLostError."""
-        if self._contender.is_acquired:
-            await self._contender.release(timeout)
+        """Give up the leadership, if this object has won it. Raises: LeaseLostError.
+
+        It does nothing in a task whose campaign has failed because another task has won.
+        """
+        await self._contender.resign(timeout)
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the leadership ends or the timeout has passed, and return `is_lost`."""

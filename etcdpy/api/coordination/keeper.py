@@ -1,27 +1,31 @@
 """The leases of one client.
 
-Three workers (threads or tasks) start when they are first needed and end with the client. One
-renews all leases, one runs the `on_lost` callbacks, and one repeats revocations that have failed.
-They are separate so that a slow callback delays no renewal, and an unreachable server no callback.
+Four workers (threads or tasks) start when they are first needed and end with the client. One renews
+all leases, one runs the `on_lost` callbacks, one watches the keys of held locks, and one repeats
+revocations that have failed. They are separate so that a slow callback delays no renewal, and an
+unreachable server no callback.
 """
 
 import logging
 import math
 import os
 from collections import deque
-from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from threading import RLock
 from typing import Final
-from weakref import WeakSet
+from weakref import WeakSet, ref
 
 from etcdpy.api.arguments import to_seconds
 from etcdpy.api.coordination import lease_state
+from etcdpy.api.coordination.callbacks import Callback, Callbacks
+from etcdpy.api.coordination.held_keys import HeldKeys, confirm
 from etcdpy.api.coordination.lease_state import LeaseInfo, LeaseState, lease_clock_s
 from etcdpy.api.coordination.renewals import Renewals
 from etcdpy.api.errors import closed_error
 from etcdpy.api.runtime import Latch, Runtime, left_until, wait_for_any
 from etcdpy.base.real_clock import monotonic
+from etcdpy.client.contention import Ticket
 from etcdpy.client.leases import LeaseTimer
 from etcdpy.exceptions import (
     DeadlineExceededError,
@@ -56,15 +60,15 @@ class Keeper:
         """Start without leases. A forked child neither renews nor releases those of its parent."""
         self._mutex = RLock()  # reentrant, because a signal handler may close the client
         self._renewed: set[LeaseState] = set()
-        self._callbacks: dict[LeaseState, Callable[[], object]] = {}
+        self._callbacks = Callbacks(self.runtime, self._mutex, self.closed)
+        self._held = HeldKeys(self.runtime, self.closed, partial(_on_deleted, ref(self)))
         self._known: WeakSet[LeaseState] = WeakSet()
         self._of_locks: set[LeaseState] = set()  # revoked on close
         self._abandoned: deque[tuple[LeaseState, float]] = deque()  # each with when it expires
         self._renewals: Renewals | None = None
-        self._renewer, self._notifier = self.runtime.signal(), self.runtime.signal()
-        self._revoker = self.runtime.signal()
-        self._has_notifier = self._has_revoker = False
-        self._renewer_wakes_s = self._notifier_wakes_s = math.inf
+        self._renewer, self._revoker = self.runtime.signal(), self.runtime.signal()
+        self._has_revoker = False
+        self._renewer_wakes_s = math.inf
         self._pid = os.getpid()  # last, because other threads compare it without the mutex
 
     def check_open(self) -> None:
@@ -129,22 +133,29 @@ class Keeper:
             if lease.renew_s < self._renewer_wakes_s:
                 self._renewer.set()
 
-    def call_when_lost(self, lease: LeaseState, callback: Callable[[], object]) -> None:
+    def call_when_lost(self, lease: LeaseState, callback: Callback) -> None:
         """Run a callback if the lease is lost before it is revoked. Raises: ClientClosedError."""
         with self._locked():
             self.check_open()
-            if not self._has_notifier:
-                self._has_notifier = True
-                self.runtime.start(self._notify_until_closed, "etcdpy lease callbacks")
-            self._callbacks[lease] = callback
-            if lease.is_lost or lease.expires_s < self._notifier_wakes_s:
-                self._notifier.set()
+            self._callbacks.add(lease, callback)
+
+    def watch_key(self, lease: LeaseState, ticket: Ticket, revision: int) -> None:
+        """Lose a lease if a key is deleted after `revision`. Raises: ClientClosedError."""
+        with self._locked():
+            self.check_open()
+            self._held.add(lease, ticket, revision)
+
+    def on_key_deleted(self, lease: LeaseState) -> None:
+        """Report the loss of a lock, and delete the other keys that are attached to its lease."""
+        if not lease.is_lost:
+            self.lose(lease)
+            self._revoke_later(lease)
 
     def lose(self, lease: LeaseState) -> None:
         """Record that the server no longer has the lease, or the key of its lock."""
         if not lease.is_inherited:
             lease.ended.set()
-            self._notifier.set()
+            self._callbacks.wake()
 
     async def refresh(self, lease: LeaseState, timeout: float | None) -> None:
         """Renew a lease once. Raises: LeaseLostError."""
@@ -178,8 +189,9 @@ class Keeper:
         timeout_s = self.runtime.resolve_timeout_s(timeout)
         with self._locked():
             self._renewed.discard(lease)
-            if not lease.is_lost:
-                self._callbacks.pop(lease, None)
+            self._callbacks.discard(lease)
+            self._held.discard(lease)
+            lease.is_revoked = True
         lease.ended.set()
         with suppress(LeaseNotFoundError):
             await self.runtime.run(lease_state.revoke(lease.id), timeout_s)
@@ -202,22 +214,31 @@ class Keeper:
                 raise
 
     async def close(self) -> None:
-        """Mark all leases as lost, end the workers, and release locks and leaderships."""
+        """Report earlier losses, mark all leases as lost, release locks, and end the workers."""
         with self._locked():
+            waiting, tickets = self._callbacks.take_waiting(), self._held.tickets()
             self.closed.set()
             of_locks = list(self._of_locks)
             self._renewed.clear()
-            self._callbacks.clear()
-        for signal in (self._renewer, self._notifier, self._revoker):
-            signal.set()
+        self._renewer.set()
+        self._revoker.set()
+        self._callbacks.wake()
         if self._renewals is not None:
             self._renewals.close()
         end_s = monotonic() + min(_CLEANUP_TIMEOUT_S, self.runtime.resolve_timeout_s(None))
         for lease in of_locks:
-            if (left_s := end_s - monotonic()) > 0:
-                with suppress(Error):
-                    await self.revoke(lease, left_s)
-        await self.runtime.join(monotonic() + _CLEANUP_TIMEOUT_S)
+            if monotonic() >= end_s:
+                break
+            with suppress(Error):
+                # The key may have been deleted so recently that the watch has not reported it.
+                if lease in waiting and lease in tickets:
+                    found = await self.runtime.run(confirm(tickets[lease]), left_until(end_s))
+                    if found is None and not lease.is_revoked:
+                        self._callbacks.submit(waiting[lease])
+                await self.revoke(lease, left_until(end_s))
+        end_s = monotonic() + _CLEANUP_TIMEOUT_S
+        await self._callbacks.join(end_s)
+        await self.runtime.join(end_s)
 
     def _revoke_later(self, lease: LeaseState) -> None:
         with self._locked():
@@ -289,28 +310,11 @@ class Keeper:
             ]
         return sorted(due, key=lambda lease: lease.retry_s)
 
-    async def _notify_until_closed(self) -> None:
-        while True:
-            self._notifier.clear()
-            if self.closed.is_set:
-                return
-            for callback in self._take_callbacks():
-                try:
-                    if not self.closed.is_set:
-                        await self.runtime.invoke(callback)
-                except Exception:
-                    log.exception("an on_lost callback failed")
-            await self._notifier.wait(self._notifier_wakes_s)
 
-    def _take_callbacks(self) -> list[Callable[[], object]]:
-        """Remove and return the callbacks of lost leases, and note when to look again."""
-        with self._locked():
-            lost = [lease for lease in list(self._callbacks) if lease.is_lost]
-            callbacks = [self._callbacks.pop(lease) for lease in lost]
-            self._notifier_wakes_s = min(
-                (lease.expires_s for lease in self._callbacks), default=math.inf
-            )
-        return callbacks
+def _on_deleted(keeper: "ref[Keeper]", lease: LeaseState) -> None:
+    """The reference is weak because, with a cycle, a dropped client would keep its sockets."""
+    if (alive := keeper()) is not None:
+        alive.on_key_deleted(lease)
 
 
 def check_callback(on_lost: object) -> None:

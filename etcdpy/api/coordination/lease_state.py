@@ -55,6 +55,8 @@ class LeaseState:
         self.timer = timer
         #: Set when the lease is known to be gone, but not when its deadline merely passes.
         self.ended = Latch()
+        #: Whether this client has asked for the revocation.
+        self.is_revoked = False
         #: After the server has rejected a renewal, the earliest time for the next attempt.
         self.retry_s = 0.0
         self._closed = closed

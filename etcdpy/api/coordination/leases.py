@@ -18,6 +18,8 @@ class LeaseSpec(NamedTuple):
     timeout: float | None
     ttl_s: int = 0
     lease_id: int = 0
+    #: The lease of a lock or an election, which needs no request.
+    granted: LeaseState | None = None
 
     @classmethod
     def of_id(
@@ -38,7 +40,7 @@ class _Lease:
         check_callback(spec.on_lost)
         self._keeper = keeper
         self._spec = spec
-        self._granted: LeaseState | None = None
+        self._granted = spec.granted
 
     def __repr__(self) -> str:
         if self._granted is None:

@@ -1,8 +1,9 @@
-"""The public lock classes, and what they have in common with elections."""
+"""The public lock and semaphore classes, and what they have in common with elections."""
 
 from typing import Self
 
 from etcdpy.api.coordination.contender import Contender
+from etcdpy.api.coordination.leases import AsyncLease, Lease, LeaseSpec
 from etcdpy.api.runtime import finish
 from etcdpy.api.txn import Compare
 
@@ -22,7 +23,7 @@ class Holder:
         """Whether the latest acquisition was lost, so that another client may be the owner now.
 
         It is true before the server can have expired the lease, even if the background work is
-        stalled. A revocation by another client is noticed within a third of the TTL.
+        stalled. The key is watched, so its deletion or a revocation is noticed promptly.
         """
         tenure = self._contender.tenure
         return tenure is not None and tenure.is_lost
@@ -50,6 +51,10 @@ class Holder:
         """
         return self._contender.get_tenure().guard
 
+    def _lease_spec(self) -> LeaseSpec:
+        lease = self._contender.get_tenure().lease
+        return LeaseSpec(keep_alive=True, on_lost=None, timeout=None, granted=lease)
+
     def _is_held(self) -> bool:
         tenure = self._contender.tenure
         return tenure is not None and not tenure.is_lost and not tenure.is_over
@@ -69,6 +74,14 @@ class Lock(_Lock):
     block releases it, and raises LeaseLostError if it was lost, unless another exception is
     propagating. Closing the client releases it as well.
     """
+
+    @property
+    def lease(self) -> Lease:
+        """The holder's lease. Keys attached to it are deleted on a release or a loss.
+
+        Raises: RuntimeError unless acquired.
+        """
+        return Lease(self._contender.keeper, self._lease_spec())
 
     def __enter__(self) -> Self:
         self.acquire()
@@ -108,6 +121,14 @@ class AsyncLock(_Lock):
     exception is propagating. Closing the client releases it as well.
     """
 
+    @property
+    def lease(self) -> AsyncLease:
+        """The holder's lease. Keys attached to it are deleted on a release or a loss.
+
+        Raises: RuntimeError unless acquired.
+        """
+        return AsyncLease(self._contender.keeper, self._lease_spec())
+
     async def __aenter__(self) -> Self:
         await self.acquire()
         return self
@@ -137,3 +158,19 @@ class AsyncLock(_Lock):
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the lock is lost or released or the timeout has passed; return `is_lost`."""
         return await self._contender.wait_lost(timeout)
+
+
+class Semaphore(Lock):
+    """One slot of a fair distributed semaphore from `Client.semaphore`. It is used like a `Lock`.
+
+    Threads that share this object take turns in that slot, so create one for each holder. Several
+    fencing tokens are valid at a time, and a higher one does not invalidate a lower one.
+    """
+
+
+class AsyncSemaphore(AsyncLock):
+    """One slot of a fair distributed semaphore from `AsyncClient.semaphore`, used like a lock.
+
+    Tasks that share this object take turns in that slot, so create one for each holder. Several
+    fencing tokens are valid at a time, and a higher one does not invalidate a lower one.
+    """
