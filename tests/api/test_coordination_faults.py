@@ -1,22 +1,29 @@
-"""Leases and locks while time passes and members crash or hang."""
+"""Leases, locks and semaphores while time passes and members crash or hang."""
 
 import asyncio
+import os
 import threading
 import time
 from contextlib import contextmanager, suppress
 from functools import partial
-from itertools import pairwise
+from itertools import count, pairwise
 from queue import SimpleQueue
+from typing import NamedTuple
 
 import psutil
 import pytest
 
 import etcdpy
+from etcdpy.api.coordination.held_keys import HeldKeys
 from tests.api.contenders import WAIT_S, in_background, queue_of, revoke, stopped, wait_for_queue
+from tests.api.view_checker import ViewChecker
 from tests.harness.cluster import Cluster
 from tests.harness.process import wait_until
 
 pytestmark = pytest.mark.soak
+
+#: How often the campaign goes through its faults.
+ROUNDS_COUNT = int(os.environ.get("ETCDPY_CAMPAIGN_ROUNDS", "1"))
 
 
 @contextmanager
@@ -155,48 +162,130 @@ def test_a_release_during_an_outage_is_completed_afterwards(launch, connect):
     assert lock.acquire(timeout=WAIT_S)
 
 
-def test_a_lock_is_never_held_twice_under_faults(kind, connect, tmp_path, record_property):
-    """Each holder extends a chain of tokens in a guarded write, which must never fork."""
-    locks, tokens, overlaps, is_over = [], [], [], threading.Event()
+def test_a_holder_learns_of_a_deletion_that_its_watch_misses(client, prefix, monkeypatch):
+    monkeypatch.setattr(HeldKeys, "_handle", lambda *_: True)
+    lock = client.lock(prefix, ttl=6)
+    lock.acquire()
+    client.delete(lock.key)
+    assert lock.wait_lost(WAIT_S)
 
-    def hold(client, lock):
-        with lock:
-            # Read the others first: this lock was held throughout if it is still held afterwards.
-            if any(other.is_held for other in locks if other is not lock) and lock.is_held:
-                overlaps.append(lock.fencing_token)
-            previous = int(client.get("token").value)
-            write = etcdpy.Put("token", str(lock.fencing_token))
-            if client.txn(compare=[lock.guard], success=[write]).succeeded:
-                tokens.append((previous, lock.fencing_token))
-            lock.wait_lost(0.05)
 
-    def work(client):
-        locks.append(lock := client.lock("a", ttl=3, timeout=5))
-        while not is_over.is_set():
+class Write(NamedTuple):
+    """A guarded write that has succeeded."""
+
+    token: int
+    revision: int
+    #: The token of the write before it.
+    previous: int
+
+
+class Holders:
+    """The workers of a lock (one slot) or a semaphore, and what they have seen."""
+
+    def __init__(self, name, slots_count, is_over):
+        self.name, self.slots_count, self.is_over = name, slots_count, is_over
+        self.writes, self.deleted, self.excesses = [], set(), []
+        self.current, self.all = {}, {}  # by token; `all` also has the calls of `on_lost`
+
+    def work(self, client):
+        for number in count():
+            if self.is_over.is_set():
+                return
             with suppress(etcdpy.RequestError, etcdpy.LeaseLostError, etcdpy.LockTimeoutError):
-                hold(client, lock)
+                self._hold(client, 0.05 if number % 4 else 0.4)  # long enough to be watched
+
+    def delete_a_holder(self, client):
+        """Delete the key of the newest holder without its knowledge."""
+        with suppress(etcdpy.RequestError):
+            for key in queue_of(client, self.name)[: self.slots_count][-1:]:
+                self.deleted.add(key.create_revision)
+                client.delete(key.key)
+
+    def verify(self):
+        """Check the records after the clients are closed, and return a summary."""
+        assert not self.excesses
+        writes = sorted(self.writes, key=lambda write: write.revision)
+        last = {write.token: write.revision for write in writes}
+        valid, peak = set(), 0
+        for write in writes:  # a token is valid from its first guarded write to its last
+            valid = {token for token in valid | {write.token} if last[token] >= write.revision}
+            peak = max(peak, len(valid))
+        assert peak == self.slots_count
+        if self.slots_count == 1:
+            assert all(write.previous <= write.token for write in writes)
+            assert all(earlier.token <= later.previous for earlier, later in pairwise(writes))
+        lost = {token for token, (holder, _) in self.all.items() if holder.is_lost}
+        assert all(len(calls) == (token in lost) for token, (_, calls) in self.all.items())
+        assert self.deleted & lost
+        return f"{self.name}: {len(last)} holders, {len(lost)} losses"
+
+    def _hold(self, client, hold_s):
+        calls = []
+        options = {"ttl": 3, "timeout": 5, "on_lost": calls.append}
+        if self.slots_count == 1:
+            holder = client.lock(self.name, **options)
+        else:
+            holder = client.semaphore(self.name, self.slots_count, **options)
+        with holder:
+            token = holder.fencing_token
+            self.current[token], self.all[token] = holder, (holder, calls)
+            try:
+                self._check_beliefs()
+                self._write(client, holder)
+                holder.wait_lost(hold_s)
+                self._write(client, holder)
+            finally:
+                del self.current[token]
+
+    def _check_beliefs(self):
+        """Only a holder whose key was deleted may learn too late that it has lost."""
+        holders = self.current.copy()
+        for _ in range(2):  # those that hold in both passes have all held in between
+            holders = {token: one for token, one in holders.items() if one.is_held}
+        if len(holders.keys() - self.deleted) > self.slots_count:
+            self.excesses.append(sorted(holders))
+
+    def _write(self, client, holder):
+        token, key = holder.fencing_token, f"{self.name}-token"
+        previous = int(found.value) if (found := client.get(key)) else 0
+        requests = [etcdpy.Get.prefix(f"{self.name}/"), etcdpy.Put(key, str(token))]
+        if result := client.txn(compare=[holder.guard], success=requests):
+            self.writes.append(Write(token, result.revision, previous))
+            older = [one.create_revision for one in result.kvs if one.create_revision < token]
+            if len(older) >= self.slots_count:
+                self.excesses.append([*older, token])
+
+
+def test_holders_never_exceed_their_count_under_faults(kind, connect, tmp_path, record_property):
+    """A lock, a semaphore and a view of their keys, while members fail and keys are deleted."""
+    is_over = threading.Event()
+    groups = [Holders("/held/lock", 1, is_over), Holders("/held/semaphore", 3, is_over)]
+
+    def delete_keys(client):
+        while not is_over.wait(0.3):
+            for group in groups:
+                group.delete_a_holder(client)
 
     def wait_for_progress():
-        count = len(tokens) + 5
-        wait_until(lambda: len(tokens) >= count, 2 * WAIT_S, "five more holders")
+        goals = [(group.writes, len(group.writes) + 10) for group in groups]
+        wait_until(lambda: all(len(one) >= goal for one, goal in goals), 2 * WAIT_S, "more writes")
 
     with Cluster(kind, tmp_path, 3, links=True) as cluster:
         urls = cluster.start().client_urls
-        connect(urls).put("token", "0")
-        endpoints = [urls[0], urls[1], urls[2], urls, urls[::-1]]
-        workers = [in_background(work, connect(one, timeout=2)) for one in endpoints]
-        try:
-            for fault in (crashed, stopped, partial(isolated, cluster)):
-                wait_for_progress()
-                with fault(cluster.leader()):
+        clients = [connect(one, timeout=2) for one in (*urls, urls, urls[::-1])]
+        with ViewChecker(connect(urls), "/held/"):
+            workers = [in_background(group.work, one) for group in groups for one in clients]
+            workers.append(in_background(delete_keys, connect(urls, timeout=2)))
+            try:
+                for fault in (crashed, stopped, partial(isolated, cluster)) * ROUNDS_COUNT:
                     wait_for_progress()
-            wait_for_progress()
-        finally:
-            is_over.set()
-        for worker in workers:
-            worker.result(WAIT_S)
-    assert not overlaps
-    chain = sorted(tokens, key=lambda link: link[1])
-    assert all(previous < token for previous, token in chain)
-    assert all(earlier[1] <= later[0] for earlier, later in pairwise(chain))
-    record_property("tally", f"{len(tokens)} guarded writes by {len(workers)} contenders")
+                    with fault(cluster.leader()):
+                        wait_for_progress()
+                wait_for_progress()
+            finally:
+                is_over.set()
+            for worker in workers:
+                worker.result(WAIT_S)
+            for client in clients:
+                client.close()
+    record_property("tally", "; ".join(group.verify() for group in groups))

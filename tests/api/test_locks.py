@@ -278,7 +278,9 @@ def test_the_real_etcdctl_observes_deposes_and_blocks_an_election(server, client
     etcdctl = [find_original("etcdctl"), f"--endpoints={server.client_url}"]
     election = client.election(name, ttl=600)
     election.campaign("python")
-    with subprocess.Popen([*etcdctl, "elect", "--listen", name], stdout=subprocess.PIPE) as listener:
+    with subprocess.Popen(
+        [*etcdctl, "elect", "--listen", name], stdout=subprocess.PIPE
+    ) as listener:
         try:
             lines = in_background(lambda: [listener.stdout.readline().strip() for _ in range(2)])
             assert lines.result(WAIT_S) == [election.key, b"python"]

@@ -293,8 +293,8 @@ class Contender:
 
     def _begin(self, facade: object, tenure: Tenure, revision: int) -> None:
         self.keeper.watch_key(tenure.lease, tenure.ticket, revision)
-        if self.spec.on_lost is not None:
-            self.keeper.call_when_lost(tenure.lease, partial(self.spec.on_lost, facade))
+        if (on_lost := self.spec.on_lost) is not None:
+            self.keeper.call_when_lost(tenure.lease, partial(_report_loss, tenure, on_lost, facade))
         self.tenure = tenure
 
     def _warn_of_foreign(self, key: bytes) -> None:
@@ -311,3 +311,8 @@ class Contender:
         elif lease.is_inherited:
             reason = "it belongs to the parent process"
         return LeaseLostError(f"{self.title} was lost {when}: {reason}")
+
+
+def _report_loss(tenure: Tenure, on_lost: Callable[[Any], object], facade: object) -> object:
+    tenure.was_lost = True  # `is_lost` must agree with the callback if the loss overtakes a release
+    return on_lost(facade)
