@@ -268,6 +268,8 @@ def test_the_real_etcdctl_shares_the_queue(server, client, name, recipe):
             assert not waiting.done()
         finally:
             second.terminate()
+        second.stdout.read()  # closing the pipe before its last line would kill it with SIGPIPE
+    assert second.returncode == 0
     assert waiting.result(WAIT_S)
 
 
