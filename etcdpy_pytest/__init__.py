@@ -1,4 +1,4 @@
-"""The pytest plugin of etcdpy: the fixtures `etcd` and `etcd_cluster`, and the marker `etcd`.
+"""The pytest plugin of etcdpy: the fixtures `etcd`, `etcd_cluster` and `etcd_session`.
 
 pytest loads this module in every run once etcdpy is installed, so it lives outside the `etcdpy`
 package and must not import it until a test uses a fixture. See docs/python-testing.md.
@@ -21,8 +21,10 @@ if TYPE_CHECKING:
 
 _MARKER = (
     "etcd(**options): keyword arguments for the etcd and etcd_cluster fixtures: tls, client_certs,"
-    " users, any server setting and, for etcd_cluster, size"
+    " users, process, any server setting and, for etcd_cluster, size"
 )
+#: The fixtures of pyfakefs, under which a member cannot run in this process.
+_PATCHING_FIXTURES = frozenset({"fs", "fs_class", "fs_module", "fs_session"})
 
 
 class _PlainImporter:
@@ -76,9 +78,20 @@ def etcd_cluster(request: pytest.FixtureRequest) -> Iterator[EtcdCluster]:
         yield cluster
 
 
+@pytest.fixture(scope="session")
+def etcd_session() -> Iterator[Etcd]:
+    """One etcd server for all tests, as an etcdpy.testing.Etcd. It keeps its data between them."""
+    from etcdpy.testing import Etcd
+
+    with Etcd(process=True) as server:  # it must outlast whatever any test patches
+        yield server
+
+
 def _options_of(request: pytest.FixtureRequest) -> dict[str, Any]:
     """Merge the markers of the module, the class and the test. The closest one wins."""
     options: dict[str, Any] = {}
+    if _PATCHING_FIXTURES.intersection(request.fixturenames):  # which may be set up after ours
+        options["process"] = True
     for node in request.node.listchain():
         for marker in node.own_markers:
             if marker.name != "etcd":

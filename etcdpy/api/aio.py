@@ -8,6 +8,7 @@ from typing import NoReturn, TypeVar
 from etcdpy.api.arguments import to_timeout_s
 from etcdpy.api.calls import Call, result_of
 from etcdpy.api.errors import closed_error, pickling_error
+from etcdpy.api.frozen_loops import check_clock
 from etcdpy.api.namespace import Namespace
 from etcdpy.api.settings import OPTIONS, Settings
 from etcdpy.client.aio_session import AsyncSession
@@ -41,10 +42,11 @@ class AsyncCaller:
         return self.session.is_closed
 
     def check_open(self) -> None:
-        """Raise ClientClosedError if the client is closed, or RuntimeError in another loop."""
+        """Raise ClientClosedError if the client is closed, or RuntimeError in an unfit loop."""
         if self.session.is_closed:
             raise closed_error()
         self.check_loop()
+        check_clock(self.loop)
 
     def check_loop(self) -> None:
         """Raise RuntimeError unless the running loop is the one that first used the client."""

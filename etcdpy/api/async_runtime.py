@@ -4,7 +4,7 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from etcdpy.api.aio import AsyncCaller
 from etcdpy.api.arguments import to_timeout_s
@@ -13,6 +13,7 @@ from etcdpy.api.errors import error_of
 from etcdpy.api.runtime import ReopenableStream, Runtime, Signal, WatchStream, finite, settings_for
 from etcdpy.api.settings import Settings
 from etcdpy.api.watch_state import ConnectionLog
+from etcdpy.base.loops import sleep
 from etcdpy.base.real_clock import monotonic
 from etcdpy.base.tasks import spawn
 from etcdpy.client.aio_session import AsyncSession
@@ -25,6 +26,9 @@ from etcdpy.http.http2.hpack import Field
 
 _T = TypeVar("_T")
 
+#: A program that cancels all tasks in order to exit has usually closed its loop after this long.
+_RESTART_DELAY_S: Final = 0.1
+
 
 class AsyncRuntime:
     """Implements `Runtime` with tasks. All streams share the client's connection."""
@@ -34,7 +38,8 @@ class AsyncRuntime:
         self.credentials = settings.credentials
         self._caller = caller
         self._settings = settings
-        self._tasks: list[asyncio.Task[None]] = []
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._is_joined = False
 
     def resolve_timeout_s(self, timeout: float | None) -> float:
         """Return a caller's timeout, or the client's default for None."""
@@ -77,13 +82,29 @@ class AsyncRuntime:
         return asyncio.current_task()
 
     def start(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
-        """Run work in a task."""
-        self._tasks = [task for task in self._tasks if not task.done()]
-        self._tasks.append(spawn(work(), name))
+        """Run work in a task, and again if the host program cancels that before `join`."""
+        loop = asyncio.get_running_loop()
+
+        async def run() -> None:
+            await sleep(0)  # an eager task factory must not run the work inside its caller
+            await work()
+
+        def on_done(task: "asyncio.Task[None]") -> None:
+            self._tasks.discard(task)
+            if task.cancelled() and not self._is_joined:
+                loop.call_later(_RESTART_DELAY_S, restart)
+
+        def restart() -> None:
+            if not self._is_joined:
+                self.start(work, name)
+
+        self._tasks.add(task := spawn(run(), name))
+        task.add_done_callback(on_done)
 
     async def join(self, until_s: float) -> None:
         """Cancel and await the background tasks. A callback may call this, so skip its task."""
-        if tasks := [task for task in self._tasks if task is not asyncio.current_task()]:
+        self._is_joined = True
+        if tasks := self._tasks - {asyncio.current_task()}:
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks, timeout=_left_s(until_s))

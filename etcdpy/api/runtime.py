@@ -115,7 +115,7 @@ class Runtime(Protocol):
         """Return the running thread or task."""
 
     def start(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
-        """Run work in the background. It must catch its exceptions."""
+        """Run work in the background. It must catch its exceptions, and allow a second call."""
 
     async def join(self, until_s: float) -> None:
         """Wait for the background work, which has been told to end."""

@@ -135,7 +135,9 @@ def make_tls(
             raise TypeError(f"ssl_context must be an ssl.SSLContext, not {type(context).__name__}")
         if has_files:
             raise ValueError("pass either ssl_context= or certificate files, not both")
-        return context
+        from etcdpy.api.borrowed_context import borrow  # noqa: PLC0415 - it imports ssl
+
+        return borrow(context)
     if not has_files:
         return None
     if (cert_file is None) != (key_file is None):

@@ -11,6 +11,7 @@ from etcdpy.backup import objects
 from etcdpy.backup.archive import Archive, DamagedObjectError
 from etcdpy.backup.shipping.worker import Worker
 from etcdpy.backup.target import BackupError, MissingObjectError
+from etcdpy.base.loops import sleep
 from etcdpy.base.tasks import spawn_restarting
 
 log = logging.getLogger("etcdpy.backup")
@@ -52,7 +53,7 @@ class AccessCheck:
     async def _run(self) -> None:
         url, has_failed, delay_s = self._archive.target.url, False, RETRY_S
         while True:
-            await asyncio.sleep(delay_s)
+            await sleep(delay_s)
             delay_s = RETRY_S
             if not (timeline := self._find_timeline()):
                 self.is_accessible, has_failed = None, False

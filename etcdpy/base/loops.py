@@ -19,6 +19,8 @@ MEMBER_LOOP: Final[ContextVar[asyncio.AbstractEventLoop | None]] = ContextVar(
 )
 #: The connections of an embedded member, which are shut down when it stops.
 MEMBER_SOCKETS: Final[ContextVar[MutableSet[socket.socket]]] = ContextVar("etcdpy_member_sockets")
+#: Use this instead of `asyncio.sleep`, which the tests of a host program often mock.
+sleep: Final = asyncio.tasks.sleep
 
 
 def running_loop() -> asyncio.AbstractEventLoop:

@@ -25,7 +25,7 @@ from contextlib import contextmanager
 from typing import Any, Final, NoReturn, TypeVar
 
 from etcdpy.base import logs
-from etcdpy.base.loops import running_loop
+from etcdpy.base.loops import running_loop, sleep
 
 log = logging.getLogger("etcdpy.etcdmain")
 
@@ -66,7 +66,7 @@ def spawn_restarting(
                 return await work()
             except Exception as error:
                 report(f"{name} failed; restarting it", error)
-            await asyncio.sleep(RESTART_DELAY_S)
+            await sleep(RESTART_DELAY_S)
 
     return spawn(run(), name)
 

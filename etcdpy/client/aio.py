@@ -12,7 +12,7 @@ from typing import Final
 from weakref import WeakKeyDictionary
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.base.loops import running_loop
+from etcdpy.base.loops import running_loop, sleep
 from etcdpy.client.balancer import HEALTH_PATH, RESPONSE_TIMEOUT_S, Balancer, DialSchedule
 from etcdpy.client.options import ChannelOptions
 from etcdpy.client.retry import CallRetry, is_alive
@@ -166,7 +166,7 @@ class AsyncChannel:
             give_up_s = min(give_up_s, now_s() + RETRY_WINDOW_S)
             if now_s() >= give_up_s:
                 return response
-            await asyncio.sleep(pause_s)
+            await sleep(pause_s)
 
     async def _send(
         self,
@@ -207,13 +207,14 @@ class AsyncChannel:
                 self.cause = self.cause or f"{endpoint}: no response"
             wait_s = None if schedule.due_s is None else max(0.0, schedule.due_s - now_s())
             if not checks:
-                await asyncio.sleep(wait_s or 0.0)
+                await sleep(wait_s or 0.0)
                 continue
             await asyncio.wait(checks, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
             for check in [one for one in checks if one.done()]:
                 endpoint = checks.pop(check)
                 if check.cancelled():
-                    return _CLOSED
+                    # Unless the channel is closed, the host program has cancelled its tasks.
+                    return _CLOSED if self._is_closed else await self._select(is_needed)
                 if error := check.result():
                     failure = error
                     schedule.on_failure(endpoint, now_s())
@@ -228,7 +229,7 @@ class AsyncChannel:
     def _check(self, endpoint: str) -> asyncio.Task[Status | None]:
         """Return the health check of an endpoint, which all callers share."""
         check = self._checks.get(endpoint)
-        if check is None or check.cancelled():
+        if check is None or check.done():  # cancelled before it began, or run eagerly
             work = self._run_check(endpoint, self._clients[endpoint])
             check = self._checks[endpoint] = running_loop().create_task(work, name="health check")
         return check

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 from etcdpy.base.grpc_codes import Code
+from etcdpy.base.loops import sleep
 from etcdpy.base.real_clock import monotonic
 from etcdpy.client.aio import AsyncChannel
 from etcdpy.client.balancer import CONNECT_TIMEOUT_S, Backoff, Balancer, earliest
@@ -199,7 +200,7 @@ class AsyncSession:
                 if await self._channel.connect() is not None:
                     if self.is_failing_fast:
                         return Status(Code.UNAVAILABLE, self.cause)
-                    await asyncio.sleep(backoff.next_s())
+                    await sleep(backoff.next_s())
                     continue
                 # The response to the check is recent enough, however long this task had to wait.
                 protocol = self._channel.find_ready(None)
@@ -209,7 +210,8 @@ class AsyncSession:
                 return protocol
             if self._login is None or self._login.done():
                 self._login = asyncio.create_task(self._log_in(), name="etcdpy login")
-            error = await asyncio.shield(self._login)
+            await asyncio.wait([login := self._login])
+            error = None if login.cancelled() else login.result()  # the host may cancel any task
             if error is not None and error != TIMED_OUT:
                 return error
         return CLOSED

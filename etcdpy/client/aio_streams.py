@@ -106,11 +106,14 @@ class AsyncWatcher:
         The attempt runs in a task that outlives the wait. Otherwise a caller that polls with short
         timeouts would never get its watches back.
         """
-        if self._opening is None or self._opening.done():
-            self._opening = asyncio.create_task(self._open(), name="etcdpy watch")
-        timeout_s = None if deadline_s is None else deadline_s - monotonic()
-        await asyncio.wait([self._opening], timeout=timeout_s)
-        self._check_open()
+        while True:
+            if self._opening is None or self._opening.done():
+                self._opening = asyncio.create_task(self._open(), name="etcdpy watch")
+            timeout_s = None if deadline_s is None else deadline_s - monotonic()
+            await asyncio.wait([self._opening], timeout=timeout_s)
+            self._check_open()
+            if not self._opening.cancelled():  # the host program may cancel any task
+                break
         if self._opening.done():
             self._opening.result()
 

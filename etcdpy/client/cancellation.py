@@ -2,9 +2,15 @@
 
 import os
 import select
+import sys
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from importlib import import_module
+from typing import Final
+
+#: The module behind `os`. pyfakefs replaces `os`, and its pipes have made-up descriptors.
+_SYSTEM: Final = import_module("nt" if sys.platform == "win32" else "posix")
 
 
 class Cancellation:
@@ -65,9 +71,9 @@ class WakeupPipe:
     _descriptors: tuple[int, ...] = ()
 
     def __init__(self) -> None:
-        self._descriptors = os.pipe()
+        self._descriptors = _SYSTEM.pipe()
 
-    def __del__(self, close: Callable[[int], None] = os.close) -> None:
+    def __del__(self, close: Callable[[int], None] = _SYSTEM.close) -> None:
         for number in self._descriptors:
             close(number)
 
@@ -77,7 +83,7 @@ class WakeupPipe:
 
     def write(self) -> None:
         """Wake all threads that poll the pipe, now or later."""
-        os.write(self._descriptors[1], b"\0")
+        _SYSTEM.write(self._descriptors[1], b"\0")
 
 
 class SharedWakeup:

@@ -7,10 +7,10 @@ the heartbeats of an existing leader can arrive first. This implements etcd's
 `--initial-election-tick-advance`, although etcd requires two connected peers instead of a majority.
 """
 
-import asyncio
 import logging
 from collections.abc import Callable
 
+from etcdpy.base.loops import sleep
 from etcdpy.clustering.members import Cluster
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.quorum import majority
@@ -33,7 +33,7 @@ async def advance_first_election(
 ) -> None:
     """Advance the election timer once `is_active` shows that a majority is connected."""
     for _ in range(POLLS_MAX):
-        await asyncio.sleep(POLL_INTERVAL_S)
+        await sleep(POLL_INTERVAL_S)
         voters = cluster.voter_ids
         if driver.status.leader_id or len(voters) <= 1:
             return  # there is a leader, or the sole voter campaigns immediately

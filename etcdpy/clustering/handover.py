@@ -5,12 +5,11 @@ A transfer has a timeout, and clients are still served while it runs.
 Source: spec/v2/cluster.md section 8; Raft (thesis), section 3.10.
 """
 
-import asyncio
 import logging
 from collections.abc import Callable, Collection
 
 from etcdpy.base.errors import ReconfigurationError
-from etcdpy.base.loops import running_loop
+from etcdpy.base.loops import running_loop, sleep
 from etcdpy.clustering.reconfiguration import UNHEALTHY
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import Role
@@ -55,7 +54,7 @@ async def hand_over(
         if loop.time() - began_s > timeout_s:
             _log_failure(member_id, _TRANSFER_TOOK_TOO_LONG)
             return
-        await asyncio.sleep(_POLL_S)
+        await sleep(_POLL_S)
     log.info(
         "%x finished leadership transfer from %x to %x (took %.1fms)",
         member_id,
@@ -101,7 +100,7 @@ async def step_aside(
             # because each request holds back proposals for another election timeout.
             repeat_s = deadline_s
             driver.transfer_leadership(to)
-        await asyncio.sleep(_POLL_S)
+        await sleep(_POLL_S)
 
 
 async def move_leader(driver: Driver, member_id: int, timeout_s: float, to: int) -> None:
@@ -119,7 +118,7 @@ async def move_leader(driver: Driver, member_id: int, timeout_s: float, to: int)
     while status.leader_id != to:
         if running_loop().time() > deadline_s:
             raise ReconfigurationError(_TRANSFER_TOOK_TOO_LONG, to)
-        await asyncio.sleep(_POLL_S)
+        await sleep(_POLL_S)
 
 
 def _find_longest_connected(

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.logs import NOTICE
+from etcdpy.base.loops import sleep
 from etcdpy.base.releases import MIN_CLUSTER_VERSION, parse_release, without_patch
 from etcdpy.base.tasks import spawn_restarting
 from etcdpy.base.versions import PEER_VERSION
@@ -68,7 +69,7 @@ class VersionMonitor:
             self._log_change()
             await self._maybe_upgrade()
             self._log_change()
-            await asyncio.sleep(MONITOR_INTERVAL_S)
+            await sleep(MONITOR_INTERVAL_S)
 
     async def _decide(self) -> None:
         """Wait until the cluster has a version, proposing one if this member is the leader."""
@@ -82,7 +83,7 @@ class VersionMonitor:
                 await self._propose(decided)
             else:
                 waited_s += DECISION_INTERVAL_S
-                await asyncio.sleep(DECISION_INTERVAL_S)
+                await sleep(DECISION_INTERVAL_S)
 
     async def _maybe_upgrade(self) -> None:
         """As leader, upgrade the cluster version once every member runs a newer release."""
@@ -98,7 +99,7 @@ class VersionMonitor:
             await self.agree(version)
         except EtcdError as error:
             log.error("error updating cluster version (%s)", error.cause.decode())
-            await asyncio.sleep(DECISION_INTERVAL_S)
+            await sleep(DECISION_INTERVAL_S)
 
     def _log_change(self) -> None:
         version = self.current()

@@ -9,6 +9,7 @@
 | `instance` | one run of a member, from locking its directory to unlocking it |
 | `member_loop` | keeps a member's callbacks, timers, tasks and threads apart from the host's |
 | `forks` | detaches a forked child from its parent's members |
+| `interference` | detects the host's patches that keep a member from running |
 | `control` | faults and time travel for `etcdpy.testing` |
 
 Nothing here may change the state of the process: its signals, logging configuration, garbage

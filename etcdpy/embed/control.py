@@ -15,6 +15,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.loops import sleep
+from etcdpy.base.real_clock import monotonic
 from etcdpy.consensus.messages import Role
 from etcdpy.embed.instance import Conditions, Stage
 from etcdpy.embed.life_cycle import end_all
@@ -99,9 +101,9 @@ def pause(server: Server) -> None:
     instance = slot_of(server).instance
     if instance is None or instance.plan.host_loop is not None:
         raise RuntimeError("only a server that is running in its own thread can be paused")
-    deadline_s = time.monotonic() + _LOAD_TIMEOUT_S
+    deadline_s = monotonic() + _LOAD_TIMEOUT_S
     while instance.member is None and instance.stage is not Stage.ENDED:
-        if time.monotonic() > deadline_s:
+        if monotonic() > deadline_s:
             raise ServerError(f"member {server.name!r} has no data, and waits for its cluster")
         time.sleep(POLL_S)
     is_blocked = threading.Event()
@@ -162,7 +164,7 @@ def advance(servers: Sequence[Server], seconds: float, *, timeout: float = 10.0)
 
     Raises: ServerError if that takes longer than `timeout`, as it does without a quorum.
     """
-    deadline_s = time.monotonic() + timeout
+    deadline_s = monotonic() + timeout
     try:
         # The order matters: a leader that is elected after the jump would renew every lease.
         leader = _get_leader(servers, deadline_s)
@@ -219,11 +221,11 @@ async def _expire(time_s: float, now_ns: int, member: Member) -> tuple[int, froz
         lessor.poll()
         if has_expired_keys:
             replica.expirer.sync()
-        await asyncio.sleep(POLL_S)
+        await sleep(POLL_S)
 
 
 def _sleep(deadline_s: float) -> None:
-    if time.monotonic() > deadline_s:
+    if monotonic() > deadline_s:
         raise TimeoutError
     time.sleep(POLL_S)
 
@@ -255,7 +257,7 @@ def _call(
     """Return the result of `work`. Raises: TimeoutError, also if the member stops."""
     result = _submit(server, work)
     try:
-        return result.result(deadline_s - time.monotonic())
+        return result.result(deadline_s - monotonic())
     except CancelledError:
         raise TimeoutError("the member has stopped") from None
 

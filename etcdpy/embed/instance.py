@@ -29,6 +29,7 @@ from etcdpy.base.system import EXTRA_THREADS, RESERVED_DESCRIPTORS, THREADS_MAX
 from etcdpy.base.tasks import spawn
 from etcdpy.clustering.clocks import WallClock
 from etcdpy.embed import forks
+from etcdpy.embed.interference import REMEDY, find_interference
 from etcdpy.embed.member_loop import MemberLoop
 from etcdpy.embed.readiness import Joining, finish_joining, hurry_election
 from etcdpy.exceptions import ConfigError, Error, ServerError
@@ -292,6 +293,8 @@ class Instance:
             self.error = ConfigError(str(error))
         else:
             reason = str(error) if isinstance(error, errors.FatalError) else repr(error)
+            if interference := find_interference(has_peers=False):
+                reason += f". Since {interference}, {REMEDY}"
             self.error = ServerError(f"member {config.name!r} failed: {reason}")
             self.error.__cause__ = error
             log.critical("%s", self.error, exc_info=error)

@@ -8,14 +8,15 @@ import atexit
 import math
 import os
 import threading
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Final, Self
 
 from etcdpy.base.daemon_threads import DaemonThreads
+from etcdpy.base.real_clock import monotonic
 from etcdpy.embed.instance import Instance, Stage
+from etcdpy.embed.interference import check_host
 from etcdpy.embed.slot import Slot
 from etcdpy.exceptions import Error, ServerError
 
@@ -138,6 +139,8 @@ class LifeCycle:
     def _begin(self, host_loop: asyncio.AbstractEventLoop | None) -> list[Instance]:
         with self._lock:
             _raise_failure(self._instances())
+            if not all(slot.is_running for slot in self._slots):
+                check_host(has_peers=any(slot.has_peers for slot in self._slots))
             if not self._owner_pid and not self._is_part_of_cluster():
                 self._owner_pid = os.getpid()
                 atexit.register(self._stop_at_exit)
@@ -224,10 +227,10 @@ def wait_until(
 ) -> bool:
     """Block until `condition` holds for the instances; return False after `timeout_s`."""
     changed = threading.Event()
-    deadline_s = time.monotonic() + (math.inf if timeout_s is None else timeout_s)
+    deadline_s = monotonic() + (math.inf if timeout_s is None else timeout_s)
     with _observing(instances, changed.set):
         while not condition():
-            left_s = deadline_s - time.monotonic()
+            left_s = deadline_s - monotonic()
             if left_s <= 0:
                 return False
             changed.wait(min(left_s, threading.TIMEOUT_MAX))

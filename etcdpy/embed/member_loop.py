@@ -20,7 +20,7 @@ from typing import Any, Final, TypeVar, cast
 from weakref import WeakSet
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.loops import MEMBER_LOOP, MEMBER_SOCKETS
+from etcdpy.base.loops import MEMBER_LOOP, MEMBER_SOCKETS, sleep
 from etcdpy.base.tasks import is_fatal
 
 log = logging.getLogger("etcdpy.embed")
@@ -161,7 +161,7 @@ class MemberLoop:
 
         Shutting down the sending side comes second, because a write after it raises SIGPIPE.
         """
-        await asyncio.sleep(0)  # a closed transport releases its socket in the next iteration
+        await sleep(0)  # a closed transport releases its socket in the next iteration
         for how in (socket.SHUT_RD, socket.SHUT_RDWR):
             for each in self.sockets:
                 with suppress(OSError):
@@ -169,7 +169,7 @@ class MemberLoop:
             for _ in range(_CLOSE_POLLS_MAX):
                 if all(each.fileno() < 0 for each in self.sockets):
                     return
-                await asyncio.sleep(_CLOSE_POLL_S)
+                await sleep(_CLOSE_POLL_S)
 
     # Stopping
 

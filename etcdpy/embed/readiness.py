@@ -4,12 +4,12 @@ An operator does not notice a second's wait for the first election or for the v3
 sends its first request as soon as `start` returns does.
 """
 
-import asyncio
 import logging
 from typing import Final, NamedTuple
 
 from etcdpy.base.errors import EtcdError, ReconfigurationError
 from etcdpy.base.levels import LATEST
+from etcdpy.base.loops import sleep
 from etcdpy.run.member import Member
 from etcdpy.settings.config import Config
 
@@ -38,7 +38,7 @@ async def hurry_election(member: Member) -> None:
             if polls % _CAMPAIGN_POLLS == 0:
                 driver.campaign()
             polls += 1
-        await asyncio.sleep(POLL_S)
+        await sleep(POLL_S)
 
 
 async def finish_joining(member: Member, joining: Joining, config: Config) -> None:
@@ -48,7 +48,7 @@ async def finish_joining(member: Member, joining: Joining, config: Config) -> No
         levels = cluster.levels()
         if min(levels) <= level.current and (all(levels) or not joining.is_together):
             break  # a member is missing or announces no higher level, so the level cannot rise yet
-        await asyncio.sleep(POLL_S)
+        await sleep(POLL_S)
     urls = config.initial_advertise_peer_urls
     is_stale = any(m.id == member.member_id and m.peer_urls != urls for m in cluster.members)
     if joining.has_free_peer_port and is_stale:

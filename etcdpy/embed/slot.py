@@ -67,6 +67,11 @@ class Slot:
         instance = self.instance
         return instance is not None and instance.stage < Stage.ENDED
 
+    @property
+    def has_peers(self) -> bool:
+        """Whether the settings say that the member will connect to others."""
+        return self.is_in_cluster or "," in self.config.initial_cluster or bool(self.config.join)
+
     def bind(self, **values: Any) -> None:
         """Listen on the ports of the last run, or else as `values` and the settings say.
 

@@ -14,7 +14,7 @@ from typing import Final
 
 from etcdpy.base.errors import DivergedError, EtcdError, FatalError
 from etcdpy.base.levels import SELF_HEALING
-from etcdpy.base.loops import running_loop, to_thread
+from etcdpy.base.loops import running_loop, sleep, to_thread
 from etcdpy.base.tasks import spawn, spawn_restarting
 from etcdpy.base.versions import __version__
 from etcdpy.clustering.journal import Action, Journal
@@ -121,7 +121,7 @@ class ConsistencyChecker:
         loop, hash_interval_s = running_loop(), self._config.corruption_check_s
         hashed_s = loop.time()
         while True:
-            await asyncio.sleep(min(filter(None, (INTERVAL_S, hash_interval_s))))
+            await sleep(min(filter(None, (INTERVAL_S, hash_interval_s))))
             self._keep_checksums(is_wanted=bool(self._parts.transport.peers))
             if not self._is_leader:
                 self._differing_since_s = None

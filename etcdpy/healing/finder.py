@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from etcdpy.base.errors import ConfigError
+from etcdpy.base.loops import sleep
 from etcdpy.peers.client import pin_address
 from etcdpy.peers.dialer import may_try
 from etcdpy.peers.transport import PeerTransport
@@ -49,7 +50,7 @@ class Finder:
             await self._has_failed.wait()
             self._has_failed.clear()
             await self._search()
-            await asyncio.sleep(self._transport.limits.backoff_max_s)
+            await sleep(self._transport.limits.backoff_max_s)
 
     async def _search(self) -> None:
         lost = [peer for peer in self._transport.peers if peer.is_lost and not peer.is_unknown]

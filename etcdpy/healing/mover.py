@@ -12,6 +12,7 @@ from collections.abc import Callable
 
 from etcdpy.base.errors import ReconfigurationError
 from etcdpy.base.levels import SELF_HEALING
+from etcdpy.base.loops import sleep
 from etcdpy.base.os_errors import reason_of
 from etcdpy.clustering.conf_changes import change_to_move
 from etcdpy.clustering.journal import Action, Journal
@@ -78,7 +79,7 @@ class Mover:
                     return
                 if await self._record(own) and await self._move(own, journal):
                     continue
-            await asyncio.sleep(INTERVAL_MS / 1000)
+            await sleep(INTERVAL_MS / 1000)
 
     async def _record(self, own: Member) -> bool:
         """Bring the record up to date, and return whether a move is due."""

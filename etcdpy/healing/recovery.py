@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from etcdpy.base.errors import FatalError, PeerError
 from etcdpy.base.libraries import aiohttp
-from etcdpy.base.loops import to_thread
+from etcdpy.base.loops import sleep, to_thread
 from etcdpy.base.os_errors import reason_of
 from etcdpy.consensus.messages import EntryKind
 from etcdpy.consensus.quorum import majority
@@ -75,7 +75,7 @@ class Surveyor:
     async def watch(self, failed: "asyncio.Future[FatalError]") -> None:
         """Reply to the command's requests, until one confirms a recovery and stops the member."""
         while True:
-            await asyncio.sleep(POLL_S)
+            await sleep(POLL_S)
             for request in await to_thread(_find_requests, self._start.data_dir.path):
                 outcome = await self._handle(request)
                 if isinstance(outcome, Order):

@@ -8,7 +8,6 @@ the snapshot and its versions, set the old snapshots aside, join the log, and re
 The recovery that follows removes the old version files.
 """
 
-import asyncio
 import logging
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -17,7 +16,7 @@ from typing import Final
 
 from etcdpy.base.errors import ConfigError, PeerError
 from etcdpy.base.levels import SELF_HEALING
-from etcdpy.base.loops import running_loop, to_thread
+from etcdpy.base.loops import running_loop, sleep, to_thread
 from etcdpy.base.versions import PEER_VERSION
 from etcdpy.consensus import terms
 from etcdpy.consensus.messages import Message, SnapshotMeta, Withdrawal
@@ -134,7 +133,7 @@ class StateFetcher:
                 if loop.time() >= log_at_s:
                     log_at_s += LOG_INTERVAL_S
                     log.warning("%s", self.waiting.reason)
-                await asyncio.sleep(delay_s)
+                await sleep(delay_s)
                 delay_s = min(2 * delay_s, RETRY_MAX_S)
 
     def _learn(self, urls: Iterable[str]) -> None:

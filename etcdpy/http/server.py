@@ -17,7 +17,7 @@ from etcdpy.activity.limits import RateLimiter
 from etcdpy.activity.origin import NO_ORIGIN, Origin
 from etcdpy.activity.usage import Usage
 from etcdpy.base.idle_time import IdleTime
-from etcdpy.base.loops import running_loop
+from etcdpy.base.loops import running_loop, sleep
 from etcdpy.http.acceptor import Acceptor, ConnectionInfo, Listener
 from etcdpy.http.connection import Connection
 from etcdpy.http.exchange import Exchange
@@ -179,14 +179,14 @@ class Server:
         while any(c.has_pending_request and c.is_open for c in serving):
             if self.loop.time() >= deadline_s:
                 return
-            await asyncio.sleep(_DRAIN_INTERVAL_S)
+            await sleep(_DRAIN_INTERVAL_S)
 
     async def _flush(self, transports: list[asyncio.Transport]) -> None:
         """Wait briefly for written bytes to be sent, then abort clients that do not read."""
-        await asyncio.sleep(0)  # batched writes are sent at the end of the iteration
+        await sleep(0)  # batched writes are sent at the end of the iteration
         slow = [transport for transport in transports if transport.get_write_buffer_size()]
         if slow:
-            await asyncio.sleep(_FLUSH_S)
+            await sleep(_FLUSH_S)
         for transport in slow:
             transport.abort()
 

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Callable, Generator
 
 from etcdpy.base.blocks import read_header
 from etcdpy.base.errors import FatalError
+from etcdpy.base.loops import sleep
 from etcdpy.base.os_errors import describe_error
 from etcdpy.base.tasks import spawn
 from etcdpy.consensus.messages import SnapshotRequest
@@ -98,7 +99,7 @@ class SnapshotSender:
             peer.counters.snapshots_failed += 1
             delay_s = self._delays_s.get(peer.member_id, 0.0)
             self._delays_s[peer.member_id] = min(max(BACKOFF_S, 2 * delay_s), BACKOFF_S_MAX)
-            await asyncio.sleep(delay_s)
+            await sleep(delay_s)
         self._report(peer.member_id, is_ok)
 
     async def _transfer(self, request: SnapshotRequest, peer: Peer) -> None:
@@ -156,7 +157,7 @@ class OutgoingSnapshot:
                 finish_timeout_s += header.item_count * FINISH_S_PER_VERSION
             delay_s = limiter.delay_s(len(block), asyncio.get_running_loop().time())
             self._renew(deadline, delay_s)
-            await asyncio.sleep(delay_s)
+            await sleep(delay_s)
             yield block
             self.size_bytes += len(block)
             self._renew(deadline)

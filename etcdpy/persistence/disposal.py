@@ -5,13 +5,13 @@ Reads in progress may still use the store, so it cannot be taken apart. Instead,
 second reference here, and are dropped a few at a time once the store itself is gone.
 """
 
-import asyncio
 import weakref
 from collections import deque
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from etcdpy.base.errors import FatalError
+from etcdpy.base.loops import sleep
 from etcdpy.mvcc.store import Store
 from etcdpy.persistence.jobs import Job
 
@@ -56,4 +56,4 @@ class Disposal:
                 continue
             while remains.parts and not self.job.is_stopped:
                 del remains.parts[-PARTS_PER_STEP:]
-                await asyncio.sleep(_PAUSE_S)
+                await sleep(_PAUSE_S)

@@ -1,6 +1,5 @@
 """Copies the retained versions out of files that are mostly dead, so that those can be removed."""
 
-import asyncio
 import logging
 import time
 from collections.abc import Callable, Iterator
@@ -9,7 +8,7 @@ from os.path import join
 from typing import Final
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.loops import to_thread
+from etcdpy.base.loops import sleep, to_thread
 from etcdpy.mvcc.engine.batch import Batch
 from etcdpy.mvcc.engine.rewriting import choose_rewrite
 from etcdpy.mvcc.engine.scanning import read_batches
@@ -121,7 +120,7 @@ class Rewriter:
             while not (self.job.is_stopped or store.is_replaced):
                 if sweeper.is_done:
                     return True
-                await asyncio.sleep(_POLL_S)
+                await sleep(_POLL_S)
             return False
         finally:
             store.unpin(floor)

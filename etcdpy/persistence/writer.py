@@ -4,7 +4,6 @@ The WAL makes a write durable, so no client waits for this. Only a snapshot does
 reason a full disk is not fatal here: the versions stay in the queue until there is room.
 """
 
-import asyncio
 import logging
 import time
 from collections.abc import Callable
@@ -13,7 +12,7 @@ from typing import Final
 from etcdpy.base.error_texts import RAFT_INTERNAL, STOPPED
 from etcdpy.base.errors import EtcdError, FatalError, NoSpaceError
 from etcdpy.base.levels import V3_ENGINE
-from etcdpy.base.loops import to_thread
+from etcdpy.base.loops import sleep, to_thread
 from etcdpy.mvcc.engine.core import Engine
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.persistence.jobs import Job
@@ -74,7 +73,7 @@ class QueueWriter:
             if self._retry_s > retry_s:
                 raise NoSpaceError("not enough disk space for the version files")
             self.job.start()
-            await asyncio.sleep(_POLL_S)
+            await sleep(_POLL_S)
 
     async def _write_batches(self) -> None:
         try:

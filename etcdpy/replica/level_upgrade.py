@@ -15,6 +15,7 @@ from typing import Any
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.levels import LATEST, V2, V3_ENGINE
+from etcdpy.base.loops import sleep
 from etcdpy.base.tasks import spawn_restarting
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.status import Status
@@ -71,7 +72,7 @@ class LevelUpgrader:
         self._started_s = asyncio.get_running_loop().time()
         await self._poll()
         while self._is_first_upgrade_due() and self._age_s() < FIRST_UPGRADE_TIMEOUT_S:
-            await asyncio.sleep(FIRST_POLL_INTERVAL_S)
+            await sleep(FIRST_POLL_INTERVAL_S)
             await self._poll()
         self._task = spawn_restarting(self._run, "feature level upgrade")
 
@@ -93,7 +94,7 @@ class LevelUpgrader:
 
     async def _run(self) -> None:
         while self._level.current < LATEST:
-            await asyncio.sleep(POLL_INTERVAL_S)
+            await sleep(POLL_INTERVAL_S)
             await self._poll()
 
     async def _poll(self) -> None:
@@ -105,4 +106,4 @@ class LevelUpgrader:
                 await applied
             except EtcdError as error:
                 log.error("failed to raise the cluster's feature level (%s)", error.cause.decode())
-                await asyncio.sleep(POLL_INTERVAL_S)
+                await sleep(POLL_INTERVAL_S)

@@ -23,7 +23,7 @@ from typing import Any, NamedTuple, Protocol
 
 from etcdpy.base.errors import ContentError, EtcdError, FatalError, NoSpaceError
 from etcdpy.base.histograms import DISK_BUCKETS, Histogram
-from etcdpy.base.loops import running_loop
+from etcdpy.base.loops import running_loop, sleep
 from etcdpy.base.machine import Capture, Machine, Verifier
 from etcdpy.base.os_errors import describe_error
 from etcdpy.consensus.driver import Driver
@@ -271,7 +271,7 @@ class Snapshotter:
                 return None
             for block in _pack_closing_rows(captures):
                 last_blocks += [] if block is None else [block]
-                await asyncio.sleep(0)
+                await sleep(0)
         finally:
             for capture in captures.values():
                 capture.close()
@@ -298,7 +298,7 @@ class Snapshotter:
         """
         while self._is_on and self._is_entry_in_progress():  # poll, because there is no callback
             self.is_waiting = True
-            await asyncio.sleep(PAUSE_S)
+            await sleep(PAUSE_S)
         self.is_waiting = False
         return None if self._is_entry_in_progress() else self._driver.applied_meta()
 
@@ -317,7 +317,7 @@ class Snapshotter:
                 if block is not None:
                     await spool.put(block)
                 if time.perf_counter() >= due_s:
-                    await asyncio.sleep(PAUSE_S)
+                    await sleep(PAUSE_S)
                     if not self._is_on:
                         return False
                     now_s = time.perf_counter()

@@ -1,12 +1,12 @@
 """Recommends the compiled build, once, when a pure Python member keeps its core busy."""
 
-import asyncio
 import logging
 from collections.abc import Callable
 from time import monotonic, process_time
 from typing import Final
 
 from etcdpy.base.logs import NOTICE
+from etcdpy.base.loops import sleep
 from etcdpy.base.system import is_compiled
 
 log = logging.getLogger("etcdpy.etcdmain")
@@ -25,7 +25,7 @@ async def recommend_compiled_build(
         return
     while True:
         began_s, cpu_before_s = clock(), cpu_clock()
-        await asyncio.sleep(PERIOD_S)
+        await sleep(PERIOD_S)
         percent = 100 * (cpu_clock() - cpu_before_s) / (clock() - began_s)
         if percent >= BUSY_PERCENT:
             break

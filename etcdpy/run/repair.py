@@ -4,7 +4,6 @@ Damaged files are set aside only after the cluster has accepted the replacement,
 cluster has no quorum changes nothing.
 """
 
-import asyncio
 import logging
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
@@ -24,7 +23,7 @@ from etcdpy.base.errors import (
     UnreadableVersionError,
 )
 from etcdpy.base.levels import SELF_HEALING
-from etcdpy.base.loops import running_loop
+from etcdpy.base.loops import running_loop, sleep
 from etcdpy.healing.join_client import Credentials
 from etcdpy.healing.join_loop import RETRY_MAX_S, JoinLoop
 from etcdpy.healing.join_protocol import STORE_ID_BYTES, JoinRequest, JoinResponse, Loss, Verdict
@@ -303,7 +302,7 @@ async def _ask(
             # Otherwise each restart would be given a new member ID, and fail to store it.
             while path := _find_full_disk(files, layout_of(config)):
                 loop.explain(f"the disk of {path} is full; free some space")
-                await asyncio.sleep(RETRY_MAX_S)
+                await sleep(RETRY_MAX_S)
             return await loop.run(listen_s)
 
 

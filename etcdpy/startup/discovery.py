@@ -9,7 +9,6 @@ without limit, with exponential backoff. All log messages match etcd's exactly.
 Source: spec/v2/cluster.md section 4.1.
 """
 
-import asyncio
 import logging
 import posixpath
 from collections.abc import AsyncIterator, Mapping
@@ -22,6 +21,7 @@ from etcdpy.base.error_texts import EVENT_INDEX_CLEARED, KEY_EXISTS
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.libraries import yarl
 from etcdpy.base.logs import NOTICE
+from etcdpy.base.loops import sleep
 from etcdpy.base.strconv import parse_uint
 from etcdpy.base.urls import UrlError, parse_initial_cluster, split_url
 from etcdpy.startup.discovery_errors import DiscoveryError, Failure
@@ -215,7 +215,7 @@ class _Session:
                 backoff=float(wait_s),
             ),
         )
-        await asyncio.sleep(wait_s)
+        await sleep(wait_s)
 
     def _path(self, *parts: str) -> str:
         return posixpath.join("/", self._token, *parts)

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from etcdpy.base import logs
 from etcdpy.base.addresses import is_ip, join_host_port, split_host_port
 from etcdpy.base.gotext import go_quote, go_strings
-from etcdpy.base.loops import running_loop
+from etcdpy.base.loops import running_loop, sleep
 from etcdpy.base.urls import parse_url
 
 log = logging.getLogger("etcdpy.pkg.netutil")
@@ -94,4 +94,4 @@ async def _look_up_until(deadline_s: float, text: str, host: str, where: str) ->
             RETRY_S,
             extra=logs.fields("failed to resolve URL Host", url=text, host=where, error=reason),
         )
-        await asyncio.sleep(RETRY_S)
+        await sleep(RETRY_S)

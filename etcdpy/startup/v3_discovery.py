@@ -7,7 +7,6 @@ any failure, or a restart of this process, the whole procedure can simply be rep
 Source: spec/v3/flags-and-metrics.md.
 """
 
-import asyncio
 import logging
 import os
 import posixpath
@@ -18,6 +17,7 @@ from etcdpy.base.durations import NS_PER_S, format_duration
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.logs import NOTICE
+from etcdpy.base.loops import sleep
 from etcdpy.base.strconv import parse_int
 from etcdpy.base.urls import UrlError, parse_initial_cluster
 from etcdpy.settings.config import Config
@@ -139,7 +139,7 @@ class _Discovery:
         event = "retry connecting to discovery service"
         extra = logs.fields(event, reason=str(error), backoff=float(wait_s))
         log.warning("%s in %s: %s", event, format_duration(wait_s * NS_PER_S), error, extra=extra)
-        await asyncio.sleep(wait_s)
+        await sleep(wait_s)
 
 
 def _initial_cluster(registrations: _Registrations) -> str:

@@ -14,7 +14,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-_VALIDITY = datetime.timedelta(days=365)
+#: Fixed dates, because the test may fake the time while OpenSSL reads the real one.
+_VALID_FROM = datetime.datetime(1970, 1, 2, tzinfo=datetime.UTC)
+_VALID_UNTIL = datetime.datetime(2200, 1, 1, tzinfo=datetime.UTC)
 _AUTHORITY = "etcdpy test CA"
 _LOOPBACK = (
     x509.DNSName("localhost"),
@@ -82,7 +84,6 @@ class Authority:
         return pair
 
     def _begin(self, common_name: str, key: ec.EllipticCurvePrivateKey) -> x509.CertificateBuilder:
-        now = datetime.datetime.now(datetime.UTC)
         subject_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
         issuer_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
         return (
@@ -91,8 +92,8 @@ class Authority:
             .issuer_name(_name(_AUTHORITY))
             .public_key(key.public_key())
             .serial_number(x509.random_serial_number())
-            .not_valid_before(now - _VALIDITY)
-            .not_valid_after(now + _VALIDITY)
+            .not_valid_before(_VALID_FROM)
+            .not_valid_after(_VALID_UNTIL)
             .add_extension(subject_id, critical=False)
             .add_extension(issuer_id, critical=False)
         )

@@ -2,14 +2,18 @@
 
 import time
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Final
+from typing import Final, ParamSpec, TypeVar
 
 from etcdpy.api.admin.auth_calls import Access
+from etcdpy.base.real_clock import monotonic
 from etcdpy.embed import control, disk_faults
-from etcdpy.embed.cluster import Cluster
+from etcdpy.embed.interference import check_host
 from etcdpy.embed.server import Server
 from etcdpy.exceptions import ServerError
 from etcdpy.testing.deployment import Deployment, to_span
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
 
 #: Half of etcd's defaults. Shorter timeouts let a busy test machine cause elections.
 _TIMING: Final = {"heartbeat_interval": 50, "election_timeout": 500}
@@ -25,6 +29,8 @@ class EtcdCluster(Deployment):
     It takes the keywords of `Etcd`, and applies the settings to every member.
     """
 
+    _size: int
+
     def __init__(
         self,
         size: int = 3,
@@ -33,12 +39,18 @@ class EtcdCluster(Deployment):
         client_certs: bool = False,
         users: Mapping[str, str] | None = None,
         permissions: Mapping[str, Mapping[str, Access]] | None = None,
+        process: bool | None = None,
         **settings: object,
     ) -> None:
         if not settings.keys() & _TIMING.keys():
             settings |= _TIMING
         super().__init__(
-            tls=tls, client_certs=client_certs, users=users, permissions=permissions, **settings
+            tls=tls,
+            client_certs=client_certs,
+            users=users,
+            permissions=permissions,
+            process=process,
+            **settings,
         )
         self._size = size
         #: The sides of the current partition; empty if there is none.
@@ -74,34 +86,34 @@ class EtcdCluster(Deployment):
 
         Raises: ServerError after `timeout`, or at once if the faults leave no quorum.
         """
-        deadline_s = time.monotonic() + to_span(timeout, "timeout")
+        deadline_s = monotonic() + to_span(timeout, "timeout")
         while (leader := self._find_leader()) is None:
-            if time.monotonic() >= deadline_s:
+            if monotonic() >= deadline_s:
                 raise ServerError(f"the cluster has elected no leader within {timeout:g} seconds")
             time.sleep(_POLL_S)
         return leader
 
     def kill(self, member: Server) -> None:
         """Stop a member abruptly, as in a crash. Its data and ports are kept for `restart`."""
-        control.kill(self._check(member))
+        self._call(control.kill, self._check(member))
 
     def restart(self, member: Server) -> None:
         """Start a member again, after killing it if it is running.
 
         If it can reach a quorum, wait until it is ready to serve clients.
         """
-        control.restart(self._check(member), wait=False)
+        self._call(control.restart, self._check(member), wait=False)
         if member in (quorum := self._find_quorum()):
             for each in quorum:  # also those that were restarted before there was a quorum
                 each.start(timeout=_LEADER_TIMEOUT_S)
 
     def pause(self, member: Server) -> None:
         """Freeze a member, like SIGSTOP: its connections stay open, but it does not respond."""
-        control.pause(self._check(member))
+        self._call(control.pause, self._check(member))
 
     def resume(self, member: Server) -> None:
         """Let a paused member continue."""
-        control.resume(self._check(member))
+        self._call(control.resume, self._check(member))
 
     def partition(self, *groups: Server | Iterable[Server]) -> None:
         """Cut the links between groups of members. This replaces any earlier partition.
@@ -120,12 +132,13 @@ class EtcdCluster(Deployment):
         sides = [side for side in sides if side]
         if len(sides) < 2:
             raise ValueError("name the members to cut off, as in partition(cluster.leader)")
-        control.partition(sides)
+        self._call(control.partition, sides)
         self._groups = sides
 
     def heal(self) -> None:
         """End the partition. Killed and paused members stay as they are."""
-        control.heal(self.members)
+        self._call(check_host, has_peers=True)  # the members are about to reconnect
+        self._call(control.heal, self.members)
         self._groups = []
 
     def wipe(self, member: Server) -> None:
@@ -144,17 +157,17 @@ class EtcdCluster(Deployment):
 
         Raises: ServerError after `timeout`, or at once if the faults rule out a repair.
         """
-        deadline_s = time.monotonic() + to_span(timeout, "timeout")
-        while not _is_serving_voter(self._check(member)):
+        deadline_s = monotonic() + to_span(timeout, "timeout")
+        while not self._is_serving_voter(self._check(member)):
             self._find_leader()  # raises if there is no quorum
             member.join(0)  # raises if the member has failed
             side = next((group for group in self._groups if member in group), self.members)
-            if not _is_active(member) or not {*side} & {*self._find_quorum()}:
+            if not self._is_active(member) or not {*side} & {*self._find_quorum()}:
                 raise ServerError(
                     f"member {member.name!r} cannot be repaired while it is stopped, paused or cut"
                     " off; call restart(), resume() or heal() first"
                 )
-            if time.monotonic() >= deadline_s:
+            if monotonic() >= deadline_s:
                 raise ServerError(f"member {member.name!r} was not repaired within {timeout:g} s")
             time.sleep(_POLL_S)
         self._repairing.discard(member)
@@ -162,28 +175,39 @@ class EtcdCluster(Deployment):
     def _lose_data(self, member: Server, fault: Callable[[Server], None]) -> None:
         if self._size < _REPAIRABLE_SIZE_MIN:
             raise ValueError(f"a repair needs a cluster of at least {_REPAIRABLE_SIZE_MIN} members")
-        disk_faults.allow_repairs(self.members, promote_after_s=0)
+        self._call(disk_faults.allow_repairs, self.members, promote_after_s=0)
         self._repairing.add(member)
-        fault(member)
+        self._call(fault, member)
 
-    def _create(self, settings: dict[str, Any]) -> Cluster:
-        return Cluster(self._size, **settings)
+    def _call(self, function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        return self._get_members().call(function, *args, **kwargs)
+
+    def _status(self, member: Server) -> control.Status:
+        return self._call(control.status, member)
+
+    def _is_active(self, member: Server) -> bool:
+        status = self._status(member)
+        return status.is_running and not status.is_paused
+
+    def _is_serving_voter(self, member: Server) -> bool:
+        status = self._status(member)
+        return status.is_ready and status.is_voter and not status.is_paused
 
     def _find_quorum(self) -> list[Server]:
         """Return the majority of voters that run and can reach each other, or an empty list."""
-        self._repairing = {one for one in self._repairing if not control.status(one).is_voter}
+        self._repairing = {one for one in self._repairing if not self._status(one).is_voter}
         for group in self._groups or [list(self.members)]:
-            active = [one for one in group if _is_active(one) and one not in self._repairing]
+            active = [one for one in group if self._is_active(one) and one not in self._repairing]
             if len(active) >= self._count_majority():
                 return active
         return []
 
     def _count_majority(self) -> int:
-        learner_count = sum(control.status(member).is_learner for member in self._repairing)
+        learner_count = sum(self._status(member).is_learner for member in self._repairing)
         return (self._size - learner_count) // 2 + 1
 
     def _find_leader(self) -> Server | None:
-        statuses = {member: control.status(member) for member in self._find_quorum()}
+        statuses = {member: self._status(member) for member in self._find_quorum()}
         if not statuses:
             raise ServerError(
                 "the cluster cannot elect a leader, because no majority of its members is running"
@@ -198,13 +222,3 @@ class EtcdCluster(Deployment):
             ):
                 return member
         return None
-
-
-def _is_active(member: Server) -> bool:
-    status = control.status(member)
-    return status.is_running and not status.is_paused
-
-
-def _is_serving_voter(member: Server) -> bool:
-    status = control.status(member)
-    return status.is_ready and status.is_voter and not status.is_paused

@@ -9,10 +9,12 @@ from etcdpy.api.admin.auth_calls import Access
 from etcdpy.api.async_client import AsyncClient
 from etcdpy.api.client import Client
 from etcdpy.embed import control
-from etcdpy.embed.cluster import Cluster
+from etcdpy.embed.interference import find_interference
 from etcdpy.embed.server import Server
 from etcdpy.testing.access import ROOT, Certificates, Users
+from etcdpy.testing.child import ChildMembers
 from etcdpy.testing.clients import Clients
+from etcdpy.testing.members import LocalMembers, Members
 
 #: Test data need not survive a power failure, and test passwords need no protection.
 _FAST: Final = {"unsafe_no_fsync": True, "bcrypt_cost": 4}
@@ -23,6 +25,9 @@ _AHEAD_S_MAX: Final = 100 * 365 * 24 * 3600
 class Deployment:
     """Members with their certificates, users and clients. It can be started only once."""
 
+    #: The number of members, or None for a single server.
+    _size: int | None = None
+
     def __init__(
         self,
         *,
@@ -30,17 +35,20 @@ class Deployment:
         client_certs: bool = False,
         users: Mapping[str, str] | None = None,
         permissions: Mapping[str, Mapping[str, Access]] | None = None,
+        process: bool | None = None,
         **settings: object,
     ) -> None:
+        if process is not None and not isinstance(process, bool):
+            raise TypeError(f"process must be True, False or None, not {type(process).__name__}")
         if "data_dir" in settings:
             raise ValueError("a test server always starts empty; for data_dir, use etcdpy.Server")
         self._certificates = Certificates(tls=tls, client_certs=client_certs, settings=settings)
         self._users = Users(users, permissions)
         self._settings = {**_FAST, **settings}
-        self._servers: tuple[Server, ...] = ()
+        self._process = process
+        self._members: Members | None = None
         self._clients = Clients()
         self._client: Client | None = None
-        self._cleanup = ExitStack()
         self._is_stopped = False
         self._ahead_s = 0.0
 
@@ -52,35 +60,39 @@ class Deployment:
         self.stop()
 
     def __repr__(self) -> str:
-        urls = ",".join(server.client_url for server in self._servers)
+        servers = () if self._members is None else self._members.servers
+        urls = ",".join(server.client_url for server in servers)
         return f"<{type(self).__name__} {urls or 'stopped'}>"
 
     def start(self) -> None:
         """Start the members, and return when they are ready. Raises: ConfigError, ServerError."""
-        if self._is_stopped:
-            self._get_servers()
-        if self._servers:
+        if self._members is not None or self._is_stopped:
+            self._get_members()
             return
+        in_child = self._process
+        if in_child is None:
+            in_child = bool(find_interference(has_peers=self._size is not None))
+        start = ChildMembers if in_child else LocalMembers
+        members: Members = start(self._size, self._certificates, self._settings)
         with ExitStack() as cleanup:
-            cleanup.callback(self._certificates.delete)
-            members = self._create({**self._settings, **self._certificates.create()})
-            cleanup.enter_context(members)
-            servers = members.servers if isinstance(members, Cluster) else (members,)
+            cleanup.callback(members.stop)
             if self._users.has_authentication:
-                with Client(servers[0].client_url, **self._certificates.options_for(ROOT)) as one:
+                with Client(members.servers[0].client_url, **members.tls_options_for(ROOT)) as one:
                     self._users.create(one)
-            self._servers, self._cleanup = servers, cleanup.pop_all()
+            cleanup.pop_all()
+        self._members = members
 
     def stop(self) -> None:
         """Close the blocking clients, stop the members and delete their files.
 
         Raises: ServerError if a member has had a fatal error.
         """
-        servers, self._servers, self._is_stopped = self._servers, (), True
-        with self._cleanup as cleanup:
-            for server in servers:
-                cleanup.callback(control.kill, server)  # a graceful stop could wait for a quorum
+        members, self._members, self._is_stopped = self._members, None, True
+        try:
             self._clients.close()
+        finally:
+            if members is not None:
+                members.stop()
 
     @property
     def client(self) -> Client:
@@ -136,18 +148,21 @@ class Deployment:
         if self._ahead_s + time_s > _AHEAD_S_MAX:
             raise ValueError(f"the clock can advance by 100 years in total, not {seconds!r} s more")
         self._ahead_s += time_s
-        self._clients.expire_leases(lambda: control.advance(servers, time_s, timeout=timeout_s))
+        call = self._get_members().call
+        self._clients.expire_leases(
+            lambda: call(control.advance, servers, time_s, timeout=timeout_s)
+        )
 
-    def _create(self, settings: dict[str, Any]) -> Server | Cluster:
-        raise NotImplementedError
-
-    def _get_servers(self) -> tuple[Server, ...]:
+    def _get_members(self) -> Members:
         name = type(self).__name__
         if self._is_stopped:
             raise RuntimeError(f"this {name} has been stopped; create a new one")
-        if not self._servers:
+        if self._members is None:
             raise RuntimeError(f"this {name} has not been started; use `with`, or call start()")
-        return self._servers
+        return self._members
+
+    def _get_servers(self) -> tuple[Server, ...]:
+        return self._get_members().servers
 
     def _check(self, member: object) -> Server:
         for server in self._get_servers():
@@ -162,12 +177,11 @@ class Deployment:
         return [server.client_url for server in servers]
 
     def _client_options(self, user: str | None, given: Mapping[str, object]) -> dict[str, Any]:
-        tls = {} if "ssl_context" in given else self._certificates.options_for(user or ROOT)
+        tls = {} if "ssl_context" in given else self._get_members().tls_options_for(user or ROOT)
         return {**tls, **self._users.options_for(user, given), **given}
 
     def _find_tls_file(self, name: str) -> str | None:
-        self._get_servers()
-        return self._certificates.options_for(ROOT).get(name)
+        return self._get_members().tls_options_for(ROOT).get(name)
 
 
 def to_span(value: object, name: str) -> float:

@@ -1,9 +1,8 @@
 """One member for a test."""
 
-from typing import Any
 from urllib.parse import urlsplit
 
-from etcdpy.embed.server import Server
+from etcdpy.embed import control
 from etcdpy.testing.deployment import Deployment
 
 
@@ -12,7 +11,8 @@ class Etcd(Deployment):
 
     `tls` generates certificates, and `client_certs` also requires them of clients. `users` maps
     names to passwords and enables authentication. `permissions` limits a user to some prefixes.
-    All other keywords are settings of `etcdpy.Server`.
+    `process` runs the server in a child process, out of reach of mocks; by default that is done
+    only if it cannot run in this one. All other keywords are settings of `etcdpy.Server`.
     """
 
     @property
@@ -30,5 +30,6 @@ class Etcd(Deployment):
         """The port of `client_url`."""
         return urlsplit(self.client_url).port or 0
 
-    def _create(self, settings: dict[str, Any]) -> Server:
-        return Server(**settings)
+    def restart(self) -> None:
+        """Kill the server, start it again with its data and ports, and wait until it is ready."""
+        self._get_members().call(control.restart, self._get_servers()[0])

@@ -11,6 +11,7 @@ import logging
 import time
 from collections.abc import Iterator
 
+from etcdpy.base.loops import sleep
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.flow_control import FlowControl
 from etcdpy.http.wire import Response
@@ -70,7 +71,7 @@ class ListingSender:
                 exchange.send(data)
                 if self._metering is not None:
                     self._metering.count_part(exchange, len(data))
-                await asyncio.sleep(0)  # let other work run before the next slice
+                await sleep(0)  # let other work run before the next slice
             await flow.drain()
         exchange.end()
 

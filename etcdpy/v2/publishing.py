@@ -4,10 +4,10 @@ This is the last step of startup. The member serves no client until the entry ha
 Source: spec/v2/cluster.md section 6.
 """
 
-import asyncio
 import logging
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.loops import sleep
 from etcdpy.tree import members
 from etcdpy.v2.backend import Backend
 
@@ -28,7 +28,7 @@ async def publish(
             break
         except EtcdError as error:
             log.error("publish error: %s", error.cause.decode())
-            await asyncio.sleep(RETRY_INTERVAL_S)
+            await sleep(RETRY_INTERVAL_S)
     log.info(
         "published {Name:%s ClientURLs:[%s]} to cluster %x",
         name,

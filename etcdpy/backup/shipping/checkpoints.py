@@ -13,7 +13,7 @@ from etcdpy.backup.shipping.progress import Progress
 from etcdpy.backup.shipping.upload import Uploader
 from etcdpy.backup.target import BackupError
 from etcdpy.base.errors import FatalError
-from etcdpy.base.loops import running_loop
+from etcdpy.base.loops import running_loop, sleep
 from etcdpy.consensus.messages import SnapshotMeta
 from etcdpy.mvcc.engine.version_file import index_name, versions_name
 from etcdpy.tree.timeline import find_lineage, set_lineage
@@ -40,7 +40,7 @@ async def take_snapshot(context: Context, index_min: int) -> Mark:
         if loop.time() >= due_s:
             context.source.request_snapshot()
             due_s = loop.time() + SNAPSHOT_RETRY_S
-        await asyncio.sleep(SNAPSHOT_POLL_S)
+        await sleep(SNAPSHOT_POLL_S)
     return mark
 
 

@@ -15,7 +15,7 @@ from etcdpy.backup.shipping.resuming import resume
 from etcdpy.backup.shipping.segments import SegmentShipper
 from etcdpy.backup.shipping.verifying import Verifier
 from etcdpy.base.errors import EtcdError, FatalError
-from etcdpy.base.loops import running_loop
+from etcdpy.base.loops import running_loop, sleep
 from etcdpy.base.tasks import spawn
 
 log = logging.getLogger("etcdpy.backup")
@@ -175,7 +175,7 @@ class Session:
 
     async def _probe_regularly(self, progress: Progress) -> None:
         while True:
-            await asyncio.sleep(PROBE_S)
+            await sleep(PROBE_S)
             await self._attempt("verify", partial(self._probe, progress), "probe")
 
     async def _probe(self, progress: Progress) -> None:
@@ -209,7 +209,7 @@ class Session:
                     failure = self.errors.pop("retention")  # it delays no backup
                     log.warning("failed to remove expired objects from the backup: %s", failure)
                 prune_s = loop.time() + max(interval_s, verifier.take_pause_s())
-            await asyncio.sleep(POLL_S)
+            await sleep(POLL_S)
 
 
 async def _wait(event: asyncio.Event, timeout_s: float) -> None:

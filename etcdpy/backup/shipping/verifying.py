@@ -1,6 +1,5 @@
 """Reads back the objects that a restore needs, at a limited rate."""
 
-import asyncio
 from collections.abc import Iterable
 from typing import Final
 
@@ -11,7 +10,7 @@ from etcdpy.backup.shipping.context import Context
 from etcdpy.backup.shipping.inspecting import inspect
 from etcdpy.backup.shipping.progress import Progress
 from etcdpy.backup.target import MissingObjectError
-from etcdpy.base.loops import running_loop
+from etcdpy.base.loops import running_loop, sleep
 
 #: Objects are read at no more than this rate, so that clients do not notice it.
 PEAK_BYTES_PER_S: Final = 8 << 20
@@ -77,7 +76,7 @@ class Verifier:
                 is_intact = False
             size_bytes = max(size_bytes, OBJECT_BYTES_MIN)
             self._read_bytes += size_bytes
-            await asyncio.sleep(size_bytes / PEAK_BYTES_PER_S)
+            await sleep(size_bytes / PEAK_BYTES_PER_S)
         progress.is_suspect |= not is_intact
         return is_intact
 

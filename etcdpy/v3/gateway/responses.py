@@ -17,6 +17,7 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.message_factory import GetMessageClass
 
+from etcdpy.base.loops import sleep
 from etcdpy.http.grpc.client import Stream
 from etcdpy.http.grpc.client_connection import MESSAGE_BYTES_MAX
 from etcdpy.http.grpc.messages import PREFIX_BYTES, MessageReader
@@ -157,7 +158,7 @@ class Responses:
             self._output.send_part(self._take_parts())
             await self._output.ready()
         async with self._turn:
-            await asyncio.sleep(0)
+            await sleep(0)
 
     async def _fill(self, size: int) -> None:
         """Wait until the input has `size` bytes. Raises: TruncatedError."""

@@ -12,6 +12,7 @@ import logging
 from typing import Final, NamedTuple
 
 from etcdpy.base.errors import UnreadableVersionError
+from etcdpy.base.loops import sleep
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.peers.peer import Peer
 from etcdpy.peers.transport import PeerTransport
@@ -38,7 +39,7 @@ async def compute_checksum(kv_machine: KVStateMachine, revision: int = 0) -> Che
     The computation runs in short steps and yields to the event loop after each one.
     """
     for _ in kv_machine.end_sweep():
-        await asyncio.sleep(0)
+        await sleep(0)
     store = kv_machine.store
     revision, compacted = revision or store.revision, store.compacted
     work = hash_history(store, revision)
@@ -47,7 +48,7 @@ async def compute_checksum(kv_machine: KVStateMachine, revision: int = 0) -> Che
             next(work)
         except StopIteration as done:
             return Checksum(revision, compacted, done.value)
-        await asyncio.sleep(0)
+        await sleep(0)
 
 
 async def fetch_hashes(backend: Backend, transport: PeerTransport) -> dict[int, int]:

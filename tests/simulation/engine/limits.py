@@ -15,7 +15,7 @@ _PACKAGES = ("etcdpy.mvcc.engine.", "etcdpy.store.engine.", "etcdpy.persistence.
 _TIME = SimpleNamespace(monotonic=tasks.monotonic, sleep=lambda _: None)
 _VIRTUAL: dict[str, Any] = {
     "time": _TIME,
-    "asyncio": SimpleNamespace(sleep=tasks.sleep),
+    "sleep": tasks.sleep,
     "spawn": tasks.spawn,
     "to_thread": tasks.to_thread,
     "DaemonThreads": tasks.current,

@@ -1,0 +1,60 @@
+"""The running members of a test server with their certificates, in whichever process has them."""
+
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack
+from typing import Any, ParamSpec, Protocol, TypeVar
+
+from etcdpy.embed import control
+from etcdpy.embed.cluster import Cluster
+from etcdpy.embed.server import Server
+from etcdpy.testing.access import Certificates
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+
+class Members(Protocol):
+    """Members that have been started."""
+
+    servers: tuple[Server, ...]
+
+    def call(self, function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        """Call a named function in the members' process. Its arguments may contain `servers`."""
+
+    def tls_options_for(self, user: str) -> dict[str, Any]:
+        """Return the TLS arguments of a client."""
+
+    def stop(self) -> None:
+        """Stop the members and delete their files. Raises: ServerError if one has failed."""
+
+
+class LocalMembers:
+    """Implements `Members` in this process."""
+
+    def __init__(
+        self, size: int | None, certificates: Certificates, settings: Mapping[str, Any]
+    ) -> None:
+        """Start a cluster, or a single server if `size` is None."""
+        self._certificates = certificates
+        with ExitStack() as cleanup:
+            cleanup.callback(certificates.delete)
+            settings = {**settings, **certificates.create()}
+            if size is None:
+                self.servers: tuple[Server, ...] = (cleanup.enter_context(Server(**settings)),)
+            else:
+                self.servers = cleanup.enter_context(Cluster(size, **settings)).servers
+            for server in self.servers:
+                cleanup.callback(control.kill, server)  # a graceful stop could wait for a quorum
+            self._cleanup = cleanup.pop_all()
+
+    def call(self, function: Callable[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        """Call a function."""
+        return function(*args, **kwargs)
+
+    def tls_options_for(self, user: str) -> dict[str, Any]:
+        """Return the TLS arguments of a client."""
+        return self._certificates.options_for(user)
+
+    def stop(self) -> None:
+        """Stop the members and delete their files. Raises: ServerError if one has failed."""
+        self._cleanup.close()

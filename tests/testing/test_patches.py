@@ -1,0 +1,59 @@
+"""The fixtures and embedded members in a process that is mocked or monkey-patched."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from etcdpy.testing import Etcd
+from tests.embed.rig import run_python
+from tests.testing.runs import run_pytest
+
+GREEN = {
+    "gevent": "from gevent import monkey; monkey.patch_all()",
+    "eventlet": "import warnings; warnings.simplefilter('ignore')\n"
+    "import eventlet; eventlet.monkey_patch()",
+}
+SERVES = """
+import signal; signal.alarm(60)
+import etcdpy, etcdpy.testing
+
+try:
+    etcdpy.Server().start()
+except etcdpy.ServerError as error:
+    print(error)
+with etcdpy.testing.Etcd(tls=True) as etcd:
+    etcd.client.put("a", "1")
+    etcd.restart()
+    print(etcd.client.get("a").value)
+"""
+
+
+def test_a_restart_keeps_the_data_the_port_and_the_watches(etcd: Etcd) -> None:
+    url, lease = etcd.client_url, etcd.client.lease(60)
+    etcd.client.put("a", "1", lease=lease)
+    with etcd.client.watch("b") as watch:
+        etcd.restart()
+        assert (etcd.client_url, etcd.client.get("a").value) == (url, b"1")
+        assert etcd.client.put("b", "2").revision == watch.poll(30).revision
+    lease.refresh()
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("library", GREEN)
+def test_green_threads_get_an_error_from_server_and_a_child_from_etcd(library: str) -> None:
+    done = run_python(GREEN[library] + SERVES)
+    assert done.returncode == 0, done.stderr
+    error, value = done.stdout.splitlines()
+    assert library in error
+    assert "process=True" in error
+    assert value == "b'1'"
+
+
+@pytest.mark.parametrize(
+    "selection", ["mock_of", pytest.param("not mock_of", marks=pytest.mark.soak)]
+)
+def test_the_fixtures_work_in_tests_that_patch(tmp_path: Path, selection: str) -> None:
+    shutil.copy(Path(__file__).with_name("patching_suite.py"), tmp_path / "test_suite.py")
+    plugins = ("-p", "pyfakefs.pytest_plugin", "-p", "pytest_timeout", "--timeout=60")
+    assert " passed" in run_pytest(tmp_path, *plugins, "-k", selection)
