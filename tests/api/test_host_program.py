@@ -253,4 +253,4 @@ def test_a_client_can_be_closed_after_its_loop(server, client, prefix):
     command = [sys.executable, "-c", ABANDONED, server.client_url, prefix]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
-    wait_until(lambda: not client.get_prefix(prefix), WAIT_S, "the lock's expiry")
+    wait_until(lambda: not list(client.get_prefix(prefix)), WAIT_S, "the lock's expiry")
