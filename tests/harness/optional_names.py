@@ -24,6 +24,7 @@ OPTIONAL = (
     "socket.TCP_KEEPINTVL",
     "socket.TCP_NOTSENT_LOWAT",
     "time.CLOCK_BOOTTIME",
+    "time.CLOCK_UPTIME_RAW",
     "time.thread_time",
 )
 

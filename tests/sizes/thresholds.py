@@ -150,7 +150,10 @@ EXEMPT: Mapping[str, Table] = {
         "activity.usage": "*",
         "pb.first_key": "*",
     },
-    "It schedules the work of an embedded member, and limits no data.": {"embed": "*"},
+    "It schedules the work of an embedded member, and limits no data.": {
+        "embed": "*",
+        "testing.child": "_READ_BYTES",
+    },
     "It limits what the playground's page shows or accepts, not what is stored.": {"play": "*"},
     "It limits a read by the console, whose own tests cross it.": {
         "console.v2_browsing": "*",

@@ -74,6 +74,17 @@ def test_each_task_and_future_is_supervised_or_has_an_owner() -> None:
     assert dict(found) == expected, "use etcdpy.base.tasks.spawn, or name the owner in OWNED"
 
 
+def test_members_and_clients_do_not_use_the_sleep_that_a_host_may_mock() -> None:
+    commands = ("ctl/", "play/", "proxy/", "run/grpc_proxy")
+    found = [
+        name_of(path)
+        for path in python_files("etcdpy")
+        if not name_of(path).removeprefix("etcdpy/").startswith(commands)
+        and "asyncio.sleep(" in path.read_text()
+    ]
+    assert not found, "use etcdpy.base.loops.sleep"
+
+
 #: The code that never runs inside an embedded member, or that implements its loop.
 OUTSIDE_MEMBERS = (
     "api/", "base/loops", "base/system", "client/", "ctl/", "embed/", "play/", "proxy/",
