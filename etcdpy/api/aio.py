@@ -1,7 +1,7 @@
 """Executes calls for `AsyncClient`, in the event loop that first uses it."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from typing import NoReturn, TypeVar
 
@@ -31,6 +31,7 @@ class AsyncCaller:
             has_tls=settings.tls is not None,
         )
         self.loop: asyncio.AbstractEventLoop | None = None  # set on first use
+        self.on_use: Callable[[], None] | None = None  # called before each call or watch
         self._closers: dict[Callable[[], Awaitable[None]], None] = {}  # an ordered set
 
     def __reduce__(self) -> NoReturn:
@@ -47,6 +48,13 @@ class AsyncCaller:
             raise closed_error()
         self.check_loop()
         check_clock(self.loop)
+        if self.on_use is not None:
+            self.on_use()
+
+    def redirect(self, endpoints: Sequence[str]) -> None:
+        """Use these endpoints for new calls and streams."""
+        self.session.redirect(endpoints)
+        self.endpoints = self.session.balancer.listed
 
     def check_loop(self) -> None:
         """Raise RuntimeError unless the running loop is the one that first used the client."""

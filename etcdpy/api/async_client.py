@@ -1,8 +1,9 @@
 """The asyncio client. `client` has the same methods; keep the two in step."""
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from os import PathLike
-from typing import Self
+from typing import Any, Self
 
 from etcdpy.api import kv
 from etcdpy.api.admin.auth import AsyncAuth
@@ -19,12 +20,15 @@ from etcdpy.api.coordination.elections import AsyncElection
 from etcdpy.api.coordination.keeper import Keeper
 from etcdpy.api.coordination.leases import AsyncLease, LeaseSpec
 from etcdpy.api.coordination.locks import AsyncLock, AsyncSemaphore
+from etcdpy.api.endpoint_sync import EndpointSync
+from etcdpy.api.environment import arguments_from_env
 from etcdpy.api.results import Event
 from etcdpy.api.settings import (
     DEFAULT_ENDPOINT,
     explains_foreign_arguments,
     make_settings,
     make_tls,
+    to_interval_s,
 )
 from etcdpy.api.view_updater import ViewUpdater
 from etcdpy.api.views import AsyncView
@@ -52,6 +56,7 @@ class AsyncClient(AsyncKvMethods):
         ssl_context: "ssl.SSLContext | None" = None,
         timeout: float | None = 10,
         namespace: str | bytes = "",
+        auto_sync_interval: float | None = None,
     ) -> None:
         """Check the arguments and read the TLS files. The first call connects.
 
@@ -63,6 +68,10 @@ class AsyncClient(AsyncKvMethods):
 
         `namespace` is a prefix that the client adds to every key that it sends, and removes from
         every key that it receives. The keys of permissions in `auth` are not changed.
+
+        The certificate files are read again for new connections if they have changed. With
+        `auto_sync_interval`, the client calls `sync_endpoints` in the background when it is first
+        used, and then after that many seconds each time.
         """
         tls = make_tls(ca_file, cert_file, key_file, ssl_context, is_blocking=False)
         self._settings = make_settings(endpoints, user, password, tls, timeout, namespace=namespace)
@@ -70,11 +79,33 @@ class AsyncClient(AsyncKvMethods):
         self._runtime = AsyncRuntime(self._caller, self._settings)
         self._keeper = Keeper(self._runtime)
         self._caller.track(self._keeper.close)
+        runtime = AsyncRuntime(self._caller, self._settings)
+        self._sync = EndpointSync(runtime, self._settings, self._caller.redirect)
+        if interval_s := to_interval_s(auto_sync_interval):
+            self._caller.on_use = partial(self._sync.start, interval_s)
+            self._caller.track(self._sync.close)
+
+    @classmethod
+    def from_env(cls, **options: Any) -> Self:
+        """Create a client from etcdctl's environment variables, such as `ETCDCTL_ENDPOINTS`.
+
+        `options` are arguments of the constructor, and override the variables.
+
+        Raises: ValueError for an invalid or unsupported variable.
+        """
+        return cls(**arguments_from_env(options))
 
     @property
     def endpoints(self) -> tuple[str, ...]:
-        """The endpoints, in the order in which they were given."""
-        return self._settings.endpoints
+        """The endpoints, in the order in which they were given or `sync_endpoints` found them."""
+        return self._caller.endpoints
+
+    async def sync_endpoints(self, *, timeout: float | None = None) -> tuple[str, ...]:
+        """Replace the endpoints with the client URLs of the voting members, and return them.
+
+        Calls and watches in progress continue. If no member has a usable URL, nothing changes.
+        """
+        return await self._sync.sync(timeout)
 
     @property
     def members(self) -> AsyncMembers:

@@ -87,7 +87,8 @@ class AsyncWatch:
         self._watcher.listen(state.log)
         self._watcher.add(state.options, state.start_revision)
         # A watch that is dropped without `close`, as after `break`, must not keep its stream.
-        weakref.finalize(self, _close_soon, caller, self._watcher)
+        # At exit, closing it would make the wait fail on a loop in a daemon thread.
+        weakref.finalize(self, _close_soon, caller, self._watcher).atexit = False
 
     @property
     def revision(self) -> int:

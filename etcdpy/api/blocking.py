@@ -1,6 +1,6 @@
 """Executes calls for `Client`, from any number of threads."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from typing import NoReturn, TypeVar
 
@@ -28,6 +28,7 @@ class Caller:
             settings.credentials,
             has_tls=settings.tls is not None,
         )
+        self.on_use: Callable[[], None] | None = None  # called before each call or watch
         self._closers: dict[Callable[[], None], None] = {}  # an ordered set
 
     def __reduce__(self) -> NoReturn:
@@ -42,12 +43,21 @@ class Caller:
         """Raise ClientClosedError if the client is closed."""
         if self.pool.is_closed:
             raise closed_error()
+        if self.on_use is not None:
+            self.on_use()
+
+    def redirect(self, endpoints: Sequence[str]) -> None:
+        """Use these endpoints for new calls and streams."""
+        self.pool.balancer.replace(endpoints)
+        self.endpoints = self.pool.balancer.listed
 
     def run(self, call: Call[T], timeout: float | None = None) -> T:
         """Execute a call; `timeout` is the user's argument. Raises: Error."""
         timeout_s = to_timeout_s(timeout, self.timeout_s)
         if self.namespace is not None:
             call = self.namespace.wrap(call)
+        if self.on_use is not None:
+            self.check_open()
         result = self.pool.call(
             call.path, call.message, timeout_s=timeout_s, is_idempotent=call.is_idempotent
         )

@@ -86,6 +86,7 @@ class Watch:
         self._channel = caller.pool.dedicate()
         # A watch that is dropped without `close`, as after `break`, must not keep its connection.
         self._release = weakref.finalize(self, self._channel.retire)
+        self._release.atexit = False  # it would make a daemon thread's wait fail during the exit
         self._watcher = Watcher(self._channel)
         self._watcher.listen(state.log)
         self._watcher.add(state.options, state.start_revision)

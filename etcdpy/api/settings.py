@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, ParamSpec
 from etcdpy.api.arguments import to_bytes, to_key, to_timeout_s
 from etcdpy.base.lazy import ssl
 from etcdpy.client.credentials import Credentials
-from etcdpy.client.options import ChannelOptions
+from etcdpy.client.options import ChannelOptions, TlsSource
 from etcdpy.http.grpc.endpoints import Endpoint
 from etcdpy.http.grpc.keepalive import INTERVAL_MIN_S, KeepaliveParams
 
@@ -17,7 +17,7 @@ P = ParamSpec("P")
 DEFAULT_ENDPOINT: Final = "http://127.0.0.1:2379"
 #: With these pings, a watch leaves a member that hangs after at most 15 seconds.
 OPTIONS: Final = ChannelOptions(
-    keepalive=KeepaliveParams(INTERVAL_MIN_S, ping_timeout_s=5.0), fails_fast=True
+    keepalive=KeepaliveParams(INTERVAL_MIN_S, ping_timeout_s=5.0), fails_fast=True, stall_s=1.0
 )
 
 _AS_URL: Final = 'pass the address as one URL, such as "http://localhost:2379"'
@@ -37,7 +37,7 @@ class Settings(NamedTuple):
     """What a transport needs. A `timeout_s` of None is no limit."""
 
     endpoints: tuple[str, ...]
-    tls: "ssl.SSLContext | None"
+    tls: TlsSource
     credentials: Credentials
     user: str | None
     timeout_s: float | None
@@ -71,7 +71,7 @@ def make_settings(
     endpoints: object,
     user: str | None,
     password: object,
-    tls: "ssl.SSLContext | None",
+    tls: TlsSource,
     timeout: object,
     *,
     namespace: object = b"",
@@ -127,8 +127,8 @@ def _check_endpoint(text: str, *, has_tls: bool) -> None:
 
 def make_tls(
     ca_file: object, cert_file: object, key_file: object, context: object, *, is_blocking: bool
-) -> "ssl.SSLContext | None":
-    """Return the TLS context, or None without TLS options. Raises: TypeError, ValueError."""
+) -> TlsSource:
+    """Return the source of TLS contexts, or None without options. Raises: TypeError, ValueError."""
     has_files = (ca_file, cert_file, key_file) != (None, None, None)
     if context is not None:
         if not isinstance(context, ssl.SSLContext):
@@ -151,12 +151,25 @@ def make_tls(
     from etcdpy.tls.contexts import ClientTls  # noqa: PLC0415
     from etcdpy.tls.settings import TlsError, TlsSettings  # noqa: PLC0415
 
+    tls = ClientTls(TlsSettings(*paths), is_blocking=is_blocking)
     try:
-        return ClientTls(TlsSettings(*paths), is_blocking=is_blocking).context()
+        tls.check()
     except TlsError as error:
         raise ValueError(
             f"cannot use the TLS files, which must be in PEM format: {error}"
         ) from None
+    return tls.context
+
+
+def to_interval_s(interval: object) -> float | None:
+    """Return `auto_sync_interval` in seconds, or None. Raises: TypeError, ValueError."""
+    if interval is None:
+        return None
+    if isinstance(interval, bool) or not isinstance(interval, (int, float)):
+        raise TypeError(f"auto_sync_interval must be a number of seconds or None, not {interval!r}")
+    if not interval > 0:
+        raise ValueError(f"auto_sync_interval must be positive or None, not {interval!r}")
+    return interval
 
 
 def _to_path(value: object, name: str) -> str:
@@ -169,4 +182,5 @@ def _to_path(value: object, name: str) -> str:
         raise ValueError(f"{name} must be the path of a PEM file, not its content")
     if not os.path.isfile(path):
         raise ValueError(f"{name} must be the path of a PEM file, but {path!r} is not a file")
-    return path
+    # The file is read again later, from any directory. Symlinks stay, because they may be swapped.
+    return path if os.path.isabs(path) else os.path.join(os.getcwd(), path)

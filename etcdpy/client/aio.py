@@ -64,12 +64,16 @@ class AsyncChannel:
 
         Raises: ValueError for a bad endpoint.
         """
+        self.redirect(endpoints)
+        for text in self._clients.keys() - set(endpoints):
+            await self._clients.pop(text).close()
+
+    def redirect(self, endpoints: Sequence[str]) -> None:
+        """Like `replace`, but the calls and streams at other endpoints continue."""
         for text in endpoints:
             if text not in self._clients:
                 self._clients[text] = self._make_client(text)
         self.balancer.replace(endpoints)
-        for text in self._clients.keys() - set(endpoints):
-            await self._clients.pop(text).close()
 
     async def close(self, status: Status = CLOSING) -> None:
         """Close all connections permanently; calls in progress end with `status`."""
@@ -93,10 +97,13 @@ class AsyncChannel:
             return None
         return self._clients[self.balancer.endpoints[0]].find_ready()
 
-    async def connect(self) -> Status | None:
-        """Dial until `find_ready` has a connection; return the error once each endpoint failed."""
+    async def connect(self, left_s: float | None = None) -> Status | None:
+        """Dial until `find_ready` has a connection; return the error once each endpoint failed.
+
+        `left_s` is the time that the caller has, within which all endpoints get their turn.
+        """
         now_s = asyncio.get_running_loop().time
-        return await self._select(lambda: self.find_ready(now_s()) is None)
+        return await self._select(lambda: self.find_ready(now_s()) is None, left_s)
 
     async def call(
         self,
@@ -191,10 +198,12 @@ class AsyncChannel:
     def _needs_check(self) -> bool:
         return self._is_closed or self.balancer.needs_check(asyncio.get_running_loop().time())
 
-    async def _select(self, is_needed: Callable[[], bool]) -> Status | None:
+    async def _select(
+        self, is_needed: Callable[[], bool], left_s: float | None = None
+    ) -> Status | None:
         """Select the first endpoint that passes a health check; return the error if none does."""
         now_s = asyncio.get_running_loop().time
-        schedule = DialSchedule(self.endpoints, now_s())
+        schedule = DialSchedule(self.endpoints, now_s(), left_s=left_s)
         checks: dict[asyncio.Task[Status | None], str] = {}
         failure = TIMED_OUT
         while is_needed():

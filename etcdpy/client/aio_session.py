@@ -5,7 +5,6 @@ raised, and nothing is logged. A call on an open connection creates no task, loc
 """
 
 import asyncio
-import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
@@ -15,8 +14,8 @@ from etcdpy.base.real_clock import monotonic
 from etcdpy.client.aio import AsyncChannel
 from etcdpy.client.balancer import CONNECT_TIMEOUT_S, Backoff, Balancer, earliest
 from etcdpy.client.credentials import LOGIN_PATH, Credentials
-from etcdpy.client.options import CLOSED, ChannelOptions
-from etcdpy.client.retry import CallRetry
+from etcdpy.client.options import CLOSED, ChannelOptions, TlsSource
+from etcdpy.client.retry import STALLED, CallRetry
 from etcdpy.http.grpc.client import ClientProtocol, Stream
 from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, ClientCall, Status
 from etcdpy.http.http2.hpack import Field
@@ -66,7 +65,7 @@ class AsyncSession:
     def __init__(
         self,
         endpoints: Sequence[str],
-        tls: ssl.SSLContext | None,
+        tls: TlsSource,
         options: ChannelOptions,
         credentials: Credentials,
         *,
@@ -76,7 +75,10 @@ class AsyncSession:
         self.credentials = credentials
         self.options = options
         self._make_channel: Callable[[], AsyncChannel] = lambda: AsyncChannel(
-            endpoints, None if tls is None else lambda: tls, options, has_tls=has_tls
+            endpoints,
+            tls if tls is None or callable(tls) else lambda: tls,
+            options,
+            has_tls=has_tls,
         )
         self._channel = self._make_channel()
         self._closing = Interruption(CLOSED)
@@ -102,6 +104,10 @@ class AsyncSession:
     def is_failing_fast(self) -> bool:
         """Whether one failed dial of each endpoint ends a call."""
         return self.options.fails_fast and not self.balancer.was_reached
+
+    def redirect(self, endpoints: Sequence[str]) -> None:
+        """Use these endpoints for new calls and streams. Raises: ValueError for a bad one."""
+        self._channel.redirect(endpoints)
 
     async def close(self) -> None:
         """End all current and later calls with `CLOSED`, and close the connections."""
@@ -137,7 +143,13 @@ class AsyncSession:
                 timeout_s = None if deadline_s is None else deadline_s - monotonic()
             endpoint = channel.balancer.current
             metadata = retry.metadata_for(endpoint)
-            response = await protocol.request(path, message, metadata, timeout_s, deadline_s)
+            call = protocol.start(path, message, metadata, timeout_s)
+            if interval_s := retry.check_interval_s(endpoint, self.options.stall_s, timeout_s):
+                response = await self._read_or_leave(
+                    protocol, call, endpoint, interval_s, deadline_s
+                )
+            else:
+                response = await protocol.read_response(call, deadline_s)
             pause_s = retry.retry_delay_s(endpoint, response, loop.time())
             if pause_s is None:
                 return retry.conclude(response)
@@ -164,6 +176,38 @@ class AsyncSession:
         while self._closing.find(end_s) is None:
             await self._closing.wait_for(asyncio.get_running_loop().create_future(), end_s)
 
+    async def _read_or_leave(
+        self,
+        protocol: ClientProtocol,
+        call: ClientCall,
+        endpoint: str,
+        interval_s: float,
+        deadline_s: float | None,
+    ) -> CallResult:
+        """Wait for a response, until a health check finds that another endpoint responds first."""
+        check_s = monotonic() + interval_s
+        try:
+            while call.status is None:
+                if error := self._closing.find(deadline_s):
+                    return CallResult(error)
+                if monotonic() < check_s:
+                    await protocol.wait(call, earliest(check_s, deadline_s))
+                    continue
+                self.balancer.suspect(endpoint)
+                failure = await self._closing.wait_for(self._dial(deadline_s), deadline_s)
+                if failure is None and call.status is None and self.balancer.current != endpoint:
+                    return CallResult(STALLED)
+                check_s = monotonic() + interval_s
+        finally:
+            if call.status is None:
+                protocol.cancel(call)
+        return call.result()
+
+    async def _dial(self, deadline_s: float | None) -> Status | None:
+        if deadline_s is None or self.options.stall_s is None:
+            return await self._channel.connect()
+        return await self._channel.connect(deadline_s - monotonic())
+
     def _bind(self) -> asyncio.AbstractEventLoop:
         """Return the running loop. Raises: RuntimeError if another open loop owns the session."""
         loop = asyncio.get_running_loop()
@@ -189,15 +233,17 @@ class AsyncSession:
         """Wait for a connection to the current endpoint, and for a token if one is needed."""
         if error := self._closing.find(deadline_s):
             return error
-        found = await self._closing.wait_for(self._connect(credentials), deadline_s)
+        found = await self._closing.wait_for(self._connect(credentials, deadline_s), deadline_s)
         return CLOSED if self._closing.is_set else found
 
-    async def _connect(self, credentials: Credentials | None) -> ClientProtocol | Status:
+    async def _connect(
+        self, credentials: Credentials | None, deadline_s: float | None
+    ) -> ClientProtocol | Status:
         backoff = Backoff()
         while not self._closing.is_set:
             protocol = self._channel.find_ready(asyncio.get_running_loop().time())
             if protocol is None:
-                if await self._channel.connect() is not None:
+                if await self._dial(deadline_s) is not None:
                     if self.is_failing_fast:
                         return Status(Code.UNAVAILABLE, self.cause)
                     await sleep(backoff.next_s())

@@ -13,6 +13,8 @@ from typing import Final
 HEALTH_CHECK_AFTER_S: Final = 1.0
 #: How long to wait for an endpoint to respond before also dialling the next endpoint.
 DIAL_STAGGER_S: Final = 0.5
+#: A near deadline shortens the waits for an endpoint, but not below this.
+PATIENCE_MIN_S: Final = 0.02
 #: The time a server has to complete a new connection, as in grpc-go.
 CONNECT_TIMEOUT_S: Final = 20.0
 #: The time a server has to respond to a health check or a lease renewal.
@@ -44,13 +46,15 @@ class Balancer:
     """The endpoints of a client; `endpoints` has the current one first and no duplicates.
 
     Threads may share it without a lock: each change replaces the whole list, and the last one wins.
+    `listed` has the same endpoints in the order in which they were given.
     """
 
     def __init__(self, endpoints: Sequence[str]) -> None:
         """Raises: ValueError if there are none."""
         if not endpoints:
             raise ValueError("no endpoints")
-        self.endpoints = list(dict.fromkeys(endpoints))
+        self.listed = tuple(dict.fromkeys(endpoints))
+        self.endpoints = list(self.listed)
         self.was_reached = False  # whether any endpoint has ever responded
         self._responded_s = _NEVER  # when the current endpoint last responded
 
@@ -78,6 +82,10 @@ class Balancer:
         if endpoint == self.current:
             self._responded_s = now_s
 
+    def suspect(self, endpoint: str) -> None:
+        """Require a health check of an endpoint that is slow to respond."""
+        self.on_response(endpoint, _NEVER)
+
     def fail_over(self, endpoint: str) -> None:
         """Switch away from a failed endpoint, unless another call has already done so."""
         if endpoint == self.current:
@@ -85,13 +93,15 @@ class Balancer:
 
     def replace(self, endpoints: Sequence[str]) -> None:
         """Use these endpoints from now on, and keep the current one if it is among them."""
-        current, self.endpoints = self.current, list(dict.fromkeys(endpoints))
-        self._rotate(current if current in self.endpoints else self.current, 0)
+        self.listed = tuple(dict.fromkeys(endpoints))
+        self._rotate(self.current, 0)
 
     def _rotate(self, endpoint: str, offset: int) -> None:
-        endpoints = self.endpoints
-        count = endpoints.index(endpoint) + offset
-        self.endpoints = endpoints[count:] + endpoints[:count]
+        listed = None
+        while listed is not self.listed:  # another thread may replace the endpoints meanwhile
+            listed = self.listed
+            count = listed.index(endpoint) + offset if endpoint in listed else 0
+            self.endpoints = [*listed[count:], *listed[:count]]
         self._responded_s = _NEVER
 
 
@@ -103,12 +113,21 @@ class DialSchedule:
     """
 
     def __init__(
-        self, endpoints: Sequence[str], now_s: float, repeat_s: float | None = None
+        self,
+        endpoints: Sequence[str],
+        now_s: float,
+        repeat_s: float | None = None,
+        *,
+        left_s: float | None = None,
     ) -> None:
         """After `repeat_s`, an endpoint is dialled again even if an attempt is still pending.
 
-        Behind a load balancer or a gateway, the new connection may reach another member.
+        Behind a load balancer or a gateway, the new connection may reach another member. All
+        endpoints are dialled in the first half of `left_s`, the time that the caller has.
         """
+        self._stagger_s = DIAL_STAGGER_S
+        if left_s is not None:
+            self._stagger_s = min(DIAL_STAGGER_S, max(left_s / 2 / len(endpoints), PATIENCE_MIN_S))
         self._repeat_s = None if repeat_s is None else max(repeat_s, DIAL_STAGGER_S)
         self._untried = list(endpoints)
         self._untried_due_s = now_s
@@ -134,7 +153,7 @@ class DialSchedule:
             del self._redials_s[endpoint]
         if self._untried and self._untried_due_s <= now_s:
             due.append(self._untried.pop(0))
-            self._untried_due_s = now_s + DIAL_STAGGER_S
+            self._untried_due_s = now_s + self._stagger_s
         if self._repeat_s is not None:
             self._redials_s |= dict.fromkeys(due, now_s + self._repeat_s)
         return due

@@ -8,14 +8,13 @@ from collections.abc import Sequence
 from typing import Final
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.base.lazy import ssl
 from etcdpy.base.real_clock import monotonic
 from etcdpy.client.balancer import HEALTH_PATH, Balancer, DialSchedule, earliest
 from etcdpy.client.cancellation import Cancellation, milliseconds
 from etcdpy.client.credentials import LOGIN_PATH, Credentials
-from etcdpy.client.options import CANCELED, ChannelOptions
+from etcdpy.client.options import CANCELED, ChannelOptions, TlsSource
 from etcdpy.client.polling import POLLIN, new_poller
-from etcdpy.client.retry import CallRetry, is_alive
+from etcdpy.client.retry import STALLED, CallRetry, is_alive
 from etcdpy.client.sockets import SocketConnection
 from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, ClientCall, Status
 from etcdpy.http.grpc.endpoints import Endpoint
@@ -37,7 +36,7 @@ class BlockingChannel:
     def __init__(
         self,
         endpoints: Sequence[str],
-        tls: "ssl.SSLContext | None",
+        tls: TlsSource,
         options: ChannelOptions,
         credentials: Credentials,
         *,
@@ -48,6 +47,7 @@ class BlockingChannel:
         self.credentials = credentials
         self.cancellation: Cancellation | None = None
         self._endpoints = {text: Endpoint.parse(text, has_tls=has_tls) for text in endpoints}
+        self._has_tls = has_tls
         self._tls = tls
         self.options = options
         self._conns: dict[SocketConnection, str] = {}  # each with its endpoint
@@ -96,7 +96,7 @@ class BlockingChannel:
             sent = retry.metadata_for(endpoint)
             call = conn.connection.begin(path, (*metadata, *sent) if metadata else sent, timeout_s)
             conn.connection.send(call, message, is_last=True)
-            response = self._read_response(conn, call, deadline_s)
+            response = self._read_response(conn, call, retry, deadline_s)
             pause_s = retry.retry_delay_s(endpoint, response, monotonic())
             if pause_s is None:
                 return retry.conclude(response)
@@ -172,7 +172,7 @@ class BlockingChannel:
         return not balancer.needs_check(now_s) and conn.is_quiet(now_s)
 
     def _read_response(
-        self, conn: SocketConnection, call: ClientCall, deadline_s: float | None
+        self, conn: SocketConnection, call: ClientCall, retry: CallRetry, deadline_s: float | None
     ) -> CallResult:
         if deadline_s is None or deadline_s - monotonic() > _DIRECT_WAIT_S * len(_DIRECT_WAITS):
             for _ in _DIRECT_WAITS:
@@ -180,7 +180,19 @@ class BlockingChannel:
                     break
         if call.status is not None:
             return call.result()
-        return BlockingStream(self, conn, call, self._conns[conn]).read_response(deadline_s)
+        stream = BlockingStream(self, conn, call, self._conns[conn])
+        left_s = _remaining_s(deadline_s)
+        interval_s = retry.check_interval_s(stream.endpoint, self.options.stall_s, left_s)
+        while interval_s and call.status is None and not self.find_interruption(deadline_s):
+            check_s = earliest(monotonic() + interval_s, deadline_s)
+            while call.status is None and not self.find_interruption(check_s):
+                self.wait(timeout_s=_remaining_s(check_s))
+            if call.status is None:
+                self.balancer.suspect(stream.endpoint)
+                if self.connect(deadline_s) is None and self._conn is not conn:
+                    stream.cancel(STALLED)
+                    conn.close()
+        return stream.read_response(deadline_s)
 
     def _poll(self, others: Sequence[int], timeout_s: float | None) -> dict[int, int]:
         """Send, wait and receive once; return the events of the descriptors that were ready."""
@@ -218,7 +230,10 @@ class BlockingChannel:
         tries_once: bool,
     ) -> Status | None:
         """Select the first endpoint that responds to a dial, or to a health check on `idle`."""
-        schedule = DialSchedule(self.balancer.endpoints, monotonic(), self.options.dial_timeout_s)
+        left_s = None if self.options.stall_s is None else _remaining_s(deadline_s)
+        schedule = DialSchedule(
+            self.balancer.endpoints, monotonic(), self.options.dial_timeout_s, left_s=left_s
+        )
         self._conn = None
         while (error := self.find_interruption(deadline_s)) is None:
             for endpoint in schedule.take_due(monotonic()):
@@ -254,7 +269,9 @@ class BlockingChannel:
         return error
 
     def _dial(self, endpoint: str) -> SocketConnection:
-        conn = SocketConnection(self._endpoints[endpoint], self._tls, self.options)
+        # The balancer's endpoints may have been replaced.
+        parsed = self._endpoints.get(endpoint) or Endpoint.parse(endpoint, has_tls=self._has_tls)
+        conn = SocketConnection(parsed, self._tls, self.options)
         self._conns[conn] = endpoint
         conn.dial(monotonic())
         return conn

@@ -1,10 +1,15 @@
 """The settings of a client's connections, and the statuses that a client produces itself."""
 
-from typing import Final, NamedTuple
+from collections.abc import Callable
+from typing import Final, NamedTuple, TypeAlias
 
 from etcdpy.base.grpc_codes import Code
+from etcdpy.base.lazy import ssl
 from etcdpy.http.grpc.client_connection import MESSAGE_BYTES_MAX, Status
 from etcdpy.http.grpc.keepalive import KeepaliveParams
+
+#: A TLS context, or a function that returns the context for each dial.
+TlsSource: TypeAlias = "ssl.SSLContext | Callable[[], ssl.SSLContext] | None"
 
 CANCELED: Final = Status(Code.CANCELED, "context canceled")
 #: The status of a call during or after the `close` of a pool or session. No server sends this text.
@@ -20,6 +25,9 @@ class ChannelOptions(NamedTuple):
     received_bytes_max: int = MESSAGE_BYTES_MAX
     #: Until a server has responded once, give up as soon as each endpoint has failed a dial.
     fails_fast: bool = False
+    #: A read that has waited this long checks its endpoint, and moves on if another one responds
+    #: first. This wait, and that for a dial, are then also shortened to fit a call's deadline.
+    stall_s: float | None = None
 
     def find_size_error(self, message: bytes) -> Status | None:
         """Return grpc-go's error if a request is too large to send."""

@@ -15,13 +15,12 @@ from typing import Final, Self
 from weakref import WeakSet
 
 from etcdpy.base.grpc_codes import Code
-from etcdpy.base.lazy import ssl
 from etcdpy.base.real_clock import monotonic
 from etcdpy.client.balancer import Balancer, earliest
 from etcdpy.client.blocking import BlockingChannel
 from etcdpy.client.cancellation import SharedWakeup
 from etcdpy.client.credentials import Credentials
-from etcdpy.client.options import CANCELED, CLOSED, ChannelOptions
+from etcdpy.client.options import CANCELED, CLOSED, ChannelOptions, TlsSource
 from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, Status
 from etcdpy.http.grpc.endpoints import Endpoint
 
@@ -153,7 +152,7 @@ class ChannelPool:
     def __init__(
         self,
         endpoints: Sequence[str],
-        tls: "ssl.SSLContext | None",
+        tls: TlsSource,
         options: ChannelOptions,
         credentials: Credentials,
         *,

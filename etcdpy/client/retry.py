@@ -9,7 +9,7 @@ from typing import Final
 
 from etcdpy.base.error_texts import NOT_CAPABLE, RATE_LIMITED
 from etcdpy.base.grpc_codes import Code
-from etcdpy.client.balancer import Backoff, Balancer
+from etcdpy.client.balancer import PATIENCE_MIN_S, Backoff, Balancer
 from etcdpy.client.credentials import LOGIN_PATH, LOGINS_MAX, Credentials
 from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, Status
 from etcdpy.http.http2.hpack import Field
@@ -28,6 +28,8 @@ NO_LEADER: Final = Status(Code.UNAVAILABLE, "etcdserver: no leader")
 #: A member rejects a request with this status, before executing it, if the client is over its rate
 #: limit or too many requests are pending.
 OVER_LIMIT: Final = Status(Code.RESOURCE_EXHAUSTED, RATE_LIMITED)
+#: The client ends an attempt with this status when another endpoint has responded first.
+STALLED: Final = Status(Code.UNAVAILABLE, "no response")
 
 _RANGE: Final = "/etcdserverpb.KV/Range"
 #: The calls that change nothing.
@@ -117,6 +119,20 @@ class CallRetry:
         if self._prefers_leader and endpoint not in self._failed:
             return (*self._token, REQUIRE_LEADER)
         return self._token
+
+    def check_interval_s(
+        self, endpoint: str, stall_s: float | None, left_s: float | None
+    ) -> float | None:
+        """Return after how long a silent attempt checks its endpoint, or None for never.
+
+        A call leaves each endpoint only once in this way. Otherwise a read so large that it keeps
+        a member from responding would move from one member to the next until its deadline.
+        """
+        if stall_s is None or not self._is_repeatable or not self._balancer.can_fail_over:
+            return None
+        if endpoint in self._failed:
+            return None
+        return stall_s if left_s is None else min(stall_s, max(left_s / 4, PATIENCE_MIN_S))
 
     def conclude(self, response: CallResult) -> CallResult:
         """Return the final response, with whether any attempt may have been executed."""

@@ -17,7 +17,7 @@ from etcdpy.base.os_errors import reason_of
 from etcdpy.base.real_clock import monotonic
 from etcdpy.client.balancer import CONNECT_TIMEOUT_S
 from etcdpy.client.cancellation import WakeupPipe
-from etcdpy.client.options import ChannelOptions
+from etcdpy.client.options import ChannelOptions, TlsSource
 from etcdpy.client.polling import POLLIN, POLLOUT, new_poller
 from etcdpy.http.grpc.client_connection import ClientConnection, Status
 from etcdpy.http.grpc.endpoints import (
@@ -41,9 +41,7 @@ class SocketConnection:
     `failure` is None until the connection has ended.
     """
 
-    def __init__(
-        self, endpoint: Endpoint, tls: "ssl.SSLContext | None", options: ChannelOptions
-    ) -> None:
+    def __init__(self, endpoint: Endpoint, tls: TlsSource, options: ChannelOptions) -> None:
         self.connection = ClientConnection(
             endpoint.authority, is_tls=endpoint.is_tls, size_max=options.received_bytes_max
         )
@@ -224,7 +222,7 @@ class SocketConnection:
         if not self._is_connected:
             _check(self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
             self._is_connected = True
-            context = context_for(self._endpoint, self._tls)
+            context = context_for(self._endpoint, self._tls() if callable(self._tls) else self._tls)
             if context is None:
                 return True
             self._socket.settimeout(

@@ -2,6 +2,7 @@
 
 import ssl
 from functools import partial
+from importlib.util import find_spec
 
 from etcdpy.base.gotext import go_strings
 from etcdpy.base.os_errors import describe_error
@@ -56,19 +57,32 @@ def client_context(settings: TlsSettings, *, is_blocking: bool = False) -> ssl.S
     """Build a client context. Raises: TlsError."""
     if not settings.is_empty:
         _check_pair(settings)
-    kind = ssl.SSLContext if settings.is_self_signed else VerifyingContext
-    context = kind(ssl.PROTOCOL_TLS_CLIENT)
+    is_plain = settings.is_self_signed or _is_left_to_openssl(settings)
+    context = (ssl.SSLContext if is_plain else VerifyingContext)(ssl.PROTOCOL_TLS_CLIENT)
     context.hostname_checks_common_name = False
-    if not isinstance(context, VerifyingContext):
+    if settings.is_self_signed:
         _set_up(context, settings)
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
+        return context
+    if not isinstance(context, VerifyingContext):
+        _set_up_with_trust(context, settings)
         return context
     _set_up_verifying(context, settings)
     context.make_unverified = partial(client_context, settings._replace(is_self_signed=True))
     if not is_blocking:
         context.load_verifier()
     return context
+
+
+def _is_left_to_openssl(settings: TlsSettings) -> bool:
+    """Return whether OpenSSL alone verifies the server, as after `pip install --no-deps`.
+
+    Only our verifier enforces allowed names and revocation lists, so these always need it.
+    """
+    if settings.allowed_cn or settings.allowed_hostname or settings.crl_file:
+        return False
+    return not (find_spec("cryptography") and find_spec("OpenSSL"))
 
 
 def _set_up(context: ssl.SSLContext, settings: TlsSettings) -> None:

@@ -21,20 +21,18 @@ _T = TypeVar("_T")
 class ReloadingValue(Generic[_T]):
     """A value that is built on first use, and again after any of its files has changed."""
 
-    _value: _T
-
     def __init__(self, paths: Sequence[str], make: Callable[[], _T]) -> None:
         self._paths = tuple(path for path in paths if path)
         self._make = make
-        self._stamp: object = None
+        # One field, so that concurrent threads cannot pair a new stamp with an old value.
+        self._built: tuple[object, _T] | None = None
 
     def get(self) -> _T:
         """Return the value. If `make` fails, its error is raised, and the next call tries again."""
-        stamp = self._stat()
-        if stamp != self._stamp or not _is_mtime_reliable(stamp):
-            self._value = self._make()
-            self._stamp = stamp
-        return self._value
+        stamp, built = self._stat(), self._built
+        if built is None or built[0] != stamp or not _is_mtime_reliable(stamp):
+            built = self._built = (stamp, self._make())
+        return built[1]
 
     def _stat(self) -> tuple[tuple[int, int, int], ...]:
         """Return the inode, size and modification time of each file, or zeros if it is missing."""

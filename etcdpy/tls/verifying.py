@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
 from etcdpy.tls.rejections import FINAL_REASONS
-from etcdpy.tls.settings import TlsSettings
+from etcdpy.tls.settings import TlsError, TlsSettings
 
 if TYPE_CHECKING:
     from etcdpy.tls.checked import CheckedContext, CheckedObject
@@ -99,9 +99,12 @@ class VerifyingContext(ssl.SSLContext):
                 raise
         # Fetch the server's intermediates over a separate connection, because `ssl` does not expose
         # them before Python 3.13.
-        with _connect(family, address, timeout_s) as probe:
-            intermediates = self._fetch_chain(probe, server_hostname)[1:]
-        unverified = self.make_unverified()
+        try:
+            with _connect(family, address, timeout_s) as probe:
+                intermediates = self._fetch_chain(probe, server_hostname)[1:]
+            unverified = self.make_unverified()
+        except TlsError as error:  # both read the files again, which may be half written
+            raise ssl.SSLError(0, str(error)) from error
         unverified.set_alpn_protocols(self._protocols)
         with _connect(family, address, timeout_s) as plain:
             secured = unverified.wrap_socket(plain, server_hostname=server_hostname, **options)

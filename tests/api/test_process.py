@@ -169,3 +169,23 @@ def test_a_callback_that_awaits_a_cancelled_task_does_not_end_the_callbacks(serv
                 assert await lost.get() is lease
 
     asyncio.run(main())
+
+
+EXITS = """
+import atexit, sys, threading
+
+# This runs after the exit handlers that are registered later, and gives the thread time to fail.
+atexit.register(lambda: thread.join(0.2))
+
+import etcdpy
+
+watch = etcdpy.Client(sys.argv[1]).watch(sys.argv[2])
+thread = threading.Thread(target=list, args=[watch], daemon=True)
+thread.start()
+"""
+
+
+def test_a_program_with_a_daemon_watch_thread_exits_silently(server, prefix):
+    command = [sys.executable, "-c", EXITS, server.client_url, prefix]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (result.returncode, result.stderr) == (0, "")

@@ -1,6 +1,8 @@
 """TLS, client certificates, passwords and tokens."""
 
+import shutil
 import time
+from contextlib import chdir
 
 import pytest
 
@@ -67,6 +69,49 @@ def test_tls_mistakes_say_what_to_check(secure, connect, mutual, tmp_path):
         with pytest.raises(etcdpy.UnavailableError, match=advice) as raised:
             client.put("a", "1", timeout=float("inf"))
         assert not raised.value.may_have_applied
+
+
+def mount(directory, version, files, pair):
+    """Publish certificates as Kubernetes does: `..data` is a symlink that is replaced."""
+    (directory / version).mkdir()
+    sources = {"ca_file": files.authority.path, "cert_file": pair.cert, "key_file": pair.key}
+    for name, source in sources.items():
+        shutil.copy2(source, directory / version / name)
+        if not (directory / name).is_symlink():
+            (directory / name).symlink_to(f"..data/{name}")
+    (directory / "..next").symlink_to(version)
+    (directory / "..next").replace(directory / "..data")
+
+
+@pytest.mark.parametrize("renewal", ["in place", "symlink"])
+def test_a_renewed_certificate_is_used(secure, connect, files, tmp_path, renewal):
+    mount(tmp_path, "old", files, files.authority.issue("expired", "client", days=-1))
+    with chdir(tmp_path):  # the paths must survive a change of directory
+        paths = {name: name for name in ("ca_file", "cert_file", "key_file")}
+        client = connect(secure.client_url, user="root", password="secret", **paths)
+    with pytest.raises(etcdpy.UnavailableError):
+        client.get("renewed")
+    if renewal == "symlink":
+        mount(tmp_path, "new", files, files.client)
+        shutil.rmtree(tmp_path / "old")
+    else:
+        shutil.copy(files.client.cert, tmp_path / "cert_file")
+        shutil.copy(files.client.key, tmp_path / "key_file")
+    assert client.get("renewed") is None
+
+
+def test_a_half_written_renewal_leaves_the_former_certificate_in_use(
+    secure, connect, files, tmp_path, caplog
+):
+    renewed = files.authority.issue("renewed", "client").cert.read_bytes()
+    for number, content in enumerate((b"", renewed[:200], renewed)):  # the last lacks its key
+        mount(tmp_path, str(number), files, files.client)
+        paths = {name: tmp_path / name for name in ("ca_file", "cert_file", "key_file")}
+        client = connect(secure.client_url, user="root", password="secret", **paths)
+        paths["cert_file"].write_bytes(content)
+        caplog.clear()
+        assert client.get("renewed") is None
+        assert caplog.text.count("the former certificates stay in use") == 1
 
 
 def test_a_wrong_password_raises_without_repeating_it(secure, connect, mutual):

@@ -119,11 +119,15 @@ def test_whatever_a_module_imports_comes_with_every_installation(wheel: Path) ->
     }
     others = imported - sys.stdlib_module_names - {"etcdpy"}
     packages = packages_distributions()
-    required = {r.name.lower() for r in _requirements(wheel) if r.marker is None}
+    required = {r.name.lower() for r in _requirements(wheel) if _is_required(r)}
     required |= {"multidict", "yarl"}  # aiohttp's, in whose calls they stand
     required.add("websockets")  # an extra: the gateway catches the ImportError
     required |= {"boto3", "botocore"}  # an extra: `open_target` checks that it is installed
     assert {name for name in others if packages[name][0].lower() not in required} == set()
+
+
+def _is_required(requirement: Requirement) -> bool:
+    return requirement.marker is None or requirement.marker.evaluate({"extra": ""})
 
 
 def _imports(node: ast.AST) -> list[str]:
@@ -144,7 +148,16 @@ def _requirements(wheel: Path) -> list[Requirement]:
 @pytest.fixture(scope="module")
 def programs(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Install the wheel into an empty environment that sees the packages it needs."""
-    place = tmp_path_factory.mktemp("installed") / "venv"
+    place = install_alone(wheel, tmp_path_factory.mktemp("installed") / "venv")
+    (packages,) = place.glob("lib/python*/site-packages")
+    # What is linked there in turn, such as these sources, is not followed.
+    needed = [path for path in sys.path if path.endswith("-packages")]
+    (packages / "needed.pth").write_text("\n".join(needed))
+    return place / "bin"
+
+
+def install_alone(wheel: Path, place: Path) -> Path:
+    """Create an environment at `place` that has only the wheel, and return `place`."""
     subprocess.run(
         [sys.executable, "-m", "venv", "--without-pip", place], check=True, timeout=DEADLINE_S
     )
@@ -154,11 +167,7 @@ def programs(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
         check=True,
         timeout=DEADLINE_S,
     )
-    (packages,) = place.glob("lib/python*/site-packages")
-    # What is linked there in turn, such as these sources, is not followed.
-    needed = [path for path in sys.path if path.endswith("-packages")]
-    (packages / "needed.pth").write_text("\n".join(needed))
-    return place / "bin"
+    return place
 
 
 def test_its_programs_work(programs: Path, tmp_path: Path) -> None:
@@ -223,7 +232,7 @@ def test_it_installs_with_what_it_needs(wheel: Path, tmp_path: Path, versions: s
         f"{needed.name}=={bound.version}\n"
         for needed in _requirements(wheel)
         for bound in needed.specifier
-        if needed.marker is None and bound.operator == ">="
+        if _is_required(needed) and bound.operator == ">="
     ]
     bounds = tmp_path / "bounds.txt"
     bounds.write_text("".join(lowest) if versions == "lowest" else "")

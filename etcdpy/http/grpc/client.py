@@ -289,15 +289,10 @@ class ClientProtocol(asyncio.Protocol):
         self._wake([call])
         self.flush()
 
-    async def request(
-        self,
-        path: str,
-        message: bytes,
-        metadata: Sequence[Field],
-        timeout_s: float | None,
-        deadline_s: float | None,
-    ) -> CallResult:
-        """Make a unary call. The server enforces `timeout_s`, and this side `deadline_s`."""
+    def start(
+        self, path: str, message: bytes, metadata: Sequence[Field], timeout_s: float | None
+    ) -> ClientCall:
+        """Send the request of a unary call. The server enforces `timeout_s`."""
         connection = self.connection
         call = connection.begin(path, metadata, timeout_s)
         connection.send(call, message, is_last=True)
@@ -305,6 +300,10 @@ class ClientProtocol(asyncio.Protocol):
         if self._unsent_count >= BATCH_REQUESTS_MAX:
             self._write()
         self.flush()
+        return call
+
+    async def read_response(self, call: ClientCall, deadline_s: float | None) -> CallResult:
+        """Wait for the end of a call that `start` has just returned, or cancel it."""
         try:
             await self.wait(call, deadline_s)
             while call.status is None:
