@@ -103,3 +103,12 @@ def test_a_view_stays_in_the_namespace(inner, client, prefix):
         last = inner.put("b", "2").revision
         wait_until(lambda: view.revision >= last, WAIT_S, "the view")
         assert {key: kv.key for key, kv in view.items()} == {b"a": b"a", b"b": b"b"}
+
+
+def test_a_holder_in_the_namespace_learns_that_its_key_was_deleted(inner, client, prefix):
+    slot = inner.semaphore("slots", 2, ttl=600)  # with this TTL, only a watch notices it in time
+    slot.acquire()
+    with client.semaphore(prefix + "slots", 2):
+        assert not inner.semaphore("slots", 2).acquire(blocking=False)
+    assert client.delete(prefix.encode() + slot.key)
+    assert slot.wait_lost(WAIT_S)
