@@ -49,6 +49,7 @@ nav:
   - Python:
       - python.md
       - python-coordination.md
+      - python-server.md
       - python-testing.md
       - python-reference.md
   - Clusters:

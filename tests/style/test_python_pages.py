@@ -30,12 +30,13 @@ OUTPUTS = {
 examples = pytest.mark.parametrize("path", python_files("examples"), ids=lambda path: path.stem)
 
 
-@pytest.mark.parametrize("page", ["python.md", "python-coordination.md"])
+@pytest.mark.parametrize("page", ["python.md", "python-coordination.md", "python-server.md"])
 def test_the_blocks_of_the_guide_run_in_order(
     page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """tests/testing/test_plugin.py runs those for etcd3 and aetcd, which are not installed here."""
     monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("ETCDCTL_ENDPOINTS", "")  # a block sets it; this restores it afterwards
     skipped, scope = [library_block("etcd3"), library_block("aetcd")], {}
     for block in python_blocks(page):
         if block not in skipped:

@@ -39,7 +39,7 @@ def python_blocks(page: str) -> list[str]:
 
 
 def library_block(module: str) -> str:
-    """Return the block of python.md that uses another client library."""
+    """Return the block of python-server.md that uses another client library."""
     pattern = re.compile(rf"^(?:import|from) {module}\b", re.MULTILINE)
-    (block,) = filter(pattern.search, python_blocks("python.md"))
+    (block,) = filter(pattern.search, python_blocks("python-server.md"))
     return block
