@@ -1,9 +1,7 @@
 """A user's tests that patch their process. `test_patches.py` runs them in a new interpreter."""
 
-import asyncio
 import os
 import time
-from unittest import mock
 
 import psutil
 import pytest
@@ -16,16 +14,6 @@ import etcdpy
 from etcdpy.testing import Etcd
 
 
-def test_a_mock_of_sleep_does_not_reach_the_members(etcd_cluster):
-    etcd_cluster.client.lease(60)
-    with mock.patch("asyncio.sleep", side_effect=AssertionError) as sleep:
-        etcd_cluster.restart(etcd_cluster.followers[0])
-        etcd_cluster.advance(61)
-        assert not etcd_cluster.client.list_leases()
-    sleep.assert_not_called()
-    assert asyncio.sleep is not sleep
-
-
 @pytest.mark.parametrize("fake", [freeze_time, lambda day: time_machine.travel(day, tick=False)])
 def test_a_server_starts_while_the_time_is_faked(fake):
     with fake("2001-01-01"), Etcd(tls=True) as etcd:
@@ -34,13 +22,6 @@ def test_a_server_starts_while_the_time_is_faked(fake):
         assert lease.is_lost
     with fake("2001-01-01"), etcdpy.Server() as server:
         assert not server.join(0.01)
-
-
-def test_a_mock_of_aiohttp_is_named(etcd_cluster):
-    member = etcd_cluster.followers[0]
-    with aioresponses(), pytest.raises(etcdpy.ServerError, match=r"aiohttp.*process=True"):
-        etcd_cluster.restart(member)
-    etcd_cluster.restart(member)
 
 
 @pytest.mark.etcd(process=True, client_certs=True, users={"alice": "secret"})

@@ -2,9 +2,12 @@
 
 import shutil
 from pathlib import Path
+from unittest import mock
 
 import pytest
+from aioresponses import aioresponses
 
+import etcdpy
 from etcdpy.testing import Etcd
 from tests.embed.rig import run_python
 from tests.testing.runs import run_pytest
@@ -39,6 +42,22 @@ def test_a_restart_keeps_the_data_the_port_and_the_watches(etcd: Etcd) -> None:
     lease.refresh()
 
 
+def test_a_mock_of_sleep_does_not_reach_the_members(etcd_cluster):
+    etcd_cluster.client.lease(60)
+    with mock.patch("asyncio.sleep", side_effect=AssertionError) as sleep:
+        etcd_cluster.restart(etcd_cluster.followers[0])
+        etcd_cluster.advance(61)
+        assert not etcd_cluster.client.list_leases()
+    sleep.assert_not_called()
+
+
+def test_a_mock_of_aiohttp_is_named(etcd_cluster):
+    member = etcd_cluster.followers[0]
+    with aioresponses(), pytest.raises(etcdpy.ServerError, match=r"aiohttp.*process=True"):
+        etcd_cluster.restart(member)
+    etcd_cluster.restart(member)
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("library", GREEN)
 def test_green_threads_get_an_error_from_server_and_a_child_from_etcd(library: str) -> None:
@@ -50,10 +69,8 @@ def test_green_threads_get_an_error_from_server_and_a_child_from_etcd(library: s
     assert value == "b'1'"
 
 
-@pytest.mark.parametrize(
-    "selection", ["mock_of", pytest.param("not mock_of", marks=pytest.mark.soak)]
-)
-def test_the_fixtures_work_in_tests_that_patch(tmp_path: Path, selection: str) -> None:
+@pytest.mark.soak
+def test_the_fixtures_work_in_tests_that_patch(tmp_path: Path) -> None:
     shutil.copy(Path(__file__).with_name("patching_suite.py"), tmp_path / "test_suite.py")
     plugins = ("-p", "pyfakefs.pytest_plugin", "-p", "pytest_timeout", "--timeout=60")
-    assert " passed" in run_pytest(tmp_path, *plugins, "-k", selection)
+    assert " passed" in run_pytest(tmp_path, *plugins)
