@@ -1,17 +1,20 @@
 """Executes calls for `AsyncClient`, in the event loop that first uses it."""
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from typing import NoReturn, TypeVar
 
+from etcdpy.api import frozen_loops
 from etcdpy.api.arguments import to_timeout_s
 from etcdpy.api.calls import Call, result_of
 from etcdpy.api.errors import closed_error, pickling_error
-from etcdpy.api.frozen_loops import check_clock
 from etcdpy.api.namespace import Namespace
 from etcdpy.api.settings import OPTIONS, Settings
 from etcdpy.client.aio_session import AsyncSession
+
+log = logging.getLogger("etcdpy.client")
 
 T = TypeVar("T")
 
@@ -32,6 +35,7 @@ class AsyncCaller:
         )
         self.loop: asyncio.AbstractEventLoop | None = None  # set on first use
         self.on_use: Callable[[], None] | None = None  # called before each call or watch
+        self._has_reported_clock = False
         self._closers: dict[Callable[[], Awaitable[None]], None] = {}  # an ordered set
 
     def __reduce__(self) -> NoReturn:
@@ -43,11 +47,14 @@ class AsyncCaller:
         return self.session.is_closed
 
     def check_open(self) -> None:
-        """Raise ClientClosedError if the client is closed, or RuntimeError in an unfit loop."""
+        """Raise ClientClosedError if the client is closed, or RuntimeError in another loop."""
         if self.session.is_closed:
             raise closed_error()
         self.check_loop()
-        check_clock(self.loop)
+        # Not raised, because calls that need no timer succeed, and programs rely on that.
+        if not self._has_reported_clock and frozen_loops.is_frozen(self.loop):
+            self._has_reported_clock = True
+            log.error("%s", frozen_loops.ADVICE)
         if self.on_use is not None:
             self.on_use()
 

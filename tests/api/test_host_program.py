@@ -52,13 +52,16 @@ def test_a_lease_is_renewed_while_the_time_is_faked(client, prefix, library):
         assert not lease.is_lost
 
 
-def test_a_frozen_event_loop_says_what_to_do(server):
+def test_a_frozen_event_loop_says_what_to_do(server, caplog):
     async def main():
         async with etcdpy.AsyncClient(server.client_url) as client:
             with freeze_time("2001-01-01", tick=True):
                 await client.get("a")
-            with freeze_time("2001-01-01"), pytest.raises(RuntimeError, match="real_asyncio=True"):
-                await client.get("a")
+            assert "real_asyncio=True" not in caplog.text
+            with freeze_time("2001-01-01"):
+                assert await client.get("missing") is None
+                assert await client.get("missing") is None
+            assert caplog.text.count("real_asyncio=True") == 1
 
     asyncio.run(main())
 
