@@ -50,6 +50,7 @@ OTHER_FLAGS = {
     "etcd-servers-overrides",
     "healing",  # of the simulator
     "ignore-preflight-errors",
+    "no-deps",  # of pip
     *("build", "for", "from-literal", "replicas", "rm", "wait"),  # kubectl and docker compose
     "compiled",
     "connections",
