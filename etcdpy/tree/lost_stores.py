@@ -28,7 +28,8 @@ def find_lost_stores(tree: Tree) -> list[str]:
 def is_any_lost(tree: Tree, store_ids: Iterable[bytes]) -> bool:
     """Return whether one of these stores may be in the list. An empty ID is an unknown one."""
     lost = find_lost_stores(tree)
-    return bool(lost) and any("" in (*lost, one) or one in lost for one in map(label_of, store_ids))
+    labels = [label_of(store_id) for store_id in store_ids]
+    return bool(lost) and any("" in lost or not label or label in lost for label in labels)
 
 
 def record_lost_stores(tree: Tree, labels: Sequence[str]) -> None:

@@ -221,7 +221,8 @@ def test_a_member_that_has_lost_its_data_does_not_come_back_as_itself(tmp_path: 
         joined(tmp_path, name="default")
     assert str(refused.value) == (
         "member abc has already been bootstrapped;"
-        " if its data is lost, remove it from the cluster and add it again"
+        " if its data is lost, remove it from the cluster and add it again,"
+        " or run all members with --auto-repair"
     )
     assert files_in(tmp_path) == ["LOCK"]
 
