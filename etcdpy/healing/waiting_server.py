@@ -4,14 +4,12 @@
 """
 
 import logging
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
 from etcdpy.base.gojson import writer as gojson
 from etcdpy.healing.join_protocol import JOIN_PATH
 from etcdpy.http import wire
-from etcdpy.http.acceptor import Listener
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.limit_tracking import DEFAULT_LIMITS, LimitCounts
 from etcdpy.http.protocol_detection import ProtocolDetector
@@ -26,7 +24,6 @@ from etcdpy.peers.protocol import (
     Cause,
     read_peer_urls,
 )
-from etcdpy.startup.tls_setup import MemberTls
 
 log: Final = logging.getLogger("etcdpy.etcdserver")
 
@@ -53,7 +50,7 @@ class Waiting:
         self.serve_survey = serve_survey
 
 
-class _WaitingServer(Server):
+class WaitingServer(Server):
     """It never becomes ready, so gRPC clients choose another member."""
 
     def __init__(self, waiting: Waiting, is_for_peers: bool) -> None:
@@ -99,17 +96,3 @@ def _respond_to_client(path: bytes, reason: str) -> wire.Response:
         return wire.text(503, gojson.dumps({"health": "false", "reason": reason}) + b"\n")
     prefix = "[-]linearizable_read failed: " if path.startswith(b"/readyz") else ""
     return wire.text(503, f"{prefix}{reason}\n".encode())
-
-
-@asynccontextmanager
-async def serving(
-    waiting: Waiting, clients: Sequence[Listener], peers: Sequence[Listener], tls: MemberTls
-) -> AsyncIterator[None]:
-    """Serve these listeners during the block. They stay open for the member that follows."""
-    async with AsyncExitStack() as stack:
-        for listeners, is_for_peers in ((clients, False), (peers, True)):
-            server = _WaitingServer(waiting, is_for_peers)
-            borrowed = [listener._replace(is_borrowed=True) for listener in listeners]
-            await server.start(borrowed, tls.peers if is_for_peers else tls.clients)
-            stack.push_async_callback(server.stop)
-        yield

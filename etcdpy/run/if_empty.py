@@ -16,7 +16,8 @@ from etcdpy.base.tasks import spawn
 from etcdpy.clustering.journal import Action
 from etcdpy.healing.join_protocol import JoinRequest, JoinResponse, Loss, Verdict
 from etcdpy.healing.joiner import Joiner, Responses
-from etcdpy.healing.waiting_server import Waiting, serving
+from etcdpy.healing.listening import serving
+from etcdpy.healing.waiting_server import Waiting
 from etcdpy.run.continuous_backup import open_archive
 from etcdpy.run.servers import Listeners
 from etcdpy.settings.config import Config

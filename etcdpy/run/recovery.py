@@ -9,8 +9,9 @@ from etcdpy.base.loops import to_thread
 from etcdpy.clustering.journal import Action
 from etcdpy.healing.join_client import Credentials, read_incoming, send_response
 from etcdpy.healing.join_protocol import JoinResponse, Verdict
+from etcdpy.healing.listening import serving
 from etcdpy.healing.recovery import Order, send_reply, send_survivor
-from etcdpy.healing.waiting_server import Waiting, serving
+from etcdpy.healing.waiting_server import Waiting
 from etcdpy.http.exchange import Exchange
 from etcdpy.offline.recover.rewriting import Rewritten, rewrite
 from etcdpy.run.servers import Listeners

@@ -28,7 +28,8 @@ from etcdpy.healing.join_client import Credentials
 from etcdpy.healing.join_loop import RETRY_MAX_S, JoinLoop
 from etcdpy.healing.join_protocol import STORE_ID_BYTES, JoinRequest, JoinResponse, Loss, Verdict
 from etcdpy.healing.joiner import Joiner
-from etcdpy.healing.waiting_server import Waiting, serving
+from etcdpy.healing.listening import serving
+from etcdpy.healing.waiting_server import Waiting
 from etcdpy.peers.client import PeerClient
 from etcdpy.run import admission
 from etcdpy.run.member import Member
