@@ -3,8 +3,8 @@
 import logging
 
 from etcdpy.clustering.journal import Action
+from etcdpy.healing.listening import serving
 from etcdpy.healing.state_fetching import NoDonorError, StateFetcher
-from etcdpy.healing.waiting_server import serving
 from etcdpy.run.servers import Listeners
 from etcdpy.settings.config import Config
 from etcdpy.startup.bootstrap import InitialState, start_up
