@@ -26,11 +26,14 @@ _DEFAULT_PORTS: Final = {"http": ":80", "https": ":443"}
 _UNKNOWN_HOST: Final = (
     "The host name %s is not accepted, to prevent DNS rebinding attacks."
     " Add it to --host-whitelist, or use TLS or an IP address."
+    " If a reverse proxy has set this name, make it forward the browser's Host header."
 )
 _NO_HEADER: Final = f"Requests to the console's API need the header `{CONSOLE_HEADER}: 1`."
 _NOT_THE_CONSOLE: Final = (
     "The console accepts requests only from its own page, not from %s."
-    " A reverse proxy must forward the Host header, and its name must be in --host-whitelist."
+    " This request was rejected, and its Host header is %s."
+    " A reverse proxy must forward the browser's Host header, including the port"
+    " (in nginx: `proxy_set_header Host $http_host;`), and that name must be in --host-whitelist."
 )
 _NOT_LISTED: Final = (
     "With --enable-console, requests from other web pages are rejected, and this one is from %s."
@@ -62,13 +65,13 @@ class Guard:
         """Check a request for the page or one of its files. Any site may link to the page."""
         is_link = request.method == "GET" and request.headers.get("Sec-Fetch-Mode") == "navigate"
         if not is_link and not _is_same_origin(request):
-            return _forbidden(_NOT_THE_CONSOLE % _source_of(request))
+            return _not_the_console(request)
         return self._check_host(request)
 
     def check_api(self, request: RequestInfo) -> Response | None:
         """Check a request to the console's API, which only the console's own page may make."""
         if not _is_same_origin(request):
-            return _forbidden(_NOT_THE_CONSOLE % _source_of(request))
+            return _not_the_console(request)
         rejection = self._check_host(request)
         if rejection is None and request.headers.get(CONSOLE_HEADER) != "1":
             return _forbidden(_NO_HEADER)
@@ -124,6 +127,10 @@ def _name_of(host: str) -> str:
 def _source_of(request: RequestInfo) -> str:
     origin = request.headers.get("Origin")
     return _quote(origin) if origin else "another origin"
+
+
+def _not_the_console(request: RequestInfo) -> Response:
+    return _forbidden(_NOT_THE_CONSOLE % (_source_of(request), _quote(request.host)))
 
 
 def _quote(text: str) -> str:

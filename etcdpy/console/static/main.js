@@ -14,3 +14,4 @@ session.subscribe(() => {
 });
 startReports();
 render(html`<${App} />`, document.getElementById("app"));
+document.getElementById("startup").remove();

@@ -4,6 +4,7 @@
 // is in view. A watch only makes this happen sooner, so a lost event never leaves the page wrong.
 // There is at most one watch, because a browser allows six connections per member across tabs.
 
+import { isThrottled } from "../lib/api.js";
 import { spentMs } from "./transport.js";
 
 const POLL_MS = 1000;
@@ -99,6 +100,12 @@ export class LiveUpdates {
     let last = null;
     while (!signal.aborted) {
       this.hasEvents = false;
+      if (isThrottled()) {
+        // Under a low rate limit, polling alone would use up what the user's requests need.
+        this.onMode("slow");
+        await this.sleep(POLL_MS);
+        continue;
+      }
       let pauseMs = null;
       try {
         const now = { revision: await this.source.revision(), ms: performance.now() };

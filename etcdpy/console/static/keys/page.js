@@ -45,7 +45,10 @@ function useKeys(source, prefix, key) {
         run: () => latest.current.openKey?.refresh(),
         needsRetry: () => latest.current.openKey?.needsRetry,
       },
-      { run: (signal) => latest.current.model.refresh(signal) },
+      {
+        run: (signal) => latest.current.model.refresh(signal),
+        needsRetry: () => latest.current.model.needsRetry,
+      },
     ];
     const targets = () => ({
       key: latest.current.openKey?.error ? null : latest.current.openKey?.key,

@@ -120,6 +120,11 @@ export class TreeModel {
     return this.change(folder, () => this.reload(folder));
   }
 
+  /** Whether a folder in view failed to load in a way that loading it again can resolve. */
+  get needsRetry() {
+    return [...this.folders()].some((folder) => folder.error?.isTransient);
+  }
+
   /** List every open folder again. Throws if the top cannot be listed. */
   async refresh(signal) {
     for (const folder of this.folders()) {

@@ -8,6 +8,32 @@ const TIMEOUT_MS = 15000;
 const GRPC_PERMISSION_DENIED = 7;
 const GRPC_UNAUTHENTICATED = 16;
 const STALE_TOKEN = /invalid auth token|revision of auth store is old/;
+const MESSAGE_LENGTH_MAX = 500;
+const TOO_MANY_REQUESTS = 429;
+// The pause before repeating a rate-limited request doubles within these limits.
+const RETRY_MS_MIN = 100;
+const RETRY_MS_MAX = 800;
+const MARKUP = /^\s*<|<\/(html|body|h1|p)>/i;
+const NO_MEMBER = "A proxy cannot reach the member";
+/** What a proxy's own page means, by its status. */
+const PROXY_PROBLEMS = {
+  200: "A proxy sent a page of its own, so it may need a new login. Reload the console",
+  401: "A proxy in front of the member needs a login. Reload the console",
+  404: "A proxy does not forward this path to the member",
+  413: "The request is too large for a proxy in front of the member. In nginx, raise client_max_body_size",
+  414: "The key is too long for a proxy in front of the member",
+  429: "A proxy in front of the member limits the rate of requests",
+  502: NO_MEMBER,
+  503: `${NO_MEMBER}, or limits the rate of requests`,
+  504: "The member did not respond to a proxy in time",
+};
+
+let throttledCount = 0;
+
+/** Whether a request is waiting for a rate limit. Polling should then leave it the allowance. */
+export function isThrottled() {
+  return throttledCount > 0;
+}
 
 /** `member` selects the member that `etcdpy play` forwards requests to. */
 export const target = new Store({ member: null });
@@ -24,6 +50,12 @@ export class ApiError extends Error {
 
   get isUnreachable() {
     return this.status === 0 || this.status === 502;
+  }
+
+  /** Whether the same request may succeed later. */
+  get isTransient() {
+    const isProxyPage = this.status === 200 && this.body === null;
+    return isProxyPage || [0, 408, TOO_MANY_REQUESTS].includes(this.status) || this.status >= 500;
   }
 
   /** Whether the request needs a login or more permissions. */
@@ -45,11 +77,28 @@ function parseJson(text) {
   }
 }
 
+/** Describes a response that is not JSON. The member sends plain text, and never markup. */
+function describe(status, text) {
+  if (status !== 200 && text.trim() && !MARKUP.test(text)) {
+    return text.trim().slice(0, MESSAGE_LENGTH_MAX);
+  }
+  if (!text.trim() && status < 500 && status !== 413) return `HTTP ${status}`;
+  const problem = PROXY_PROBLEMS[status] ?? "A proxy in front of the member rejected the request";
+  return `${problem} (HTTP ${status})`;
+}
+
+/** Parses the body or a line of a successful response. An empty one is null. */
+function parseResult(text) {
+  const result = parseJson(text);
+  if (result === null && text.trim()) throw new ApiError(describe(200, text), 200);
+  return result;
+}
+
 /** Builds the error for a response, and ends the v3 login if its token was rejected. */
 function rejection(status, text, login) {
   const parsed = parseJson(text);
   const body = parsed?.error?.message ? parsed.error : parsed;
-  const message = body?.message ?? body?.error ?? (text.trim().slice(0, 200) || `HTTP ${status}`);
+  const message = body?.message ?? body?.error ?? describe(status, text);
   if (login && login === session.state.v3 && STALE_TOKEN.test(message)) {
     setCredentials({ v3: null, isExpired: true });
   }
@@ -77,8 +126,30 @@ function credentialHeaders(path) {
   };
 }
 
-/** Returns the successful Response for a path under api/. A `timeoutMs` of 0 waits forever. */
+/**
+ * Returns the successful Response for a path under api/. A `timeoutMs` of 0 waits forever.
+ * A request that was rejected by a rate limit has not been applied, so it is repeated for a while.
+ */
 export async function send(path, options = {}) {
+  const endMs = performance.now() + (options.timeoutMs || TIMEOUT_MS);
+  let isWaiting = false;
+  try {
+    for (let pauseMs = RETRY_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) {
+      try {
+        return await sendOnce(path, options);
+      } catch (error) {
+        if (error.status !== TOO_MANY_REQUESTS || performance.now() > endMs) throw error;
+      }
+      if (!isWaiting) throttledCount++;
+      isWaiting = true;
+      await new Promise((resolve) => setTimeout(resolve, pauseMs * (0.5 + Math.random())));
+    }
+  } finally {
+    if (isWaiting) throttledCount--;
+  }
+}
+
+async function sendOnce(path, options) {
   const { method, json, form, headers, signal, timeoutMs = TIMEOUT_MS } = options;
   const login = session.state.v3;
   const body = options.body ?? (form ? parameters(form) : JSON.stringify(json));
@@ -108,7 +179,7 @@ function parameters(values) {
 /** Like `send`, but returns the parsed body. */
 export async function request(path, options) {
   const response = await send(path, options);
-  return parseJson(await overNetwork(response.text()));
+  return parseResult(await overNetwork(response.text()));
 }
 
 /** Calls the JSON gateway, for example `v3("kv/range", {key})`. */
@@ -126,7 +197,7 @@ export async function* jsonLines(response) {
       const lines = (done ? "\n" : value).split("\n");
       lines[0] = pending + lines[0];
       pending = lines.pop();
-      for (const line of lines) if (line.trim()) yield JSON.parse(line);
+      for (const line of lines) if (line.trim()) yield parseResult(line);
       if (done) return;
     }
   } finally {
@@ -147,6 +218,6 @@ export async function* v3Stream(path, json, options = {}) {
 /** Calls the v2 API. `path` must be percent-encoded. Returns the body and X-Etcd-Index. */
 export async function v2(path, { query, ...options } = {}) {
   const response = await send(`v2/${path}${query ? `?${parameters(query)}` : ""}`, options);
-  const body = parseJson(await overNetwork(response.text()));
+  const body = parseResult(await overNetwork(response.text()));
   return { body, index: response.headers.get("X-Etcd-Index") };
 }

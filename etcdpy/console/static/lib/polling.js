@@ -2,6 +2,8 @@
 
 import { useCallback, useEffect, useState } from "./preact.js";
 
+const RETRY_MS = 3000;
+
 /**
  * Calls the async function `step(signal)` every `intervalMs` while the tab is visible.
  * Calls never overlap. Returns a function that stops polling and cancels the current call.
@@ -31,7 +33,7 @@ export function poll(step, intervalMs) {
 /**
  * Returns {data, error, isLoading, reload} for the async function `load(signal)`.
  * It loads again when `dependencies` change, and every `intervalMs` if that is given.
- * The last data is kept during a reload and after an error.
+ * The last data is kept during a reload and after an error. A transient error is retried.
  */
 export function useLoad(load, dependencies, intervalMs = 0) {
   const [state, setState] = useState({ data: null, error: null, isLoading: true });
@@ -50,7 +52,14 @@ export function useLoad(load, dependencies, intervalMs = 0) {
     step(controller.signal);
     return () => controller.abort();
   }, [...dependencies, attempt]);
-  return { ...state, reload: useCallback(() => setAttempt((count) => count + 1), []) };
+  const reload = useCallback(() => setAttempt((count) => count + 1), []);
+  const isVisible = useIsVisible();
+  useEffect(() => {
+    if (intervalMs || !isVisible || state.isLoading || !state.error?.isTransient) return;
+    const timer = setTimeout(reload, RETRY_MS);
+    return () => clearTimeout(timer);
+  }, [state, isVisible]);
+  return { ...state, reload };
 }
 
 /** Returns whether the tab is visible. */
