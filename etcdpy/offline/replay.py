@@ -29,7 +29,8 @@ class Replayer:
         self._write = write
         self._keys = KVStateMachine()
         self._keys.replace(store)
-        self._table = envelopes.table_of([self.level, TreeMachine(tree, lambda: None), self._keys])
+        self._tree_machine = TreeMachine(tree, lambda: None)
+        self._table = envelopes.table_of([self.level, self._tree_machine, self._keys])
 
     def apply_entry(self, entry: Entry) -> None:
         """Apply the next entry of an etcdpy log.

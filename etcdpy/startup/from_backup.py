@@ -84,10 +84,15 @@ def _log_members(cluster: NewCluster) -> None:
         log.info("added member %x [%s] to cluster %s", member.id, urls, cluster_id, extra=extra)
 
 
+def has_digest(backup: Path) -> bool:
+    """Return whether the file's size shows that it ends with a hash. Raises: OSError."""
+    return backup.stat().st_size % _PAGE_UNIT == _DIGEST_BYTES
+
+
 def check_digest(backup: Path) -> None:
     """Verify the SHA-256 hash at the end of the file. Raises: ValueError with etcd's message."""
     size = backup.stat().st_size
-    if size % _PAGE_UNIT != _DIGEST_BYTES:
+    if not has_digest(backup):
         raise ValueError("snapshot missing hash but --skip-hash-check=false")
     digest, left = hashlib.sha256(), size - _DIGEST_BYTES
     with backup.open("rb") as file:

@@ -25,6 +25,7 @@ class StoreBuilder:
         check_first(first)
         self._store = Store(first - 1, engine)
         self.state = StateLoader(self._store)
+        self.live = self._store.live  # the keys so far, which the caller must not change
         self._write = write
         self._last_base = (0, -1)  # its revision and sub-revision
         self._has_changes = False

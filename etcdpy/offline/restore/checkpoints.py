@@ -1,13 +1,13 @@
 """Downloads a checkpoint into a directory of version files, and loads its state from there."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from functools import partial
 from os.path import join
 from typing import NamedTuple
 
 from etcdpy.backup.archive import Archive, DamagedObjectError
-from etcdpy.backup.objects import CHUNK_BYTES, Checkpoint, CheckpointInfo, StoredFile
+from etcdpy.backup.objects import CHUNK_BYTES, Checkpoint, CheckpointInfo, Segment, StoredFile
 from etcdpy.base.errors import ConfigError, ContentError, FatalError
 from etcdpy.base.levels import LATEST
 from etcdpy.base.sizes import size_text
@@ -30,8 +30,7 @@ from etcdpy.store.names import CHECKPOINT_NAME, VERSION_FILE
 from etcdpy.store.snapshot_file import CorruptSnapshotError
 from etcdpy.store.snapshot_reader import SnapshotReader
 from etcdpy.tree import machine as tree_machine
-
-#: The snapshot is kept among the version files, where a repeated restore removes it with them.
+from etcdpy.tree.tree import Tree
 
 
 class State:
@@ -44,6 +43,8 @@ class State:
         self.tree = replayer.tree
         self.moment = moment
         self.term = term
+        #: Called after each replayed entry, with its index and its segment.
+        self.on_applied: Callable[[int, Segment], None] | None = None
 
 
 class _Piece(NamedTuple):
@@ -74,6 +75,7 @@ class CheckpointLoader:
             needs a newer release.
         """
         checkpoint = self._archive.get_checkpoint(info)
+        # The snapshot is kept among the version files, where a repeated restore removes it too.
         wanted = [checkpoint.snapshot._replace(name=CHECKPOINT_NAME), *checkpoint.versions]
         self._remove_all_but(checkpoint.versions)
         self._download(wanted)
@@ -167,12 +169,18 @@ class CheckpointLoader:
         self._placed.setdefault(piece.name, {})[piece.position] = piece.digest
         return len(content)
 
-    def _read(self, checkpoint: Checkpoint) -> State:
-        versions, write = self._versions, self._write_versions
-        restorers: Restorers = {
+    def _restorers(self, checkpoint: Checkpoint) -> Restorers:
+        engine = partial(new_engine, self._versions)
+        return {
             tree_machine.NUMBER: tree_machine.ClusterRestorer,
-            keys_machine.NUMBER: partial(Restorer, partial(new_engine, versions), write),
+            keys_machine.NUMBER: partial(Restorer, engine, self._write_versions),
         }
+
+    def _new_replayer(self, store: Store, tree: Tree, level: int) -> Replayer:
+        return Replayer(store, tree, level, self._write_versions)
+
+    def _read(self, checkpoint: Checkpoint) -> State:
+        versions, restorers = self._versions, self._restorers(checkpoint)
         path = join(versions.path, CHECKPOINT_NAME)
         with SnapshotReader(versions.files, path, checkpoint.store_id) as reader:
             if reader.level > LATEST:
@@ -191,7 +199,7 @@ class CheckpointLoader:
             raise CorruptSnapshotError(f"it is at revision {store.revision}")
         for file in store.engine.files:
             file.hold = versions.hold(file.number)
-        replayer = Replayer(store, states[tree_machine.NUMBER], reader.level, write)
+        replayer = self._new_replayer(store, states[tree_machine.NUMBER], reader.level)
         moment = Moment(checkpoint.log_index, store.revision, checkpoint.time_ms)
         return State(self._timeline, replayer, moment, reader.meta.term)
 

@@ -70,15 +70,9 @@ def choose_route(
     `exact` replaces the point in the timelines that it names.
     Raises: ConfigError, with the alternatives, if the point is not restorable or is ambiguous.
     """
-    if timeline:
-        named = [catalog for catalog in catalogs if catalog.timeline == timeline]
-        if not named:
-            raise ConfigError(
-                f"{url} has no timeline {timeline}; it has:{describe_timelines(catalogs)}"
-            )
-        catalogs = named
+    catalogs = select_timeline(url, catalogs, timeline)
     if point is None:
-        catalog = _newest(catalogs)
+        catalog = choose_newest(catalogs)
         catalogs, point = [catalog], _end_of(url, catalog, catalogs)
     found = (_find_route(one, (exact or {}).get(one.timeline, point)) for one in catalogs)
     routes = [route for route in found if route]
@@ -91,7 +85,17 @@ def choose_route(
     return routes[0]
 
 
-def _newest(catalogs: list[Catalog]) -> Catalog:
+def select_timeline(url: str, catalogs: list[Catalog], timeline: str) -> list[Catalog]:
+    """Return the named timeline alone, or all if the name is empty. Raises: ConfigError."""
+    named = [catalog for catalog in catalogs if timeline in ("", catalog.timeline)]
+    if not named:
+        raise ConfigError(
+            f"{url} has no timeline {timeline}; it has:{describe_timelines(catalogs)}"
+        )
+    return named
+
+
+def choose_newest(catalogs: list[Catalog]) -> Catalog:
     """Return the timeline that was written last, if it clearly succeeds all others."""
     newest = max(catalogs, key=lambda catalog: (catalog.last_time_ms, catalog.timeline))
     others = [catalog for catalog in catalogs if catalog is not newest]

@@ -7,12 +7,11 @@ from contextlib import suppress
 from typing import Any, Final
 
 from etcdpy.backup.archive import Archive
-from etcdpy.backup.envelope import read_key_file
-from etcdpy.backup.opening import open_target
 from etcdpy.base.durations import NS_PER_MS
 from etcdpy.offline.command import Command, Flag, Invocation
 from etcdpy.offline.progress import say
 from etcdpy.offline.restore.choosing import Axis, Point
+from etcdpy.offline.restore.listing import open_archive
 from etcdpy.offline.restore.restoring import Request, rehearse, restore_member
 from etcdpy.offline.restore.time_parsing import ParsedTime, parse_time
 from etcdpy.settings.config import Config
@@ -57,11 +56,6 @@ def _read_point(values: Mapping[str, Any]) -> Point | None:
     return Point(_POINT_FLAGS[given[0]], value)
 
 
-def _open_archive(url: str, key_path: str) -> Archive:
-    key = read_key_file(key_path) if key_path else None
-    return Archive(open_target(url), key)
-
-
 def _dry_run(archive: Archive, request: Request, config: Config) -> None:
     """Show what a restore would give. A member may still be running on the data directory."""
     restored = rehearse(archive, request)
@@ -82,11 +76,11 @@ def _run(invocation: Invocation) -> int:
     config = invocation.load_config()
     key_path = values["backup-key-file"] or config.backup_key_file or key_variable
     if values["dry-run"]:
-        _dry_run(_open_archive(invocation.argument, key_path), request, config)
+        _dry_run(open_archive(invocation.argument, key_path), request, config)
         return 0
     # The directory is marked first, so that a script which ignores any failure starts no member.
     with open_new_member(config) as member:
-        restored = restore_member(member, _open_archive(invocation.argument, key_path), request)
+        restored = restore_member(member, open_archive(invocation.argument, key_path), request)
     say(f"Restored {restored.moment} into {config.data_dir}")
     say(restored.contents)
     say(f"The new revision is {restored.new_revision}, and all earlier history is compacted.")

@@ -12,7 +12,9 @@ from typing import Final
 from etcdpy.backup import objects
 from etcdpy.backup.archive import Archive
 from etcdpy.backup.catalog import Catalog
+from etcdpy.backup.envelope import read_key_file
 from etcdpy.backup.objects import SegmentInfo
+from etcdpy.backup.opening import open_target
 from etcdpy.base.errors import ConfigError
 from etcdpy.offline.progress import Progress
 
@@ -20,6 +22,12 @@ from etcdpy.offline.progress import Progress
 RUN_SEGMENTS_MAX: Final = 256
 #: A time that goes back by more than this is not explained by small differences between clocks.
 SKEW_MS_MAX: Final = 1000
+
+
+def open_archive(url: str, key_path: str) -> Archive:
+    """Return the backup at a URL. `key_path` is empty without encryption. Raises: ConfigError."""
+    key = read_key_file(key_path) if key_path else None
+    return Archive(open_target(url), key)
 
 
 def read_catalogs(archive: Archive) -> list[Catalog]:

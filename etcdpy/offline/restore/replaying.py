@@ -1,6 +1,7 @@
 """Replays a backup's log segments on the state of a checkpoint."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Generator
+from concurrent.futures import Future
 from contextlib import closing
 from itertools import takewhile
 
@@ -31,17 +32,13 @@ def replay(
     Raises: ReplayError; FatalError if the target or the disk fails.
     """
     start = state.moment.log_index
-    runs = [run for run in span.segments if run.last > start]
-    if _has_reached(state, point) or not runs:
+    if _has_reached(state, point) or all(run.last <= start for run in span.segments):
         return point.axis is Axis.TIME or _has_reached(state, point)
-    end = point.value if point.axis is Axis.INDEX else span.last_index
-    listed = list_segments(archive, state.timeline, runs[0].first)
-    needed = (one for one in takewhile(lambda one: one.first <= end, listed) if one.last > start)
-    total = end - start if point.axis is Axis.INDEX else 0
+    total = point.value - start if point.axis is Axis.INDEX else 0
     progress = Progress("replaying the log", total, "entries")
     seen_last = 0  # of the intact segments
     applied_name, applied = "", list[Entry]()  # from the segment that advanced the state last
-    with closing(download_ahead(needed, archive.get_segment, _size_of)) as downloads:
+    with closing(download_segments(archive, state.timeline, span, start, point)) as downloads:
         for info, download in downloads:
             if info.first > state.moment.log_index + 1 or _has_reached(state, point):
                 break
@@ -66,6 +63,25 @@ def replay(
     # Either the next entry is known to be too late, or there is none.
     index = state.moment.log_index
     return index < seen_last or index >= span.last_index
+
+
+def download_segments(
+    archive: Archive, timeline: str, span: Range, start: int, point: Point
+) -> Generator[tuple[SegmentInfo, Future[Segment]], None, None]:
+    """Yield the segments that may lead from the log index `start` to a point. Close it later."""
+    runs = [run for run in span.segments if run.last > start]
+    end = point.value if point.axis is Axis.INDEX else span.last_index
+    listed = list_segments(archive, timeline, runs[0].first) if runs else ()
+    needed = (one for one in takewhile(lambda one: one.first <= end, listed) if one.last > start)
+    return download_ahead(needed, archive.get_segment, _size_of)
+
+
+def limit_of(segment: Segment, point: Point) -> int:
+    """Return the last index in a segment that a log index or a time allows. It may precede it."""
+    if point.axis is Axis.TIME:
+        return max((mark for time_ms, mark in segment.marks if time_ms <= point.value), default=0)
+    last = segment.entries[-1].index
+    return min(last, point.value) if point.axis is Axis.INDEX else last
 
 
 def _size_of(info: SegmentInfo) -> int:
@@ -93,11 +109,7 @@ def _apply(state: State, segment: Segment, point: Point) -> None:
     """Apply the entries of a segment that are new and not beyond `point`. Raises: ContentError."""
     store, apply_entry, entries = state.store, state.replayer.apply_entry, segment.entries
     index, first, last = state.moment.log_index, entries[0].index, entries[-1].index
-    limit = last
-    if point.axis is Axis.INDEX:
-        limit = min(last, point.value)
-    elif point.axis is Axis.TIME:
-        limit = max((mark for time_ms, mark in segment.marks if time_ms <= point.value), default=0)
+    limit = limit_of(segment, point)
     if limit <= index:
         return
     revision_max = point.value if point.axis is Axis.REVISION else None
@@ -108,6 +120,8 @@ def _apply(state: State, segment: Segment, point: Point) -> None:
             )
         apply_entry(entry)
         index, state.term = entry.index, entry.term
+        if state.on_applied is not None:
+            state.on_applied(index, segment)
         if store.revision == revision_max:
             break
     if index == last and store.revision < segment.revision:

@@ -1,6 +1,7 @@
 """Fills a new member's data directory with the state of a continuous backup at one point."""
 
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
@@ -69,34 +70,53 @@ def rehearse(archive: Archive, request: Request) -> Restored:
 
     Raises: the errors of `restore_member`.
     """
+    with temporary_versions() as versions:
+        return _load(archive, request, versions)[1]
+
+
+@contextmanager
+def temporary_versions() -> Iterator[VersionDirectory]:
+    """Provide a directory in $TMPDIR, and remove it afterwards. Raises: FatalError."""
     with fatal_on_os_error("create", "a temporary directory"):
         temporary = TemporaryDirectory(prefix="etcdpy-restore-")
     with temporary as path, closing(VersionDirectory(OsFiles(), path)) as versions:
-        return _load(archive, request, versions)[1]
+        yield versions
 
 
 def _load(archive: Archive, request: Request, versions: VersionDirectory) -> tuple[State, Restored]:
     """Return the requested state, whose version files are in `versions`, and its description."""
     catalogs = read_catalogs(archive)
-    point = request.point
-    time_ms = point.value if point is not None and point.axis is Axis.TIME else None
-    exact = {} if time_ms is None else find_exact_points(archive, catalogs, time_ms)
-    route = choose_route(archive.target.url, catalogs, request.timeline, point, exact)
+    route = find_route(archive, catalogs, request.timeline, request.point)
     revision = _choose_revision(catalogs, route.timeline, request.new_revision)
-    if not request.timeline:
-        for catalog in catalogs:
-            if not catalog.checkpoints:
-                say(f"Warning: ignoring timeline {catalog.timeline}, which has no checkpoint")
     goal = str(request.point or "the newest state")
-    say(f"Restoring {goal} from timeline {route.timeline}")
-    if time_ms is not None:
-        _warn_of_setbacks(next(one for one in catalogs if one.timeline == route.timeline), time_ms)
-    loader = CheckpointLoader(archive, route.timeline, versions)
-    state = _rebuild(archive, loader, route, goal)
+    announce(f"Restoring {goal}", catalogs, route, request)
+    state = rebuild(archive, CheckpointLoader(archive, route.timeline, versions), route, goal)
     if revision <= state.store.revision:
         raise ConfigError(f"--new-revision must be above the restored {state.moment}")
     restored = Restored(route.timeline, state.moment, revision, _describe(state))
     return state, restored
+
+
+def find_route(
+    archive: Archive, catalogs: list[Catalog], timeline: str, point: Point | None
+) -> Route:
+    """Like `choose_route`, and allow for wrong clocks. Raises: ConfigError; BackupError."""
+    exact = None
+    if point is not None and point.axis is Axis.TIME:
+        exact = find_exact_points(archive, catalogs, point.value)
+    return choose_route(archive.target.url, catalogs, timeline, point, exact)
+
+
+def announce(action: str, catalogs: list[Catalog], route: Route, request: Request) -> None:
+    """Print which timeline was chosen, and the reasons to doubt the choice."""
+    if not request.timeline:
+        for catalog in catalogs:
+            if not catalog.checkpoints:
+                say(f"Warning: ignoring timeline {catalog.timeline}, which has no checkpoint")
+    say(f"{action} from timeline {route.timeline}")
+    if request.point is not None and request.point.axis is Axis.TIME:
+        chosen = next(one for one in catalogs if one.timeline == route.timeline)
+        _warn_of_setbacks(chosen, request.point.value)
 
 
 def _warn_of_setbacks(catalog: Catalog, time_ms: int) -> None:
@@ -129,7 +149,7 @@ def _choose_revision(catalogs: list[Catalog], timeline: str, requested: int) -> 
     return requested
 
 
-def _rebuild(archive: Archive, loader: CheckpointLoader, route: Route, goal: str) -> State:
+def rebuild(archive: Archive, loader: CheckpointLoader, route: Route, goal: str) -> State:
     """Return the state at the route's point. Raises: BackupError, which names all damage."""
     problems: list[str] = []
     state = _load_any(loader, route, problems)
