@@ -20,6 +20,22 @@ DELETE_FLAGS: Final = (
 STATE_FLAGS: Final = (
     Flag("state", "", "file that stores the last processed revision, to resume after a restart"),
 )
+#: The flags of `restore --from`, in both APIs.
+RESTORE_FROM_FLAGS: Final = (
+    Flag("from", "", "continuous backup (directory or URL) or snapshot file to take keys from"),
+    Flag("time", "", "with --from, the time to read the backup at, such as 14:02 or '30m ago'"),
+    Flag("index", 0, "with --from, the Raft log index to read the backup at"),
+    Flag("timeline", "", "with --from, the timeline to read, if the backup has several"),
+    Flag("backup-key-file", "", "key file of an encrypted backup (default: $ETCD_BACKUP_KEY_FILE)"),
+    Flag("overwrite", False, "with --from, also replace existing keys that differ"),
+    Flag("yes", False, "with --from, write the keys without asking for confirmation"),
+)
+#: The flags of `restore` in the v2 API.
+V2_RESTORE_FLAGS: Final = (
+    _DRY,
+    Flag("rev", 0, "v3 revision at whose moment to read the backup"),
+    *RESTORE_FROM_FLAGS,
+)
 
 EDITING: Final[tuple[Command, ...]] = (
     Command("export", "[options] <prefix>",
@@ -37,10 +53,11 @@ EDITING: Final[tuple[Command, ...]] = (
     )),
     Command("edit", "<key>", "Edit a key's value in $VISUAL or $EDITOR", "edit.editor.edit"),
     Command("restore", "[options] <prefix>",
-            "Revert all keys under a prefix to an earlier revision",
+            "Revert a prefix to an earlier revision, or bring its keys back from a backup",
             "edit.import_export.restore", (
         _DRY,
-        Flag("rev", 0, "revision to revert to (required)"),
+        Flag("rev", 0, "revision to revert to; with --from, the revision to read the backup at"),
+        *RESTORE_FROM_FLAGS,
     )),
     Command("copy-v2", "[options] <v2-prefix>",
             "Copy a v2 key or directory into v3 keys, and its TTLs into leases",

@@ -8,6 +8,7 @@ from typing import Final
 
 from etcdpy.base.durations import NS_PER_S
 from etcdpy.ctl.parsing.command import Command
+from etcdpy.ctl.parsing.edit_table import V2_RESTORE_FLAGS
 from etcdpy.ctl.parsing.flags import Flag
 
 HELP: Final = Flag("help", False, "show this help", "h")
@@ -64,6 +65,8 @@ COMMANDS: Final = (
         Flag("hidden", (), "hidden directory to import as well; repeat the flag for several"),
         Flag("c", 10, "number of keys to write concurrently"),
     )),
+    Command("restore", "<key>", "bring a key or a directory back from a backup or a snapshot file",
+            "restoring.restore", V2_RESTORE_FLAGS),
     Command("mk", "<key> <value>", "create a key; fails if it exists", "keys.make", (
         Flag("in-order", False, "create a sequentially numbered key in the directory <key>"), _TTL,
     )),

@@ -92,6 +92,10 @@ def load_handler(name: str) -> Callable[[Invocation], int | None]:
             from etcdpy.ctl.v2 import members
 
             module = members
+        case "restoring":
+            from etcdpy.ctl.v2 import restoring
+
+            module = restoring
         case "users":
             from etcdpy.ctl.v2 import users
 

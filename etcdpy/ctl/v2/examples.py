@@ -18,6 +18,7 @@ EXAMPLES: Final = {
     "backup": "ETCDCTL_API=2 etcdctl backup --data-dir default.etcd --backup-dir backup.etcd",
     "cluster-health": "ETCDCTL_API=2 etcdctl cluster-health",
     "import": "ETCDCTL_API=2 etcdctl import --snap old.snapshot",
+    "restore": "ETCDCTL_API=2 etcdctl restore /app --from backups --time 14:02",
     "mk": """ETCDCTL_API=2 etcdctl mk /app/owner alice
 ETCDCTL_API=2 etcdctl mk --in-order /queue job1""",
     "mkdir": "ETCDCTL_API=2 etcdctl mkdir /app",

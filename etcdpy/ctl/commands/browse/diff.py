@@ -2,8 +2,6 @@
 
 import os
 from collections.abc import Iterator
-from difflib import unified_diff
-from io import StringIO
 
 from etcdpy.base.gotext import go_quote
 from etcdpy.base.strconv import parse_int
@@ -13,6 +11,7 @@ from etcdpy.ctl.errors import NOT_FOUND, ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.rows import text_for
 from etcdpy.ctl.output.terminal import escape_text
+from etcdpy.ctl.output.value_diff import value_diff
 from etcdpy.pb.messages.kv import KeyValue
 from etcdpy.pb.requests import RangeRequest
 
@@ -59,15 +58,5 @@ def _lines(name: bytes, before: KeyValue, after: KeyValue) -> Iterator[bytes]:
     from_revision, to_revision = [
         f"revision {kv.mod_revision}" if kv.version else "" for kv in both
     ]
-    try:
-        # Split only at newlines: `splitlines` also splits at other control characters.
-        old, new = [list(StringIO(kv.value.decode(), newline="\n")) for kv in both]
-    except UnicodeDecodeError:
-        if before.value != after.value:
-            sizes = " and ".join([f"{len(kv.value)} bytes" for kv in both])
-            yield f"Binary values differ: {sizes}".encode()
-        return
-    for line in unified_diff(old, new, from_name, to_name, from_revision, to_revision):
-        yield line.removesuffix("\n").encode()
-        if not line.endswith("\n"):
-            yield b"\\ No newline at end of file"
+    names, notes = (from_name, to_name), (from_revision, to_revision)
+    return value_diff(before.value, after.value, names, notes)

@@ -9,11 +9,11 @@ from typing import Final, NamedTuple
 from etcdpy.ctl.client.connection import Client
 from etcdpy.ctl.commands.copy_v2.leases import Leases
 from etcdpy.ctl.commands.copy_v2.report import Outcome, Report
-from etcdpy.ctl.commands.edit.changes import BATCH_BYTES_MAX, BATCH_MAX
+from etcdpy.ctl.commands.edit.changes import BatchLimits, is_too_large
 from etcdpy.ctl.errors import CallError, CtlError
 from etcdpy.ctl.output.terminal import printable
 from etcdpy.pb import requests
-from etcdpy.pb.errors import LEASE_NOT_FOUND, REQUEST_TOO_LARGE, TOO_MANY_OPERATIONS
+from etcdpy.pb.errors import LEASE_NOT_FOUND
 from etcdpy.pb.messages.kv import KeyValue, TxnResponse
 from etcdpy.pb.requests import PutRequest, RangeRequest
 from etcdpy.pb.txn import Compare, TxnRequest
@@ -22,8 +22,6 @@ from etcdpy.pb.txn import Compare, TxnRequest
 _READ_VALUES_MAX: Final = 16
 #: A batch is tried again if one of its keys has changed, or one of its leases has ended.
 _ATTEMPTS_MAX: Final = 10
-#: Part of gRPC's error for a message above the limit of the client or of the server.
-_MESSAGE_TOO_LARGE: Final = "message larger than max"
 
 
 class Item(NamedTuple):
@@ -52,13 +50,12 @@ class Writer:
         self._is_dry_run = is_dry_run
         self._batch: list[Item] = []
         self._batch_bytes = 0
-        self._count_max = BATCH_MAX
-        self._bytes_max = BATCH_BYTES_MAX
+        self._limits = BatchLimits()
 
     def add(self, item: Item) -> None:
         """Queue an item, after writing the batch if it is full."""
-        is_full = len(self._batch) >= self._count_max
-        if is_full or self._batch_bytes + item.size_bytes > self._bytes_max:
+        is_full = len(self._batch) >= self._limits.count_max
+        if is_full or self._batch_bytes + item.size_bytes > self._limits.bytes_max:
             self.flush()
         self._batch.append(item)
         self._batch_bytes += item.size_bytes
@@ -73,19 +70,14 @@ class Writer:
         try:
             self._copy(batch)
         except CallError as error:
-            text, half = str(error), len(batch) // 2
-            is_too_large = text == REQUEST_TOO_LARGE.text or _MESSAGE_TOO_LARGE in text
-            if is_too_large and not half:
+            if self._limits.shrink(error, len(batch), sum(one.size_bytes for one in batch)):
+                half = len(batch) // 2
+                self._copy_or_split(batch[:half])
+                self._copy_or_split(batch[half:])
+            elif is_too_large(error):
                 self._report.add(Outcome.TOO_LARGE, batch[0].key)
-                return
-            if is_too_large:
-                self._bytes_max = min(self._bytes_max, sum(one.size_bytes for one in batch) // 2)
-            elif text == TOO_MANY_OPERATIONS.text and half:
-                self._count_max = min(self._count_max, half)
             else:
                 raise
-            self._copy_or_split(batch[:half])
-            self._copy_or_split(batch[half:])
 
     def _copy(self, batch: list[Item]) -> None:
         for _ in range(_ATTEMPTS_MAX):

@@ -9,10 +9,11 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from etcdpy.ctl.client.connection import Client
-from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.errors import CallError, CtlError
 from etcdpy.ctl.output.progress import Progress
 from etcdpy.ctl.output.terminal import printable
 from etcdpy.pb import requests
+from etcdpy.pb.errors import REQUEST_TOO_LARGE, TOO_MANY_OPERATIONS
 from etcdpy.pb.messages.kv import KeyValue, TxnResponse
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
 from etcdpy.pb.txn import Compare, TxnRequest
@@ -20,6 +21,31 @@ from etcdpy.pb.txn import Compare, TxnRequest
 #: The server's default limits are 128 operations and 1.5 MiB per transaction.
 BATCH_MAX: Final = 128
 BATCH_BYTES_MAX: Final = 1024 * 1024
+#: Part of gRPC's error for a message above the limit of the client or of the server.
+_MESSAGE_TOO_LARGE: Final = "message larger than max"
+
+
+class BatchLimits:
+    """The largest batch to send. A server does not announce its limits, so errors lower these."""
+
+    def __init__(self) -> None:
+        self.count_max = BATCH_MAX
+        self.bytes_max = BATCH_BYTES_MAX
+
+    def shrink(self, error: CallError, count: int, size_bytes: int) -> bool:
+        """Lower the limit that a batch has exceeded; return whether splitting it can help."""
+        if count > 1 and is_too_large(error):
+            self.bytes_max = min(self.bytes_max, size_bytes // 2)
+        elif count > 1 and str(error) == TOO_MANY_OPERATIONS.text:
+            self.count_max = min(self.count_max, count // 2)
+        else:
+            return False
+        return True
+
+
+def is_too_large(error: CallError) -> bool:
+    """Return whether a message has exceeded a size limit of the server or of the client."""
+    return str(error) == REQUEST_TOO_LARGE.text or _MESSAGE_TOO_LARGE in str(error)
 
 
 class Change(NamedTuple):
@@ -28,6 +54,7 @@ class Change(NamedTuple):
     key: bytes
     value: bytes | None
     before: KeyValue | None
+    lease: int | None = None  # None keeps the key's lease, and 0 detaches it
 
     @property
     def size(self) -> int:
@@ -82,9 +109,10 @@ def apply_changes(
 def write_changes(client: Client, changes: Iterable[Change], counts: ChangeCounts) -> None:
     """Write changes in batches. Raises: CtlError if a key was modified since it was read."""
     progress = Progress("{} keys".format)
-    for batch in _batches(changes):
+    for batch in batches(changes, BatchLimits()):
         try:
-            _write_batch(client, batch)
+            if modified := try_batch(client, batch):
+                raise ConflictError(modified[0])
         except CtlError:
             progress.end()
             if counts.total:
@@ -96,11 +124,11 @@ def write_changes(client: Client, changes: Iterable[Change], counts: ChangeCount
     progress.end()
 
 
-def _batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
+def batches(changes: Iterable[Change], limits: BatchLimits) -> Iterator[list[Change]]:
     """Split changes into batches that each fit in one transaction."""
     batch, size = list[Change](), 0
     for change in changes:
-        if batch and (len(batch) == BATCH_MAX or size + change.size > BATCH_BYTES_MAX):
+        if batch and (len(batch) >= limits.count_max or size + change.size > limits.bytes_max):
             yield batch
             batch, size = [], 0
         batch.append(change)
@@ -109,8 +137,8 @@ def _batches(changes: Iterable[Change]) -> Iterator[list[Change]]:
         yield batch
 
 
-def _write_batch(client: Client, batch: list[Change]) -> None:
-    """Write one batch in a conditional transaction. Raises: CtlError."""
+def try_batch(client: Client, batch: list[Change]) -> list[bytes]:
+    """Write a batch atomically, or else return the keys that were modified. Raises: CallError."""
     request = TxnRequest()
     for change in batch:
         compare = Compare(change.key)
@@ -122,19 +150,25 @@ def _write_batch(client: Client, batch: list[Change]) -> None:
         request.failure.append(query)
     response = client.call("KV/Txn", request.encode(), TxnResponse)
     if response.succeeded:
-        return
+        return []
+    modified = []
     for change, result in zip(batch, response.responses, strict=True):
         kvs = result.response_range.kvs if result.response_range else ()
         if (kvs[0].mod_revision if kvs else 0) != change.expected_revision:
-            raise ConflictError(change.key)
-    raise AssertionError("the transaction failed although no key has changed")
+            modified.append(change.key)
+    if not modified:
+        raise AssertionError("the transaction failed although no key has changed")
+    return modified
 
 
 def _request_of(change: Change) -> PutRequest | DeleteRangeRequest:
     if change.value is None:
         return DeleteRangeRequest(change.key)
     put = PutRequest(change.key, change.value)
-    put.ignore_lease = bool(change.before and change.before.lease)  # keeps the key's expiry
+    if change.lease is None:
+        put.ignore_lease = bool(change.before and change.before.lease)  # keeps the key's expiry
+    else:
+        put.lease = change.lease
     return put
 
 

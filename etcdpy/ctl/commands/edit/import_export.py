@@ -24,6 +24,7 @@ from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.invocation import Invocation
 from etcdpy.ctl.output.prompts import can_confirm, confirm
 from etcdpy.ctl.output.terminal import printable
+from etcdpy.ctl.parsing.edit_table import RESTORE_FROM_FLAGS
 from etcdpy.pb.messages.kv import KeyValue, TxnResponse
 from etcdpy.pb.requests import RangeRequest
 from etcdpy.pb.txn import TxnRequest
@@ -152,14 +153,23 @@ def _removals(client: Client, prefix: bytes, wanted: Iterable[Pair]) -> Iterator
 
 
 def restore(invocation: Invocation) -> None:
-    """Revert all keys with a prefix to their state at an earlier revision."""
+    """Revert all keys with a prefix to an earlier revision, or bring them back from a backup."""
     (prefix,) = map(
         os.fsencode,
         invocation.require_arguments(1, 1, "restore needs a prefix; use '' for all keys"),
     )
+    given = invocation.options.given
+    if "from" in given:
+        from etcdpy.ctl.commands.edit import restore_v3
+
+        restore_v3.restore_from(invocation, prefix)
+        return
+    for flag in RESTORE_FROM_FLAGS:
+        if flag.name in given:
+            raise ArgumentsError(f"--{flag.name} needs --from, a backup or a snapshot file")
     revision = invocation.options.number("rev")
     if revision <= 0:
-        raise ArgumentsError("restore needs --rev, the revision to revert to")
+        raise ArgumentsError("restore needs --rev, the revision to revert to, or --from")
     client, counts = invocation.client, ChangeCounts()
     then = KeyRange.of_prefix(client, prefix, revision)
     now = KeyRange.of_prefix(client, prefix)

@@ -128,7 +128,9 @@ etcdctl export '' -w json > all.json""",
     "import": """etcdctl import app.yml --prune --dry-run
 etcdctl import app.yml --dest-prefix=/staging/""",
     "edit": "etcdctl edit /app/config",
-    "restore": "etcdctl restore /app/ --rev=42 --dry-run",
+    "restore": """etcdctl restore /app/ --rev=42 --dry-run
+etcdctl restore /app/ --from=s3://bucket/etcd --time=14:02
+etcdctl restore /app/ --from=backup.db --overwrite""",
     "copy-v2": """etcdctl copy-v2 /app --dry-run
 etcdctl copy-v2 /app --dest-prefix=/config/app --overwrite
 etcdctl --user=root copy-v2 / --v2-user=admin""",
