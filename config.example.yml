@@ -484,6 +484,10 @@ listen-metrics-urls: ''
 # these URLs only if --cors names them. Not an etcd flag.
 enable-console: false
 
+# Offer no actions that change keys in the web console. This prevents accidents, and the APIs still
+# accept writes. Not an etcd flag.
+console-read-only: false
+
 # The etcd version that clients see in Status, `/version` and metrics. Not an etcd flag.
 # (3.MINOR.PATCH)
 reported-version: '3.7.1'

@@ -24,5 +24,6 @@ def describe_session(
         "v3": {"has_auth": v3 is not None and v3.is_enabled()},
         "certificate_name": certificate_names[0] if certificate_names else None,
         "is_play": False,
+        "is_read_only": config.console_read_only,
     }
     return Response(200, wire.JSON_TYPE, json.dumps(document).encode())

@@ -2,16 +2,19 @@
 
 The v2 API lists a directory whole, with its values, and replaces bytes that are not UTF-8. These
 reads return pages of names, and exact bytes in base64. Each does a limited amount of work, however
-large the tree is. The caller checks permissions.
+large the tree is, except that `measure` works in steps. The caller checks permissions.
 """
 
+import asyncio
+import heapq
 from base64 import b64encode
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
 from etcdpy.tree.event import REMOVALS, NodeView
-from etcdpy.tree.node import Node, view
+from etcdpy.tree.node import Node, view, walk
 from etcdpy.tree.paths import KEYS_ROOT
 from etcdpy.tree.tree import Tree
 from etcdpy.v2.auth.rules import Patterns
@@ -30,6 +33,10 @@ COUNTED_NAMES_MIN: Final = 100
 #: A history ends when its values exceed this size.
 HISTORY_BYTES_MAX: Final = 4 << 20
 HISTORY_VERSIONS_MAX: Final = 100
+#: `measure` lets other requests run after this many nodes, which take about 2 ms.
+MEASURED_STEP_NODES: Final = 4000
+#: `measure` names only this many subdirectories, the largest.
+MEASURED_FOLDERS_MAX: Final = 100
 
 _NS_PER_MS: Final = 1_000_000
 
@@ -115,6 +122,46 @@ def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
         if size > HISTORY_BYTES_MAX:
             break
     return {"nodes": nodes}
+
+
+async def measure(tree: Tree, path: bytes) -> Document:
+    """Return the number and size of the files below a directory, and of its largest subdirectories.
+
+    A file's size is that of its path and value. Hidden nodes count, because deleting the directory
+    deletes them, but they are not named.
+    """
+    directory = tree.find_node(_inside(path))
+    if directory is None or directory.children is None:
+        return {"exists": False, "keys": 0, "bytes": 0, "folders": []}
+    folders: list[_Usage] = []
+    total, current = _Usage(b""), None
+    path_sizes = [len(path.rstrip(b"/"))]  # of the current node's ancestors, by depth
+    for visited, (depth, name, node) in enumerate(walk(directory, list), 1):
+        if depth == 1:
+            current = _Usage(name) if node.children is not None and name[:1] != b"_" else None
+            if current is not None:
+                folders.append(current)
+        path_sizes[depth:] = [path_sizes[depth - 1] + 1 + len(name)]
+        if node.children is None:
+            for usage in (total,) if current is None else (total, current):
+                usage.keys += 1
+                usage.size += path_sizes[depth] + len(node.value)
+        if visited % MEASURED_STEP_NODES == 0:
+            folders[:-1] = _largest(folders[:-1])  # the last one may still grow
+            await asyncio.sleep(0)
+    rows = [{"name": _text(f.name), "keys": f.keys, "bytes": f.size} for f in _largest(folders)]
+    return {"exists": True, "keys": total.keys, "bytes": total.size, "folders": rows}
+
+
+@dataclass(slots=True)
+class _Usage:
+    name: bytes
+    keys: int = 0
+    size: int = 0
+
+
+def _largest(folders: list[_Usage]) -> list[_Usage]:
+    return heapq.nlargest(MEASURED_FOLDERS_MAX, folders, key=lambda usage: usage.size)
 
 
 def _inside(path: bytes) -> bytes:

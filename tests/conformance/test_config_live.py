@@ -41,6 +41,7 @@ OWN = {
     "cluster-size",
     "discovery-service",
     "enable-console",
+    "console-read-only",
     "max-feature-level",
     "proxy-coalesce",
     "value-cache-bytes",

@@ -133,6 +133,7 @@ def test_the_session_needs_no_credentials(url: str, protected_url: str) -> None:
         "v3": {"has_auth": False},
         "certificate_name": None,
         "is_play": False,
+        "is_read_only": False,
     }
     session = send(protected_url, "GET", "/ui/api/session", CONSOLE).json()
     assert (session["v2"]["has_auth"], session["v3"]["has_auth"]) == (True, True)

@@ -84,3 +84,33 @@ def test_invalid_paths_and_numbers_are_rejected(etcd: Etcd) -> None:
 @pytest.mark.etcd(enable_v2=False)
 def test_nothing_is_served_without_the_v2_api(etcd: Etcd) -> None:
     assert browse_v2(etcd, "list")[0] == 404
+
+
+def test_usage_adds_up_a_directory_for_those_who_may_read_all_of_it(
+    etcd: Etcd, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(v2_nodes, "MEASURED_STEP_NODES", 2)
+    monkeypatch.setattr(v2_nodes, "MEASURED_FOLDERS_MAX", 2)
+    files = {b"/a/s/x": 1, b"/a/m/x": 20, b"/a/_h/x": 90, b"/a/l/d/x": 9, b"/a/l/y": 30, b"/a/f": 0}
+    for key, size in files.items():
+        put_v2(etcd, key, b"v" * size)
+    enable_v2_auth(etcd, ["/a/*", "/b", "/b/"])
+    alice = ("alice", "alice")
+    assert browse_v2(etcd, "usage", b"/a/", alice)[1] == {
+        "exists": True,
+        "keys": len(files),
+        "bytes": sum(len(key) + size for key, size in files.items()),
+        "folders": [
+            {"name": encode(b"l"), "keys": 2, "bytes": 53},
+            {"name": encode(b"m"), "keys": 1, "bytes": 26},
+        ],
+    }
+    assert browse_v2(etcd, "usage", b"/a/f/", alice)[1]["exists"] is False
+    for path, user in ((b"/", alice), (b"/b", alice), (b"/b/", alice), (b"/a/", None)):
+        assert browse_v2(etcd, "usage", path, user)[0] == 401
+    patterns = [encode(pattern) for pattern in (b"/a/*", b"/b", b"/b/")]
+    own = {"read": patterns, "write": patterns, "is_root": False}
+    assert browse_v2(etcd, "permissions", user=alice)[1] == own
+    assert browse_v2(etcd, "permissions", user=("root", "root"))[1]["is_root"]
+    wrong = browse_v2(etcd, "permissions", user=("root", "wrong"))[1]
+    assert wrong == {"read": [], "write": [], "is_root": False}

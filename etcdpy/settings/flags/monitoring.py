@@ -26,6 +26,11 @@ class MonitoringSettings:
         "Serve the web console at `/ui/` on the client URLs. Web pages from other origins can then"
         " use these URLs only if --cors names them. Not an etcd flag.",
     )
+    console_read_only = Setting(
+        False,
+        "Offer no actions that change keys in the web console. This prevents accidents, and the"
+        " APIs still accept writes. Not an etcd flag.",
+    )
     reported_version = Setting(
         ETCD_VERSION,
         "The etcd version that clients see in Status, `/version` and metrics. Not an etcd flag.",

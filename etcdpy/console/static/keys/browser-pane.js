@@ -4,13 +4,14 @@ import { plural } from "../lib/format.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
 import { Empty, ErrorState, Loading, Search, Segmented } from "../ui/components.js";
 import { escapeBytes, unescapeBytes } from "./bytes.js";
+import { RestoreLink } from "./folder-detail.js";
 import { ScanResults } from "./scan.js";
 import { Tree } from "./tree-view.js";
 
 /** How long typing must pause before a search starts. A scan is the more expensive one. */
 const TYPING_MS = { prefix: 120, contains: 450 };
 
-function emptyState({ prefix, deniedMs }) {
+function emptyState({ source, prefix, deniedMs }, access) {
   if (deniedMs !== null) {
     return html`
       <${Empty} icon="lock" title="No keys that you may read">
@@ -18,7 +19,13 @@ function emptyState({ prefix, deniedMs }) {
       <//>
     `;
   }
-  if (prefix) return html`<${Empty} icon="search" title="No key starts with this prefix" />`;
+  if (prefix) {
+    return html`
+      <${Empty} icon="search" title="No key starts with this prefix">
+        <${RestoreLink} source=${source} access=${access} path=${prefix} />
+      <//>
+    `;
+  }
   return html`<${Empty} icon="key" title="No keys yet">Keys appear here as clients write them.<//>`;
 }
 
@@ -29,9 +36,13 @@ function summaryOf({ top, deniedMs, source }) {
   return source.api === "v2" ? "Counts are the entries in each directory" : "";
 }
 
-function KeyTree({ model, selected, onSelect }) {
+function KeyTree({ model, access, selected, onSelect, onFolder }) {
   const { top } = model;
   const rows = top.pages.length ? model.rows() : [];
+  for (const row of rows) {
+    const path = row.kind === "folder" && !row.entry.isRange && row.entry.path;
+    if (path && access.canReadFolder({ path })) row.openDetails = () => onFolder(path);
+  }
   const actions = {
     key: ({ entry }) => onSelect(entry.path),
     folder: ({ folder, entry, child }) => model[child ? "close" : "open"](folder, entry),
@@ -41,7 +52,7 @@ function KeyTree({ model, selected, onSelect }) {
   };
   const retry = () => model.start();
   let placeholder = html`<${Loading} rows=${8} />`;
-  if (top.pages.length) placeholder = !rows.length && emptyState(model);
+  if (top.pages.length) placeholder = !rows.length && emptyState(model, access);
   else if (top.error) placeholder = html`<${ErrorState} error=${top.error} onRetry=${retry} />`;
   return html`
     <div class="keys-scroll">
@@ -54,7 +65,7 @@ function KeyTree({ model, selected, onSelect }) {
 }
 
 /** `search` is {mode, bytes}, and `onSearch` receives the next one. */
-export function BrowserPane({ model, search, selected, onSearch, onSelect }) {
+export function BrowserPane({ model, access, search, selected, onSearch, onSelect, onFolder }) {
   const [typed, setTyped] = useState({ mode: search.mode, text: escapeBytes(search.bytes) });
   const pane = useRef();
   const timer = useRef();
@@ -92,7 +103,8 @@ export function BrowserPane({ model, search, selected, onSearch, onSelect }) {
       ${isScan
         ? html`<${ScanResults} source=${model.source} text=${search.bytes} selected=${selected}
             onSelect=${onSelect} />`
-        : html`<${KeyTree} model=${model} selected=${selected} onSelect=${onSelect} />`}
+        : html`<${KeyTree} model=${model} access=${access} selected=${selected}
+            onSelect=${onSelect} onFolder=${onFolder} />`}
     </section>
   `;
 }

@@ -53,9 +53,10 @@ export function prefixEnd(prefix) {
   return prefix.slice(0, size - 1) + String.fromCharCode(prefix.charCodeAt(size - 1) + 1);
 }
 
-/** Return a key up to and including its last slash. */
-export function folderOf(key) {
-  return key.slice(0, key.lastIndexOf("/") + 1);
+/** Return a key up to and including its last separator. */
+export function folderOf(key, separator = "/") {
+  const at = key.lastIndexOf(separator);
+  return at < 0 ? "" : key.slice(0, at + separator.length);
 }
 
 /** Decode a link's base64 parameter, in either alphabet. Return null if it is absent or invalid. */

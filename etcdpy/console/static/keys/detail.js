@@ -54,7 +54,7 @@ function DeleteDialog({ openKey, onDeleted, onClose }) {
   `;
 }
 
-function Heading({ title, isKey, onBack, children }) {
+export function Heading({ title, isKey, onBack, children }) {
   return html`
     <header class="keys-heading">
       <${Button} kind="quiet" class="keys-back" icon="left" label="Back to the keys"
@@ -70,13 +70,20 @@ function Missing({ openKey, onCreate }) {
   return html`
     <${Empty} icon="key" title=${title}>
       <p>Its history may have earlier values.</p>
-      <${Button} icon="plus" onClick=${onCreate}>Create it<//>
+      ${onCreate && html`<${Button} icon="plus" onClick=${onCreate}>Create it<//>`}
     <//>
   `;
 }
 
+/** A new key's name is typed, and a draft can outlive a permission, so saving checks as well. */
+function checkingAccess(source, access) {
+  const denial = access.isReadOnly ? "This console is read-only." : "You may not write this key.";
+  const checkKey = (key) => source.checkKey(key) || (access.canWrite(key) ? "" : denial);
+  return { ...source, checkKey };
+}
+
 /** `onWritten` is called after this pane has changed the key. */
-export function KeyDetail({ openKey, drafts, onWritten, onBack }) {
+export function KeyDetail({ openKey, access, drafts, onWritten, onBack }) {
   const { source, key, record, error } = openKey;
   const [tab, setTab] = useState("value");
   const [isDeleting, setIsDeleting] = useState(false);
@@ -92,7 +99,7 @@ export function KeyDetail({ openKey, drafts, onWritten, onBack }) {
     }
     lastMode.current = mode;
   }, [mode]);
-  const edit = () => drafts.set(key, newDraft(key, record));
+  const edit = access.canWrite(key) && (() => drafts.set(key, newDraft(key, record)));
   function written() {
     setIsDeleting(false);
     onWritten();
@@ -103,8 +110,8 @@ export function KeyDetail({ openKey, drafts, onWritten, onBack }) {
   }
   function body() {
     if (draft) {
-      return html`<${Editor} source=${source} draft=${draft} drafts=${drafts} current=${record}
-        onSaved=${saved} />`;
+      return html`<${Editor} source=${checkingAccess(source, access)} draft=${draft}
+        drafts=${drafts} current=${record} onSaved=${saved} />`;
     }
     if (error && (error.isDenied || record === undefined)) {
       return html`<${ErrorState} error=${error} />`;
@@ -121,7 +128,7 @@ export function KeyDetail({ openKey, drafts, onWritten, onBack }) {
           <${Segmented} label="View" value=${tab} onChange=${setTab}
             options=${[["value", "Value"], ["history", "History"]]} />
         `}
-        ${!draft && record && html`
+        ${!draft && record && edit && html`
           <${Button} onClick=${edit}>Edit<//>
           <${Button} kind="danger" onClick=${() => setIsDeleting(true)}>Delete<//>
         `}
@@ -136,13 +143,13 @@ export function KeyDetail({ openKey, drafts, onWritten, onBack }) {
   `;
 }
 
-export function NewKey({ source, drafts, onCreated, onBack }) {
+export function NewKey({ source, access, drafts, onCreated, onBack }) {
   const saved = (key, _, isDone) => isDone && onCreated(key);
   return html`
     <div class="stack">
       <${Heading} title="New ${source.api} key" onBack=${onBack} />
-      <${Editor} source=${source} draft=${drafts.find(null)} drafts=${drafts} onSaved=${saved}
-        onClose=${onBack} />
+      <${Editor} source=${checkingAccess(source, access)} draft=${drafts.find(null)}
+        drafts=${drafts} onSaved=${saved} onClose=${onBack} />
     </div>
   `;
 }

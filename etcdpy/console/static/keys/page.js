@@ -1,15 +1,20 @@
-// The key browser. Its parameters are `api`, `new`, and in base64 `prefix`, `contains` and `key`.
+// The key browser. Its parameters are `api`, `new`, `all` (the folder of all keys), and as escaped
+// text `k` (key), `f` (folder), `p` (prefix), `c` (contains) and `sep` (separator). `key`, `prefix`
+// and `contains` are accepted in base64.
 
 import { html, useEffect, useMemo, useReducer, useRef, useState } from "../lib/preact.js";
 import { useReport } from "../lib/report.js";
 import { href, navigate } from "../lib/router.js";
 import { useSession } from "../lib/session.js";
+import { recall, remember } from "../lib/store.js";
 import { Badge, Button, Empty, Name, Notice, PageHeader, Segmented } from "../ui/components.js";
+import { useAccess } from "./access.js";
 import { BrowserPane } from "./browser-pane.js";
-import { escapeBytes, folderOf, fromLink, nameOf } from "./bytes.js";
+import { escapeBytes, folderOf, fromLink, nameOf, unescapeBytes } from "./bytes.js";
 import { KeyDetail, NewKey } from "./detail.js";
 import { isChanged, useDrafts } from "./drafts.js";
 import { newDraft } from "./editor.js";
+import { FolderDetail } from "./folder-detail.js";
 import { LiveUpdates } from "./live.js";
 import { OpenKey } from "./open-key.js";
 import { TreeModel } from "./tree-model.js";
@@ -99,36 +104,76 @@ function NothingOpen() {
   `;
 }
 
+/** Return the bytes of a parameter that is given as escaped text or in base64, or null. */
+function bytesOf(text, base64) {
+  return text ? unescapeBytes(text) : fromLink(base64);
+}
+
 function searchOf(params) {
-  const contains = fromLink(params.contains);
+  const contains = bytesOf(params.c, params.contains);
   if (contains) return { mode: "contains", bytes: contains };
-  return { mode: "prefix", bytes: fromLink(params.prefix) ?? "" };
+  return { mode: "prefix", bytes: bytesOf(params.p, params.prefix) ?? "" };
+}
+
+function searchParams({ mode, bytes }) {
+  return { [mode === "prefix" ? "p" : "c"]: escapeBytes(bytes) };
+}
+
+/** Return the API's source. The separator of v3 is the link's, or else the last one chosen. */
+function useSource(params) {
+  const { info, v3 } = useSession();
+  const isV3Locked = info.v3.has_auth && !v3 && !info.certificate_name;
+  const isV2 = info.v2.is_served && (params.api ? params.api === "v2" : isV3Locked);
+  const separator = bytesOf(params.sep || recall("localStorage", "separator")) ?? "/";
+  return useMemo(() => (isV2 ? v2Source : { ...v3Source, separator }), [isV2, separator]);
+}
+
+function SeparatorField({ separator, onChange }) {
+  // While the field has the focus it shows what was typed, which can be empty or half an escape.
+  const [typed, setTyped] = useState(null);
+  function onInput({ target: { value } }) {
+    setTyped(value);
+    remember("localStorage", "separator", value || null);
+    onChange(value);
+  }
+  return html`
+    <label class="keys-separator muted">
+      Separator
+      <input class="input mono" value=${typed ?? escapeBytes(separator)} placeholder="/"
+        spellcheck=${false} autocapitalize="none" onInput=${onInput} onBlur=${() => setTyped(null)} />
+    </label>
+  `;
 }
 
 export default function KeysPage({ params }) {
-  const session = useSession();
-  const hasV2 = session.info.v2.is_served;
-  const isV3Locked = session.info.v3.has_auth && !session.v3 && !session.info.certificate_name;
-  const source = hasV2 && (params.api ? params.api === "v2" : isV3Locked) ? v2Source : v3Source;
-  const { api } = source;
+  const { info } = useSession();
+  const source = useSource(params);
+  const access = useAccess(source);
+  const { api, separator } = source;
   const search = searchOf(params);
   const prefix = search.mode === "prefix" ? search.bytes : "";
-  const key = fromLink(params.key);
+  const key = bytesOf(params.k, params.key);
+  const folder = params.f || params.all ? source.folderAt(bytesOf(params.f) ?? "") : null;
   const { model, openKey, mode } = useKeys(source, prefix, key);
   const drafts = useDrafts(api);
   const isNew = Boolean(params.new && drafts.find(null));
-  const place = { api, [search.mode]: btoa(search.bytes) };
+  const sep = separator === "/" && !params.sep ? null : escapeBytes(separator);
+  const place = { api, sep, ...searchParams(search) };
   const paramsFor = (opened) =>
-    opened === null ? { ...place, new: 1 } : { ...place, key: btoa(opened) };
+    opened === null ? { ...place, new: 1 } : { ...place, k: escapeBytes(opened) };
+  const folderParams = (path) => (path ? { ...place, f: escapeBytes(path) } : { ...place, all: 1 });
   const open = (opened) => navigate("/keys", paramsFor(opened));
+  const openFolder = (path) => navigate("/keys", folderParams(path));
   const back = () => navigate("/keys", place);
   const refresh = () => model.refresh().catch(() => {}); // the tree shows the error
-  function onSearch({ mode: name, bytes }) {
-    const next = { api, [name]: btoa(bytes), key: params.key, new: params.new };
-    navigate("/keys", next, { replace: true });
+  function changeView(changes) {
+    const selection = { k: key && escapeBytes(key), f: params.f, all: params.all, new: params.new };
+    navigate("/keys", { ...place, ...changes, ...selection }, { replace: true });
   }
+  const onSearch = (next) => changeView({ p: null, c: null, ...searchParams(next) });
   function create() {
-    const name = escapeBytes(folderOf(key ?? prefix)) || (api === "v2" ? "/" : "");
+    const parent = folder ?? folderOf(key ?? prefix, separator);
+    const name = escapeBytes(parent) || (api === "v2" ? "/" : "");
     if (!drafts.find(null) || !isChanged(drafts.find(null))) {
       drafts.set(null, newDraft(null, null, name));
     }
@@ -141,29 +186,45 @@ export default function KeysPage({ params }) {
   }
   let detail = html`<${NothingOpen} />`;
   if (isNew) {
-    detail = html`<${NewKey} key=${api} source=${source} drafts=${drafts} onCreated=${created}
-      onBack=${back} />`;
+    detail = html`<${NewKey} key=${api} source=${source} access=${access} drafts=${drafts}
+      onCreated=${created} onBack=${back} />`;
   } else if (openKey) {
     detail = html`
-      <${KeyDetail} key=${api + key} openKey=${openKey} drafts=${drafts} onWritten=${refresh}
-        onBack=${back} />
+      <${KeyDetail} key=${api + key} openKey=${openKey} access=${access} drafts=${drafts}
+        onWritten=${refresh} onBack=${back} />
+    `;
+  } else if (folder !== null) {
+    detail = html`
+      <${FolderDetail} key=${JSON.stringify([api, separator, folder])} source=${source}
+        access=${access} path=${folder} linkTo=${(path) => href("/keys", folderParams(path))}
+        onWritten=${refresh} onBack=${back} />
     `;
   }
+  const top = source.folderAt(prefix);
   const shown = isNew ? null : (key ?? undefined);
   const unsaved = drafts.all.filter((draft) => draft.key !== shown && isChanged(draft));
   return html`
     <${PageHeader} title="Keys" subtitle="Browse, watch and edit the data in this cluster.">
       <${LiveStatus} mode=${mode} />
-      ${hasV2 && html`
+      ${access.isReadOnly && html`<${Badge} icon="lock">Read-only<//>`}
+      ${api === "v3" && html`
+        <${SeparatorField} separator=${separator} onChange=${(text) => changeView({ sep: text })} />
+      `}
+      ${info.v2.is_served && html`
         <${Segmented} label="API" value=${api} options=${[["v3", "v3"], ["v2", "v2"]]}
           onChange=${(chosen) => navigate("/keys", { api: chosen })} />
       `}
-      <${Button} kind="primary" icon="plus" onClick=${create}>New key<//>
+      ${access.canReadFolder({ path: top }) && html`
+        <${Button} icon="folder" onClick=${() => openFolder(top)}>Sizes<//>
+      `}
+      ${access.canCreate && html`
+        <${Button} kind="primary" icon="plus" onClick=${create}>New key<//>
+      `}
     <//>
-    <div class="keys-layout ${isNew || openKey ? "has-detail" : ""}">
+    <div class="keys-layout ${isNew || openKey || folder !== null ? "has-detail" : ""}">
       <${UnsavedNotice} drafts=${unsaved} linkTo=${(opened) => href("/keys", paramsFor(opened))} />
-      <${BrowserPane} key=${api} model=${model} search=${search} selected=${key}
-        onSearch=${onSearch} onSelect=${open} />
+      <${BrowserPane} key=${api} model=${model} access=${access} search=${search} selected=${key}
+        onSearch=${onSearch} onSelect=${open} onFolder=${openFolder} />
       <section class="card keys-detail" aria-label="Key">${detail}</section>
     </div>
   `;

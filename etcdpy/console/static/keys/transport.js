@@ -1,7 +1,6 @@
 // The key browser's requests, with an estimate of what they cost the member.
 
 import { jsonLines, request, send, v2, v3, v3Stream } from "../lib/api.js";
-import { session } from "../lib/session.js";
 
 export const INVALID_ARGUMENT = 3;
 export const OUT_OF_RANGE = 11;
@@ -18,10 +17,6 @@ let totalMs = 0;
 
 export function spentMs() {
   return totalMs;
-}
-
-export function v3UserName() {
-  return session.state.v3?.user ?? session.state.info.certificate_name ?? "";
 }
 
 export async function callV3(path, json) {

@@ -10,6 +10,7 @@ const HIGHLIGHT_MS = 1600;
 const INDENTED_LEVELS_MAX = 12;
 const PAGE_STEP_ROWS = 15;
 const FILE_ICON = "M3.5 1.8h5.7l3.3 3.3v9.1h-9zM9 2v3.3h3.3";
+const DETAILS_ICON = "M3 8h.1M8 8h.1M13 8h.1";
 
 /** Return an element that flashes once if `changedMs` is recent. Its parent must be positioned. */
 export function highlight(changedMs) {
@@ -22,7 +23,21 @@ function labelOf(entry) {
   return nameOf(entry.label);
 }
 
-function entryContent({ entry, child }) {
+/** The tree is one tab stop, so the keyboard reaches this button by a shortcut. */
+function detailsButton(open) {
+  function onClick(event) {
+    event.stopPropagation();
+    open();
+  }
+  return html`
+    <button type="button" class="keys-details" tabindex="-1" aria-label="Size and actions"
+      title="Size and actions (Shift+Enter)" aria-keyshortcuts="Shift+Enter" onClick=${onClick}>
+      <${Icon} d=${DETAILS_ICON} />
+    </button>
+  `;
+}
+
+function entryContent({ entry, child, openDetails }) {
   entry.text ??= labelOf(entry);
   const count = formatCount(entry.count) + (entry.hasMore ? "+" : "");
   return html`
@@ -32,6 +47,7 @@ function entryContent({ entry, child }) {
     ${entry.isFolder && html`
       <span class="keys-count num">${child?.isLoading ? "…" : count}</span>
     `}
+    ${openDetails && detailsButton(openDetails)}
     ${highlight(entry.changedMs)}
   `;
 }
@@ -64,7 +80,7 @@ function destination(name, rows, at) {
   return moves[name]?.() ?? -1;
 }
 
-/** `onActivate(row)` opens a key, toggles a folder or loads a page. */
+/** `onActivate(row)` opens a key, toggles a folder or loads a page. A row may have `openDetails`. */
 export function Tree({ label, rows, selected, isBusy, onActivate }) {
   const list = useRef();
   const [activeId, setActiveId] = useState(null);
@@ -97,7 +113,8 @@ export function Tree({ label, rows, selected, isBusy, onActivate }) {
     if (!row) return;
     const toggleKey = row.kind === "folder" && (row.child ? "ArrowLeft" : "ArrowRight");
     const to = destination(event.key, rows, from);
-    if (["Enter", " ", toggleKey].includes(event.key)) activate(row);
+    if (event.key === "Enter" && event.shiftKey && row.openDetails) row.openDetails();
+    else if (["Enter", " ", toggleKey].includes(event.key)) activate(row);
     else if (to >= 0) list.current.children[to].focus();
     else return;
     event.preventDefault();

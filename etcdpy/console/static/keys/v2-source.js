@@ -68,10 +68,35 @@ async function compareAnd(method, key, condition, form) {
   return { isDone: failure === null, record };
 }
 
+/** The member adds up the sizes, so one step measures everything and no value is downloaded. */
+async function measure(path) {
+  const usage = await readV2("usage", { path: btoa(path) });
+  const folders = usage.folders.map((each) => ({ ...each, path: `${path}${atob(each.name)}/` }));
+  return { ...usage, folders, total: usage.keys, receivedBytes: 0, isDone: true };
+}
+
+async function countFolder(path) {
+  const { keys, exists } = await measure(path);
+  return { count: keys, exists };
+}
+
+/** The API cannot delete a directory conditionally, so it is counted again just before. */
+async function removeFolder(path, counted) {
+  const { count, exists } = await countFolder(path);
+  if (counted && count > counted.count) return null;
+  if (exists) await callV2("DELETE", `keys${percentEncode(path)}?dir=true&recursive=true`);
+  return count;
+}
+
 export const v2Source = {
   api: "v2",
   revisionName: "index",
+  separator: "/",
   listRoots,
+  countFolder,
+  removeFolder,
+  folderAt: (prefix) => folderOf(absolute(prefix)),
+  startMeasuring: (path) => () => measure(path),
   revision: async () => BigInt((await readV2("index", {})).index),
 
   top(prefix) {

@@ -5,8 +5,9 @@
 // folder. A gap is a span of a folder that has not been read yet: {isGap, low, high, limit, after},
 // where `after` is the path of an earlier row.
 
+import { loadV3Spans } from "./access.js";
 import { folderOf, prefixEnd } from "./bytes.js";
-import { INVALID_ARGUMENT, callV3, v3UserName } from "./transport.js";
+import { INVALID_ARGUMENT, callV3 } from "./transport.js";
 
 export const PAGE_ROWS = 200;
 // Skipping a large folder takes several reads, so a page of large folders ends after a screenful.
@@ -74,7 +75,10 @@ async function countKeys(folders) {
 }
 
 function rowsOf(parent, keys) {
-  const start = folderOf(parent.path).length;
+  const { separator } = parent;
+  const start = folderOf(parent.path, separator).length;
+  // A search for a prefix can end in the middle of a long separator.
+  const from = Math.max(start, parent.path.length - separator.length + 1);
   const rows = [];
   for (const key of keys) {
     const last = rows.at(-1);
@@ -82,7 +86,8 @@ function rowsOf(parent, keys) {
       last.count++;
       continue;
     }
-    const path = key.path.slice(0, key.path.indexOf("/", parent.path.length) + 1);
+    const at = key.path.indexOf(separator, from);
+    const path = at < 0 ? "" : key.path.slice(0, at + separator.length);
     const span = path && intersect(spanOf(path), parent);
     if (path) rows.push({ ...folder(path, path.slice(start), span), count: 1 });
     else rows.push({ ...key, label: key.path.slice(start) });
@@ -139,7 +144,7 @@ function nextGaps(items) {
 
 /**
  * Return one page of a folder as {entries, next, total}. `next` is the cursor of the following
- * page or null, and `total` counts the keys from `cursor` on.
+ * page or null, and `total` counts the keys from `cursor` on. `parent.separator` ends a folder.
  *
  * Only a read that starts after a large folder finds the next row. Reading many gaps in each
  * request avoids one round trip per folder.
@@ -168,31 +173,6 @@ function intersect(a, b) {
   return high === null || low < high ? { low, high } : null;
 }
 
-/** Return the spans that the user's roles may read, in order and without overlaps. */
-async function readableSpans() {
-  const { roles = [] } = await callV3("auth/user/get", { name: v3UserName() });
-  const spans = [];
-  for (const role of roles) {
-    const { perm = [] } = await callV3("auth/role/get", { role });
-    for (const { permType, key = "", range_end: end } of perm) {
-      if (permType === "WRITE") continue;
-      const low = atob(key);
-      const high = end ? atob(end) : `${low}\0`;
-      spans.push({ low, high: high === "\0" ? null : high });
-    }
-  }
-  spans.sort((a, b) => (a.low > b.low) - (a.low < b.low));
-  const merged = [];
-  for (const span of spans) {
-    const last = merged.at(-1);
-    if (!last || !intersect(last, span)) merged.push(span);
-    else if (last.high !== null && (span.high === null || span.high > last.high)) {
-      last.high = span.high;
-    }
-  }
-  return merged;
-}
-
 function spanFolder(span) {
   const { low, high } = span;
   if (high === prefixEnd(low)) return folder(low, low);
@@ -204,7 +184,7 @@ function spanFolder(span) {
 /** Return the top rows for a user who may read only some of the keys with this prefix. */
 export async function listRoots(prefix) {
   const entries = [];
-  for (const readable of await readableSpans()) {
+  for (const readable of (await loadV3Spans()).read) {
     const span = intersect(readable, spanOf(prefix));
     if (span === null) continue;
     if (span.high === `${span.low}\0`) {
@@ -229,7 +209,7 @@ export async function startScan() {
     await countKeys(spans);
   } catch (error) {
     if (!error.isDenied) throw error;
-    spans = await readableSpans();
+    spans = (await loadV3Spans()).read.map((span) => ({ ...span }));
     await countKeys(spans);
   }
   const total = spans.reduce((sum, span) => sum + span.count, 0);

@@ -5,6 +5,7 @@
 
 import { OUT_OF_RANGE, callV3, streamV3 } from "./transport.js";
 import { listPage, listRoots, rangeOf, spanOf, startScan } from "./v3-listing.js";
+import { startMeasuring } from "./v3-usage.js";
 
 const HISTORY_PAGE_VERSIONS = 20;
 const HISTORY_PAGE_BYTES = 4 << 20;
@@ -84,11 +85,38 @@ async function beforeCreation(key, revision) {
 export const v3Source = {
   api: "v3",
   revisionName: "revision",
-  listPage,
+  separator: "/",
   listRoots,
   startScan,
+  folderAt: (prefix) => prefix,
   top: (prefix) => ({ path: prefix, ...spanOf(prefix) }),
   checkKey: (key) => (key ? "" : "Enter a key."),
+
+  listPage(parent, cursor) {
+    return listPage({ ...parent, separator: this.separator }, cursor);
+  },
+
+  startMeasuring(path) {
+    return startMeasuring(path, this.separator);
+  },
+
+  /** Return {count, exists} for all keys below a folder, and what `removeFolder` compares. */
+  async countFolder(path) {
+    const request = { ...rangeOf(spanOf(path)), count_only: true, serializable: true };
+    const { count = 0, header } = await callV3("kv/range", request);
+    return { count: Number(count), exists: count > 0, revision: BigInt(header.revision) };
+  },
+
+  /** Return the number of keys deleted, or null if keys were created since `counted`, if given. */
+  async removeFolder(path, counted) {
+    const keys = rangeOf(spanOf(path));
+    const isOld = { ...keys, target: "CREATE", result: "LESS" };
+    const { succeeded, responses } = await callV3("kv/txn", {
+      compare: counted ? [{ ...isOld, create_revision: String(counted.revision + 1n) }] : [],
+      success: [{ request_delete_range: keys }],
+    });
+    return succeeded ? Number(responses[0].response_delete_range.deleted ?? 0) : null;
+  },
 
   /** Return the store's current revision. An empty transaction needs no permissions. */
   async revision() {

@@ -5,6 +5,7 @@
 
 import { v2, v3 } from "./api.js";
 import { displayText, fromBase64, prefixEnd, toBase64 } from "./bytes.js";
+import { session } from "./session.js";
 
 const ZERO_BYTE = "AA==";
 const V3_ACCESS = { READ: "Read", WRITE: "Write", READWRITE: "Read, write" };
@@ -52,6 +53,29 @@ async function loadV2Accounts(signal) {
     rolesOf: async (name) => users.find(({ user }) => user === name).roles?.map(({ role }) => role) ?? [],
     permissionsOf: async (name) => describeV2Permissions(roles.find(({ role }) => role === name)),
   };
+}
+
+/** Returns the names of the user's own v3 roles, which any user may read. */
+export async function loadOwnV3Roles() {
+  const name = session.state.v3?.user ?? session.state.info.certificate_name;
+  return name ? (await v3("auth/user/get", { name })).roles ?? [] : [];
+}
+
+/** Returns {read, write, is_root} for the v2 user or the guest, with the patterns in base64. */
+export async function loadOwnV2Permissions() {
+  return (await v2("browse/permissions")).body;
+}
+
+/** Returns the APIs whose users and roles the user may list. */
+export async function loadListableApis() {
+  const { v2: second, v3: third } = session.state.info;
+  const apis = [];
+  // An API without authentication leaves its accounts to the root of the other one.
+  const isOpen = !second.has_auth && !third.has_auth;
+  if (isOpen || (third.has_auth && (await loadOwnV3Roles()).includes("root"))) apis.push("v3");
+  if (!second.is_served) return apis;
+  if (isOpen || (second.has_auth && (await loadOwnV2Permissions()).is_root)) apis.push("v2");
+  return apis;
 }
 
 export function loadAccounts(api, signal) {

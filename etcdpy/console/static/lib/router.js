@@ -17,11 +17,16 @@ export function useRoute() {
   return useStore(route);
 }
 
+/** Encodes a parameter, except for the punctuation that is common in keys and safe in a URL. */
+function encode(value) {
+  return encodeURIComponent(value).replace(/%(2F|3A|40|2C)/g, decodeURIComponent);
+}
+
 /** Returns the link to a page. Parameters that are null, undefined or empty are left out. */
 export function href(path, params = {}) {
   const query = Object.entries(params)
     .filter(([, value]) => value != null && value !== "")
-    .map(([name, value]) => `${name}=${encodeURIComponent(value)}`)
+    .map(([name, value]) => `${name}=${encode(value)}`)
     .join("&");
   return `#${path}${query && "?"}${query}`;
 }

@@ -4,7 +4,7 @@
 // on the current page are polled.
 
 import { v3 } from "../lib/api.js";
-import { fromBase64 } from "../lib/bytes.js";
+import { displayText, fromBase64 } from "../lib/bytes.js";
 import { formatDuration, formatId, plural } from "../lib/format.js";
 import { useLoad } from "../lib/polling.js";
 import { html, useEffect, useMemo, useState } from "../lib/preact.js";
@@ -36,8 +36,8 @@ async function loadLease(id, withKeys, signal) {
 }
 
 function KeyLink({ encoded }) {
-  const link = href("/keys", { api: "v3", key: encoded });
-  return html`<a href=${link}><${Name} value=${fromBase64(encoded)} mono /></a>`;
+  const text = displayText(fromBase64(encoded));
+  return html`<a href=${href("/keys", { api: "v3", k: text })}><${Name} text=${text} mono /></a>`;
 }
 
 function KeysDialog({ id, keys, onClose }) {
@@ -145,7 +145,9 @@ export default function Leases({ params }) {
     <${PageHeader} title="Leases" subtitle=${all ? `${plural(all.length, "lease")} in the v3 API.` : "Leases in the v3 API."}>
       <${Search} label="Find by ID" value=${params.id ?? ""}
         onInput=${(id) => navigate("/leases", { id }, { replace: true })} />
-      <${Button} icon="refresh" onClick=${refresh}>Refresh<//>
+      ${(!error?.isDenied || FULL_ID.test(filter)) && html`
+        <${Button} icon="refresh" onClick=${refresh}>Refresh<//>
+      `}
     <//>
     <${Card} flush>${content}<//>
   `;

@@ -1,6 +1,6 @@
 // The users and roles of the v3 or v2 API, read-only.
 
-import { loadAccounts } from "../lib/accounts.js";
+import { loadAccounts, loadListableApis } from "../lib/accounts.js";
 import { displayText } from "../lib/bytes.js";
 import { formatCount } from "../lib/format.js";
 import { useLoad } from "../lib/polling.js";
@@ -103,11 +103,16 @@ function Accounts({ api, filter }) {
 export default function Users({ params }) {
   const { info } = useSession();
   const [filter, setFilter] = useState("");
-  const api = params.api === "v2" && info.v2.is_served ? "v2" : "v3";
+  const { data, isLoading } = useLoad(loadListableApis, [info]);
+  const apis = data ?? [];
+  let api = apis[0] ?? "v3";
+  if (params.api) api = params.api === "v2" && info.v2.is_served ? "v2" : "v3";
   return html`
     <${PageHeader} title="Users and roles" subtitle="v2 and v3 have separate users.">
-      <${Search} label="Filter" value=${filter} onInput=${setFilter} />
-      ${info.v2.is_served && html`
+      ${apis.includes(api) && html`
+        <${Search} label="Filter" value=${filter} onInput=${setFilter} />
+      `}
+      ${apis.some((other) => other !== api) && html`
         <${Segmented} label="API" options=${APIS} value=${api}
           onChange=${(choice) => navigate("/users", { api: choice })} />
       `}
@@ -117,6 +122,8 @@ export default function Users({ params }) {
         <strong>Authentication is off for ${api}.</strong> Any client can read and write its keys.
       <//>
     `}
-    <${Accounts} key=${api} api=${api} filter=${filter.toLowerCase()} />
+    ${(data || !isLoading) && html`
+      <${Accounts} key=${api} api=${api} filter=${filter.toLowerCase()} />
+    `}
   `;
 }

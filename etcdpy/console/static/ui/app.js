@@ -1,5 +1,6 @@
 // The frame of the console, which shows the login form or the current page.
 
+import { loadListableApis } from "../lib/accounts.js";
 import { target } from "../lib/api.js";
 import { useLoad } from "../lib/polling.js";
 import {
@@ -44,6 +45,13 @@ function Main({ route, params }) {
   return html`<${Page} key=${key} route=${route} params=${params} />`;
 }
 
+/** Returns the pages to navigate to. A link to the users page still says that it needs root. */
+function usePermittedRoutes() {
+  const { info, epoch } = useSession();
+  const { data: apis } = useLoad(async () => info && loadListableApis(), [info, epoch]);
+  return offeredRoutes(info).filter(({ path }) => path !== "/users" || apis?.length !== 0);
+}
+
 export function App() {
   const { path, params } = useRoute();
   const { info } = useSession();
@@ -51,7 +59,7 @@ export function App() {
   const main = useRef();
   const lastPath = useRef(path);
   const route = findRoute(path);
-  const routes = offeredRoutes(info);
+  const routes = usePermittedRoutes();
   useShortcuts(routes, () => setDialog("shortcuts"));
   useLayoutEffect(() => {
     // The page's modules load while the session does. `Page` reports a failure.

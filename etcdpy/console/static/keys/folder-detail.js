@@ -1,0 +1,190 @@
+// The detail pane of a folder: the sizes of what it holds, and the actions on all of its keys.
+
+import { displayText } from "../lib/bytes.js";
+import { formatBytes, formatCount, plural } from "../lib/format.js";
+import { useLoad } from "../lib/polling.js";
+import { html, useEffect, useRef, useState } from "../lib/preact.js";
+import { href } from "../lib/router.js";
+import { Button, Dialog, Empty, ErrorState, Loading, Name, Notice } from "../ui/components.js";
+import { Bar } from "../ui/usage.js";
+import { nameOf } from "./bytes.js";
+import { Heading } from "./detail.js";
+import { Confirm } from "./editor.js";
+
+/** Measuring pauses after downloading this much, and the user can continue it. */
+const RUN_BYTES_MAX = 16 << 20;
+
+/** The link to the page that restores the keys with a prefix from the history, if it is allowed. */
+export function RestoreLink({ source, access, path }) {
+  return source.api === "v3" && path !== "" && access.canWriteFolder({ path }) && html`
+    <a class="button" href=${href("/restore", { prefix: btoa(path) })}>Restore…</a>
+  `;
+}
+
+/** Return {usage, error, isRunning, run, stop}. Nothing is read before `run` is called. */
+function useMeasuring(source, path) {
+  const [state, setState] = useState({ usage: null, error: null, isRunning: false });
+  const control = useRef({ step: null, isStopping: false }).current;
+  const stop = () => void (control.isStopping = true);
+  useEffect(() => stop, []);
+  async function run() {
+    let usage = state.usage?.isDone ? null : state.usage;
+    if (!usage) control.step = source.startMeasuring(path);
+    control.isStopping = false;
+    const bytesMax = (usage?.receivedBytes ?? 0) + RUN_BYTES_MAX;
+    let error = null;
+    try {
+      do {
+        setState({ usage, error, isRunning: true });
+        usage = await control.step();
+      } while (!usage.isDone && usage.receivedBytes < bytesMax && !control.isStopping);
+    } catch (thrown) {
+      error = thrown;
+    }
+    setState({ usage, error, isRunning: false });
+  }
+  return { ...state, run, stop };
+}
+
+function SizeTable({ path, usage, linkTo }) {
+  const rest = (name) => usage.folders.reduce((left, folder) => left - folder[name], usage[name]);
+  const row = (name, { keys, bytes }) => html`
+    <tr>
+      <th scope="row">${name}</th>
+      <td class="wide-only"><${Bar} share=${bytes / usage.bytes} /></td>
+      <td class="num">${formatCount(keys)}</td>
+      <td class="num">${formatBytes(bytes)}</td>
+    </tr>
+  `;
+  const link = ({ path: below }) => html`
+    <a href=${linkTo(below)}><${Name} text=${nameOf(below.slice(path.length))} mono /></a>
+  `;
+  const others = { keys: rest("keys"), bytes: rest("bytes") };
+  return html`
+    <table class="table keys-sizes" aria-label="Sizes">
+      <thead>
+        <tr>
+          <th scope="col">Folder</th><th scope="col" class="wide-only">Share</th>
+          <th scope="col" class="num">Keys</th><th scope="col" class="num">Size</th>
+        </tr>
+      </thead>
+      <tbody>
+        ${usage.folders.map((folder) => row(link(folder), folder))}
+        ${others.keys > 0 && row(html`<span class="muted">Other keys</span>`, others)}
+      </tbody>
+    </table>
+  `;
+}
+
+function summaryOf({ keys, bytes, total, isDone }) {
+  if (isDone) return `${formatBytes(bytes)} in ${plural(keys, "key")}`;
+  const all = total === null ? "keys" : `of ${plural(total, "key")}`;
+  return `${formatBytes(bytes)} in the first ${formatCount(keys)} ${all}`;
+}
+
+function Sizes({ source, path, count, linkTo }) {
+  const { usage, error, isRunning, run, stop } = useMeasuring(source, path);
+  let action = "Measure size";
+  if (usage) action = usage.isDone ? "Measure again" : "Continue";
+  return html`
+    <div class="keys-facts keys-measure">
+      <div>
+        <strong class="num" role="status">${usage ? summaryOf(usage) : plural(count, "key")}</strong>
+        <p class="muted">
+          Sizes count names and current values.
+          ${source.api === "v3" &&
+            ` Measuring downloads them, and pauses after every ${formatBytes(RUN_BYTES_MAX)}.`}
+        </p>
+      </div>
+      <${Button} onClick=${isRunning ? stop : run}>${isRunning ? "Stop" : action}<//>
+    </div>
+    ${error && html`<${Notice} tone="bad">${displayText(error.message)}<//>`}
+    ${usage?.folders.length > 0 && html`
+      <${SizeTable} path=${path} usage=${usage} linkTo=${linkTo} />
+    `}
+  `;
+}
+
+function DeleteDialog({ source, path, onDeleted, onClose }) {
+  const { data: counted, error, isLoading, reload } = useLoad(() => source.countFolder(path), []);
+  const [{ isBusy, hasGrown, problem }, setState] = useState({});
+  async function remove() {
+    if (isBusy || isLoading) return;
+    setState({ isBusy: true, hasGrown });
+    try {
+      // Without the second, unconditional attempt, a busy folder could never be deleted.
+      const deleted = await source.removeFolder(path, hasGrown ? null : counted);
+      if (deleted !== null) return onDeleted(deleted);
+      reload();
+      setState({ hasGrown: true });
+    } catch (thrown) {
+      setState({ hasGrown, problem: displayText(thrown.message) });
+    }
+  }
+  const title = "Delete this folder?";
+  if (error || !counted) {
+    return html`
+      <${Dialog} title=${title} onClose=${onClose}>
+        ${error ? html`<${ErrorState} error=${error} onRetry=${reload} />` : html`<${Loading} />`}
+      <//>
+    `;
+  }
+  const keys = plural(counted.count, "key");
+  const action = hasGrown ? "Delete anyway" : `Delete ${keys}`;
+  return html`
+    <${Confirm} title=${title} action=${isBusy ? "Deleting…" : action} onConfirm=${remove}
+      onClose=${onClose}>
+      <p>
+        This deletes <strong>${keys}</strong>${source.api === "v2"
+          ? ", including hidden ones, and all directories in"
+          : ": every key that starts with"}
+      </p>
+      <p class="keys-path mono" dir="ltr">${nameOf(path)}</p>
+      ${hasGrown && html`
+        <${Notice} tone="bad">
+          Not deleted, because another client is adding keys. Deleting anyway includes any that are
+          added from now on.
+        <//>
+      `}
+      ${problem && html`<${Notice} tone="bad">${problem}<//>`}
+    <//>
+  `;
+}
+
+/** `linkTo(path)` returns the link to a subfolder, and `onWritten` follows a deletion. */
+export function FolderDetail({ source, access, path, linkTo, onWritten, onBack }) {
+  const [isDeleting, setIsDeleting] = useState(false);
+  const [deleted, setDeleted] = useState(null);
+  const { data, error, reload } = useLoad(() => source.countFolder(path), [deleted]);
+  const pane = useRef();
+  useEffect(() => pane.current.querySelector("h2").focus(), [deleted]);
+  function onDeleted(count) {
+    setIsDeleting(false);
+    setDeleted({ count });
+    onWritten();
+  }
+  const isTop = path === source.folderAt("");
+  const canDelete = !isTop && !error && data?.exists && access.canWriteFolder({ path });
+  let body = html`<${Loading} />`;
+  if (error) body = html`<${ErrorState} error=${error} onRetry=${!error.isDenied && reload} />`;
+  else if (data?.count === 0) body = html`<${Empty} icon="folder" title="This folder has no keys" />`;
+  else if (data) {
+    body = html`<${Sizes} source=${source} path=${path} count=${data.count} linkTo=${linkTo} />`;
+  }
+  return html`
+    <div class="stack" ref=${pane}>
+      <${Heading} title=${isTop ? "All keys" : nameOf(path)} isKey=${!isTop} onBack=${onBack}>
+        <${RestoreLink} source=${source} access=${access} path=${path} />
+        ${canDelete && html`
+          <${Button} kind="danger" onClick=${() => setIsDeleting(true)}>Delete folder<//>
+        `}
+      <//>
+      ${deleted && html`<${Notice} tone="ok">Deleted ${plural(deleted.count, "key")}.<//>`}
+      ${body}
+    </div>
+    ${isDeleting && canDelete && html`
+      <${DeleteDialog} source=${source} path=${path} onDeleted=${onDeleted}
+        onClose=${() => setIsDeleting(false)} />
+    `}
+  `;
+}
