@@ -56,7 +56,14 @@ STORAGE_CASES = {
     "stall": 30,
 }
 #: The same for the part `backup`, which runs only if `--backup` is given.
-BACKUP_CASES = {"throughput": 100, "uploads": 50, "restore": 60, "import": 90}
+BACKUP_CASES = {
+    "throughput": 100,
+    "uploads": 50,
+    "restore": 60,
+    "undo": 60,
+    "undo-small": 150,
+    "import": 90,
+}
 #: The same for the part `activity`, which runs only if `--activity` is given.
 ACTIVITY_CASES = {"hammer": 35, "overhead": 55, "checks": 110, "console": 60}
 QUICK_SCALE = 0.01

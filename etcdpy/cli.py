@@ -70,6 +70,10 @@ USAGE = """Usage:
     Show what can be restored from the continuous backup that --backup-url has written.
     Example: etcdpy backup list s3://backups/etcd
 
+  etcdpy backup log URL PREFIX [flags]
+    List the changes under a prefix from a continuous backup, with their times and revisions.
+    Example: etcdpy backup log s3://backups/etcd /registry/configmaps/ --since 1h
+
   etcdpy restore URL [flags]
     Create a new member's data directory from a continuous backup, at any retained moment.
     Example: etcdpy restore s3://backups/etcd --to-revision 1234 --data-dir restored.etcd
@@ -93,9 +97,10 @@ USAGE = """Usage:
     Print this help and all flags of a member.
 """
 
-#: Where in `etcdpy.offline` each command is defined, by its first word.
+#: Where in `etcdpy.offline` each command is defined, by its first word or its first two.
 _OFFLINE_COMMANDS = {
     "backup": "restore.list_command:COMMAND",
+    "backup log": "restore.log_command:COMMAND",
     "import": "importing.command:COMMAND",
     "recover": "recover.command:COMMAND",
     "restore": "restore.command:COMMAND",
@@ -150,7 +155,8 @@ def _run(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
     if command in _OFFLINE_COMMANDS:
         from etcdpy.offline.command import run  # noqa: PLC0415 - a member does not need it
 
-        module, _, name = _OFFLINE_COMMANDS[command].partition(":")
+        place = _OFFLINE_COMMANDS.get(" ".join(arguments[:2]), _OFFLINE_COMMANDS[command])
+        module, _, name = place.partition(":")
         chosen = getattr(import_module(f"etcdpy.offline.{module}"), name)
         return run(chosen, arguments, partial(_load, environ=environ))
     return _run_member_command(arguments, environ)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 
-from benchmarks.backup import offline, throughput, uploads
+from benchmarks.backup import offline, throughput, undo, uploads
 from benchmarks.cases import run_cases
 from benchmarks.plan import Plan
 from benchmarks.samples import Sample
@@ -12,6 +12,8 @@ CASES: dict[str, Callable[[Bench], None]] = {
     "throughput": throughput.measure,
     "uploads": uploads.measure,
     "restore": offline.measure_restore,
+    "undo": undo.measure,
+    "undo-small": undo.measure_small_keys,
     "import": offline.measure_imports,
 }
 

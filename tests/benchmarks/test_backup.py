@@ -22,6 +22,8 @@ def test_backup_cases_replace_the_usual_parts() -> None:
         ("throughput", "with / without"),
         ("uploads", "MB uploaded"),
         ("restore", "MB at peak"),
+        ("undo", "MB at peak"),
+        ("undo-small", "MB at peak"),
         pytest.param("import", "MB at peak", marks=pytest.mark.live),
     ],
 )

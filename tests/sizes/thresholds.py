@@ -381,10 +381,13 @@ EXEMPT: Mapping[str, Table] = {
         "offline.salvage.source": "SECTOR_BYTES",
         "offline.recover.rewriting": "_TERM_STEP",
         "offline.restore.bump": "BUMP_STEP",
+        "offline.restore.changes": "LISTED_DELETIONS_MAX",
         "offline.restore.command": "_NUMBER_MAX",
         "offline.restore.downloads": "AHEAD_BYTES",
         "offline.restore.list_command": "_PROBES_MAX",
         "offline.restore.listing": "RUN_SEGMENTS_MAX SKEW_MS_MAX",
+        "offline.restore.needs": "_HASH_MASK",
+        "offline.restore.sparse": "_TOMBSTONES_MAX _BLOCK_SERIALS",
     },
     "It paces the scrubber, whose own tests cross it.": {"persistence.scrubbing": "STEP_BYTES"},
     "It shapes the divergence checksums, whose own tests cross it.": {

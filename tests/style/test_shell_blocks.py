@@ -214,18 +214,20 @@ def test_a_stopped_member_is_copied(machine: Machine, with_etcdutl: str, with_et
 @runs(
     "docs/point-in-time-restore.md",
     listing="backup list",
+    changes="backup log",
     alone="--data-dir restored.etcd",
     together="--name infra0",
     check="etcdpy verify",
 )
 def test_a_continuous_backup_is_restored(
-    machine: Machine, listing: str, alone: str, together: str, check: str
+    machine: Machine, *, listing: str, changes: str, alone: str, together: str, check: str
 ) -> None:
     machine.run("openssl rand -hex 32 > backup.key")
     old = machine.serve("etcdpy --backup-url backups --backup-key-file backup.key")
     machine.run("etcdctl put greeting hello")
     wait_until(lambda: "-2 " in machine.run(f"{listing.strip()} || true"), 60, "the shipping")
     old.kill()
+    machine.run(changes)
     machine.run(check)
     machine.run(alone)
     restored = machine.serve("etcdpy --data-dir restored.etcd")

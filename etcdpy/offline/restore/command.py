@@ -32,11 +32,13 @@ def _parse_number(text: str) -> int:
     return int(text)
 
 
-def _parse_time(text: str) -> ParsedTime:
+def parse_typed_time(text: str) -> ParsedTime:
+    """Parse a time relative to this machine's clock. Raises: ValueError."""
     return parse_time(text, time.time_ns())
 
 
-def _parse_timeline(text: str) -> str:
+def parse_timeline(text: str) -> str:
+    """Parse the value of `--timeline`. Raises: ValueError."""
     if not text:
         raise ValueError("expected an ID that etcdpy backup list shows")
     return text
@@ -104,7 +106,7 @@ COMMAND: Final = Command(
             ' ago", Unix time, or the output of date or journalctl. A time without a zone is local'
             " time.",
             "TIME",
-            _parse_time,
+            parse_typed_time,
         ),
         "to-revision": Flag(
             "Restore the moment at which this v3 revision was created.", "N", _parse_number
@@ -118,7 +120,7 @@ COMMAND: Final = Command(
         "timeline": Flag(
             "The timeline to restore, if several fit. etcdpy backup list shows them.",
             "ID",
-            _parse_timeline,
+            parse_timeline,
             default="",
         ),
         "new-revision": Flag(

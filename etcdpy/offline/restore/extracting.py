@@ -20,6 +20,7 @@ from etcdpy.mvcc.encoded_kv import decode_kv, read_key_metadata
 from etcdpy.mvcc.store import FIRST_REVISION, Store
 from etcdpy.mvcc.work_budget import KEYS_PER_SLICE
 from etcdpy.offline.progress import Progress, say
+from etcdpy.offline.restore.changes import v2_path_of
 from etcdpy.offline.restore.checkpoints import State
 from etcdpy.offline.restore.choosing import Axis, Point
 from etcdpy.offline.restore.listing import open_archive, read_catalogs
@@ -40,7 +41,6 @@ from etcdpy.startup.backup_v2 import read_v2
 from etcdpy.startup.from_backup import check_digest, has_digest
 from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.tree.node import walk
-from etcdpy.tree.paths import KEYS_ROOT
 from etcdpy.tree.tree import Tree
 
 _Key = TypeVar("_Key")
@@ -127,8 +127,9 @@ def open_v2(source: Source, path: str) -> Iterator[Found[V2Node]]:
 
 
 def _nodes_of(tree: Tree, path: str) -> Iterator[V2Node]:
-    names = [name for name in os.fsencode(os.path.normpath(f"/{path}")).split(b"/") if name]
-    top, top_depth = tree.find_node(b"/".join([KEYS_ROOT, *names])), len(names)
+    internal = v2_path_of(path)
+    names = internal.split(b"/")[2:]
+    top, top_depth = tree.find_node(internal), len(names)
     if top is None:
         return
     for depth, name, node in chain([(0, b"", top)] if names else [], walk(top, sorted)):

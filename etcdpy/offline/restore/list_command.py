@@ -95,7 +95,8 @@ def _json_of(summary: _Summary) -> dict[str, Any]:
     }
 
 
-def _parse_format(text: str) -> str:
+def parse_format(text: str) -> str:
+    """Parse the value of `--write-out`. Raises: ValueError."""
     if text not in ("table", "simple", "json"):  # etcdctl calls its default format `simple`
         raise ValueError("expected table or json")
     return text
@@ -121,7 +122,7 @@ COMMAND: Final = Command(
     example="s3://backups/etcd -w json",
     flags={
         "write-out": Flag(
-            "The output format: table (default) or json.", "FORMAT", _parse_format, shorthand="w"
+            "The output format: table (default) or json.", "FORMAT", parse_format, shorthand="w"
         ),
         "backup-key-file": Flag("Ignored, because a listing needs no key.", "FILE"),
     },

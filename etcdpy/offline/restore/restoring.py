@@ -152,7 +152,7 @@ def _choose_revision(catalogs: list[Catalog], timeline: str, requested: int) -> 
 def rebuild(archive: Archive, loader: CheckpointLoader, route: Route, goal: str) -> State:
     """Return the state at the route's point. Raises: BackupError, which names all damage."""
     problems: list[str] = []
-    state = _load_any(loader, route, problems)
+    state = load_any(loader, route, problems)
     earlier = route.earlier
     if state is not None:
         # Members record different times for the same entry, so an older checkpoint might otherwise
@@ -179,7 +179,7 @@ def rebuild(archive: Archive, loader: CheckpointLoader, route: Route, goal: str)
     raise BackupError("\n".join(lines))
 
 
-def _load_any(loader: CheckpointLoader, route: Route, problems: list[str]) -> State | None:
+def load_any(loader: CheckpointLoader, route: Route, problems: list[str]) -> State | None:
     """Return the state of the newest usable checkpoint, and add the damage found to `problems`."""
     for info in route.checkpoints:
         try:
