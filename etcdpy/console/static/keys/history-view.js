@@ -2,7 +2,9 @@
 
 import { formatBytes } from "../lib/format.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
+import { href } from "../lib/router.js";
 import { Button, ErrorState, Loading, Segmented } from "../ui/components.js";
+import { useAccess } from "./access.js";
 import { DiffView } from "./diff-view.js";
 import { ValueView } from "./value-view.js";
 
@@ -45,16 +47,32 @@ function summaryOf(record) {
   return record.version === null ? size : `version ${record.version} · ${size}`;
 }
 
-function Comparison({ record, older, revisionName }) {
+/**
+ * Return the link that restores a version, or the version before a deletion. A version is read at
+ * the last revision that had it, because the one that wrote it may have been compacted.
+ */
+function restoreLink(key, record, newer) {
+  const isNext = (next) =>
+    next.isDeleted || (next.created === record.created && next.version === record.version + 1n);
+  const successor = record.isDeleted ? record : newer && isNext(newer) && newer;
+  const rev = successor ? successor.revision - 1n : record.revision;
+  return html`
+    <a class="button keys-actions" href=${href("/restore", { key: btoa(key), rev })}>
+      ${record.isDeleted ? "Undo this deletion…" : "Restore this version…"}
+    </a>
+  `;
+}
+
+function Comparison({ record, older, revisionName, action }) {
   const [view, setView] = useState("changes");
   const [baseRevision, setBaseRevision] = useState(null);
   const base = older.find(({ revision }) => String(revision) === baseRevision) ?? older[0];
   const isDiff = base && (view === "changes" || record.isDeleted);
   return html`
     <div class="keys-comparison stack">
-      ${base && html`
+      ${(base || action) && html`
         <div class="row">
-          ${!record.isDeleted && html`
+          ${base && !record.isDeleted && html`
             <${Segmented} label="Show" value=${view} onChange=${setView}
               options=${[["changes", "Changes"], ["value", "Value"]]} />
           `}
@@ -67,6 +85,7 @@ function Comparison({ record, older, revisionName }) {
               `)}
             </select>
           `}
+          ${action}
         </div>
       `}
       ${isDiff && html`<${DiffView} before=${base.value ?? ""} after=${record.value ?? ""} />`}
@@ -77,7 +96,9 @@ function Comparison({ record, older, revisionName }) {
 
 export function HistoryView({ openKey }) {
   const { records, next, end, error, isLoading, load } = useHistory(openKey);
-  const { revisionName } = openKey.source;
+  const { source, key, record: current } = openKey;
+  const { revisionName } = source;
+  const access = useAccess(source);
   const [chosen, setChosen] = useState(null);
   const at = Math.max(0, records.findIndex(({ revision }) => revision === chosen));
   const hasGap = (newer, older) => newer?.version > older.version + 1n;
@@ -85,6 +106,8 @@ export function HistoryView({ openKey }) {
     return html`<${ErrorState} error=${error} onRetry=${() => load(null)} />`;
   }
   if (isLoading && !records.length) return html`<${Loading} />`;
+  const canRestore = source.api === "v3" && access.canWrite(key) &&
+    records[at]?.revision !== current?.revision;
   return html`
     <div class="keys-history">
       <div class="keys-versions">
@@ -113,7 +136,8 @@ export function HistoryView({ openKey }) {
       </div>
       ${records[at] && html`
         <${Comparison} key=${String(chosen)} record=${records[at]} older=${records.slice(at + 1)}
-          revisionName=${revisionName} />
+          revisionName=${revisionName}
+          action=${canRestore && restoreLink(key, records[at], records[at - 1])} />
       `}
     </div>
   `;

@@ -46,14 +46,16 @@ async function compareAnd(key, base, operation) {
 /**
  * Replay a key's deletions in the revisions from `start` to `last`. Only a watch reports them.
  * Return {compacted, deletions}, with the compaction revision if that is after `start`.
+ * With `rangeEnd`, it replays a range, and lists a revision once for each deleted key.
  */
-async function replayDeletions(key, start, last) {
+export async function replayDeletions(key, start, last, rangeEnd = "") {
   const deletions = [];
   let compacted = 0n;
   let timer;
   const stop = new AbortController();
   const waitMs = Math.min(REPLAY_MS_MIN + Number(last - start) / REPLAYED_PER_MS, REPLAY_MS_MAX);
-  const create = { key: btoa(key), start_revision: String(start), filters: ["NOPUT"] };
+  const keys = { key: btoa(key), range_end: btoa(rangeEnd) };
+  const create = { ...keys, start_revision: String(start), filters: ["NOPUT"] };
   const onResult = (result) => {
     compacted = BigInt(result.compact_revision ?? 0);
     for (const event of result.events ?? []) deletions.push(BigInt(event.kv.mod_revision));

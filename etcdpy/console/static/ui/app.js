@@ -49,7 +49,8 @@ function Main({ route, params }) {
 function usePermittedRoutes() {
   const { info, epoch } = useSession();
   const { data: apis } = useLoad(async () => info && loadListableApis(), [info, epoch]);
-  return offeredRoutes(info).filter(({ path }) => path !== "/users" || apis?.length !== 0);
+  const listed = offeredRoutes(info).filter(({ key }) => key);
+  return listed.filter(({ path }) => path !== "/users" || apis?.length !== 0);
 }
 
 export function App() {

@@ -1,4 +1,5 @@
 // The pages of the console. Each module exports its page as the default, and loads on first use.
+// A page without a shortcut `key` is not in the navigation.
 
 import { loadStyle } from "../lib/assets.js";
 
@@ -6,6 +7,7 @@ const ROUTES = [
   { path: "/", title: "Overview", key: "o", module: "../pages/overview/page.js" },
   { path: "/top", title: "Top", key: "t", module: "../pages/top.js" },
   { path: "/keys", title: "Keys", key: "k", module: "../keys/page.js", style: "keys/keys.css" },
+  { path: "/restore", title: "Restore", module: "../keys/restore-page.js", style: "keys/restore.css" },
   { path: "/leases", title: "Leases", key: "l", module: "../pages/leases.js" },
   { path: "/users", title: "Users", key: "u", module: "../pages/users.js" },
   { path: "/play", title: "Play", key: "p", module: "../play/page.js", style: "play/play.css" },

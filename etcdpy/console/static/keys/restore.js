@@ -1,0 +1,177 @@
+// Restores a span of v3 keys from an earlier revision, by the rules of `etcdctl restore --from`.
+//
+// A preview lists the keys that differ from that revision, as {key, kind, size, lease, current}.
+// `current` is the key's revision in the preview, or "0" if it was missing. Each write is
+// conditional on it, so no write that the user has not seen is overwritten. Nothing is deleted.
+// Values are not kept, but read again page by page.
+
+import { INVALID_ARGUMENT, OUT_OF_RANGE, callV3 } from "./transport.js";
+import { rangeOf } from "./v3-listing.js";
+import { replayDeletions, v3Source } from "./v3-source.js";
+
+/** A preview stops at this many differences. Restoring them brings the next ones into view. */
+const ITEMS_MAX = 100_000;
+// A read cannot be limited in bytes, so its number of keys follows the sizes that it has seen.
+const PAGE_KEYS_FIRST = 16;
+const PAGE_KEYS_MAX = 256;
+const PAGE_BYTES = 2 << 20;
+// These are within the defaults of the member and of nginx. Lower limits split a transaction.
+const TXN_KEYS_MAX = 100;
+const TXN_BYTES_MAX = 512 << 10;
+const LEASE_NOT_FOUND = 5;
+const CONTENT_TOO_LARGE = 413;
+const TOO_LARGE = /too large|larger than max/;
+
+export function isCompacted(error) {
+  return error.code === OUT_OF_RANGE && /compacted/.test(error.message);
+}
+
+/** The size of a pair in JSON, where a conditional write names its key twice. */
+function sizeOf(kv) {
+  return 2 * kv.key.length + (kv.value?.length ?? 0);
+}
+
+/** Yield the pairs of a span in pages, as the gateway sends them. Revision 0 is the newest. */
+async function* pagesOf({ low, high }, revision, signal) {
+  for (let limit = PAGE_KEYS_FIRST; ; ) {
+    signal.throwIfAborted();
+    const request = { ...rangeOf({ low, high }), limit, revision: String(revision) };
+    const { kvs = [], more } = await callV3("kv/range", request);
+    if (kvs.length) yield kvs;
+    if (!more) return;
+    low = `${atob(kvs.at(-1).key)}\0`;
+    const fitting = Math.floor(PAGE_BYTES / Math.max(...kvs.map(sizeOf)));
+    limit = Math.max(1, Math.min(fitting, 2 * limit, PAGE_KEYS_MAX));
+  }
+}
+
+/** Return the present state of the keys in `pairs`, by their base64 names. */
+async function readCurrent(pairs, signal) {
+  const wanted = new Set(pairs.map((kv) => kv.key));
+  const span = { low: atob(pairs[0].key), high: `${atob(pairs.at(-1).key)}\0` };
+  const found = new Map();
+  for await (const page of pagesOf(span, 0, signal)) {
+    for (const kv of page) if (wanted.has(kv.key)) found.set(kv.key, kv);
+  }
+  return found;
+}
+
+async function isAlive(lease, known) {
+  if (!known.has(lease)) {
+    const { TTL = 0 } = await callV3("lease/timetolive", { ID: lease });
+    known.set(lease, Number(TTL) >= 0);
+  }
+  return known.get(lease);
+}
+
+/**
+ * Return {items, sameCount, isPartial}. The kind of an item is "missing", "changed", or "expired"
+ * if its lease is gone: without the lease, a dead lock or registration would never be deleted.
+ */
+export async function preview(span, revision, onProgress, signal) {
+  const items = [];
+  const leases = new Map();
+  let sameCount = 0;
+  for await (const pairs of pagesOf(span, revision, signal)) {
+    if (items.length >= ITEMS_MAX) return { items, sameCount, isPartial: true };
+    const present = await readCurrent(pairs, signal);
+    for (const { key, value = "", lease = null } of pairs) {
+      signal.throwIfAborted();
+      const now = present.get(key);
+      if (now && (now.value ?? "") === value && (now.lease ?? null) === lease) {
+        sameCount++;
+        continue;
+      }
+      let kind = now ? "changed" : "missing";
+      if (lease && !(await isAlive(lease, leases))) kind = "expired";
+      const current = now?.mod_revision ?? "0";
+      items.push({ key: atob(key), kind, size: atob(value).length, lease, current });
+    }
+    onProgress(items.length + sameCount);
+  }
+  return { items, sameCount, isPartial: false };
+}
+
+/** Return the values that restoring an item replaces and writes. */
+export async function readValues({ key, current }, revision) {
+  async function read(at) {
+    const { kvs } = await callV3("kv/range", { key: btoa(key), revision: String(at) });
+    return atob(kvs?.[0].value ?? "");
+  }
+  // The key's own revision can be compacted although that version is still the newest.
+  return { before: current === "0" ? "" : await read(0), after: await read(revision) };
+}
+
+/** Return the outcome for an error that one key of a transaction can cause, or throw it. */
+function outcomeOf(error) {
+  if (error.code === LEASE_NOT_FOUND) return "expired";
+  if (/permission denied/.test(error.message)) return "denied";
+  if (error.status === CONTENT_TOO_LARGE || TOO_LARGE.test(error.message)) return "large";
+  if (error.code === INVALID_ARGUMENT && /too many operations/.test(error.message)) return "large";
+  throw error;
+}
+
+/** Write [{item, kv}] in one transaction. If that is rejected, halve it to find the cause. */
+async function write(batch, onOutcome, signal) {
+  signal.throwIfAborted();
+  const outcome = await callV3("kv/txn", {
+    compare: batch.map(({ item, kv }) => (
+      { key: kv.key, target: "MOD", result: "EQUAL", mod_revision: item.current }
+    )),
+    success: batch.map(({ kv: { key, value, lease } }) => ({ request_put: { key, value, lease } })),
+  }).then(({ succeeded }) => (succeeded ? "restored" : "conflict"), outcomeOf);
+  if (outcome === "restored" || batch.length === 1) {
+    onOutcome(batch.map(({ item }) => item), outcome);
+    return;
+  }
+  const half = batch.length >> 1;
+  await write(batch.slice(0, half), onOutcome, signal);
+  await write(batch.slice(half), onOutcome, signal);
+}
+
+/**
+ * Write `items` of a preview, in order. `onOutcome(items, outcome)` receives "restored", or why
+ * they were skipped: "conflict", "expired", "denied" or "large".
+ */
+export async function restore(items, revision, onOutcome, signal) {
+  const wanted = new Map(items.map((item) => [btoa(item.key), item]));
+  const span = { low: items[0].key, high: `${items.at(-1).key}\0` };
+  let [batch, size] = [[], 0];
+  for await (const pairs of pagesOf(span, revision, signal)) {
+    for (const kv of pairs.filter(({ key }) => wanted.has(key))) {
+      if (batch.length === TXN_KEYS_MAX || (batch.length && size + sizeOf(kv) > TXN_BYTES_MAX)) {
+        await write(batch, onOutcome, signal);
+        [batch, size] = [[], 0];
+      }
+      batch.push({ item: wanted.get(kv.key), kv });
+      size += sizeOf(kv);
+    }
+  }
+  if (batch.length) await write(batch, onOutcome, signal);
+}
+
+/** Return {deletions, compacted}, with each deletion in a span as {revision, count}, newest first. */
+export async function findDeletions(span) {
+  const last = await v3Source.revision();
+  const [key, end] = [span.low || "\0", span.high ?? "\0"];
+  let { compacted, deletions } = await replayDeletions(key, 1n, last, end);
+  if (compacted) ({ deletions } = await replayDeletions(key, compacted, last, end));
+  const counts = new Map();
+  for (const revision of deletions) counts.set(revision, (counts.get(revision) ?? 0) + 1);
+  const found = [...counts].map(([revision, count]) => ({ revision, count }));
+  return { deletions: found.reverse(), compacted };
+}
+
+function quoteForShell(bytes) {
+  if (/^[\w/.:@%+=,-]+$/.test(bytes)) return bytes;
+  if (/^[ -&(-~]*$/.test(bytes)) return `'${bytes}'`;
+  const escape = (byte) => `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`;
+  return `$'${bytes.replace(/[^\w/.:-]/g, escape)}'`;
+}
+
+/** Return the command that restores the keys with a prefix from a backup. */
+export function backupCommand(prefix, revision) {
+  const flags = `--from BACKUP_URL --rev ${revision ?? "REVISION"}`;
+  const name = quoteForShell(prefix);
+  return `etcdctl restore ${prefix.startsWith("-") ? `${flags} -- ${name}` : `${name} ${flags}`}`;
+}
