@@ -154,6 +154,7 @@ _PATTERNS = (
     "v3/auth/service",
     "v3/watch/blocked",
     "v3/context",
+    "v3/deletions",
     "v3/cluster",
     "v3/compaction_runner",
     "v3/maintenance/downgrade",

@@ -127,6 +127,19 @@ class Interval:
         self.deferred.clear()
         self.shrink()
 
+    def add(self, other: "Interval") -> None:
+        """Add the usage of a complete interval."""
+        self.duration_s += other.duration_s
+        self.requests += other.requests
+        self.writes += other.writes
+        self.errors += other.errors
+        self.limited += other.limited
+        latencies.merge(self.latencies, other.latencies)
+        self.clients.add(other.clients)
+        self.prefixes.add(other.prefixes)
+        self.pairs.add(other.pairs)
+        self.shrink()
+
     def shrink(self) -> None:
         """Evict rows from the tables, because the interval has ended."""
         for table in (self.clients, self.prefixes, self.pairs):
@@ -146,24 +159,28 @@ def add_totals(parts: Iterable[Totals]) -> Totals:
     return Totals(requests, writes, errors, limited, histogram)
 
 
-def list_clients(intervals: Sequence[Interval], watchers: Table) -> list[ClientUsage]:
+def list_clients(
+    intervals: Sequence[Interval], watchers: Table, rows_max: int = LISTED_MAX
+) -> list[ClientUsage]:
     """Return the busiest clients of these intervals, with their open watchers."""
     busiest: dict[Client, Prefix] = {}
     for pair in _merge([interval.pairs for interval in intervals]):
         client, prefix = cast(tuple[Client, Prefix], pair.key)
         busiest.setdefault(client, prefix)
-    rows = _merge([watchers, *(interval.clients for interval in intervals)])[:LISTED_MAX]
+    rows = _merge([watchers, *(interval.clients for interval in intervals)])[:rows_max]
     clients = [cast(Client, row.key) for row in rows]
     return [
-        ClientUsage(client, _counts_of(row), busiest.get(client))
+        ClientUsage(client, counts_of(row), busiest.get(client))
         for client, row in zip(clients, rows, strict=True)
     ]
 
 
-def list_prefixes(intervals: Sequence[Interval], watchers: Table) -> list[PrefixUsage]:
+def list_prefixes(
+    intervals: Sequence[Interval], watchers: Table, rows_max: int = LISTED_MAX
+) -> list[PrefixUsage]:
     """Return the busiest prefixes of these intervals, with their open watchers."""
-    rows = _merge([watchers, *(interval.prefixes for interval in intervals)])[:LISTED_MAX]
-    return [PrefixUsage(cast(Prefix, row.key), _counts_of(row)) for row in rows]
+    rows = _merge([watchers, *(interval.prefixes for interval in intervals)])[:rows_max]
+    return [PrefixUsage(cast(Prefix, row.key), counts_of(row)) for row in rows]
 
 
 def _merge(tables: list[Table]) -> list[Row]:
@@ -178,7 +195,8 @@ def _merge(tables: list[Table]) -> list[Row]:
     return sorted(sums.values(), key=load_of, reverse=True)
 
 
-def _counts_of(row: Row) -> Counts:
+def counts_of(row: Row) -> Counts:
+    """Return the counts of a row."""
     return Counts(
         row.requests, row.writes, row.bytes_in, row.bytes_out, row.time_ns, row.limited,
         row.watchers,

@@ -85,6 +85,11 @@ class Table:
             row = self.rows[key] = Row(key, self._evicted_rank)
         return row
 
+    def add(self, other: "Table") -> None:
+        """Add the rows of another table."""
+        for key, row in other.rows.items():
+            self.get_row(key).add(row)
+
     def remove(self, row: Row) -> None:
         """Remove a row, unless it has been evicted."""
         if self.rows.get(row.key) is row:

@@ -5,8 +5,8 @@ Sizes, times and prefixes come from samples, each weighted by the inverse of its
 request is a sample while the rate is low. Gaps between samples are random, because a fixed gap
 could always hit the same step of a client's loop.
 
-Most of a sample's cost is finding its prefix. That is deferred until a snapshot needs it, which on
-most members is never.
+Most of a sample's cost is finding its prefix. That is deferred to the next tick, so that no
+request waits for it.
 """
 
 import time
@@ -18,7 +18,9 @@ from typing import Final, cast
 
 from etcdpy.activity import latencies
 from etcdpy.activity.clients import NAME_BYTES_MAX, UNIX_ADDRESS, Client
+from etcdpy.activity.deletions import DeletionLog
 from etcdpy.activity.origin import Account, Origin, UserAccounts
+from etcdpy.activity.past import Past
 from etcdpy.activity.prefixes import V2, V3, Prefix, PrefixFinder
 from etcdpy.activity.snapshot import (
     Interval,
@@ -47,7 +49,7 @@ _SAMPLES_PER_TICK: Final = 96
 _EXACT_PER_ACCOUNT: Final = 8
 _EXACT_PER_TICK: Final = 256
 #: An interval keeps this many bytes of requests for later. Each counts as at least the minimum,
-#: which limits the work of the next snapshot to a few milliseconds.
+#: which limits the work of the next tick to a few milliseconds.
 _DEFERRED_BYTES_MAX: Final = 1024 * 1024
 _DEFERRED_BYTES_MIN: Final = 4096
 #: Gaps below this many bytes are rounded down to 0, which counts events exactly.
@@ -68,7 +70,8 @@ class Usage:
         "_accounts", "_began_s", "_clock", "_deferred_bytes", "_event_bytes", "_event_bytes_before",
         "_exact_left", "_history", "_origins", "_random", "_requests_before", "_sampled",
         "_sent_to_watchers", "_snapshot", "_watchers_by_client", "_watchers_by_prefix", "_window",
-        "current", "event_bytes_left", "v2_users", "v3_users", "watchers_count",
+        "current", "deletions", "event_bytes_left", "past", "v2_users", "v3_users",
+        "watchers_count",
     )  # fmt: skip
 
     def __init__(
@@ -96,6 +99,8 @@ class Usage:
         self.watchers_count = 0
         self._watchers_by_client = Table()
         self._watchers_by_prefix = Table()
+        self.past = Past(self._watchers_by_client, self._watchers_by_prefix)
+        self.deletions = DeletionLog()
 
     def origin_of(self, peer: object, certificate_names: tuple[str, ...]) -> Origin:
         """Return the origin of a connection, given its socket's remote address."""
@@ -274,7 +279,8 @@ class Usage:
         ended, now_s = self.current, self._clock()
         ended.duration_s = now_s - self._began_s
         self.current, self._began_s, self._snapshot = Interval(), now_s, None
-        ended.shrink()
+        ended.complete()
+        self.past.add(ended, wall_ms)
         self._window.append(ended)
         self._requests_before, self._sampled = ended.requests - ended.limited, 0
         self._event_bytes_before, self._event_bytes = self._event_bytes, 0
@@ -297,8 +303,6 @@ class Usage:
         snapshot = self._snapshot
         if snapshot is None:
             window = list(self._window)
-            for each in window:
-                each.complete()
             snapshot = self._snapshot = Snapshot(
                 fsum([interval.duration_s for interval in window]) or TICK_S,
                 add_totals([interval.totals for interval in window]),

@@ -15,7 +15,11 @@ from etcdpy.ops.activity.reporter import Reporter
 #: The report covers both APIs, and the Authorization header holds the v3 token.
 V2_AUTHORIZATION_HEADER: Final = "X-Etcdpy-V2-Authorization"
 
-_STATUSES: Final[dict[int, int]] = {Code.UNAUTHENTICATED: 401, Code.RESOURCE_EXHAUSTED: 429}
+_STATUSES: Final[dict[int, int]] = {
+    Code.INVALID_ARGUMENT: 400,
+    Code.UNAUTHENTICATED: 401,
+    Code.RESOURCE_EXHAUSTED: 429,
+}
 
 
 async def serve_report(reporter: Reporter, exchange: Exchange) -> None:

@@ -77,7 +77,14 @@ def attach_audit(
     calls.attach(servers.local)
     expiries = _Expiries(replica, lessor, keys, proposals)
     replica.tree_machine.on_expired = log.guard(expiries.on_keys)
-    replica.kv_machine.on_lease_expired = log.guard(expiries.on_lease)
+    record_deletion, audit = replica.kv_machine.on_lease_expired, log.guard(expiries.on_lease)
+
+    def on_lease_expired(request: LeaseRevoke, result: Result) -> None:
+        if record_deletion is not None:
+            record_deletion(request, result)
+        audit(request, result)
+
+    replica.kv_machine.on_lease_expired = on_lease_expired
     journal.on_action = log.guard(partial(_record_action, log))
 
 

@@ -10,8 +10,9 @@ from etcdpy.base.loops import running_loop
 from etcdpy.run.servers import Servers
 from etcdpy.settings.config import Config
 from etcdpy.v2.auth.access import Authorizer
-from etcdpy.v3.backend import Backend
+from etcdpy.v3.deletions import record_expiry
 from etcdpy.v3.metering import peek_user, policies_of
+from etcdpy.v3.own_member import V3Backend
 
 
 def make_limiter(config: Config) -> RateLimiter | None:
@@ -29,12 +30,14 @@ def make_limiter(config: Config) -> RateLimiter | None:
 
 
 def attach_usage(
-    usage: Usage, limiter: RateLimiter | None, servers: Servers, v2: Authorizer, v3: Backend
+    usage: Usage, limiter: RateLimiter | None, servers: Servers, v2: Authorizer, v3: V3Backend
 ) -> None:
     """Count and limit the requests of clients. Call this before the servers start.
 
     Benchmarks replace this function to measure a member without accounting.
     """
+    usage.deletions = v3.deletions
+    v3.kv_machine.on_lease_expired = partial(record_expiry, v3)
     usage.v2_users.lookup = v2.peek_user
     usage.v3_users.lookup = partial(peek_user, v3)
     servers.clients.set_usage(usage, limiter)

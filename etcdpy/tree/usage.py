@@ -7,6 +7,7 @@ batches.
 """
 
 from collections import deque
+from collections.abc import Callable
 
 from etcdpy.tree.node import Node
 from etcdpy.tree.old_values import OldValues
@@ -22,6 +23,18 @@ INLINE_SWEEP_NODES_MAX = 256
 _UNTIL_NONE_IS_OPEN = 1 << 64
 
 
+class _Removal:
+    """The files of a removed directory, which are counted as they are swept."""
+
+    __slots__ = ("directories_left", "files_count", "index", "on_counted")
+
+    def __init__(self, index: int) -> None:
+        self.index = index
+        self.files_count = 0
+        self.directories_left = 1
+        self.on_counted: Callable[[int], None] | None = None
+
+
 class Usage:
     """The number and size of the nodes below `KEYS_ROOT`.
 
@@ -30,15 +43,16 @@ class Usage:
     that were opened before its removal are closed.
     """
 
-    __slots__ = ("_deferred", "_garbage", "_old_values", "_previous", "keys", "size_bytes")
+    __slots__ = ("_deferred", "_garbage", "_last", "_old_values", "_previous", "keys", "size_bytes")
 
     def __init__(self, old_values: OldValues) -> None:
         self._old_values = old_values
         self.keys = 0
         self.size_bytes = 0
-        self._garbage: list[dict[bytes, Node]] = []  # children of removed nodes
-        # Garbage that open listings may still need, with the index of its removal, oldest first.
-        self._deferred: deque[tuple[int, dict[bytes, Node]]] = deque()
+        self._garbage: list[tuple[_Removal, dict[bytes, Node]]] = []  # children of removed nodes
+        self._last: _Removal | None = None
+        # Garbage that open listings may still need, oldest first.
+        self._deferred: deque[tuple[_Removal, dict[bytes, Node]]] = deque()
         self._previous: Usage | None = None  # the usage of a replaced tree, until it is swept
 
     @property
@@ -52,7 +66,7 @@ class Usage:
         The old tree's nodes become garbage that is not counted. Nothing is freed until the owner
         calls `sweep`.
         """
-        previous._deferred.append((_UNTIL_NONE_IS_OPEN, root.children or {}))
+        previous._deferred.append((_Removal(_UNTIL_NONE_IS_OPEN), root.children or {}))
         self._previous = previous
 
     def add(self, names: list[bytes]) -> None:
@@ -65,8 +79,19 @@ class Usage:
         self.keys -= 1
         self.size_bytes -= len(name) + len(node.value)
         if node.children:
-            self._deferred.append((index, node.children))
+            removal = self._last = _Removal(index)
+            self._deferred.append((removal, node.children))
             self.sweep(INLINE_SWEEP_NODES_MAX)
+
+    def when_counted(self, index: int, callback: Callable[[int], None]) -> None:
+        """Pass `callback` the number of files below the node that was just removed at `index`."""
+        removal = self._last
+        if removal is None or removal.index != index:
+            callback(0)
+        elif removal.directories_left:
+            removal.on_counted = callback
+        else:
+            callback(removal.files_count)
 
     def sweep(self, nodes_max: int) -> None:
         """Subtract and free at most `nodes_max` garbage nodes that no open listing needs."""
@@ -76,11 +101,11 @@ class Usage:
                 self._previous = None
         oldest_index = self._old_values.oldest_index
         deferred, garbage = self._deferred, self._garbage
-        while deferred and (oldest_index is None or deferred[0][0] <= oldest_index):
-            garbage.append(deferred.popleft()[1])
+        while deferred and (oldest_index is None or deferred[0][0].index <= oldest_index):
+            garbage.append(deferred.popleft())
         left = nodes_max
         while garbage and left > 0:
-            children = garbage.pop()
+            removal, children = garbage.pop()
             count = min(len(children), left)
             left -= count
             self.keys -= count
@@ -88,8 +113,15 @@ class Usage:
             for _ in range(count):
                 name, node = children.popitem()
                 size_bytes += len(name) + len(node.value)
-                if node.children:
-                    garbage.append(node.children)
+                if node.children is None:
+                    removal.files_count += 1
+                elif node.children:
+                    removal.directories_left += 1
+                    garbage.append((removal, node.children))
             self.size_bytes -= size_bytes
             if children:
-                garbage.append(children)
+                garbage.append((removal, children))
+                continue
+            removal.directories_left -= 1
+            if not removal.directories_left and removal.on_counted is not None:
+                removal.on_counted(removal.files_count)

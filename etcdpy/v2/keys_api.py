@@ -21,6 +21,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.form import FORM_TYPE
 from etcdpy.http.traffic import QUORUM_GET
 from etcdpy.http.wire import PLAIN, UNCHUNKED_BYTES_MAX, Request, Response
+from etcdpy.replica.apply import Outcome
 from etcdpy.settings.flags.limits import BODY_BYTES_MAX
 from etcdpy.tree.event import Event
 from etcdpy.tree.frozen_listing import FrozenListing
@@ -30,6 +31,7 @@ from etcdpy.tree.reading import find_value
 from etcdpy.v2 import keys
 from etcdpy.v2.auth.access import PendingCheck
 from etcdpy.v2.backend import Backend
+from etcdpy.v2.deletions import RecordedDeletion
 from etcdpy.v2.events import render_value
 from etcdpy.v2.keys import KeysRenderer, Plan, Read, Watch, Write
 from etcdpy.v2.listing import ListingSender
@@ -198,7 +200,13 @@ class KeysApi:
                 )
             elif isinstance(plan, Write):
                 self._traffic.received[method] += 1
-                command, pending = plan.command, _Pending(self, exchange, plan.is_value_hidden)
+                command, is_value_hidden, is_recursive = plan
+                pending: Outcome = _Pending(self, exchange, is_value_hidden)
+                if is_recursive and method == "DELETE" and self._metering is not None:
+                    deletions = self._metering.deletions
+                    pending = RecordedDeletion(
+                        deletions, self._tree, exchange, command.path, pending
+                    )
                 if self._audit is None:
                     backend.submit(command, pending)
                 else:

@@ -27,10 +27,11 @@ _NOT_ERRORS: Final = (404, 412)
 class Metering:
     """The accounting and the rate limit of one server's v2 requests."""
 
-    __slots__ = ("_limiter", "_rejection", "_usage")
+    __slots__ = ("_limiter", "_rejection", "_usage", "deletions")
 
     def __init__(self, usage: Usage, limiter: RateLimiter | None, renderer: KeysRenderer) -> None:
         self._usage = usage
+        self.deletions = usage.deletions
         self._limiter = limiter
         rejection = renderer.respond_error(EtcdError(TOO_MANY_REQUESTS, RATE_LIMITED.encode()))
         self._rejection = rejection._replace(headers=rejection.headers + RETRY_AFTER)

@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple, Protocol
 
+from etcdpy.activity.deletions import DeletionLog
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.clustering.reconfiguration import Reconfiguration
 from etcdpy.consensus.interfaces import RaftStatus
@@ -69,6 +70,10 @@ class Backend(Protocol):
     @property
     def kv_machine(self) -> KVStateMachine:
         """The state machine. Do not cache its `store`, which a snapshot can replace."""
+
+    @property
+    def deletions(self) -> DeletionLog:
+        """The record of large deletions."""
 
     @property
     def limits(self) -> RequestLimits:

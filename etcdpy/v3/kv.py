@@ -21,6 +21,7 @@ from etcdpy.pb.requests import (
 from etcdpy.pb.single_key import find_lookup, maybe_read_put, maybe_read_txn
 from etcdpy.pb.txn import TxnRequest, read_txn
 from etcdpy.v3.context import Proposal, ServiceContext, Unary
+from etcdpy.v3.deletions import DeletingProposal
 from etcdpy.v3.prechecks import propose_checked
 from etcdpy.v3.range_stream import RangeStream
 from etcdpy.v3.reads import LinearizableLookup, LinearizableRead, check_sorting, look_up, read
@@ -89,7 +90,11 @@ class DeleteRange(Unary):
         request, context = read_delete_range(message), self._context
         context.admit(call)
         check_request(request, 0)
-        context.propose(call, Command(DELETE_RANGE, request, message))
+        command = Command(DELETE_RANGE, request, message)
+        if request.range_end:
+            context.propose_for(DeletingProposal(context, call, command), command)
+        else:
+            context.propose_for(Proposal(context, call), command)
 
 
 class Txn(Unary):

@@ -7,6 +7,7 @@ start-up code does not depend on those services.
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from etcdpy.activity.deletions import DeletionLog
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.levels import V3, V3_ALARMS, V3_ENGINE, V3_USERS
 from etcdpy.base.reported_version import ReportedVersion
@@ -73,6 +74,7 @@ class V3Backend:
         self.times = times
         self.retention = retention
         self.reported = reported
+        self.deletions = DeletionLog()
         self.kv_machine = components.kv_machine
         self.raft = components.raft
         self.tokens = components.tokens

@@ -11,9 +11,10 @@ from etcdpy.mvcc.work_budget import WorkBudget
 from etcdpy.pb.base import Request
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.interval import KeyInterval
-from etcdpy.pb.requests import TARGET_VALUE, PutRequest
+from etcdpy.pb.requests import TARGET_VALUE, DeleteRangeRequest, PutRequest
 from etcdpy.pb.txn import TxnRequest
-from etcdpy.v3.context import ServiceContext
+from etcdpy.v3.context import Proposal, ServiceContext
+from etcdpy.v3.deletions import DeletingProposal, may_be_large
 from etcdpy.v3.errors import fail_call
 
 
@@ -23,11 +24,16 @@ def propose_checked(context: ServiceContext, call: Call, command: Command) -> No
     Raises: EtcdError.
     """
     intervals: list[KeyInterval] = []
-    _collect(command.request, intervals)
-    if intervals and _is_authorized(context, call, command.request):
-        context.scheduler.add(_Precheck(context, call, command, intervals))
+    deletions: list[DeleteRangeRequest] = []
+    _collect(command.request, intervals, deletions)
+    if deletions and may_be_large(deletions):
+        proposal: Proposal = DeletingProposal(context, call, command)
     else:
-        context.propose(call, command)
+        proposal = Proposal(context, call)
+    if intervals and _is_authorized(context, call, command.request):
+        context.scheduler.add(_Precheck(context, proposal, command, intervals))
+    else:
+        context.propose_for(proposal, command)
 
 
 def _is_authorized(context: ServiceContext, call: Call, request: Request) -> bool:
@@ -39,8 +45,10 @@ def _is_authorized(context: ServiceContext, call: Call, request: Request) -> boo
     return True
 
 
-def _collect(request: Request | None, intervals: list[KeyInterval]) -> None:
-    """Add the keys whose values a request compares or keeps, in either branch."""
+def _collect(
+    request: Request | None, intervals: list[KeyInterval], deletions: list[DeleteRangeRequest]
+) -> None:
+    """Add the keys whose values a request compares or keeps, and its deletions, in any branch."""
     if isinstance(request, PutRequest):
         if request.ignore_value:
             intervals.append(KeyInterval(request.key))
@@ -49,21 +57,28 @@ def _collect(request: Request | None, intervals: list[KeyInterval]) -> None:
             if compare.target == TARGET_VALUE:
                 intervals.append(compare.interval)
         for operation in request.success:
-            _collect(operation, intervals)
+            _collect(operation, intervals, deletions)
         for operation in request.failure:
-            _collect(operation, intervals)
+            _collect(operation, intervals, deletions)
+    elif isinstance(request, DeleteRangeRequest):
+        deletions.append(request)
 
 
 class _Precheck:
     """A job that reads the values, which also puts them into the cache, and then proposes."""
 
-    __slots__ = ("_call", "_command", "_context", "_work")
+    __slots__ = ("_call", "_command", "_context", "_proposal", "_work")
 
     def __init__(
-        self, context: ServiceContext, call: Call, command: Command, intervals: list[KeyInterval]
+        self,
+        context: ServiceContext,
+        proposal: Proposal,
+        command: Command,
+        intervals: list[KeyInterval],
     ) -> None:
         self._context = context
-        self._call = call
+        self._call = proposal.call
+        self._proposal = proposal
         self._command = command
         self._work = load_live_values(context.kv_machine.store, intervals, WorkBudget())
 
@@ -74,7 +89,7 @@ class _Precheck:
         try:
             for _ in self._work:
                 return True
-            self._context.propose(self._call, self._command)
+            self._context.propose_for(self._proposal, self._command)
         except Exception as error:
             fail_call(self._call, error)
         return False

@@ -105,14 +105,12 @@ def test_deferred_samples_give_the_same_snapshots_as_immediate_ones(seed: int) -
             assert deferring.snapshot(5) == immediate.snapshot(5)
 
 
-def test_no_prefix_is_looked_for_until_a_snapshot_needs_it() -> None:
+def test_no_prefix_is_looked_for_until_the_tick() -> None:
     usage, account, found = Usage(), Account(address("a")), []
-    for number in range(2 * WINDOW_TICKS):
-        usage.add_serialized_sample(account, b"%d" % number, found.append, 1, False, 0, 0)
-        usage.tick(0)
+    usage.add_serialized_sample(account, b"request", found.append, 1, False, 0, 0)
     assert found == []
-    usage.snapshot()
-    assert len(found) == WINDOW_TICKS
+    usage.tick(0)
+    assert found == [b"request"]
 
 
 def test_the_bytes_of_many_events_are_estimated_without_bias() -> None:

@@ -141,9 +141,11 @@ COUNTS: Table = {
 EXEMPT: Mapping[str, Table] = {
     "It limits the accounting of requests, which stores nothing.": {
         "activity.clients": "*",
+        "activity.deletions": "*",
         "activity.latencies": "*",
         "activity.limits": "*",
         "activity.origin": "*",
+        "activity.past": "*",
         "activity.prefixes": "*",
         "activity.snapshot": "*",
         "activity.table": "*",

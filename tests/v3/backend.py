@@ -7,6 +7,7 @@ a call and its answer.
 from collections.abc import Callable, Sequence
 
 from etcdpy import CLUSTER_VERSION
+from etcdpy.activity.deletions import DeletionLog
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.machine import EntryPosition, Progress
 from etcdpy.base.reported_version import ReportedVersion
@@ -73,6 +74,7 @@ class SmallBackend:
         self.retention = Retention()
         self.supports_v3 = self.supports_v3_users = self.supports_v3_alarms = True
         self.supports_automatic_alarms = True
+        self.deletions = DeletionLog()
         self.tokens: Tokens = SimpleTokens(self.kv_machine, 300, lambda: 0.0, 0)
         self.secrets = OpenSecrets()
         self.is_learner = False

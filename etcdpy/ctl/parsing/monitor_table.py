@@ -21,7 +21,9 @@ MONITORING: Final = (
         Flag("count", 0, "print this many reports instead of the live screen; 0 means no end"),
         Flag("interval", NS_PER_S, "time between reports", is_duration=True),
         Flag("limit", 20, "most clients and prefixes to list; the live screen fills the window"),
+        Flag("since", "", "show the load and the large deletions since this age (30m) or time"),
         Flag("sort", "requests", "sort by requests, writes, bytes, time, watchers or limited"),
+        Flag("until", "", "end the period of --since at this age or time instead of now"),
         _V2_USER,
     )),
 )  # fmt: skip

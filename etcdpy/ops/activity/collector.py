@@ -12,6 +12,7 @@ from etcdpy.base.libraries import aiohttp
 from etcdpy.base.loops import running_loop
 from etcdpy.base.tasks import report, spawn
 from etcdpy.ops.activity.peer_route import SAMPLE_PATH
+from etcdpy.ops.activity.query import Query
 from etcdpy.ops.activity.sample import Sample, decode_sample
 from etcdpy.peers.client import PeerClient, read_body
 from etcdpy.peers.peer import Peer
@@ -25,7 +26,7 @@ CACHE_S: Final = 0.5
 WAIT_S: Final = 0.3
 #: How long a request may take, and how long a late response remains usable.
 REQUEST_TIMEOUT_S: Final = 2.0
-#: Several times the size of a sample with full tables and the whole history.
+#: More than a sample with full tables, the whole history and all deletions.
 SAMPLE_BYTES_MAX: Final = 2 << 20
 
 UNREACHABLE: Final = "unreachable"
@@ -68,6 +69,17 @@ class Collector:
             polls = await self._poll_peers(history_count, deadline_s)
         return {member_id: self._outcome_of(poll) for member_id, poll in polls.items()}
 
+    async def collect_period(self, query: Query) -> dict[int, Outcome]:
+        """Like `collect`, for a resolved period. This waits longer, because nothing is cached."""
+        options = f"since={query.since_ms}&until={query.until_ms}&step={query.step_s}"
+        peers = self._list_connected()
+        outcomes = await asyncio.gather(*(self._request(peer, options) for peer in peers))
+        return {peer.member_id: outcome for peer, outcome in zip(peers, outcomes, strict=True)}
+
+    def _list_connected(self) -> list[Peer]:
+        peers = () if self._is_stopped else self._transport.peers
+        return [peer for peer in peers if not peer.is_unknown and peer.active_since_s is not None]
+
     async def stop(self) -> None:
         """Cancel the requests in flight and close the connections."""
         self._is_stopped = True
@@ -81,9 +93,7 @@ class Collector:
         """Send the requests that are needed, and wait for those that are not overdue yet."""
         now_s = self._loop.time()
         polls: dict[int, _Poll] = {}
-        for peer in self._transport.peers:
-            if peer.is_unknown or peer.active_since_s is None or self._is_stopped:
-                continue
+        for peer in self._list_connected():
             poll = polls[peer.member_id] = self._polls.get(peer.member_id) or _Poll()
             is_cached = now_s - poll.ended_s < CACHE_S and poll.history_count >= history_count
             if poll.task is None and not is_cached:
@@ -103,24 +113,27 @@ class Collector:
         return poll.outcome if poll.task is None or is_usable else NO_RESPONSE
 
     async def _update(self, poll: _Poll, peer: Peer, history_count: int) -> None:
-        try:
-            async with asyncio.timeout(REQUEST_TIMEOUT_S):
-                poll.outcome = await self._fetch(peer, history_count)
-        except TimeoutError:
-            poll.outcome = NO_RESPONSE
-        except (aiohttp.ClientError, OSError):
-            poll.outcome = UNREACHABLE
-        except ValueError:
-            poll.outcome = INVALID_RESPONSE
-        except Exception as error:  # a client's request must not stop the member
-            report(f"failed to fetch the activity of member {peer.member_id:x}", error)
-            poll.outcome = INVALID_RESPONSE
+        poll.outcome = await self._request(peer, f"history={history_count}")
         poll.task, poll.ended_s, poll.history_count = None, self._loop.time(), history_count
         poll.was_late = poll.ended_s - poll.started_s >= WAIT_S
 
-    async def _fetch(self, peer: Peer, history_count: int) -> Outcome:
+    async def _request(self, peer: Peer, options: str) -> Outcome:
+        try:
+            async with asyncio.timeout(REQUEST_TIMEOUT_S):
+                return await self._fetch(peer, options)
+        except TimeoutError:
+            return NO_RESPONSE
+        except (aiohttp.ClientError, OSError):
+            return UNREACHABLE
+        except ValueError:
+            return INVALID_RESPONSE
+        except Exception as error:  # a client's request must not stop the member
+            report(f"failed to fetch the activity of member {peer.member_id:x}", error)
+            return INVALID_RESPONSE
+
+    async def _fetch(self, peer: Peer, options: str) -> Outcome:
         """Raises: aiohttp.ClientError, OSError; ValueError if the response is invalid."""
-        url = f"{peer.current_url}{SAMPLE_PATH}?history={history_count}"
+        url = f"{peer.current_url}{SAMPLE_PATH}?{options}"
         headers = handshake_headers(self._transport.identity, peer.member_id)
         async with await self._client.request("GET", url, headers=headers) as response:
             body = await read_body(response, SAMPLE_BYTES_MAX)

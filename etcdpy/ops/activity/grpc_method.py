@@ -22,7 +22,9 @@ class Activity(AsyncMethod):
         """Handle a call. Raises: MalformedError, RpcError."""
         request = ActivityRequest.read(message)
         try:
-            query = Query.of(request.history, request.limit, request.sort)
+            query = Query.of(
+                request.history, request.limit, request.sort, request.since_ms, request.until_ms
+            )
         except ValueError as error:
             raise RpcError(Code.INVALID_ARGUMENT, f"etcdserver: {error}") from None
         names = call.certificate_names

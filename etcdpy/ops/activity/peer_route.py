@@ -12,7 +12,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import Response
 from etcdpy.ops.activity.query import Query
 from etcdpy.ops.activity.sample import encode_sample
-from etcdpy.ops.activity.sampler import take_sample
+from etcdpy.ops.activity.sampler import take_past_sample, take_sample
 from etcdpy.ops.metrics.sources import MetricSources
 from etcdpy.peers.protocol import STATUSES, Cause, PeerConnectionError, read_handshake
 
@@ -41,8 +41,11 @@ class SampleRoute:
         except ValueError as error:
             exchange.respond(wire.text(400, f"{error}\n".encode()))
         else:
-            body = encode_sample(take_sample(self._sources, self._usage, query.history_count))
-            exchange.respond(Response(200, _CONTENT_TYPE, body))
+            if query.step_s:
+                sample = await take_past_sample(self._sources, self._usage, query)
+            else:
+                sample = take_sample(self._sources, self._usage, query.history_count)
+            exchange.respond(Response(200, _CONTENT_TYPE, encode_sample(sample)))
 
     def _check_sender(self, exchange: Exchange) -> None:
         """Raises: PeerConnectionError unless another member of this cluster sent the request."""

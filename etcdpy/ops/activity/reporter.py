@@ -10,11 +10,13 @@ from etcdpy.base.error_texts import RATE_LIMITED
 from etcdpy.base.grpc_codes import Code
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.ops.activity.access import Credentials, authenticate
-from etcdpy.ops.activity.collector import UNREACHABLE, Collector
+from etcdpy.ops.activity.collector import UNREACHABLE, Collector, Outcome
 from etcdpy.ops.activity.document import describe_cluster
 from etcdpy.ops.activity.peer_route import SampleRoute
+from etcdpy.ops.activity.period import align, describe_period
 from etcdpy.ops.activity.query import HISTORY_COUNT_MAX, Query
-from etcdpy.ops.activity.sampler import take_sample
+from etcdpy.ops.activity.sample import Sample
+from etcdpy.ops.activity.sampler import take_past_sample, take_sample
 from etcdpy.ops.activity.situation import Part
 from etcdpy.ops.activity.totals import TRAILING_COUNT
 from etcdpy.ops.metrics.sources import MetricSources
@@ -35,11 +37,13 @@ class Reporter:
         self._sources = sources
         self._v3 = v3
         self._collector = Collector(sources.transport, tls)
+        self._period_slots = asyncio.Semaphore(2)  # limits the load that callers put on the peers
 
     async def render(self, credentials: Credentials, query: Query) -> bytes:
         """Return the report as JSON in ASCII, with only what the caller may see.
 
-        Raises: RpcError, with UNAUTHENTICATED if the caller has to log in, or with
+        Raises: RpcError, with UNAUTHENTICATED if the caller has to log in, with
+            INVALID_ARGUMENT if the period is empty, or with
             RESOURCE_EXHAUSTED if its v2 password cannot be checked within its rate limit.
         """
         await self._admit_login(credentials)
@@ -47,21 +51,40 @@ class Reporter:
         if not viewer.v2.user:
             header = credentials.v2.authorization
             self._sources.authorizer.report_if_wrong(credentials.origin, header)
-        count = query.history_count and min(query.history_count + TRAILING_COUNT, HISTORY_COUNT_MAX)
-        outcomes = await self._collector.collect(count)
-        own = outcomes[self._sources.member_id] = take_sample(self._sources, self._usage, count)
+        now_ms, own_id = time.time_ns() // 1_000_000, self._sources.member_id
+        if query.since_ms:
+            query = query.resolve(now_ms)
+            if query.since_ms >= query.until_ms:
+                raise RpcError(Code.INVALID_ARGUMENT, "etcdserver: since must be before until")
+        outcomes = await (self._collect_period(query) if query.since_ms else self._collect(query))
         failures = {peer.member_id: peer.dial_failure for peer in self._sources.transport.peers}
         parts = [
             Part(each, outcomes.get(each.id, UNREACHABLE), failures.get(each.id))
             for each in self._v3.members()
         ]
+        own = outcomes[own_id]
+        assert isinstance(own, Sample)
         document = {
             "time_ms": time.time_ns() // 1_000_000,
             "cluster_id": f"{self._sources.transport.identity.cluster_id:x}",
             "member_id": self._sources.id,
             **describe_cluster(parts, own.load, viewer, query, cluster_size(self._sources.tree)),
         }
+        if query.since_ms:
+            document |= describe_period(parts, viewer, query, now_ms)
         return json.dumps(document, separators=(",", ":")).encode()
+
+    async def _collect(self, query: Query) -> dict[int, Outcome]:
+        count = query.history_count and min(query.history_count + TRAILING_COUNT, HISTORY_COUNT_MAX)
+        outcomes = await self._collector.collect(count)
+        outcomes[self._sources.member_id] = take_sample(self._sources, self._usage, count)
+        return outcomes
+
+    async def _collect_period(self, query: Query) -> dict[int, Outcome]:
+        async with self._period_slots:
+            outcomes = await self._collector.collect_period(query)
+            own = await take_past_sample(self._sources, self._usage, query)
+        return align(outcomes | {self._sources.member_id: own})
 
     async def _admit_login(self, credentials: Credentials) -> None:
         """Limit a v2 password check like a login, because it costs a hash. Raises: RpcError."""

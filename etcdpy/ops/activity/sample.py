@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgpack
 
+from etcdpy.activity.deletions import DELETIONS_MAX, Deletion
 from etcdpy.ops.activity.load import Load, read_array, read_load
 
 #: The longest text in a sample. Longer ones are cut before they are sent.
@@ -101,9 +102,12 @@ class Sample(NamedTuple):
     readiness: Readiness = Readiness()
     waits: Sequence[Wait] = ()  # empty unless the member is the leader
     joiners: Sequence[Joiner] = ()
+    # Only for a period, which `load` then covers too.
+    recorded_since_ms: int = 0
+    deletions: Sequence[Deletion] = ()
 
 
-_Record = TypeVar("_Record", State, Alarm, Match, Backup, Readiness, Wait, Joiner)
+_Record = TypeVar("_Record", State, Alarm, Match, Backup, Readiness, Wait, Joiner, Deletion)
 
 _TYPES: Final[dict[type, tuple[type, ...]]] = {
     State: (str, *[int] * 12, bool, bool, str),
@@ -113,6 +117,7 @@ _TYPES: Final[dict[type, tuple[type, ...]]] = {
     Readiness: (str, bool),
     Wait: (int, str),
     Joiner: (str, str, str),
+    Deletion: (int, str, str, bytes, bytes, bool, int, int, str, bytes, str, str),
 }
 
 
@@ -127,7 +132,10 @@ def decode_sample(data: bytes) -> Sample:
     try:
         unpacked = msgpack.unpackb(data, strict_map_key=False)
         state, alarms, matches, backup, load, *newer = read_array(unpacked)
-        readiness, waits, joiners, *_ = newer or (["", False], [], [])
+        readiness, waits, joiners, *newest = newer or (["", False], [], [])
+        recorded_since_ms, deletions, *_ = newest or (0, [])
+        if type(recorded_since_ms) is not int or recorded_since_ms < 0:
+            raise ValueError("the start of the records is not a time")
         sample = Sample(
             _read_record(State, state),
             [_read_record(Alarm, alarm) for alarm in read_array(alarms, ALARMS_MAX)],
@@ -137,6 +145,8 @@ def decode_sample(data: bytes) -> Sample:
             _read_record(Readiness, readiness),
             [_read_record(Wait, wait) for wait in read_array(waits, MEMBERS_MAX)],
             [_read_record(Joiner, joiner) for joiner in read_array(joiners, MEMBERS_MAX)],
+            recorded_since_ms,
+            [_read_record(Deletion, each) for each in read_array(deletions, DELETIONS_MAX)],
         )
     except (msgpack.UnpackException, TypeError) as error:
         raise ValueError(f"the sample is malformed: {error}") from error
@@ -151,7 +161,7 @@ def _read_record(kind: type[_Record], value: Any) -> _Record:
     if tuple(map(type, fields)) != types:
         raise ValueError(f"the fields of {kind.__name__} have the wrong types")
     for field in fields:
-        is_text = isinstance(field, str)
+        is_text = isinstance(field, str | bytes)
         if not (len(field) <= TEXT_LENGTH_MAX if is_text else 0 <= field < _NUMBER_MAX):
             raise ValueError(f"a field of {kind.__name__} is out of range")
     return kind._make(fields)

@@ -1,10 +1,14 @@
 """Reads this member's `Sample` from counters that its components keep anyway."""
 
+import asyncio
+
+from etcdpy.activity.past import StepSum
 from etcdpy.activity.usage import Usage
 from etcdpy.base.versions import __version__
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.status import Status
 from etcdpy.ops.activity.load import load_of
+from etcdpy.ops.activity.query import Query
 from etcdpy.ops.activity.sample import (
     ALARMS_MAX,
     TEXT_LENGTH_MAX,
@@ -39,6 +43,20 @@ def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sam
             Joiner(_cut(one.request.name), _cut(one.request.peer_urls[0]), _cut(one.reason))
             for one in healer.joiners
         ],
+    )
+
+
+async def take_past_sample(sources: MetricSources, usage: Usage, query: Query) -> Sample:
+    """Return this member's sample with the usage and the deletions of a resolved period."""
+    total = StepSum()
+    for number, step in enumerate(usage.past.select(query.since_ms, query.until_ms, query.step_s)):
+        total.add(step)
+        if number % 16 == 15:  # about a millisecond of work
+            await asyncio.sleep(0)
+    return take_sample(sources, usage, 0)._replace(
+        load=load_of(total.snapshot()),
+        recorded_since_ms=usage.past.began_ms or usage.deletions.now_ms(),
+        deletions=usage.deletions.select(query.since_ms, query.until_ms),
     )
 
 

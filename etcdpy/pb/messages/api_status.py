@@ -30,10 +30,14 @@ class ActivityRequest(Message):
     history: int = 0
     limit: int = 0
     sort: str = ""
+    since_ms: int = 0
+    until_ms: int = 0
     fields: ClassVar[Fields] = (
         (1, "history", INT),
         (2, "limit", INT),
         (3, "sort", TEXT),
+        (4, "since_ms", INT),
+        (5, "until_ms", INT),
     )
 
 

@@ -37,6 +37,7 @@ from etcdpy.pb.tags import (
 )
 from etcdpy.pb.wire import MalformedError, length_delimited, number_field
 from etcdpy.v3.context import Proposal, ResponseJob, ServiceContext, Unary
+from etcdpy.v3.deletions import DeletingProposal
 from etcdpy.v3.errors import NO_LEADER, rpc_error_of, stream_decode_error
 from etcdpy.v3.lease.leader_queries import LeaderQueries
 from etcdpy.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
@@ -133,7 +134,8 @@ class Revoke(Unary):
         request = parse(rpc_pb2.LeaseRevokeRequest, message)
         self._context.admit(call)
         self._context.check_user(call)  # key permissions are checked at apply time
-        self._context.propose(call, Command(LEASE_REVOKE, LeaseRevoke(request.ID)))
+        command = Command(LEASE_REVOKE, LeaseRevoke(request.ID))
+        self._context.propose_for(DeletingProposal(self._context, call, command), command)
 
 
 class KeepAlive(StreamMethod):

@@ -5,12 +5,12 @@ from time import monotonic
 from typing import Final
 
 from etcdpy.base.durations import NS_PER_S
-from etcdpy.ctl.commands.top import screen
+from etcdpy.ctl.commands.top import period, screen
 from etcdpy.ctl.commands.top.live import SORT_KEYS, LiveView, Settings
-from etcdpy.ctl.commands.top.source import ReportSource, to_json
+from etcdpy.ctl.commands.top.source import Document, ReportSource, to_json
 from etcdpy.ctl.commands.top.table import safe_text
 from etcdpy.ctl.commands.top.view import render_text
-from etcdpy.ctl.errors import ArgumentsError, CallError
+from etcdpy.ctl.errors import BAD_FEATURE, ArgumentsError, CallError, CtlError
 from etcdpy.ctl.invocation import Invocation
 
 #: The most clients and prefixes that a server lists.
@@ -30,13 +30,17 @@ def top(invocation: Invocation) -> None:
     settings, output, options = _read_settings(invocation), invocation.output, invocation.options
     if output.format_name not in _TEXT_FORMATS + _JSON_FORMATS:
         raise output.unsupported_format_error()
+    since_ms, until_ms = period.read_limits(invocation)
     client = invocation.client
     login, is_v2_required = invocation.v2_login, bool(options.text("v2-user"))
     source = ReportSource(client, login, is_v2_required=is_v2_required)
     is_live = output.format_name == "simple" and "count" not in options.given
     try:
         client.connect()
-        if is_live and screen.is_available():
+        if since_ms:
+            report = source.fetch(settings.rows_max, settings.sort, since_ms, until_ms)
+            _print_period(invocation, report, settings.sort)
+        elif is_live and screen.is_available():
             if "limit" not in options.given:
                 settings = settings._replace(rows_max=_SCREEN_ROWS)
             LiveView(source, settings, source.fetch(settings.rows_max, settings.sort)).run(client)
@@ -61,6 +65,17 @@ def _read_settings(invocation: Invocation) -> Settings:
     if options.number("count") < 0:
         raise ArgumentsError("--count must not be negative")
     return Settings(rows_max, sort, interval_s)
+
+
+def _print_period(invocation: Invocation, report: Document, sort: str) -> None:
+    if not isinstance(report.get("period"), dict):
+        raise CtlError(
+            "the member runs an older release, which does not support --since", BAD_FEATURE
+        )
+    if invocation.output.format_name in _JSON_FORMATS:
+        print(to_json(report))
+    else:
+        print(*period.render(report, sort), sep="\n")
 
 
 def _print_reports(invocation: Invocation, source: ReportSource, settings: Settings) -> None:

@@ -20,6 +20,8 @@ Document = dict[str, Any]
 
 #: A member responds within 0.3 s, so another endpoint is tried if one takes this long.
 _FAILOVER_S: Final = 1.5
+#: For a period, it waits up to 2 s for its peers.
+_PERIOD_FAILOVER_S: Final = 3.0
 _NO_REPORT: Final = (
     "the server has no activity report: it is etcd, or a release of etcdpy without `etcdctl top`"
 )
@@ -31,14 +33,18 @@ class ReportSource:
     def __init__(self, client: Client, v2_login: tuple[str, str], *, is_v2_required: bool) -> None:
         """Unless `is_v2_required`, `v2_login` is only tried once, if v2 has authentication."""
         self._client = client
+        self._failover_s = _FAILOVER_S
         self._is_v2_required = is_v2_required
         login = v2_metadata(*map(os.fsencode, v2_login))
         self._v2_metadata = login if is_v2_required else ()
         self._untried = () if is_v2_required else login
 
-    def fetch(self, rows_max: int, sort: str) -> Document:
-        """Return the current report. Raises: CtlError."""
-        request = ActivityRequest(limit=rows_max, sort=sort).encode()
+    def fetch(self, rows_max: int, sort: str, since_ms: int = 0, until_ms: int = 0) -> Document:
+        """Return the current report, or that of a period. Raises: CtlError."""
+        self._failover_s = _PERIOD_FAILOVER_S if since_ms else _FAILOVER_S
+        request = ActivityRequest(
+            limit=rows_max, sort=sort, since_ms=since_ms, until_ms=until_ms
+        ).encode()
         report = _parse(self._call(request))
         if report.get("v2_user") != "":  # the user was accepted, or v2 has no authentication
             return report
@@ -48,7 +54,7 @@ class ReportSource:
             return report
         # A wrong password is not sent twice, because each attempt costs the server a bcrypt hash.
         self._v2_metadata, self._untried = self._untried, ()
-        return self.fetch(rows_max, sort)
+        return self.fetch(rows_max, sort, since_ms, until_ms)
 
     def _call(self, request: bytes) -> bytes:
         """Return the response of the first endpoint that has the report. Raises: CtlError."""
@@ -78,7 +84,7 @@ class ReportSource:
             raise error_of(failure)
         timeout_s = deadline_s - monotonic()
         if channel.balancer.can_fail_over:
-            timeout_s = min(timeout_s, _FAILOVER_S)
+            timeout_s = min(timeout_s, self._failover_s)
         metadata = channel.credentials.metadata + self._v2_metadata
         return channel.call(
             ACTIVITY_PATH, request, timeout_s=timeout_s, metadata=metadata, is_idempotent=True

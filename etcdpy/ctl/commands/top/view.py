@@ -36,24 +36,25 @@ def text_of(row: Document, name: str) -> str:
     return safe_text(value) if isinstance(value, str) else ""
 
 
-def _find_number(row: Document, name: str) -> float | None:
+def find_number(row: Document, name: str) -> float | None:
+    """Return a number field, or None if it is unknown or out of range."""
     value = row.get(name)
     return value if isinstance(value, int | float) and 0 <= value < _NUMBER_MAX else None
 
 
 def count_of(row: Document, name: str) -> str:
     """Return a whole number, or "-" if the field is unknown."""
-    number = _find_number(row, name)
+    number = find_number(row, name)
     return "-" if number is None else str(round(number))
 
 
 def _decimal(row: Document, name: str) -> str:
-    number = _find_number(row, name)
+    number = find_number(row, name)
     return "-" if number is None else f"{number:.{1 if 0 < number < 100 else 0}f}"
 
 
 def _size(row: Document, name: str) -> str:
-    number = _find_number(row, name)
+    number = find_number(row, name)
     return "-" if number is None else size_text(round(number))
 
 
