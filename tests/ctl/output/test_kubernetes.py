@@ -37,7 +37,8 @@ metadata:
     controller: true
   finalizers:
   - a/b
-# not decoded: 4 bytes
+2:
+  1: ""
 """
 
 
@@ -45,7 +46,7 @@ def text_of(value: bytes, key: bytes = b"/registry/pods/default/web") -> str:
     return "".join(line.decode() + "\n" for line in lines([KeyValue(key=key, value=value)]))
 
 
-def test_an_object_is_shown_as_far_as_its_metadata_go() -> None:
+def test_metadata_is_shown_by_name_and_the_rest_by_number() -> None:
     owner = OwnerReference(apiVersion="apps/v1", kind="ReplicaSet", name="web-1", controller=True)
     metadata = ObjectMeta(
         name="web",

@@ -7,7 +7,8 @@ import { html, useMemo } from "../lib/preact.js";
 import { ErrorState, Loading } from "../ui/components.js";
 import { readableText } from "./bytes.js";
 import { formatJson, hexDump } from "./formats.js";
-import { visibleText } from "./value-view.js";
+import { comparableObjects, decodeObject } from "./kubernetes.js";
+import { useReveal, visibleText } from "./value-view.js";
 
 const CONTEXT_LINES = 3;
 const LINES_MAX = 1000;
@@ -17,7 +18,9 @@ const COMPARE_MS_MAX = 300;
 const SIGNS = { added: "+", removed: "−", same: " " };
 
 /** Return both values in the most readable form in which they still differ. */
-function comparable(values) {
+function comparable(values, isRevealed) {
+  const objects = comparableObjects(...values, isRevealed);
+  if (objects) return objects.map((lines) => lines.join("\n"));
   const texts = values.map(readableText);
   if (texts.includes(null)) return values.map((value) => hexDump(value));
   const documents = texts.map((text) => (text === "" ? "" : formatJson(text)));
@@ -38,8 +41,8 @@ function linesOf(changes) {
   });
 }
 
-function compare(library, before, after) {
-  const [old, current] = comparable([before, after]).map((text) => (text ? text.split("\n") : []));
+function compare(library, values, isRevealed) {
+  const [old, current] = comparable(values, isRevealed).map((text) => (text ? text.split("\n") : []));
   const changes = library.diffArrays(old, current, { timeout: COMPARE_MS_MAX });
   if (!changes) return null;
   const lines = linesOf(changes);
@@ -63,18 +66,24 @@ function renderLine({ kind, text }) {
 
 export function DiffView({ before, after }) {
   const { data: library, error, reload } = useLoad(loadDiff, []);
+  const [isRevealed, revealButton] = useReveal(before, after);
+  const hasSecret = useMemo(
+    () => before !== after && [before, after].some((value) => decodeObject(value)?.isSecret),
+    [before, after],
+  );
   const content = useMemo(() => {
     if (before === after) return html`<p class="keys-note">The values are identical.</p>`;
     if (!library) return null;
     const sizes = `${formatBytes(before.length)} and ${formatBytes(after.length)}`;
     return (
-      compare(library, before, after)?.map(renderLine) ??
+      compare(library, [before, after], isRevealed)?.map(renderLine) ??
       html`<p class="keys-note">These values (${sizes}) differ too much to compare.</p>`
     );
-  }, [library, before, after]);
+  }, [library, before, after, isRevealed]);
   if (error) return html`<${ErrorState} error=${error} onRetry=${reload} />`;
   if (!content) return html`<${Loading} />`;
   return html`
+    ${hasSecret && html`<div class="row">${revealButton}</div>`}
     <div class="keys-diff mono" dir="ltr" tabindex="0" role="region" aria-label="Difference">
       ${content}
     </div>

@@ -1,0 +1,94 @@
+"""Decodes a protobuf message without its schema, as a tree keyed by field number.
+
+The encoding does not say whether bytes are text or a message, so that is guessed. A wrong guess
+changes how a value looks but hides none of it. The console's keys/field-tree.js has the same rules.
+"""
+
+import re
+from typing import Final
+
+from etcdpy.pb.wire import MalformedError, read_varint, varint
+
+#: Deeper messages are left as bytes. Kubernetes' built-in types have about 12 levels.
+DEPTH_MAX: Final = 32
+#: Limits the time and memory for one value. A large Pod has about 2,000 fields.
+FIELDS_MAX: Final = 50_000
+
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
+#: The sizes of the fixed-width wire types.
+_WIDTHS: Final = {1: 8, 5: 4}
+
+
+class TooLargeError(Exception):
+    """The message has more than `FIELDS_MAX` fields."""
+
+
+def field_tree(data: bytes, skipped: int) -> dict[object, object]:
+    """Return the fields except number `skipped`. A field that occurs repeatedly is a list.
+
+    Raises: MalformedError, TooLargeError.
+    """
+    decoder = _Decoder()
+    return decoder.tree([field for field in decoder.split(data) if field[0] != skipped], 1)
+
+
+class _Decoder:
+    def __init__(self) -> None:
+        self._fields_left = FIELDS_MAX
+
+    def split(self, data: bytes) -> list[tuple[int, int | bytes]]:
+        """Return numbers and values. Kubernetes writes them in order, unlike most other bytes."""
+        fields: list[tuple[int, int | bytes]] = []
+        at, last = 0, 1
+        while at < len(data):
+            self._fields_left -= 1
+            if self._fields_left < 0:
+                raise TooLargeError
+            tag, at = _shortest_varint(data, at)
+            number, wire_type = tag >> 3, tag & 7
+            if not last <= number < 1 << 29 or wire_type not in (0, 2, *_WIDTHS):
+                raise MalformedError("unexpected field")
+            last = number
+            size, at = (
+                (_WIDTHS[wire_type], at) if wire_type in _WIDTHS else _shortest_varint(data, at)
+            )
+            if wire_type == 0:
+                fields.append((number, size - (size >> 63 << 64)))
+                continue
+            if at + size > len(data):
+                raise MalformedError("truncated field")
+            part, at = data[at : at + size], at + size
+            fields.append((number, part if wire_type == 2 else int.from_bytes(part, "little")))
+        return fields
+
+    def tree(self, fields: list[tuple[int, int | bytes]], depth: int) -> dict[object, object]:
+        found: dict[int, list[object]] = {}
+        for number, value in fields:
+            item = self._guess(value, depth) if isinstance(value, bytes) else value
+            found.setdefault(number, []).append(item)
+        return {number: items if len(items) > 1 else items[0] for number, items in found.items()}
+
+    def _guess(self, data: bytes, depth: int) -> object:
+        text = _maybe_text(data)
+        # The tag of field 1 is a line feed, so a message that starts with it can look like text.
+        if depth < DEPTH_MAX and (text is None or text.startswith("\n")):
+            try:
+                return self.tree(self.split(data), depth + 1)
+            except MalformedError:
+                pass
+        return data if text is None else text
+
+
+def _shortest_varint(data: bytes, at: int) -> tuple[int, int]:
+    value, end = read_varint(data, at)
+    if end - at > 1 and varint(value) != data[at:end]:
+        raise MalformedError("padded varint")
+    return value, end
+
+
+def _maybe_text(data: bytes) -> str | None:
+    try:
+        text = data.decode()
+    except UnicodeDecodeError:
+        return None
+    return None if _CONTROL.search(text) else text
