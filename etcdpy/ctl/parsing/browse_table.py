@@ -9,6 +9,7 @@ from etcdpy.ctl.parsing.flags import Flag
 GET_FLAGS: Final = (
     Flag("must-exist", False, "exit with code 6 if no key is found"),
     Flag("raw", False, "print only the bytes of the values, without a trailing newline"),
+    Flag("reveal", False, "show the data of Kubernetes Secrets; requires --write-out=k8s"),
     Flag("tree", False, "draw the keys as a tree, splitting them at slashes"),
 )
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.ctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl, started
+from tests.kubernetes_objects import PASSWORDS, load
 
 pytestmark = LEAVES_SOCKETS
 
@@ -103,3 +104,13 @@ def test_a_value_can_come_alone(ctl: Etcdctl) -> None:
     assert ctl("get", "/bin", "--raw") == "\udcff"
     assert ctl("get", "/app/name", "--raw") == "shop"
     ctl("get", "/bin", "--raw", "-w", "json", code=128)
+
+
+def test_a_kubernetes_secret_is_masked_unless_revealed(ctl: Etcdctl) -> None:
+    ctl("put", "/secret", "--", load()["secret-1"][1].decode("utf-8", "surrogateescape"))
+    masked, revealed = (ctl("get", "/secret", "-w", "k8s", *flags) for flags in ([], ["--reveal"]))
+    ctl("del", "/secret")
+    assert '  1: password\n  2: "(masked)"\n' in masked
+    assert PASSWORDS[0] not in masked
+    assert f"  2: {PASSWORDS[0]}\n" in revealed
+    assert "only for `--write-out=k8s`" in ctl("get", "/secret", "--reveal", code=128)

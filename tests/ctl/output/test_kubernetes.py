@@ -1,12 +1,15 @@
 """What Kubernetes has stored is shown as YAML, and nothing that is stored breaks it."""
 
+import base64
 import json
+from difflib import ndiff
 from typing import Any
 
 import pytest
 import yaml
 
-from etcdpy.ctl.output.kubernetes import lines
+from etcdpy.ctl.output.kubernetes import DECODED_BYTES_MAX, comparable, lines
+from etcdpy.pb.field_tree import DEPTH_MAX, FIELDS_MAX
 from etcdpy.pb.messages.kubernetes import (
     Entry,
     Envelope,
@@ -17,6 +20,10 @@ from etcdpy.pb.messages.kubernetes import (
     TypeMeta,
 )
 from etcdpy.pb.messages.kv import KeyValue
+from tests.kubernetes_objects import PASSWORDS, load
+from tests.kubernetes_objects.fuzzing import damaged, field, generated, nested, wrap
+
+OBJECTS = {name: value for name, (_, value) in load().items()}
 
 POD = """\
 ---
@@ -110,3 +117,81 @@ def test_what_is_encrypted_is_said_to_be() -> None:
     assert "# encrypted with aescbc:v1:key1: 30 bytes" in text_of(
         b"k8s:enc:aescbc:v1:key1:\x1b\0\xffabcd"
     )
+
+
+def changes(before: bytes, after: bytes, *, reveal: bool = False) -> list[str]:
+    both = comparable(before, after, reveal=reveal)
+    assert both is not None
+    return [" ".join(line.split()) for line in ndiff(*both) if line[0] in "+-"]
+
+
+def test_a_changed_image_is_one_line_of_a_diff() -> None:
+    assert changes(OBJECTS["deployment-1"], OBJECTS["deployment-2"]) == [
+        "- generation: 1",
+        "+ generation: 2",
+        '- 2: "nginx:1.27"',
+        '+ 2: "nginx:1.28"',
+    ]
+
+
+def test_real_objects_keep_their_texts_bytes_and_numbers() -> None:
+    found = {name: yaml.safe_load(text_of(value)) for name, value in OBJECTS.items()}
+    assert found["configmap"][2][0] == {1: "app.conf", 2: "listen 8080\nworkers 4\n"}
+    assert found["configmap"][3] == {1: "icon", 2: b"\x89PNG\r\n\x1a\n"}
+    assert found["lease"][2][1] == "node-1"
+    assert found["pod"][2][2][8][1][0] == {1: "cpu", 2: {1: "500m"}}
+    assert found["custom"]["spec"]["bytes"] == 2**53 + 1
+    assert "# encrypted with aescbc:v1:key1: " in text_of(OBJECTS["encrypted"])
+
+
+def test_a_diff_says_that_a_secret_changed_but_not_how() -> None:
+    before, after = OBJECTS["secret-1"], OBJECTS["secret-2"]
+    assert changes(before, after)[-2:] == ['- 2: "(masked)"', '+ 2: "(masked, changed)"']
+    for other in (after, b"", after[:-9], OBJECTS["pod"]):
+        assert "hunter2" not in str([comparable(before, other), comparable(other, before)])
+    assert f"+ 2: {PASSWORDS[1]}" in changes(before, after, reveal=True)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"data": {"password": "hunter2"}, "stringData": {"password": "hunter2"}},
+        {"data": "hunter2", "other": [["hunter2"], {"a": {"b": "hunter2"}}]},
+        {"metadata": {"annotations": {"kapp.k14s.io/original": "hunter2"}}},
+    ],
+)
+def test_a_secret_stored_as_json_is_masked(fields: dict[str, Any]) -> None:
+    text = text_of(json.dumps({"kind": "Secret", **fields}).encode())
+    assert "(masked)" in text
+    assert "hunter2" not in text
+
+
+def test_a_hidden_change_is_reported_and_other_values_are_left_to_the_caller() -> None:
+    encrypted = OBJECTS["encrypted"]
+    assert changes(encrypted + b"a", encrypted + b"b") == [
+        "+ # changed in a part that is not shown"
+    ]
+    assert comparable(b'{"a": 1}', b"text") is None
+
+
+def test_depth_and_size_are_limited() -> None:
+    assert "!!binary" not in text_of(wrap(nested(DEPTH_MAX - 1)))
+    deep = text_of(wrap(nested(2000)))
+    assert deep.count("2:") == DEPTH_MAX
+    assert base64.b64encode(nested(2000 - DEPTH_MAX)).decode() in deep
+    for body in (b"\x10\x01" * FIELDS_MAX, field(2, bytes(DECODED_BYTES_MAX))):
+        assert text_of(wrap(body)).endswith(f"# not decoded: {len(body) + 2} bytes\n")
+
+
+@pytest.mark.parametrize("count", [100, pytest.param(3000, marks=pytest.mark.soak)])
+def test_any_value_is_one_printable_yaml_document(count: int) -> None:
+    for value in [*generated(count, count), *damaged(count, count // 2)]:
+        text = text_of(value)
+        assert text.replace("\n", "").isprintable(), value
+        assert len(list(yaml.safe_load_all(text))) == 1, value
+
+
+@pytest.mark.parametrize("text", ["a\n---\nkind: x", "a\n\n  b \n", " a\nb", "a\nb\n\n", "a\n "])
+def test_a_text_cannot_forge_lines(text: str) -> None:
+    document = {"list": [{text * 300: text}], "text": text}
+    assert yaml.safe_load(text_of(json.dumps(document).encode())) == document

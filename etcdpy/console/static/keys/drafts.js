@@ -1,8 +1,8 @@
 // Unsaved edits. They live outside the components, so that they survive navigation, a change of
 // member and a new login. They can hold secrets, so the browser never stores them.
 //
-// A draft is {key, name, base, encoding, text, original}. `base` is the record that the edit
-// started from, or null. A new key has a `key` of null and its escaped name in `name`.
+// A draft is {key, name, base, encoding, text, original, isMasked}. `base` is the record that the
+// edit started from, or null. A new key has a `key` of null and its escaped name in `name`.
 
 import { session } from "../lib/session.js";
 import { Store, useStore } from "../lib/store.js";

@@ -6,12 +6,14 @@ import { Button, Dialog, Notice } from "../ui/components.js";
 import { unescapeBytes } from "./bytes.js";
 import { DiffView } from "./diff-view.js";
 import { isChanged } from "./drafts.js";
-import { ENCODINGS, editable } from "./formats.js";
+import { ENCODINGS, editable, findSyntaxProblem, formatJson } from "./formats.js";
+import { decodeObject } from "./kubernetes.js";
 
 /** Return a draft of `key` that starts from its record. For a new key, `name` is the proposal. */
 export function newDraft(key, base, name = "") {
   const { encoding, text } = editable(base?.value ?? "");
-  return { key, name, base, encoding, text, original: text };
+  const isMasked = Boolean(base && decodeObject(base.value)?.isSecret);
+  return { key, name, base, encoding, text, original: text, isMasked };
 }
 
 function bytesOf(draft) {
@@ -37,6 +39,12 @@ function reencode(draft, encoding) {
     throw new Error(`This value cannot be edited as “${label}” without changing it.`);
   }
   return { ...draft, encoding, text, original: show(draft.base?.value ?? "") };
+}
+
+function indent(draft) {
+  const text = formatJson(draft.text);
+  if (text === null) throw new Error("This text is not valid JSON, or is nested too deeply.");
+  return { ...draft, text: text + (draft.text.endsWith("\n") ? "\n" : "") };
 }
 
 function conflictText({ theirs }, draft, revisionName) {
@@ -71,6 +79,33 @@ function Conflict({ conflict, draft, source, onOverwrite }) {
   `;
 }
 
+function SyntaxWarning({ warning: { format, problem, base }, save }) {
+  return html`
+    <${Notice} tone="warn" actions=${html`
+      <${Button} onClick=${onFirstClick(() => save(base, true))}>Save anyway<//>
+    `}>
+      <strong>Not saved: this is not valid ${format}.</strong> ${displayText(problem)}
+    <//>
+  `;
+}
+
+function ValueField({ draft, rows, isBusy, onInput, onReveal }) {
+  if (draft.isMasked) {
+    return html`
+      <${Notice} actions=${html`<${Button} onClick=${onReveal}>Reveal Secret<//>`}>
+        This is a Kubernetes Secret. Editing shows its data.
+      <//>
+    `;
+  }
+  return html`
+    <label class="field">
+      Value
+      <textarea class="input mono" dir="ltr" rows=${rows} value=${draft.text} onInput=${onInput}
+        readonly=${isBusy} spellcheck=${false} autocapitalize="none" />
+    </label>
+  `;
+}
+
 export function Confirm({ title, action, onConfirm, onClose, children }) {
   return html`
     <${Dialog} title=${title} onClose=${onClose}>
@@ -88,7 +123,8 @@ export function Confirm({ title, action, onConfirm, onClose, children }) {
 /** Return the status of saving `draft`, and functions that change it. */
 function useSaving(source, draft, drafts, onSaved) {
   const [status, setStatus] = useState({});
-  async function save(base) {
+  const accepted = useRef(null); // the invalid value that the user has chosen to save
+  async function save(base, isAccepted = false) {
     if (status.isBusy) return;
     const sent = drafts.find(draft.key);
     try {
@@ -96,6 +132,10 @@ function useSaving(source, draft, drafts, onSaved) {
       const problem = source.checkKey(key);
       if (problem) throw new Error(problem);
       const value = bytesOf(sent);
+      if (isAccepted) accepted.current = value;
+      const warning =
+        accepted.current !== value && findSyntaxProblem(key, sent.base?.value ?? "", value);
+      if (warning) return setStatus({ conflict: status.conflict, warning: { ...warning, base } });
       setStatus({ ...status, isBusy: true });
       const { isDone, record } = await source.save(key, value, base);
       setStatus(isDone ? {} : { conflict: { key, theirs: record } });
@@ -118,8 +158,9 @@ function useSaving(source, draft, drafts, onSaved) {
   return { ...status, save, change };
 }
 
-function EditorBar({ draft, isBusy, onEncoding, onCancel }) {
+function EditorBar({ draft, isBusy, onEncoding, onIndent, onCancel }) {
   const { base } = draft;
+  const isText = ["text", "crlf"].includes(draft.encoding) && !draft.isMasked;
   let hint = "";
   if (base?.lease) hint = "The key keeps its lease.";
   if (base?.expiresMs) hint = "The key keeps its TTL.";
@@ -137,6 +178,9 @@ function EditorBar({ draft, isBusy, onEncoding, onCancel }) {
           <option value=${name}>${label}</option>
         `)}
       </select>
+      ${isText && /^\s*[{[]/.test(draft.text) && html`
+        <${Button} disabled=${isBusy} onClick=${onIndent}>Indent JSON<//>
+      `}
       <span class="muted">${hint}</span>
       <div class="row keys-actions">
         <${Button} onClick=${onCancel}>Cancel<//>
@@ -152,8 +196,9 @@ function EditorBar({ draft, isBusy, onEncoding, onCancel }) {
 export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
   const form = useRef();
   const [isDiscarding, setIsDiscarding] = useState(false);
-  const { isBusy, conflict, error, save, change } = useSaving(source, draft, drafts, onSaved);
-  useLayoutEffect(() => form.current.elements[0].focus(), []);
+  const { isBusy, conflict, warning, error, save, change } =
+    useSaving(source, draft, drafts, onSaved);
+  useLayoutEffect(() => form.current.elements[0].focus(), [draft.isMasked]);
   const isStale = current !== undefined && current?.revision !== draft.base?.revision;
   const edit = (field) => (event) => change((old) => ({ ...old, [field]: event.target.value }));
   const cancel = () => (isChanged(draft) ? setIsDiscarding(true) : discard());
@@ -181,17 +226,15 @@ export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
             spellcheck=${false} autocapitalize="none" autocomplete="off" />
         </label>
       `}
-      <label class="field">
-        Value
-        <textarea class="input mono" dir="ltr" rows=${conflict ? 8 : 14} value=${draft.text}
-          onInput=${edit("text")} readonly=${isBusy} spellcheck=${false} autocapitalize="none" />
-      </label>
+      <${ValueField} draft=${draft} rows=${conflict ? 8 : 14} isBusy=${isBusy}
+        onInput=${edit("text")} onReveal=${() => change((old) => ({ ...old, isMasked: false }))} />
+      ${warning && html`<${SyntaxWarning} warning=${warning} save=${save} />`}
       ${conflict && html`
         <${Conflict} conflict=${conflict} draft=${draft} source=${source}
           onOverwrite=${() => save(conflict.theirs)} />
       `}
       ${error && html`<${Notice} tone="bad">${displayText(error.message)}<//>`}
-      <${EditorBar} draft=${draft} isBusy=${isBusy} onCancel=${cancel}
+      <${EditorBar} draft=${draft} isBusy=${isBusy} onCancel=${cancel} onIndent=${() => change(indent)}
         onEncoding=${(encoding) => change((old) => reencode(old, encoding))} />
       ${isStale && !conflict && !isBusy && html`
         <${Notice} tone="warn">

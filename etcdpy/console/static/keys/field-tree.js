@@ -28,9 +28,13 @@ function littleEndian(bytes) {
   return [...bytes].reduceRight((sum, byte) => (sum << 8n) | BigInt(byte.charCodeAt(0)), 0n);
 }
 
-/** Decodes one value. Its methods throw a RangeError after FIELDS_MAX fields. */
+/** Decodes one value. Its methods throw a RangeError after `fieldsMax` fields. */
 export class Decoder {
-  #fieldsLeft = FIELDS_MAX;
+  #fieldsLeft;
+
+  constructor(fieldsMax = FIELDS_MAX) {
+    this.#fieldsLeft = fieldsMax;
+  }
 
   /** Return the fields as [number, BigInt or bytes], or null if `bytes` are not a message. */
   split(bytes, { isOrdered = true } = {}) {

@@ -1,8 +1,12 @@
 // The forms in which a value is displayed and edited. Editing never changes untouched bytes.
 
 import { encodeText, escapeBytes, hexByte, readableText, unescapeBytes } from "./bytes.js";
+import { findYamlProblem } from "./yaml-check.js";
 
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s"{}[\],:]+/g;
+const JSON_START = /^\s*(?:\{|\[\s*["{[])/;
+// A document marker or an entry after any comments, and then another line.
+const YAML_START = /^(?:#.*\n|\n)*(?:---|(?:- )?[\w./-]+:)(?: .*)?\n\s*\S/;
 // Indentation grows with the square of the depth, so deeper documents are shown as they are.
 const JSON_DEPTH_MAX = 40;
 // Invalid UTF-8 is escaped byte by byte, which is too slow for more than this.
@@ -36,6 +40,35 @@ export function formatJson(text) {
     }
   }
   return result;
+}
+
+function findJsonProblem(text) {
+  try {
+    JSON.parse(text);
+    return null;
+  } catch (error) {
+    return error.message;
+  }
+}
+
+/** Return the format that the key's name or the stored text suggests, or else the new text. */
+function expectedFormat(key, stored, text) {
+  if (/\.json$/i.test(key)) return "JSON";
+  if (/\.ya?ml$/i.test(key)) return "YAML";
+  if (stored && /^\s*[{[]/.test(stored) && !findJsonProblem(stored)) return "JSON";
+  if (stored) return YAML_START.test(stored) && !findYamlProblem(stored) ? "YAML" : null;
+  if (JSON_START.test(text)) return "JSON";
+  return YAML_START.test(text) ? "YAML" : null;
+}
+
+/** Return {format, problem} if the bytes `value` should be JSON or YAML and are not, or null. */
+export function findSyntaxProblem(key, stored, value) {
+  const [before, text] = [stored, value].map(
+    (bytes) => (readableText(bytes) ?? bytes).replaceAll("\r\n", "\n"),
+  );
+  const format = expectedFormat(key, before, text);
+  const problem = format && (format === "JSON" ? findJsonProblem : findYamlProblem)(text);
+  return problem ? { format, problem } : null;
 }
 
 /** Return lines of offset, hexadecimal bytes and printable characters. */

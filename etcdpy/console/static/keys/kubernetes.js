@@ -18,8 +18,8 @@ const MASK = "(masked)";
 const CHANGED_MASK = "(masked, changed)";
 
 /** Return a function that gives the values of a field. Throw a RangeError if there is no message. */
-function read(bytes = "") {
-  const fields = new Decoder().split(bytes, { isOrdered: false });
+function read(bytes = "", fieldsMax) {
+  const fields = new Decoder(fieldsMax).split(bytes, { isOrdered: false });
   if (!fields) throw new RangeError("not a message");
   return (wanted, type = "string") =>
     fields.filter(([number, value]) => number === wanted && typeof value === type).map(([, v]) => v);
@@ -81,7 +81,8 @@ function decodeProtobuf(value) {
   const raw = envelope(2).at(-1) ?? "";
   const decoder = new Decoder();
   const rest = raw.length <= DECODED_BYTES_MAX && attempt(() => {
-    document.set("metadata", named(read(raw)(1).at(-1), OBJECT_META));
+    // The metadata is shown even if the rest has too many fields.
+    document.set("metadata", named(read(raw, Infinity)(1).at(-1), OBJECT_META));
     const fields = decoder.split(raw);
     return fields && decoder.tree(fields.filter(([number]) => number !== 1));
   });

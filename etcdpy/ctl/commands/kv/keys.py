@@ -45,6 +45,8 @@ def get(invocation: Invocation) -> None:
     output = invocation.output
     if options.is_on("count-only") and output.format_name != "fields":
         raise ArgumentsError("--count-only is only for `--write-out=fields`")
+    if options.is_on("reveal") and output.format_name != "k8s":
+        raise ArgumentsError("--reveal is only for `--write-out=k8s`")
     for name in ("print-value-only", "raw", "tree"):
         if options.is_on(name) and output.format_name != "simple":
             raise ArgumentsError(f"{name} is only for `--write-out=simple`")
@@ -118,15 +120,15 @@ def _display(invocation: Invocation, request: RangeRequest) -> Callable[[RangeRe
         range_lines(response, output),
         range_fields(response),
         jsonl=readable_lines(response.kvs),
-        k8s=_objects(response),
+        k8s=_objects(response, reveal=options.is_on("reveal")),
     )
 
 
-def _objects(response: RangeResponse) -> Lines:
+def _objects(response: RangeResponse, *, reveal: bool) -> Lines:
     """Yield the values decoded as Kubernetes objects."""
     from etcdpy.ctl.output import kubernetes
 
-    yield from kubernetes.lines(response.kvs)
+    yield from kubernetes.lines(response.kvs, reveal=reveal)
 
 
 def put(invocation: Invocation) -> None:
