@@ -95,7 +95,6 @@ def test_the_yaml_check_accepts_valid_edits_and_finds_most_mistakes(etcd: Etcd, 
                 found.append(problem is not None)
         else:
             assert problem is None, text
-    print(f"found {sum(found)} of {len(found)} mistakes")
     assert sum(found) > 0.8 * len(found) > 100
 
 

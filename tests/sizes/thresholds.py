@@ -165,6 +165,7 @@ EXEMPT: Mapping[str, Table] = {
         "api": "*",
         "client": "*",
         "ctl": "*",
+        "pb.field_tree": "*",
         "proxy": "*",
         "run.grpc_proxy": "*",
         "run.v2_proxy": "*",

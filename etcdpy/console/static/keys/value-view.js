@@ -99,10 +99,12 @@ export function ValueView({ value }) {
   return html`
     <div class="keys-panel">
       <div class="keys-panel-bar">
-        <${Segmented} label="Format" value=${form.name}
-          options=${forms.map((each) => [each.name, each.label])}
-          onChange=${(chosen) => setChoice({ name: chosen, part: 0 })} />
-        ${object?.isSecret && revealButton}
+        <div class="row">
+          <${Segmented} label="Format" value=${form.name}
+            options=${forms.map((each) => [each.name, each.label])}
+            onChange=${(chosen) => setChoice({ name: chosen, part: 0 })} />
+          ${object?.isSecret && revealButton}
+        </div>
         ${parts > 1 && html`
           <span class="row num">
             <${Button} kind="quiet" icon="left" label="Previous part" onClick=${() => turn(-1)} />
