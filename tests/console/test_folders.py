@@ -114,6 +114,10 @@ def test_another_separator_splits_the_tree_and_links_are_readable(etcd: Etcd, pa
     keys.click("Measure size")
     expect(page.locator(".keys-sizes tbody th")).to_have_text(["a/b::", "Other keys"])
     screenshots(page, "separator")
+    page.get_by_label("Separator").fill(":")
+    expect(actions(page, "Measure size")).to_be_visible()
+    page.keyboard.type(":")
+    expect(page.get_by_label("Separator")).to_have_value("::")
     page.set_viewport_size(PHONE)
     screenshot(page, "sizes-phone")
     page.goto(f"{etcd.client_url}/ui/#/keys?p=app:")  # the separator is remembered

@@ -96,7 +96,8 @@ def test_a_guests_text_passes_to_the_user_who_logs_in_and_to_no_other(
     etcd: Etcd, page: Page
 ) -> None:
     enable_v2_auth(etcd, ["/*"])
-    change_v2_auth(etcd, "roles/guest", {"role": "guest", "grant": {"kv": {"read": ["/*"]}}})
+    grant = {"kv": {"read": ["/*"], "write": ["/k"]}}
+    change_v2_auth(etcd, "roles/guest", {"role": "guest", "grant": grant})
     put_v2(etcd, b"/k", b"stored", ROOT)
     keys = KeysPage(page, etcd, "v2").open(key=b"/k")
     keys.click("Continue without logging in")

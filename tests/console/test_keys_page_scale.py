@@ -19,8 +19,8 @@ SET_HIDDEN = """hidden => {
     Object.defineProperty(document, "hidden", {value: hidden, configurable: true});
     document.dispatchEvent(new Event("visibilitychange"));
 }"""
-LIST_ALL = """async prefix => {
-    const {v3Source} = await import("./keys/v3-source.js");
+LIST_ALL = """async ([prefix, separator]) => {
+    const v3Source = {...(await import("./keys/v3-source.js")).v3Source, separator};
     const rows = [];
     for (let page = {next: null}, first = true; first || page.next !== null; first = false) {
         page = await v3Source.listPage(v3Source.top(atob(prefix)), page.next);
@@ -50,13 +50,17 @@ def test_paged_listings_agree_with_a_naive_one(etcd: Etcd, page: Page) -> None:
     keys |= {b"big/%d/%d" % (folder, key) for folder in range(40) for key in range(60)}
     fill(etcd, keys, 8)
     expect(KeysPage(page, etcd).open().tree).to_be_visible()
-    for prefix in (b"", b"a", b"/", b"\xff", b"big/", b"big/1", b"none"):
+    views = [(prefix, b"/") for prefix in (b"", b"a", b"/", b"\xff", b"big/", b"big/1", b"none")]
+    views += [(b"", b"0"), (b"", b"ab"), (b"a", b"ab"), (b"b", b"/0")]
+    for prefix, separator in views:
         rows: dict[bytes, int | None] = {}
         for key in sorted(key for key in keys if key.startswith(prefix)):
-            folder = key[: key.find(b"/", len(prefix)) + 1]
+            at = key.find(separator, max(0, len(prefix) - len(separator) + 1))
+            folder = key[: at + len(separator)] if at >= 0 else b""
             rows[folder or key] = (rows.get(folder) or 0) + 1 if folder else None
         expected = [[encode(path), count] for path, count in rows.items()]
-        assert page.evaluate(LIST_ALL, encode(prefix)) == expected, prefix
+        listed = page.evaluate(LIST_ALL, [encode(prefix), separator.decode()])
+        assert listed == expected, (prefix, separator)
 
 
 def test_long_folders_are_read_and_rendered_in_pages(etcd: Etcd, page: Page) -> None:

@@ -80,9 +80,9 @@ def test_root_sees_the_busiest_client_and_all_names_stay_text_on_a_phone(pages: 
             log_in(page, "root", "root")
             expect(page.locator("h1")).to_have_text(HEALTHY)
             expect(page.locator(".top-clients .name").first).to_contain_text(MARKUP)
-            prefix = quote(b64encode(HOSTILE_PREFIX.encode()), safe="")
+            prefix = quote(HOSTILE_PREFIX.replace("\u202e", r"\xe2\x80\xae"))
             link = page.locator(".top-prefixes tbody a").first
-            expect(link).to_have_attribute("href", f"#/keys?api=v3&prefix={prefix}")
+            expect(link).to_have_attribute("href", f"#/keys?api=v3&p={prefix}")
             assert_is_plain_text_that_fits(page)
             screenshot(page, "hostile-overview", is_full_page=True)
             go_to(page, "Top")

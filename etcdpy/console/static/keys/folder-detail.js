@@ -157,7 +157,10 @@ export function FolderDetail({ source, access, path, linkTo, onWritten, onBack }
   const [deleted, setDeleted] = useState(null);
   const { data, error, reload } = useLoad(() => source.countFolder(path), [deleted]);
   const pane = useRef();
-  useEffect(() => pane.current.querySelector("h2").focus(), [deleted]);
+  useEffect(() => {
+    // Typing a separator renders this pane afresh, and must keep the focus.
+    if (!document.activeElement.matches("input")) pane.current.querySelector("h2").focus();
+  }, [deleted]);
   function onDeleted(count) {
     setIsDeleting(false);
     setDeleted({ count });

@@ -1,5 +1,6 @@
 // What the overview and the top page share to show the report. Its names are already escaped.
 
+import { displayText, fromBase64 } from "../lib/bytes.js";
 import { html } from "../lib/preact.js";
 import { useReport } from "../lib/report.js";
 import { href } from "../lib/router.js";
@@ -30,7 +31,7 @@ export function PrefixName({ row }) {
   return html`
     <span class="subject">
       <span class="tag">${row.api}</span>
-      <a href=${href("/keys", { api: row.api, prefix: row.prefix_base64 })}>
+      <a href=${href("/keys", { api: row.api, p: displayText(fromBase64(row.prefix_base64)) })}>
         ${row.prefix ? html`<${Name} text=${row.prefix} mono />` : html`<i>no prefix</i>`}
       </a>
     </span>
