@@ -16,7 +16,7 @@ from tests.harness.process import Kind, ServerError
 from tests.harness.shipping import key_flag, wait_for_checkpoints, wait_until_shipped
 
 SIZE_BYTES = 2 * GB
-#: With values of 100 bytes that do not compress, the log and the checkpoints then take about 2 GB.
+#: A member needs over a gigabyte of memory for the index of this many keys.
 SMALL_KEY_COUNT = 5_000_000
 MEMORY_MB_MAX = 300
 PREFIX, END, RESTORED_COUNT = b"/registry/configmaps/", b"/registry/configmaps0", 100

@@ -1,7 +1,8 @@
 """The command line of the offline commands: their arguments, their own flags and a member's flags.
 
 Signals keep their default action. A command that is killed needs no clean-up, because the directory
-that it creates is marked as incomplete until the last step.
+that it creates is marked as incomplete until the last step. The exception is a temporary copy of a
+backup, which is not encrypted: `interrupts` lets a command remove it.
 """
 
 import sys

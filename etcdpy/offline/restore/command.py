@@ -9,6 +9,7 @@ from typing import Any, Final
 from etcdpy.backup.archive import Archive
 from etcdpy.base.durations import NS_PER_MS
 from etcdpy.offline.command import Command, Flag, Invocation
+from etcdpy.offline.interrupts import unwinding_on_signals
 from etcdpy.offline.progress import say
 from etcdpy.offline.restore.choosing import Axis, Point
 from etcdpy.offline.restore.listing import open_archive
@@ -60,7 +61,8 @@ def _read_point(values: Mapping[str, Any]) -> Point | None:
 
 def _dry_run(archive: Archive, request: Request, config: Config) -> None:
     """Show what a restore would give. A member may still be running on the data directory."""
-    restored = rehearse(archive, request)
+    with unwinding_on_signals():
+        restored = rehearse(archive, request)
     say(f"Dry run: would restore {restored.moment} into {config.data_dir}")
     say(restored.contents)
     with suppress(OSError):

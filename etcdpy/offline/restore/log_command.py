@@ -16,6 +16,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.gotext import escape_unprintable
 from etcdpy.base.sizes import size_text
 from etcdpy.offline.command import Command, Flag, Invocation
+from etcdpy.offline.interrupts import unwinding_on_signals
 from etcdpy.offline.progress import printable, say
 from etcdpy.offline.restore.changes import Change, ChangeCollector, Changes, v2_path_of
 from etcdpy.offline.restore.choosing import Axis, Point, Route, choose_newest, select_timeline
@@ -141,7 +142,7 @@ def _list(
 ) -> None:
     """Report the changes along a route. Raises: BackupError, which names all damage."""
     problems: list[str] = []
-    with temporary_versions() as versions:
+    with unwinding_on_signals(), temporary_versions() as versions:
         state = load_any(SparseLoader(archive, route, versions, scope), route, problems)
         if state is not None:
             ChangeCollector(state, scope, path, report)

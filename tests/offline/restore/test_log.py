@@ -2,9 +2,13 @@
 
 import json
 import shlex
+import signal
+import tempfile
 
 import pytest
 
+from etcdpy.ctl.etcdctl import main as v3_main
+from etcdpy.ctl.v2.etcdctl import main as v2_main
 from etcdpy.mvcc import command as v3
 from etcdpy.offline import command
 from etcdpy.offline.restore import log_command
@@ -121,6 +125,20 @@ def test_gaps_other_timelines_and_damage_are_reported(tmp_path, log):
     assert log("large", *flags, "--since", format_time_ms(cluster.time_ms(31)))[0]
 
 
+def test_a_signal_leaves_no_copy_of_the_backup_behind(tmp_path, tmp_path_factory, log, monkeypatch):
+    backups.usual_source(tmp_path)
+    scratch, left = tmp_path_factory.mktemp("scratch"), []
+    monkeypatch.setattr(tempfile, "tempdir", str(scratch))
+    monkeypatch.setattr(log_command, "say", lambda _: signal.raise_signal(signal.SIGTERM))
+    previous = signal.signal(signal.SIGTERM, lambda *_: left.append(list(scratch.iterdir())))
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            log("large")
+    finally:
+        signal.signal(signal.SIGTERM, previous)
+    assert left == [[]]
+
+
 @pytest.mark.soak
 def test_the_printed_command_undoes_a_deletion_in_each_api(tmp_path):
     url, key = tmp_path / "backup", key_flag(tmp_path)
@@ -139,9 +157,9 @@ def test_the_printed_command_undoes_a_deletion_in_each_api(tmp_path):
             code, output, errors = etcdpy(tmp_path, "backup", "log", url, prefix, key, "--since=1h")
             assert (code, row in output) == (0, True), errors
             variable, _, line = errors.splitlines()[-1].partition("etcdctl ")
-            environment = dict(one.split("=") for one in variable.split())
+            main = {"": v3_main, "ETCDCTL_API=2": v2_main}[variable.strip()]
             words = ["--endpoints", member.client_url, *shlex.split(line), "--yes"]
-            code, _, problems = here.run(words, environment, b"", str(tmp_path))
+            code, _, problems = here.run(words, {}, b"", str(tmp_path), main)
             assert code == 0, problems
         assert etcdctl(member, "get", "--prefix", "/app/") == "/app/a\nthree\n"
         assert member.request("GET", "/v2/keys/dir/a").json()["node"]["value"] == "two"

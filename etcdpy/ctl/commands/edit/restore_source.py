@@ -1,16 +1,13 @@
 """Opens the backup or snapshot file that `restore --from` names, for either API."""
 
-import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.ctl.errors import ArgumentsError, CtlError
 from etcdpy.ctl.parsing.flags import Options
+from etcdpy.offline.interrupts import unwinding_on_signals
 from etcdpy.offline.restore.extracting import Source
-
-_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def source_of(options: Options) -> Source:
@@ -42,24 +39,8 @@ def reading_source() -> Iterator[None]:
     An open source may keep decrypted data in temporary files, which must not be left behind.
     Raises: CtlError.
     """
-    received = list[int]()
-
-    def interrupt(number: int, _: object) -> None:
-        received.append(number)
-        if len(received) == 1:  # a second signal must not interrupt the clean-up
-            raise KeyboardInterrupt
-
-    previous = {
-        number: signal.signal(number, interrupt)
-        for number in _SIGNALS
-        if signal.getsignal(number) != signal.SIG_IGN  # as under nohup
-    }
     try:
-        yield
+        with unwinding_on_signals():
+            yield
     except (ConfigError, FatalError) as error:
         raise CtlError(str(error)) from None
-    finally:
-        for number, handler in previous.items():
-            signal.signal(number, handler)
-        if received:
-            signal.raise_signal(received[0])
