@@ -9,9 +9,11 @@ import pytest
 
 from etcdpy.ctl.v2 import restoring
 from etcdpy.ctl.v2.etcdctl import main
-from tests.ctl.cluster import LEAVES_SOCKETS, Etcdctl
-from tests.ctl.commands.test_restore_from import after_the_diff
+from tests.backup.shipping.rig import QUICK
+from tests.ctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl
+from tests.ctl.commands.test_restore_from import after_the_diff, save
 from tests.ctl.here import run
+from tests.ctl.v2.ours import OurCtl
 from tests.harness.process import Kind, Member, wait_until
 
 pytestmark = LEAVES_SOCKETS
@@ -37,6 +39,7 @@ def test_a_directory_returns_with_its_hidden_keys_and_ttls(
         def ttl_of(path: str) -> int:
             return json.loads(ctl("-o", "json", "ls", path))["node"].get("ttl", 0)
 
+        member.constants = QUICK
         member.start().wait_for_log("shipped a checkpoint")
         ctl("mkdir", "/app/empty")
         ctl("mkdir", "/app/session", "--ttl=100")
@@ -75,3 +78,23 @@ def test_a_directory_returns_with_its_hidden_keys_and_ttls(
         assert "only one of" in ctl(*words, "--index=3", "--time=14:02", code=128)
         assert "other" in ctl(*words, "--timeline=other", code=1)
         assert "before the flags" in ctl("restore", "--from", str(backup), code=128)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_snapshot_file_is_restored_into_another_cluster(kind: Kind, tmp_path: Path) -> None:
+    with (
+        Member(Kind.ETCDPY, tmp_path / "source") as source,
+        Member(kind, tmp_path / "target") as target,
+    ):
+        OurCtl(source.start()).run("set", "/a/_b/c", "old", "--ttl=9000")
+        OurCtl(source).run("set", "/a/d", "old")
+        OurCtl(source).run("set", "/e/f", "old")
+        ctl, file = OurCtl(target.start()), save(Etcdctl(source), tmp_path)
+        ctl.run("set", "/a/d", "new")
+        ctl.run("set", "/e", "a key")
+        for totals in ("2 added, 1 changed, 1 unchanged", "0 to change, 4 unchanged"):
+            assert (
+                f"{totals}, 2 skipped" in ctl.run("restore", "/", "--from", file, "--overwrite").out
+            )
+        assert [ctl.run("get", key).out for key in ("/a/_b/c", "/a/d")] == ["old\n", "old\n"]

@@ -7,9 +7,11 @@ from enum import StrEnum
 from typing import Final
 
 from etcdpy.ctl.errors import CtlError
+from etcdpy.ctl.output.kubernetes import comparable
 from etcdpy.ctl.output.progress import Progress
 from etcdpy.ctl.output.prompts import can_confirm, confirm
-from etcdpy.ctl.output.terminal import printable
+from etcdpy.ctl.output.terminal import escape_text, printable
+from etcdpy.ctl.output.value_diff import value_diff
 from etcdpy.ctl.parsing.flags import Options
 
 
@@ -49,6 +51,12 @@ class Report:
         """List a key that will be overwritten, with the changes to its value."""
         self._to_change += 1
         print("~", printable(key) + (" (its lease or TTL)" if current == wanted else ""))
+        if decoded := comparable(current, wanted):  # this masks the values of Secrets
+            current, wanted = [
+                "\n".join([*lines, ""]).encode(errors="replace") for lines in decoded
+            ]
+        for line in value_diff(current, wanted, ("cluster", "source")):
+            print("   ", escape_text(line, "\t").decode())
 
     def skip(self, key: bytes, reason: Skip) -> None:
         """List a key that is not written."""
