@@ -66,6 +66,7 @@ nav:
       - backup.md
       - continuous-backup.md
       - verify.md
+      - undo.md
       - point-in-time-restore.md
       - disaster-recovery.md
       - damage.md

@@ -44,6 +44,9 @@ NOT_RUN = {
     ("docs/install.md", "apt-get install gcc"): "installs system packages",
     ("docs/kubernetes.md", "k3s server"): "needs Kubernetes",
     ("docs/scaling.md", "make bench"): "compiles for minutes, then needs an idle machine",
+    ("docs/undo.md", "etcdctl top"): "needs a deletion; tests/ctl/undo_recipe.py runs it",
+    ("docs/undo.md", "backup log"): "needs a deletion; tests/ctl/undo_recipe.py runs it",
+    ("docs/undo.md", "etcdctl restore"): "needs a deletion; tests/ctl/undo_recipe.py runs it",
 }
 #: The blocks that the tests below run. `runs` adds to it.
 RUN: list[Block] = []
