@@ -5,7 +5,6 @@ reads return pages of names, and exact bytes in base64. Each does a limited amou
 large the tree is, except that `measure` works in steps. The caller checks permissions.
 """
 
-import asyncio
 import heapq
 from base64 import b64encode
 from collections.abc import Iterable, Sequence
@@ -13,6 +12,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
+from etcdpy.base.loops import sleep
 from etcdpy.tree.event import REMOVALS, NodeView
 from etcdpy.tree.node import Node, view, walk
 from etcdpy.tree.paths import KEYS_ROOT
@@ -33,7 +33,7 @@ COUNTED_NAMES_MIN: Final = 100
 #: A history ends when its values exceed this size.
 HISTORY_BYTES_MAX: Final = 4 << 20
 HISTORY_VERSIONS_MAX: Final = 100
-#: `measure` lets other requests run after this many nodes, which take about 2 ms.
+#: `measure` lets other requests run after this many nodes.
 MEASURED_STEP_NODES: Final = 4000
 #: `measure` names only this many subdirectories, the largest.
 MEASURED_FOLDERS_MAX: Final = 100
@@ -148,7 +148,7 @@ async def measure(tree: Tree, path: bytes) -> Document:
                 usage.size += path_sizes[depth] + len(node.value)
         if visited % MEASURED_STEP_NODES == 0:
             folders[:-1] = _largest(folders[:-1])  # the last one may still grow
-            await asyncio.sleep(0)
+            await sleep(0)
     rows = [{"name": _text(f.name), "keys": f.keys, "bytes": f.size} for f in _largest(folders)]
     return {"exists": True, "keys": total.keys, "bytes": total.size, "folders": rows}
 
