@@ -11,7 +11,7 @@ import {
 } from "../ui/components.js";
 import { usePager } from "../ui/pager.js";
 import { useAccess } from "./access.js";
-import { fromLink, nameOf, prefixEnd } from "./bytes.js";
+import { escapeBytes, fromLink, nameOf, prefixEnd } from "./bytes.js";
 import { DiffView } from "./diff-view.js";
 import {
   backupCommand, findDeletions, isCompacted, preview, readValues, restore,
@@ -243,7 +243,7 @@ export default function RestorePage({ params }) {
   const selection = useMemo(() => selectionOf(place), [name]);
   const revision = /^[1-9]\d{0,17}$/.test(params.rev ?? "") ? params.rev : null;
   const linkTo = (rev) => href("/restore", { ...place, rev });
-  const shown = selection.key ? { key: btoa(selection.key) } : { prefix: btoa(selection.prefix) };
+  const shown = { [selection.key ? "k" : "p"]: escapeBytes(selection.key || selection.prefix) };
   function choose(event) {
     event.preventDefault();
     navigate("/restore", { ...place, rev: event.target.elements.rev.value });
