@@ -143,6 +143,7 @@ def test_the_diff_decodes_objects_and_masks_secrets(ctl: Etcdctl, tmp_path: Path
         put(ctl, "/k/deployment", objects[f"deployment-{number}"][1])
         put(ctl, "/k/secret", objects[f"secret-{number}"][1])
         put(ctl, "/k/json", as_json % password)
+        put(ctl, "/k/secrets/yaml", f"kind: Secret\ndata:\n  password: {password}\n")
         if number == 1:
             source = save(ctl, tmp_path)
     shown = ctl("restore", "/k/", "--from", source, "--overwrite")

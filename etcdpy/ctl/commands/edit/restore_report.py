@@ -55,6 +55,9 @@ class Report:
             current, wanted = [
                 "\n".join([*lines, ""]).encode(errors="replace") for lines in decoded
             ]
+        elif b"/secrets/" in key:  # a Secret that is damaged, or stored as YAML
+            print("    The values are not shown, because they may be secret")
+            return
         for line in value_diff(current, wanted, ("cluster", "source")):
             print("   ", escape_text(line, "\t").decode())
 
