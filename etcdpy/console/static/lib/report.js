@@ -1,7 +1,7 @@
 // Polls the activity report once a second for the whole page, and accumulates its history.
 
 import { ApiError, request, target } from "./api.js";
-import { poll } from "./polling.js";
+import { poll, useLoad } from "./polling.js";
 import { hasIdentity, needsLogin, session, setCredentials } from "./session.js";
 import { Store, useStore } from "./store.js";
 
@@ -13,6 +13,8 @@ const SESSION_INTERVAL_MS = 15000;
 const HISTORY_POINTS_MAX = 300;
 // The newest points are requested again, because another member's share can arrive late.
 const OVERLAP_POINTS = 3;
+// The finest step of a past period.
+const PERIOD_INTERVAL_MS = 10000;
 const EMPTY = { report: null, history: [], error: null, updatedMs: 0 };
 
 const reports = new Store(EMPTY);
@@ -25,6 +27,26 @@ export const rowQuery = new Store(DEFAULT_ROWS);
 /** Returns {report, history, error, updatedMs}. After an error, `report` is the last good one. */
 export function useReport() {
   return useStore(reports);
+}
+
+/**
+ * Returns {report, error, reload} for a past period, or no report without `since`.
+ * `since` and `until` are Unix times in milliseconds; a negative one is relative to now.
+ */
+export function usePeriod({ since, until, sort = DEFAULT_ROWS.sort, limit = 1 }) {
+  const { epoch } = useStore(session);
+  const { member } = useStore(target);
+  const key = JSON.stringify([since, until, epoch, member]);
+  async function load(signal) {
+    if (!since) return null;
+    const query = new URLSearchParams({ since, until: until || 0, sort, limit });
+    const report = await request(`report?${query}`, { signal, timeoutMs: TIMEOUT_MS });
+    if (!report.period) throw new ApiError("This member's release keeps no past periods", 501);
+    return { key, report };
+  }
+  const intervalMs = since && !until ? PERIOD_INTERVAL_MS : 0;
+  const { data, error, isLoading, reload } = useLoad(load, [key, sort, limit], intervalMs);
+  return { report: data?.key === key ? data.report : null, error: isLoading ? null : error, reload };
 }
 
 function mergeHistory(old, recent) {

@@ -1,15 +1,22 @@
-// The clients and the key prefixes that cause the most load, in sortable tables.
+// The clients and the key prefixes that cause the most load, now or in a past period.
 
 import { formatBytes, formatCount, formatMs, formatRate } from "../lib/format.js";
 import { html, useEffect, useState } from "../lib/preact.js";
-import { DEFAULT_ROWS, rowQuery, useReport } from "../lib/report.js";
-import { navigate } from "../lib/router.js";
-import { Button, Card, Empty, Icon, Name, PageHeader, Search } from "../ui/components.js";
+import { DEFAULT_ROWS, rowQuery, usePeriod, useReport } from "../lib/report.js";
+import { navigate, useRoute } from "../lib/router.js";
+import { Chart, REQUEST_SERIES, periodSeries } from "../ui/chart.js";
 import {
-  Bar, ClientName, HiddenRowsNotice, NoActivity, PrefixName, ReportPlaceholder, clientKey, prefixKey,
+  Button, Card, Empty, ErrorState, Icon, Name, Notice, PageHeader, Placeholder, Search, Segmented,
+} from "../ui/components.js";
+import { Deletions } from "../ui/deletions.js";
+import {
+  Bar, ClientName, HiddenRowsNotice, NoActivity, PrefixName, ReportPlaceholder, clientKey, formatMoment,
+  prefixKey, showPeriod,
 } from "../ui/usage.js";
 
 const ROWS_MAX = 50;
+// The values of the parameter `since`.
+const PERIODS = [["", "Live"], ["-900000", "15 min"], ["-3600000", "1 h"], ["-86400000", "24 h"]];
 // `order` is the report's sort order that selects the right rows for the column.
 const COLUMNS = [
   { field: "requests_per_s", title: "Requests/s", order: "requests", format: formatRate },
@@ -26,7 +33,8 @@ const TABLES = [
 ];
 
 function SortHeader({ column, isSorted }) {
-  const select = () => navigate("/top", { sort: column.field }, { replace: true });
+  const { params } = useRoute();
+  const select = () => navigate("/top", { ...params, sort: column.field }, { replace: true });
   return html`
     <th scope="col" class="num usage-number" aria-sort=${isSorted ? "descending" : undefined}>
       <button type="button" class="sort" onClick=${select}><${Icon} name="down" />${column.title}</button>
@@ -80,7 +88,9 @@ function UsageCard({ table, report, sorted, filter }) {
   const all = report[table.noun];
   const rows = all.filter((row) => `${row.name ?? ""} ${row.prefix}`.toLowerCase().includes(filter));
   let content = html`<${UsageTable} table=${table} rows=${rows} sorted=${sorted} />`;
-  if (all.length === 0) {
+  if (all.length === 0 && report.period) {
+    content = html`<${Empty} icon="pulse" title="No ${table.noun} to show for this period" />`;
+  } else if (all.length === 0) {
     content = html`<${NoActivity} noun=${table.noun} isComplete=${report.is_complete} />`;
   } else if (rows.length === 0) {
     content = html`<${Empty} icon="search" title="No ${table.noun} match the filter" />`;
@@ -94,25 +104,64 @@ function UsageCard({ table, report, sorted, filter }) {
   `;
 }
 
+function Gaps({ report: { period, members } }) {
+  if (period.gaps.length === 0) return null;
+  return html`
+    <${Notice} tone="warn">
+      ${period.gaps.map(({ member_id: id, until_ms: untilMs }) => html`
+        Member <${Name} text=${members.find((member) => member.id === id)?.name || id} />
+        ${untilMs ? ` has no records before ${formatMoment(untilMs)}. ` : " contributed no records. "}
+      `)}
+    <//>
+  `;
+}
+
+function Period({ past: { report, error, reload } }) {
+  const failure = error && html`<${Card}><${ErrorState} error=${error} onRetry=${reload} /><//>`;
+  if (!report) return failure || html`<${Placeholder} />`;
+  return html`
+    ${failure}
+    <${Gaps} report=${report} />
+    <${Card} title="Requests" note="per second" class="chart-card period-chart"
+      actions=${html`<span class="muted wide-only">Drag to narrow the period</span>`}>
+      <${Chart} label="Reads and writes per second" ...${periodSeries(report)} onSelect=${showPeriod}
+        series=${REQUEST_SERIES} format=${formatRate} formatTick=${formatRate} />
+    <//>
+    <${Deletions} report=${report} />
+  `;
+}
+
+function describe({ period, window_s: windowS }) {
+  if (!period) return `Load on all members over the last ${Math.round(windowS)} seconds.`;
+  return `Average load from ${formatMoment(period.since_ms)} to ${formatMoment(period.until_ms)}.`;
+}
+
 export default function Top({ params }) {
   const { report: latest, error } = useReport();
   const [paused, setPaused] = useState(null);
   const [filter, setFilter] = useState("");
+  const { since = "", until } = params;
   const sorted = COLUMNS.find(({ field }) => field === params.sort) ?? COLUMNS[0];
+  const past = usePeriod({ since: latest ? since : "", until, sort: sorted.order, limit: ROWS_MAX });
   useEffect(() => rowQuery.update({ sort: sorted.order, limit: ROWS_MAX }), [sorted.order]);
   useEffect(() => () => rowQuery.update(DEFAULT_ROWS), []);
-  const report = paused ?? latest;
-  if (!report) return html`<${ReportPlaceholder} />`;
-  const subtitle = `Load on all members over the last ${Math.round(report.window_s)} seconds.`;
+  if (!(paused ?? latest)) return html`<${ReportPlaceholder} />`;
+  const report = since ? past.report : paused ?? latest;
+  const subtitle = paused && !since ? "Updates are paused." : report && describe(report);
   return html`
     <div class=${error ? "stack is-stale" : "stack"}>
-      <${PageHeader} title="Top" subtitle=${paused ? "Updates are paused." : subtitle}>
+      <${PageHeader} title="Top" subtitle=${subtitle}>
+        <${Segmented} label="Period" options=${PERIODS} value=${since}
+          onChange=${(value) => navigate("/top", { sort: params.sort, since: value })} />
         <${Search} label="Filter" value=${filter} onInput=${setFilter} />
-        <${Button} class="pause" icon=${paused ? "play" : "pause"}
-          onClick=${() => setPaused(paused ? null : latest)}>${paused ? "Resume" : "Pause"}<//>
+        ${!since && html`
+          <${Button} class="pause" icon=${paused ? "play" : "pause"}
+            onClick=${() => setPaused(paused ? null : latest)}>${paused ? "Resume" : "Pause"}<//>
+        `}
       <//>
-      ${!report.is_complete && html`<${HiddenRowsNotice} />`}
-      ${TABLES.map((table) => html`
+      ${report && !report.is_complete && html`<${HiddenRowsNotice} />`}
+      ${since && html`<${Period} past=${past} />`}
+      ${report && TABLES.map((table) => html`
         <${UsageCard} table=${table} report=${report} sorted=${sorted} filter=${filter.toLowerCase()} />
       `)}
     </div>

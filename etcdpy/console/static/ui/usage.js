@@ -1,10 +1,23 @@
 // What the overview and the top page share to show the report. Its names are already escaped.
 
 import { displayText, fromBase64 } from "../lib/bytes.js";
+import { formatClock } from "../lib/format.js";
 import { html } from "../lib/preact.js";
 import { useReport } from "../lib/report.js";
-import { href } from "../lib/router.js";
+import { href, navigate } from "../lib/router.js";
 import { Badge, Card, Empty, ErrorState, Icon, Name, Notice, Placeholder } from "./components.js";
+
+/** Formats a time of day, after its date unless that is today. */
+export function formatMoment(timeMs) {
+  const date = new Date(timeMs);
+  if (date.toDateString() === new Date().toDateString()) return formatClock(timeMs);
+  return `${date.toLocaleDateString("en-GB", { day: "numeric", month: "short" })} ${formatClock(timeMs)}`;
+}
+
+/** Opens the clients, prefixes and large deletions of a period. */
+export function showPeriod(since, until) {
+  navigate("/top", { since, until });
+}
 
 export function clientKey({ kind, api, name }) {
   return `${kind} ${api} ${name}`;

@@ -2,11 +2,12 @@
 
 import { formatClock, formatMs, formatRate, plural } from "../../lib/format.js";
 import { html, useState } from "../../lib/preact.js";
-import { useReport } from "../../lib/report.js";
-import { Chart } from "../../ui/chart.js";
+import { usePeriod, useReport } from "../../lib/report.js";
+import { Chart, REQUEST_SERIES, periodSeries } from "../../ui/chart.js";
 import { Card, Icon, Name, Notice, Segmented } from "../../ui/components.js";
 import {
   Bar, ClientName, HiddenRowsNotice, NoActivity, PrefixName, ReportPlaceholder, clientKey, prefixKey,
+  showPeriod,
 } from "../../ui/usage.js";
 import { Backup } from "./backup.js";
 import { Figures } from "./figures.js";
@@ -14,11 +15,9 @@ import { clusterHealth, findLeader } from "./health.js";
 import { Members, memberName } from "./members.js";
 
 const TOP_ROWS = 6;
-const SPANS_S = [[60, "1 min"], [300, "5 min"]];
-const REQUEST_SERIES = [
-  { label: "Reads", field: "reads_per_s", token: "--accent", isFilled: true },
-  { label: "Writes", field: "writes_per_s", token: "--text-2", dash: [4, 2] },
-];
+const SPANS_S = [[60, "1 min"], [300, "5 min"], [3600, "1 h"], [86400, "24 h"]];
+// A longer span is drawn from the steps of a past period.
+const LIVE_SPAN_MAX_S = 300;
 const LATENCY_SERIES = [
   { label: "p99", field: "p99_ms", token: "--accent", isFilled: true },
   { label: "p50", field: "p50_ms", token: "--text-2", dash: [4, 2] },
@@ -93,7 +92,11 @@ function Ranking({ noun, rows, keyOf, Subject, isComplete }) {
 export default function Overview() {
   const { report, history, error, updatedMs } = useReport();
   const [spanS, setSpanS] = useState(SPANS_S[0][0]);
+  const isLive = spanS <= LIVE_SPAN_MAX_S;
+  const past = usePeriod({ since: report && !isLive ? -spanS * 1000 : 0 });
   if (!report) return html`<${ReportPlaceholder} />`;
+  let shown = { history, spanS };
+  if (!isLive) shown = past.report ? periodSeries(past.report) : { history: [], spanS, stepS: spanS / 60 };
   return html`
     <div class=${error ? "stack is-stale" : "stack"} data-ready="overview">
       <${Headline} report=${report} staleSinceMs=${error && updatedMs}>
@@ -105,15 +108,17 @@ export default function Overview() {
       ${report.advice.map((text) => html`
         <${Notice} key=${text} tone="warn"><bdi dir="ltr">${text}</bdi><//>
       `)}
+      ${past.error && html`<${Notice} tone="warn">The charts could not be updated: ${past.error.message}<//>`}
       <${Figures} report=${report} history=${history} />
       <div class="overview">
         <div class="overview-load">
-          <${Card} title="Requests" note="per second" class="chart-card">
-            <${Chart} label="Reads and writes per second" history=${history} spanS=${spanS}
+          <${Card} title="Requests" note="per second" class="chart-card"
+            actions=${html`<span class="muted wide-only">Drag to inspect a period</span>`}>
+            <${Chart} label="Reads and writes per second" ...${shown} onSelect=${showPeriod}
               series=${REQUEST_SERIES} format=${formatRate} formatTick=${formatRate} />
           <//>
           <${Card} title="Latency" note="milliseconds" class="chart-card">
-            <${Chart} label="Median and 99th percentile latency" history=${history} spanS=${spanS}
+            <${Chart} label="Median and 99th percentile latency" ...${shown} onSelect=${showPeriod}
               series=${LATENCY_SERIES} format=${formatMs} formatTick=${formatRate} />
           <//>
           <${Ranking} noun="clients" rows=${report.clients} keyOf=${clientKey}
