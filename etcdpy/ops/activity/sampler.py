@@ -1,9 +1,8 @@
 """Reads this member's `Sample` from counters that its components keep anyway."""
 
-import asyncio
-
 from etcdpy.activity.past import StepSum
 from etcdpy.activity.usage import Usage
+from etcdpy.base.loops import sleep
 from etcdpy.base.versions import __version__
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.status import Status
@@ -52,7 +51,7 @@ async def take_past_sample(sources: MetricSources, usage: Usage, query: Query) -
     for number, step in enumerate(usage.past.select(query.since_ms, query.until_ms, query.step_s)):
         total.add(step)
         if number % 16 == 15:  # about a millisecond of work
-            await asyncio.sleep(0)
+            await sleep(0)
     return take_sample(sources, usage, 0)._replace(
         load=load_of(total.snapshot()),
         recorded_since_ms=usage.past.began_ms or usage.deletions.now_ms(),
