@@ -79,6 +79,10 @@ def test_a_deleted_folder_returns_with_its_leases_and_keeps_later_writes(
     for name in ("deployments", "secrets"):
         row(page, name).locator("summary").click()
         expect(row(page, name).locator("ins").first).to_be_visible()
+    expect(row(page, "secrets")).to_contain_text("kind: Secret")
+    for password in kubernetes_objects.PASSWORDS:
+        expect(row(page, "secrets")).not_to_contain_text(password)
+    row(page, "secrets").scroll_into_view_if_needed()
     screenshots(page, "preview")
     assert len(stored(etcd)) == 2
     button(page, "Restore 4 keys").dblclick()
@@ -90,6 +94,19 @@ def test_a_deleted_folder_returns_with_its_leases_and_keeps_later_writes(
     page.get_by_label("Overwrite 1 changed key").check()
     button(page, "Restore 1 key").click()
     expect(page.get_by_text("Restored 1 of 1 key.")).to_be_visible()
+    assert stored(etcd) == before
+
+
+def test_a_deletion_on_the_top_page_is_undone(etcd: Etcd, page: Page) -> None:
+    for number in range(12):
+        etcd.client.put(f"/app/{number}", "value")
+    before = stored(etcd)
+    etcd.client.delete_prefix("/app/")
+    page.goto(f"{etcd.client_url}/ui/#/top")
+    button(page, "15 min").click()
+    page.get_by_role("link", name="Restore…").click()
+    button(page, "Restore 12 keys").click()
+    expect(page.get_by_text("Restored 12 of 12 keys.")).to_be_visible()
     assert stored(etcd) == before
 
 

@@ -114,7 +114,9 @@ function Row({ item, state, revision, isOnly }) {
           </span>
           <${Badge} tone=${tone}>${text}<//>
         </summary>
-        ${isOpen && html`<${Difference} item=${item} revision=${revision} />`}
+        ${isOpen && html`
+          <div class="restore-difference"><${Difference} item=${item} revision=${revision} /></div>
+        `}
       </details>
     </li>
   `;
