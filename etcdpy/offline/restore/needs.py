@@ -42,7 +42,7 @@ class Needs:
 
     def __init__(self, wanted: KeyInterval | None, last_index: int) -> None:
         self.last_index = last_index
-        self._marks = bytearray((_HASH_MASK >> 3) + 1)
+        self._marks = bytearray(_HASH_MASK // 8 + 1)
         self._leases: set[int] = set()
         self._whole: set[KeyInterval] = set() if wanted is None else {wanted}
         self._deleted: set[KeyInterval] = set()
@@ -81,8 +81,8 @@ class Needs:
             ranges.add(interval)
 
     def _mark(self, key: bytes) -> None:
-        bit = crc32(key) & _HASH_MASK
-        self._marks[bit >> 3] |= 1 << (bit & 7)
+        byte, bit = divmod(crc32(key) & _HASH_MASK, 8)
+        self._marks[byte] |= 1 << bit
 
     def finish(self) -> None:
         """Divide the key space into cells."""
@@ -98,8 +98,8 @@ class Needs:
 
     def admit(self, key: bytes, lease: int, live: KeyIndex) -> bool:
         """Return whether `live` must hold a key that exists. If so, the caller must keep it."""
-        cell, bit = bisect_right(self._bounds, key), crc32(key) & _HASH_MASK
-        if self._is_whole[cell] or self._marks[bit >> 3] >> (bit & 7) & 1 or lease in self._leases:
+        cell, (byte, bit) = bisect_right(self._bounds, key), divmod(crc32(key) & _HASH_MASK, 8)
+        if self._is_whole[cell] or self._marks[byte] >> bit & 1 or lease in self._leases:
             return True
         witness = self._witnesses.get(cell)
         if witness is not None and witness != key and live.find(witness) is not None:
