@@ -33,7 +33,8 @@ endif
 # Other Python versions that `make test` looks for, and the suites it runs on them. These suites
 # depend most on the standard library and take less than 30 seconds.
 VERSIONS := 3.11 3.12 3.13 3.14
-QUICK := tests/base tests/proxy/gateway tests/run tests/settings tests/startup tests/tls tests/test_cli.py
+QUICK := tests/base tests/cli/serve tests/cli/test_main.py tests/http/tls tests/server/bootstrap \
+    tests/server/member tests/server/proxy/tcp_gateway tests/server/settings
 BIN := $(VENV)/bin
 RUN_STAMP := $(VENV)/.ready-to-run
 DEV_STAMP := $(VENV)/.ready-to-develop

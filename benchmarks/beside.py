@@ -11,7 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from etcdpy.base.system import is_compiled
+from etcdpy.base.system.process import is_compiled
 from tests.harness.process import ROOT
 
 _SCRIPT = """#!/bin/sh

@@ -13,7 +13,7 @@ from typing import Any, Self
 
 from benchmarks.plan import Plan
 from benchmarks.samples import Row, Sample, rows
-from etcdpy.base.system import is_compiled
+from etcdpy.base.system.process import is_compiled
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from benchmarks import beside
 from benchmarks.contenders import COMPILED, Contender
-from etcdpy.base.system import is_compiled
+from etcdpy.base.system.process import is_compiled
 from tests.harness.process import Kind
 
 PARTS = (

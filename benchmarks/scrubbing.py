@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 
 from etcdpy.mvcc.encoded_kv import encode_kv
 from etcdpy.mvcc.engine.core import Engine
-from etcdpy.persistence.scrubbing import DiskChecker, ScrubStats
+from etcdpy.server.engine.scrubbing import DiskChecker, ScrubStats
 from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.store.engine.writing import FileWriter
 from etcdpy.store.files import OsFiles

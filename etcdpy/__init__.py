@@ -102,74 +102,74 @@ __all__ = [
 
 #: The module of each name that is imported on first use.
 _MODULES: dict[str, str] = {
-    "Alarm": "etcdpy.api.admin.maintenance_calls",
-    "AsyncAuth": "etcdpy.api.admin.auth",
-    "AsyncClient": "etcdpy.api.async_client",
-    "AsyncElection": "etcdpy.api.coordination.elections",
-    "AsyncLease": "etcdpy.api.coordination.leases",
-    "AsyncListing": "etcdpy.api.async_iterators",
-    "AsyncLock": "etcdpy.api.coordination.locks",
-    "AsyncMaintenance": "etcdpy.api.admin.maintenance",
-    "AsyncMembers": "etcdpy.api.admin.members",
-    "AsyncSemaphore": "etcdpy.api.coordination.locks",
-    "AsyncView": "etcdpy.api.views",
-    "AsyncWatch": "etcdpy.api.async_iterators",
-    "Auth": "etcdpy.api.admin.auth",
-    "AuthStatus": "etcdpy.api.admin.auth_calls",
-    "Client": "etcdpy.api.client",
-    "Cluster": "etcdpy.embed.cluster",
-    "Compare": "etcdpy.api.txn",
-    "Delete": "etcdpy.api.txn",
-    "DeleteResult": "etcdpy.api.results",
-    "Election": "etcdpy.api.coordination.elections",
-    "Event": "etcdpy.api.results",
-    "EventType": "etcdpy.api.results",
-    "Get": "etcdpy.api.txn",
-    "GetResult": "etcdpy.api.results",
-    "HashResult": "etcdpy.api.admin.maintenance_calls",
-    "Key": "etcdpy.api.txn",
-    "KeyField": "etcdpy.api.txn",
-    "KeyValue": "etcdpy.api.results",
-    "Lease": "etcdpy.api.coordination.leases",
-    "LeaseInfo": "etcdpy.api.coordination.lease_state",
-    "Listing": "etcdpy.api.iterators",
-    "Lock": "etcdpy.api.coordination.locks",
-    "Maintenance": "etcdpy.api.admin.maintenance",
-    "Member": "etcdpy.api.admin.member_calls",
-    "MemberStatus": "etcdpy.api.admin.maintenance_calls",
-    "Members": "etcdpy.api.admin.members",
-    "Permission": "etcdpy.api.admin.auth_calls",
-    "Operation": "etcdpy.api.txn",
-    "Put": "etcdpy.api.txn",
-    "PutResult": "etcdpy.api.results",
-    "Role": "etcdpy.api.admin.auth_calls",
-    "Semaphore": "etcdpy.api.coordination.locks",
-    "Server": "etcdpy.embed.server",
-    "Txn": "etcdpy.api.txn",
-    "TxnResult": "etcdpy.api.results",
-    "User": "etcdpy.api.admin.auth_calls",
-    "View": "etcdpy.api.views",
-    "ViewSnapshot": "etcdpy.api.view_state",
-    "Watch": "etcdpy.api.iterators",
+    "Alarm": "etcdpy.client.admin.maintenance_calls",
+    "AsyncAuth": "etcdpy.client.admin.auth",
+    "AsyncClient": "etcdpy.client.async_client",
+    "AsyncElection": "etcdpy.client.coordination.elections",
+    "AsyncLease": "etcdpy.client.coordination.leases",
+    "AsyncListing": "etcdpy.client.async_iterators",
+    "AsyncLock": "etcdpy.client.coordination.locks",
+    "AsyncMaintenance": "etcdpy.client.admin.maintenance",
+    "AsyncMembers": "etcdpy.client.admin.members",
+    "AsyncSemaphore": "etcdpy.client.coordination.locks",
+    "AsyncView": "etcdpy.client.views",
+    "AsyncWatch": "etcdpy.client.async_iterators",
+    "Auth": "etcdpy.client.admin.auth",
+    "AuthStatus": "etcdpy.client.admin.auth_calls",
+    "Client": "etcdpy.client.client",
+    "Cluster": "etcdpy.server.embedded.cluster",
+    "Compare": "etcdpy.client.txn",
+    "Delete": "etcdpy.client.txn",
+    "DeleteResult": "etcdpy.client.results",
+    "Election": "etcdpy.client.coordination.elections",
+    "Event": "etcdpy.client.results",
+    "EventType": "etcdpy.client.results",
+    "Get": "etcdpy.client.txn",
+    "GetResult": "etcdpy.client.results",
+    "HashResult": "etcdpy.client.admin.maintenance_calls",
+    "Key": "etcdpy.client.txn",
+    "KeyField": "etcdpy.client.txn",
+    "KeyValue": "etcdpy.client.results",
+    "Lease": "etcdpy.client.coordination.leases",
+    "LeaseInfo": "etcdpy.client.coordination.lease_state",
+    "Listing": "etcdpy.client.iterators",
+    "Lock": "etcdpy.client.coordination.locks",
+    "Maintenance": "etcdpy.client.admin.maintenance",
+    "Member": "etcdpy.client.admin.member_calls",
+    "MemberStatus": "etcdpy.client.admin.maintenance_calls",
+    "Members": "etcdpy.client.admin.members",
+    "Permission": "etcdpy.client.admin.auth_calls",
+    "Operation": "etcdpy.client.txn",
+    "Put": "etcdpy.client.txn",
+    "PutResult": "etcdpy.client.results",
+    "Role": "etcdpy.client.admin.auth_calls",
+    "Semaphore": "etcdpy.client.coordination.locks",
+    "Server": "etcdpy.server.embedded.server",
+    "Txn": "etcdpy.client.txn",
+    "TxnResult": "etcdpy.client.results",
+    "User": "etcdpy.client.admin.auth_calls",
+    "View": "etcdpy.client.views",
+    "ViewSnapshot": "etcdpy.client.view_state",
+    "Watch": "etcdpy.client.iterators",
 }
 
 TYPE_CHECKING = False  # type checkers know this name, and importing `typing` takes 5 ms
 if TYPE_CHECKING:
-    from etcdpy.api.admin.auth import AsyncAuth, Auth
-    from etcdpy.api.admin.auth_calls import AuthStatus, Permission, Role, User
-    from etcdpy.api.admin.maintenance import AsyncMaintenance, Maintenance
-    from etcdpy.api.admin.maintenance_calls import Alarm, HashResult, MemberStatus
-    from etcdpy.api.admin.member_calls import Member
-    from etcdpy.api.admin.members import AsyncMembers, Members
-    from etcdpy.api.async_client import AsyncClient
-    from etcdpy.api.async_iterators import AsyncListing, AsyncWatch
-    from etcdpy.api.client import Client
-    from etcdpy.api.coordination.elections import AsyncElection, Election
-    from etcdpy.api.coordination.lease_state import LeaseInfo
-    from etcdpy.api.coordination.leases import AsyncLease, Lease
-    from etcdpy.api.coordination.locks import AsyncLock, AsyncSemaphore, Lock, Semaphore
-    from etcdpy.api.iterators import Listing, Watch
-    from etcdpy.api.results import (
+    from etcdpy.client.admin.auth import AsyncAuth, Auth
+    from etcdpy.client.admin.auth_calls import AuthStatus, Permission, Role, User
+    from etcdpy.client.admin.maintenance import AsyncMaintenance, Maintenance
+    from etcdpy.client.admin.maintenance_calls import Alarm, HashResult, MemberStatus
+    from etcdpy.client.admin.member_calls import Member
+    from etcdpy.client.admin.members import AsyncMembers, Members
+    from etcdpy.client.async_client import AsyncClient
+    from etcdpy.client.async_iterators import AsyncListing, AsyncWatch
+    from etcdpy.client.client import Client
+    from etcdpy.client.coordination.elections import AsyncElection, Election
+    from etcdpy.client.coordination.lease_state import LeaseInfo
+    from etcdpy.client.coordination.leases import AsyncLease, Lease
+    from etcdpy.client.coordination.locks import AsyncLock, AsyncSemaphore, Lock, Semaphore
+    from etcdpy.client.iterators import Listing, Watch
+    from etcdpy.client.results import (
         DeleteResult,
         Event,
         EventType,
@@ -178,11 +178,11 @@ if TYPE_CHECKING:
         PutResult,
         TxnResult,
     )
-    from etcdpy.api.txn import Compare, Delete, Get, Key, KeyField, Operation, Put, Txn
-    from etcdpy.api.view_state import ViewSnapshot
-    from etcdpy.api.views import AsyncView, View
-    from etcdpy.embed.cluster import Cluster
-    from etcdpy.embed.server import Server
+    from etcdpy.client.txn import Compare, Delete, Get, Key, KeyField, Operation, Put, Txn
+    from etcdpy.client.view_state import ViewSnapshot
+    from etcdpy.client.views import AsyncView, View
+    from etcdpy.server.embedded.cluster import Cluster
+    from etcdpy.server.embedded.server import Server
 else:  # hidden from type checkers, which would otherwise accept any misspelled name
 
     def __getattr__(name: str) -> object:

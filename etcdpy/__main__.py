@@ -2,9 +2,9 @@
 
 import sys
 
-from etcdpy.base import signals
-from etcdpy.base.collector import claim_gc, gc_paused
-from etcdpy.base.process_title import show_as_etcd
+from etcdpy.base.system import signals
+from etcdpy.base.system.garbage_collector import claim_gc, gc_paused
+from etcdpy.base.system.process_title import show_as_etcd
 
 
 def main() -> int:
@@ -13,10 +13,10 @@ def main() -> int:
     claim_gc()
     # Imported late, so that signal handling is set up before the slow imports begin.
     with gc_paused():
-        from etcdpy import cli  # noqa: PLC0415
-        from etcdpy.settings.flags.discovery import redact_command_line  # noqa: PLC0415
+        from etcdpy.cli.main import main as run  # noqa: PLC0415
+        from etcdpy.server.settings.flags.discovery import redact_command_line  # noqa: PLC0415
     show_as_etcd(redact_command_line(sys.argv))
-    return cli.main()
+    return run()
 
 
 if __name__ == "__main__":

@@ -16,8 +16,8 @@ import psutil
 import pytest
 from hypothesis import HealthCheck, settings
 
-from etcdpy.base.collector import gc_paused
-from etcdpy.base.system import is_compiled
+from etcdpy.base.system.garbage_collector import gc_paused
+from etcdpy.base.system.process import is_compiled
 
 TESTS = Path(__file__).parent
 # What helps the tests shows what differed, as the tests themselves do.
@@ -25,10 +25,10 @@ HELPERS = (path.parent for path in TESTS.glob("*/__init__.py"))
 pytest.register_assert_rewrite(*(f"tests.{helpers.name}" for helpers in HELPERS))
 
 # Imported only now, so that their asserts are rewritten.
-from tests.console.browser import is_shared_browser  # noqa: E402
 from tests.harness import cheap_hashes, requirements  # noqa: E402
 from tests.harness.originals import preferring  # noqa: E402
 from tests.harness.templates import is_template  # noqa: E402
+from tests.server.console.browser import is_shared_browser  # noqa: E402
 
 # Hypothesis's defaults fail a test on a busy machine, and draw new examples in each run.
 _UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)
@@ -45,54 +45,35 @@ TEST_BUDGET_S = 520
 #: machine was busy teaches people to ignore failures.
 BUDGETS_S = {
     "acceptance": 1200,  # not in `make test`
-    "activity": 4,
-    "api": 4,
-    "backup": 4,
     "base": 3,
     "benchmarks": 1,
     "budgets": 1,
-    "client": 1,
-    "cluster": 104,
-    "clustering": 2,
-    "healing": 25,
-    "conformance": 75,
+    "cli": 45,
+    "client": 10,
+    "cluster": 6,
+    "conformance": 60,
     "consensus": 2,
-    "console": 8,
-    "credentials": 1,
-    "ctl": 19,
     "deploy": 1,
-    "embed": 2,
     "harness": 4,
-    "http": 4,
-    "mvcc": 7,
-    "offline": 16,
-    "ops": 2,
-    "packaging": 12,
+    "http": 35,
+    "integration": 105,
+    "mvcc": 15,
+    "packaging": 40,
     "pb": 1,
-    "peers": 2,
-    "persistence": 3,
-    "play": 2,
-    "proxy": 6,
-    "replica": 1,
-    "run": 3,
-    "settings": 1,
-    "simulation": 9,
-    "startup": 4,
-    "store": 11,
-    "style": 9,
-    "testing": 2,
-    "tls": 3,
+    "server": 120,
+    "simulation": 12,
+    "store": 22,
+    "style": 15,
+    "testing": 10,
     "top": 1,
-    "tree": 2,
-    "v2": 3,
-    "v3": 3,
+    "tree": 4,
 }
 
 #: Modules and tests that run on etcdpy and on the real etcd.  The `etcd` case only confirms that
 #: the expectations are right, or repeats the `etcdpy` case, so it runs in `make soak`.
 REFERENCE_IN_SOAK = {
-    "api/test_views.py",
-    "cluster/test_lifecycle.py",
+    "client/test_views.py",
+    "integration/test_lifecycle.py",
     "conformance/test_etcdctl.py",
     "conformance/test_golden.py",
     "conformance/test_python_etcd.py",
@@ -104,7 +85,7 @@ REFERENCE_IN_SOAK = {
     "conformance/v3/test_quota.py",
     "conformance/v3/test_setups.py",
     "conformance/v3/test_space.py",
-    "tls/test_kinds.py::test_a_member_accepts_the_clients_that_go_accepts",
+    "http/tls/test_kinds.py::test_a_member_accepts_the_clients_that_go_accepts",
 }
 
 
@@ -112,7 +93,7 @@ REFERENCE_IN_SOAK = {
 def survivors_are_frozen() -> Iterator[None]:
     """Hide what outlives a module from the collector, or caches slow down every `gc.collect`."""
     # A command that runs in this process must not keep the collector for later modules.
-    with mock.patch("etcdpy.base.collector._Collector.is_claimed", False):
+    with mock.patch("etcdpy.base.system.garbage_collector._Collector.is_claimed", False):
         yield
     gc.collect()
     gc.freeze()

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.base import tcp_options
 from etcdpy.base.errors import ConfigError
-from etcdpy.base.processors import usable_count
-from etcdpy.base.system import raise_descriptor_limit
+from etcdpy.base.system import tcp_options
+from etcdpy.base.system.process import raise_descriptor_limit
+from etcdpy.base.system.processors import usable_count
 from etcdpy.consensus.writer import thread_time
 from etcdpy.http.listeners import open_listeners
 from etcdpy.store.files import OsFiles

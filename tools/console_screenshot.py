@@ -20,7 +20,7 @@ from playwright.sync_api import sync_playwright
 
 from etcdpy import AsyncClient
 from etcdpy.testing import EtcdCluster
-from tests.console.browser import DESKTOP, running_chromium
+from tests.server.console.browser import DESKTOP, running_chromium
 
 TARGET: Final = Path(__file__).resolve().parent.parent / "docs" / "images" / "console.png"
 #: The charts show one minute.

@@ -33,13 +33,17 @@ Times are in seconds. A class that is shown without a constructor is only return
 """
 #: The sections, and the modules below `etcdpy` whose classes they describe, in this order.
 SECTIONS = {
-    "Servers": ("embed.server", "embed."),
-    "Clients": ("api.client", "api.async_client"),
-    "Results and watches": ("api.results", "api.iterators", "api.async_iterators"),
-    "Views": ("api.views", "api.view_state"),
-    "Transactions": ("api.txn",),
-    "Leases, locks and elections": ("api.coordination.lease", "api.coordination.lock", "api.coo"),
-    "Administration": ("api.admin.",),
+    "Servers": ("server.embedded.server", "server.embedded."),
+    "Clients": ("client.client", "client.async_client"),
+    "Results and watches": ("client.results", "client.iterators", "client.async_iterators"),
+    "Views": ("client.views", "client.view_state"),
+    "Transactions": ("client.txn",),
+    "Leases, locks and elections": (
+        "client.coordination.lease",
+        "client.coordination.lock",
+        "client.coo",
+    ),
+    "Administration": ("client.admin.",),
     "Testing": ("testing.single", "testing."),
     "Exceptions": ("exceptions",),
 }

@@ -26,8 +26,8 @@ SECONDS = 3
 WITH, WITHOUT = "with checks", "without checks"
 SCRUBBED = ("etcdpy_scrub_read_bytes_total", "")
 #: Neither has a flag.
-TURNED_OFF = {"etcdpy.healing.consistency.INTERVAL_S": 0}
-SCRUB_DELAY = "etcdpy.healing.scrubber.START_DELAY_S"
+TURNED_OFF = {"etcdpy.server.healing.consistency.INTERVAL_S": 0}
+SCRUB_DELAY = "etcdpy.server.healing.scrubber.START_DELAY_S"
 NEVER_S = 10**6
 #: The scrubber needs at least half a second for each MiB, so a pass outlasts `SCRUB_S`.
 SCRUB_BYTES, SCRUB_S = 20_000_000, 8

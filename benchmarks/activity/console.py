@@ -15,8 +15,8 @@ from benchmarks.storage import objects
 from benchmarks.storage.bench import Bench
 from benchmarks.storage.servers import DEADLINE_S, Server
 from etcdpy.pb.requests import PutRequest
-from tests.console.browser import Pages, running_chromium
 from tests.harness.process import Kind, ServerError
+from tests.server.console.browser import Pages, running_chromium
 
 if TYPE_CHECKING:
     from playwright.sync_api import Page

@@ -20,7 +20,7 @@ from benchmarks.storage.servers import DEADLINE_S, Server
 from benchmarks.v3 import calls, h2load
 from benchmarks.v3.caller import call, path_of
 from benchmarks.wrk import Load
-from etcdpy.activity.usage import TICK_S
+from etcdpy.http.usage.usage import TICK_S
 from etcdpy.pb.base import Request
 from etcdpy.pb.requests import RangeRequest
 from tests.harness.metrics import metrics
@@ -32,8 +32,8 @@ DROPPED_CHANGES = ("etcdpy_audit_lines_dropped_total", "change")
 #: Accounting has no flag, so the baseline replaces the function that connects it.  The other
 #: members run the same program without that line, so that they import in the same order.
 _PROGRAM = """
-import sys, etcdpy.run.usage, etcdpy.__main__
-if %r: etcdpy.run.usage.attach_usage = lambda *_: None
+import sys, etcdpy.server.member.usage, etcdpy.__main__
+if %r: etcdpy.server.member.usage.attach_usage = lambda *_: None
 sys.exit(etcdpy.__main__.main())
 """
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from benchmarks.storage import objects, operations
 from benchmarks.storage.bench import GB, MB, Bench, size_text
 from benchmarks.storage.servers import DEADLINE_S
-from etcdpy.offline.progress import INTERVAL_S
+from etcdpy.base.progress import INTERVAL_S
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.requests import PutRequest
 from tests.harness.process import Kind, ServerError

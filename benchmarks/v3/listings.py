@@ -38,7 +38,7 @@ def measure(member: Member, kinds: Sequence[Kind], keys: int) -> Iterator[Sample
 def _program(kind: Kind) -> list[str]:
     """Return the words that start an etcdctl; none if it is not installed."""
     if kind is Kind.ETCDPY:
-        return [sys.executable, "-m", "etcdpy.ctl"]
+        return [sys.executable, "-m", "etcdpy.cli.etcdctl"]
     found = find_original("etcdctl")
     return [found] if found else []
 

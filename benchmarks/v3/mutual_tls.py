@@ -25,7 +25,7 @@ from etcdpy.pb.requests import RangeRequest
 from tests.harness.certificates import Authority
 from tests.harness.process import Kind, Member, ServerError
 from tests.harness.secure import Files, SecureMember
-from tests.tls import kinds
+from tests.http.tls import kinds
 
 USER = PASSWORD = "bench"
 REQUESTS = {"Range": RangeRequest(KEY), "Put": PUT}

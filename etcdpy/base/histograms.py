@@ -1,11 +1,11 @@
 """Histograms that are cheap enough for hot paths: an observation costs two additions.
 
-`ops.metrics` defines the metrics and renders them.
+`server.monitoring.metrics` defines the metrics and renders them.
 """
 
 from dataclasses import dataclass
 
-from etcdpy.base.durations import NS_PER_S
+from etcdpy.base.go.durations import NS_PER_S
 
 
 @dataclass(frozen=True, slots=True)

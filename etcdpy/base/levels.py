@@ -1,4 +1,4 @@
-"""The cluster's feature levels and the features that each enables. `replica.level` upgrades them.
+"""The cluster's feature levels and what each enables. `cluster.apply.level` upgrades them.
 
 A change needs a new feature level if it adds a command, field, peer message or snapshot row, or if
 it alters the result of an existing command. The level numbers appear in logs, snapshots, data

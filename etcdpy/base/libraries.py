@@ -1,7 +1,7 @@
 """Third-party libraries that many members never need, each imported on first use.
 
-They take longer to load than the rest of a member. `run.preload` lists those that a member may
-first need while it serves.
+They take longer to load than the rest of a member. `server.member.preload` lists those that a
+member may first need while it serves.
 """
 
 from typing import TYPE_CHECKING

@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from copy import copy
 from typing import Any, TextIO
 
-from etcdpy.base import background
+from etcdpy.base import log_writer
 
 #: Between info and warning: normal events that an operator should see.
 NOTICE = 25
@@ -231,7 +231,7 @@ def line_counts() -> Mapping[str, int]:
 
 def dropped_count() -> int:
     """Return how many lines were dropped because their output was blocked or failing."""
-    return sum(map(background.dropped_count, _streams()))
+    return sum(map(log_writer.dropped_count, _streams()))
 
 
 def finish() -> None:
@@ -240,7 +240,7 @@ def finish() -> None:
     Waits at most `background.STALL_TIMEOUT_S` for an output that accepts no data.
     """
     for stream in _streams():
-        background.finish(stream)
+        log_writer.finish(stream)
 
 
 def render(text: str) -> str:

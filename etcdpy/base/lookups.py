@@ -18,7 +18,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from etcdpy.base.addresses import canonical_ip, is_ip
+from etcdpy.base.go.addresses import canonical_ip, is_ip
 
 HOSTS_PATH: Final = "/etc/hosts"
 

@@ -1,8 +1,9 @@
 """The event loop as a member's components see it.
 
 The `etcdpy` command owns its loop. An embedded member may share one with its host program, so it
-gets a wrapper (`embed/member_loop.py`) that keeps its callbacks, timers, tasks and threads apart
-from the host's. Code that schedules any of those must use the functions here instead of asyncio's.
+gets a wrapper (`server/embedded/member_loop.py`) that keeps its callbacks, timers, tasks and
+threads apart from the host's. Code that schedules any of those must use the functions here instead
+of asyncio's.
 """
 
 import asyncio

@@ -14,10 +14,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from etcdpy.base.addresses import join_host_port
+from etcdpy.base.go.addresses import join_host_port
+from etcdpy.base.go.os_errors import describe_error
 from etcdpy.base.libraries import asyncresolver, exception, resolver
 from etcdpy.base.loops import running_loop
-from etcdpy.base.os_errors import describe_error
 
 #: Time limit for looking up one name, across all servers and retries.
 LOOKUP_TIMEOUT_S = 10.0

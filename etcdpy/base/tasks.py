@@ -10,7 +10,7 @@ with code 1: a process that keeps serving without one of its tasks looks healthy
 | a connection's `data_received` | the event loop closes that connection |
 | code that catches it and calls `report` | that code closes the connection or tries again |
 
-An embedded member stops instead of the process (see `embed/member_loop.py`).
+An embedded member stops instead of the process (see `server/embedded/member_loop.py`).
 
 Work for a single request or connection must catch its exceptions, so that no client can end the
 process. tests/style/test_background_work.py rejects tasks that are created in any other way.

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.go.gotext import go_quote
 
 TLS_VERSIONS: Final = ("TLS1.2", "TLS1.3")
 

@@ -1,19 +1,9 @@
-"""The client core for the v3 API, which is not a public API.
+"""The Python clients for the v3 API, built on the client core in `core`.
 
-The Python clients, etcdctl, the gRPC proxy and v3 discovery are all built on it.
+`client.Client` and `async_client.AsyncClient` are thin facades with the same methods. All logic is
+in modules without I/O: `arguments` and `settings` validate what the caller passes; `kv` and `txn`
+return a `Call`, which holds a request and the decoder of its response; `errors` turns a status into
+an exception. `blocking.Caller` and `aio.AsyncCaller` execute calls.
 
-The policy modules make every decision. They do no I/O and take the time as an argument:
-
-    balancer     which endpoint to use, and in which order to dial when there is none
-    retry        whether a failed call or stream is tried again, and after which pause
-    credentials  the auth token, and when to log in again
-    watches      the revision at which each watch resumes
-    leases       when a lease is renewed, and when it counts as expired
-
-Two transports apply these policies. `blocking` (with `sockets`, `streams` and `cancellation`) needs
-no event loop and loads in a few milliseconds; `pool` makes it thread-safe. `aio` runs on asyncio;
-`aio_session` adds credentials to it, and `aio_streams` watches. Keepalive pings belong to an HTTP/2
-connection, so their policy is in `http.grpc.keepalive`, which both transports use.
-
-A request that may have changed something is never sent twice.
+Nothing that `Client` imports may import asyncio or the protobuf library.
 """

@@ -1,342 +1,80 @@
-"""The blocking transport: calls to a cluster from one thread, without an event loop.
+"""Executes calls for `Client`, from any number of threads."""
 
-Nothing runs in the background. Sockets are read and pings are sent while the caller waits in one
-of these methods. A failure is returned as a status, never raised.
-"""
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from typing import NoReturn, TypeVar
 
-from collections.abc import Sequence
-from typing import Final
+from etcdpy.client.arguments import to_timeout_s
+from etcdpy.client.calls import Call, result_of
+from etcdpy.client.core.pool import ChannelPool
+from etcdpy.client.errors import closed_error, pickling_error
+from etcdpy.client.namespace import Namespace
+from etcdpy.client.settings import OPTIONS, Settings
 
-from etcdpy.base.grpc_codes import Code
-from etcdpy.base.real_clock import monotonic
-from etcdpy.client.balancer import HEALTH_PATH, Balancer, DialSchedule, earliest
-from etcdpy.client.cancellation import Cancellation, milliseconds
-from etcdpy.client.credentials import LOGIN_PATH, Credentials
-from etcdpy.client.options import CANCELED, ChannelOptions, TlsSource
-from etcdpy.client.polling import POLLIN, new_poller
-from etcdpy.client.retry import STALLED, CallRetry, is_alive
-from etcdpy.client.sockets import SocketConnection
-from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, ClientCall, Status
-from etcdpy.http.grpc.endpoints import Endpoint
-from etcdpy.http.http2.hpack import Field
-
-#: How often an idle connection is read before a call. The end of a connection that the server has
-#: closed may follow a ping, a GOAWAY and TLS session tickets.
-_CATCH_UP_READS_MAX: Final = 16
-#: A unary call first waits for its own socket alone, which halves its cost (`make bench`, part
-#: `python`). This limits each such wait, and thus the delay of a cancellation or a ping.
-_DIRECT_WAIT_S: Final = 0.01
-#: The number of such waits: the headers, the message and the trailers may arrive separately.
-_DIRECT_WAITS: Final = range(3)
+T = TypeVar("T")
 
 
-class BlockingChannel:
-    """The connections to a cluster. Deadlines are on the monotonic clock, and None is never."""
+class Caller:
+    """The connections of one client. `timeout_s` is the default limit of a call, or None."""
 
-    def __init__(
-        self,
-        endpoints: Sequence[str],
-        tls: TlsSource,
-        options: ChannelOptions,
-        credentials: Credentials,
-        *,
-        has_tls: bool,
-    ) -> None:
-        """`has_tls` applies to endpoints without a scheme. Raises: ValueError for a bad one."""
-        self.balancer = Balancer(endpoints)
-        self.credentials = credentials
-        self.cancellation: Cancellation | None = None
-        self._endpoints = {text: Endpoint.parse(text, has_tls=has_tls) for text in endpoints}
-        self._has_tls = has_tls
-        self._tls = tls
-        self.options = options
-        self._conns: dict[SocketConnection, str] = {}  # each with its endpoint
-        self._conn: SocketConnection | None = None  # the one for new calls
-        self._failure = TIMED_OUT  # of the last dial
-        self.cause = ""  # the same in plain words; empty once an endpoint has responded
+    def __init__(self, settings: Settings) -> None:
+        self.endpoints = settings.endpoints
+        self.timeout_s = settings.timeout_s
+        self.namespace = Namespace(settings.namespace) if settings.namespace else None
+        self.pool = ChannelPool(
+            settings.endpoints,
+            settings.tls,
+            OPTIONS,
+            settings.credentials,
+            has_tls=settings.tls is not None,
+        )
+        self.on_use: Callable[[], None] | None = None  # called before each call or watch
+        self._closers: dict[Callable[[], None], None] = {}  # an ordered set
+
+    def __reduce__(self) -> NoReturn:
+        raise pickling_error()
 
     @property
-    def is_failing_fast(self) -> bool:
-        """Whether one failed dial of each endpoint ends a call."""
-        return self.options.fails_fast and not self.balancer.was_reached
+    def is_closed(self) -> bool:
+        """Whether `close` has closed the connections."""
+        return self.pool.is_closed
+
+    def check_open(self) -> None:
+        """Raise ClientClosedError if the client is closed."""
+        if self.pool.is_closed:
+            raise closed_error()
+        if self.on_use is not None:
+            self.on_use()
+
+    def redirect(self, endpoints: Sequence[str]) -> None:
+        """Use these endpoints for new calls and streams."""
+        self.pool.balancer.replace(endpoints)
+        self.endpoints = self.pool.balancer.listed
+
+    def run(self, call: Call[T], timeout: float | None = None) -> T:
+        """Execute a call; `timeout` is the user's argument. Raises: Error."""
+        timeout_s = to_timeout_s(timeout, self.timeout_s)
+        if self.namespace is not None:
+            call = self.namespace.wrap(call)
+        if self.on_use is not None:
+            self.check_open()
+        result = self.pool.call(
+            call.path, call.message, timeout_s=timeout_s, is_idempotent=call.is_idempotent
+        )
+        return result_of(call, result, self.endpoints, timeout_s)
+
+    def track(self, close: Callable[[], None]) -> None:
+        """Call `close` when the client is closed, while it can still make calls."""
+        self._closers[close] = None
+
+    def untrack(self, close: Callable[[], None]) -> None:
+        """Undo `track`, if it is still in effect."""
+        self._closers.pop(close, None)
 
     def close(self) -> None:
-        """Close all connections; a later call opens a new one."""
-        for conn in self._conns:
-            conn.close()
-        self._conns.clear()
-
-    def call(
-        self,
-        path: str,
-        message: bytes,
-        *,
-        timeout_s: float | None = None,
-        metadata: Sequence[Field] | None = None,
-        is_idempotent: bool = False,
-    ) -> CallResult:
-        """Make a unary call, with the retries that are safe; `metadata` replace the credentials."""
-        if error := self.options.find_size_error(message):
-            return CallResult(error, is_unprocessed=True)
-        now_s = monotonic()
-        deadline_s = None if timeout_s is None else now_s + timeout_s
-        credentials = self.credentials if metadata is None else None
-        retry = CallRetry(self.balancer, path, message, credentials, is_idempotent=is_idempotent)
-        while True:
-            needs_login = credentials is not None and credentials.needs_login
-            # Without a delay, the caller's timeout is sent, so both sides find cached headers.
-            if needs_login or self.find_interruption(deadline_s) or not self._is_ready(now_s):
-                error = self.log_in(deadline_s) if needs_login else None
-                if error := error or self.connect(deadline_s):
-                    return retry.give_up(error, self.cause)
-                timeout_s = _remaining_s(deadline_s)
-            conn = self._conn
-            assert conn is not None
-            endpoint = self._conns[conn]
-            sent = retry.metadata_for(endpoint)
-            call = conn.connection.begin(path, (*metadata, *sent) if metadata else sent, timeout_s)
-            conn.connection.send(call, message, is_last=True)
-            response = self._read_response(conn, call, retry, deadline_s)
-            pause_s = retry.retry_delay_s(endpoint, response, monotonic())
-            if pause_s is None:
-                return retry.conclude(response)
-            self.sleep_until(earliest(monotonic() + pause_s, deadline_s))
-            now_s, timeout_s = monotonic(), _remaining_s(deadline_s)
-
-    def open(
-        self, path: str, *, metadata: Sequence[Field] = (), deadline_s: float | None = None
-    ) -> "BlockingStream":
-        """Open a stream, which is not retried. The deadline only limits the wait for a server."""
-        if error := self.log_in(deadline_s) or self.connect(deadline_s):
-            return BlockingStream(self, None, ClientCall.failed(error), self.balancer.current)
-        conn = self._conn
-        assert conn is not None
-        call = conn.connection.begin(path, (*self.credentials.metadata, *metadata))
-        return BlockingStream(self, conn, call, self._conns[conn])
-
-    def log_in(self, deadline_s: float | None) -> Status | None:
-        """Get a token if one is needed; return the error if that fails."""
-        if not self.credentials.needs_login:
-            return None
-        request = self.credentials.login_request
-        response = self.call(LOGIN_PATH, request, timeout_s=_remaining_s(deadline_s), metadata=())
-        return self.credentials.on_login(response)
-
-    def connect(self, deadline_s: float | None, *, tries_once: bool = False) -> Status | None:
-        """Dial until a server responds, or with `tries_once` until each endpoint has failed."""
-        if error := self.find_interruption(deadline_s):
-            return error
-        current = self.balancer.current
-        # A request must not go to a connection that was closed meanwhile.
-        for _ in range(_CATCH_UP_READS_MAX):
-            if not self._poll((), 0):
-                break
-        conn = self._conn
-        is_usable = conn is not None and self._conns.get(conn) == current
-        if conn is None or not is_usable or not conn.connection.can_begin:
-            conn = None
-        elif not self.balancer.needs_check(monotonic()):
-            return None
-        attempts: dict[SocketConnection, ClientCall | None] = {}
-        try:
-            return self._race(attempts, conn, deadline_s, tries_once=tries_once)
-        finally:
-            for loser, check in attempts.items():
-                if check is not None:
-                    loser.connection.cancel(check, CANCELED)
-            for idle in self._conns:
-                if idle is not self._conn and not idle.connection.has_calls:
-                    idle.close()
-
-    def wait(self, others: Sequence[int] = (), timeout_s: float | None = None) -> list[int]:
-        """Wait for network activity or a timer. Return the items in `others` that are readable."""
-        ready = self._poll(others, timeout_s)
-        return [number for number in others if number in ready]
-
-    def sleep_until(self, end_s: float | None) -> None:
-        """Keep the connections alive until `end_s`, or until the channel is cancelled."""
-        while self.find_interruption(end_s) is None:
-            self.wait(timeout_s=_remaining_s(end_s))
-
-    def find_interruption(self, deadline_s: float | None) -> Status | None:
-        """Return the error status if the channel is cancelled or the deadline has passed."""
-        if self.cancellation is not None and self.cancellation.is_set:
-            return CANCELED
-        return TIMED_OUT if deadline_s is not None and monotonic() >= deadline_s else None
-
-    def _is_ready(self, now_s: float) -> bool:
-        """Return whether `connect` has nothing to do."""
-        conn, balancer = self._conn, self.balancer
-        if conn is None or self._conns.get(conn) != balancer.endpoints[0]:
-            return False
-        return not balancer.needs_check(now_s) and conn.is_quiet(now_s)
-
-    def _read_response(
-        self, conn: SocketConnection, call: ClientCall, retry: CallRetry, deadline_s: float | None
-    ) -> CallResult:
-        if deadline_s is None or deadline_s - monotonic() > _DIRECT_WAIT_S * len(_DIRECT_WAITS):
-            for _ in _DIRECT_WAITS:
-                if not conn.exchange(_DIRECT_WAIT_S * 1000) or call.status is not None:
-                    break
-        if call.status is not None:
-            return call.result()
-        stream = BlockingStream(self, conn, call, self._conns[conn])
-        left_s = _remaining_s(deadline_s)
-        interval_s = retry.check_interval_s(stream.endpoint, self.options.stall_s, left_s)
-        while interval_s and call.status is None and not self.find_interruption(deadline_s):
-            check_s = earliest(monotonic() + interval_s, deadline_s)
-            while call.status is None and not self.find_interruption(check_s):
-                self.wait(timeout_s=_remaining_s(check_s))
-            if call.status is None:
-                self.balancer.suspect(stream.endpoint)
-                if self.connect(deadline_s) is None and self._conn is not conn:
-                    stream.cancel(STALLED)
-                    conn.close()
-        return stream.read_response(deadline_s)
-
-    def _poll(self, others: Sequence[int], timeout_s: float | None) -> dict[int, int]:
-        """Send, wait and receive once; return the events of the descriptors that were ready."""
-        poller, has_closed = new_poller(), False
-        for conn in self._conns:
-            if conn.failure is not None:
-                has_closed = True
-                continue
-            conn.flush()
-            poller.register(conn.fileno(), conn.events)
-            if timeout_s != 0 and (due_s := conn.due_s) is not None:
-                left_s = due_s - monotonic()
-                timeout_s = left_s if timeout_s is None else min(timeout_s, left_s)
-        if has_closed:
-            self._forget_closed()
-        for number in others:
-            poller.register(number, POLLIN)
-        cancellation = self.cancellation
-        if cancellation is not None and timeout_s != 0:
-            poller.register(cancellation.fileno(), POLLIN)
-        ready = dict(poller.poll(milliseconds(timeout_s)))
-        if ready and cancellation is not None and cancellation.fileno() in ready:
-            cancellation.drain()
-        now_s = monotonic()
-        for conn in self._conns:
-            conn.advance(now_s, is_ready=conn.fileno() in ready)
-        return ready
-
-    def _race(
-        self,
-        attempts: dict[SocketConnection, ClientCall | None],
-        idle: SocketConnection | None,
-        deadline_s: float | None,
-        *,
-        tries_once: bool,
-    ) -> Status | None:
-        """Select the first endpoint that responds to a dial, or to a health check on `idle`."""
-        left_s = None if self.options.stall_s is None else _remaining_s(deadline_s)
-        schedule = DialSchedule(
-            self.balancer.endpoints, monotonic(), self.options.dial_timeout_s, left_s=left_s
-        )
-        self._conn = None
-        while (error := self.find_interruption(deadline_s)) is None:
-            for endpoint in schedule.take_due(monotonic()):
-                if idle is None:
-                    attempts[self._dial(endpoint)] = None
-                else:  # the current endpoint is always the first
-                    attempts[idle] = probe = idle.connection.begin(HEALTH_PATH)
-                    idle.connection.send(probe, b"", is_last=True)
-                    idle = None
-            if not any(conn.failure for conn in attempts):
-                self.wait(timeout_s=_remaining_s(earliest(schedule.due_s, deadline_s)))
-            for conn, check in list(attempts.items()):
-                endpoint = self._conns[conn]
-                if check is None and not (conn.connection.has_preface or conn.failure):
-                    continue
-                if check is not None and check.status is None:
-                    continue
-                del attempts[conn]
-                status = conn.failure or (None if check is None else check.status)
-                if conn.connection.can_begin and (status is None or is_alive(status)):
-                    self._conn, self.cause = conn, ""
-                    self.balancer.select(endpoint, monotonic())
-                    return None
-                self._failure, self.cause = status or self._failure, conn.cause
-                schedule.on_failure(endpoint, monotonic())
-                if not conn.connection.has_calls:
-                    conn.close()
-            if self.is_failing_fast and schedule.have_all_failed:
-                return Status(Code.UNAVAILABLE, self.cause)
-            if tries_once and schedule.have_all_failed:
-                return self._failure
-        self.cause = self.cause or next((conn.cause for conn in attempts), "")
-        return error
-
-    def _dial(self, endpoint: str) -> SocketConnection:
-        # The balancer's endpoints may have been replaced.
-        parsed = self._endpoints.get(endpoint) or Endpoint.parse(endpoint, has_tls=self._has_tls)
-        conn = SocketConnection(parsed, self._tls, self.options)
-        self._conns[conn] = endpoint
-        conn.dial(monotonic())
-        return conn
-
-    def _forget_closed(self) -> None:
-        for conn in [one for one in self._conns if one.failure is not None]:
-            del self._conns[conn]
-            if self.options.keepalive is not None:
-                self.options = self.options._replace(
-                    keepalive=self.options.keepalive.after(conn.connection)
-                )
-
-
-class BlockingStream:
-    """One call. `receive` until it returns None; then `status` says how the call has ended."""
-
-    def __init__(
-        self,
-        channel: BlockingChannel,
-        conn: SocketConnection | None,
-        call: ClientCall,
-        endpoint: str,
-    ) -> None:
-        self.endpoint = endpoint
-        self._channel = channel
-        self._conn = conn
-        self._call = call
-
-    @property
-    def status(self) -> Status | None:
-        """How the call has ended, or None while it is in progress."""
-        return self._call.status
-
-    def send(self, message: bytes, *, is_last: bool = False) -> None:
-        """Queue a message, which is sent during the next wait."""
-        if self._conn is not None:
-            self._conn.connection.send(self._call, message, is_last=is_last)
-
-    def next_message(self) -> bytes | None:
-        """Return the next message if it has already arrived."""
-        return None if self._conn is None else self._conn.connection.next_message(self._call)
-
-    def receive(self, deadline_s: float | None = None) -> bytes | None:
-        """Wait for the next message. The deadline or a cancellation ends the call."""
-        while (message := self.next_message()) is None and self.status is None:
-            if error := self._channel.find_interruption(deadline_s):
-                self.cancel(error)
-            else:
-                self._channel.wait(timeout_s=_remaining_s(deadline_s))
-        return message
-
-    def read_response(self, deadline_s: float | None) -> CallResult:
-        """Wait for the single message of a unary call."""
-        message = self.receive(deadline_s)
-        while self._call.status is None and self.receive(deadline_s) is not None:
-            pass
-        return CallResult.of(
-            self.status or TIMED_OUT, message, is_unprocessed=self._call.is_unprocessed
-        )
-
-    def cancel(self, status: Status = CANCELED) -> None:
-        """End the call, unless it has ended already."""
-        if self._conn is not None:
-            self._conn.connection.cancel(self._call, status)
-
-
-def _remaining_s(deadline_s: float | None) -> float | None:
-    return None if deadline_s is None else deadline_s - monotonic()
+        """Call the tracked functions, newest first, and close the connections."""
+        closers, self._closers = self._closers, {}
+        with ExitStack() as stack:
+            stack.callback(self.pool.close)
+            for close in list(closers):
+                stack.callback(close)

@@ -1,7 +1,7 @@
 """The interfaces that consensus depends on: storage, applier, transport and randomness.
 
-They are structural protocols. `store.storage`, `peers.transport` and the member implement them
-without subclassing, and import only value types from this package.
+They are structural protocols. `store.storage`, `cluster.peers.transport` and the member implement
+them without subclassing, and import only value types from this package.
 """
 
 from collections.abc import Callable, Collection, Sequence

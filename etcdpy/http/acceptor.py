@@ -21,13 +21,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple, cast
 
-from etcdpy.base.addresses import canonical_ip, join_host_port
+from etcdpy.base.go.addresses import canonical_ip, join_host_port
 from etcdpy.base.loops import running_loop
+from etcdpy.base.system.tcp_options import enable_keepalive
 from etcdpy.base.tasks import report, spawn
-from etcdpy.base.tcp_options import enable_keepalive
 from etcdpy.http.handshakes import HandshakeQueue
-from etcdpy.tls.contexts import HTTP2, ServerTls
-from etcdpy.tls.lazy import alerts, verification
+from etcdpy.http.tls.contexts import HTTP2, ServerTls
+from etcdpy.http.tls.lazy import alerts, verification
 
 #: Connections accepted per event loop iteration, so that a flood does not starve existing clients.
 ACCEPTS_PER_ITERATION_MAX = 64

@@ -11,7 +11,6 @@ Source: spec/v2/keys.md section 19, spec/v2/watch.md section 5; RFC 9112.
 import asyncio
 from typing import TYPE_CHECKING, cast
 
-from etcdpy.activity.origin import NO_ORIGIN
 from etcdpy.base.tasks import report
 from etcdpy.http import wire
 from etcdpy.http.acceptor import ConnectionInfo, host_of
@@ -21,6 +20,7 @@ from etcdpy.http.limit_tracking import Limit
 from etcdpy.http.receiver import BodyPart, Receiver, Rejection
 from etcdpy.http.request_head import Head, HeadReader
 from etcdpy.http.send_timeout import SendTimeout
+from etcdpy.http.usage.origin import NO_ORIGIN
 from etcdpy.http.wire import Framing, Response
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ Source: spec/v2/config.md sections 6 and 7.
 import logging
 from collections.abc import Iterable
 
-from etcdpy.base.addresses import split_host_port
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.go.addresses import split_host_port
+from etcdpy.base.go.gotext import go_quote
 from etcdpy.http import wire
 from etcdpy.http.wire import Response
 

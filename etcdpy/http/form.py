@@ -9,7 +9,7 @@ Source: spec/v2/keys.md section 3.
 import re
 from urllib.parse import unquote_to_bytes
 
-from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.go.gotext import go_quote_bytes
 
 FORM_TYPE = b"application/x-www-form-urlencoded"
 

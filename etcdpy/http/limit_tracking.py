@@ -1,4 +1,4 @@
-"""The server limits from `settings.flags.limits`, and counters of how often each is reached.
+"""The server's limits, and counters of how often each is reached.
 
 All protocols enforce and count the same limits. The defaults are etcd's, or so generous that no
 etcd client reaches them. A connection buffers the headers and body of at most one request, and one
@@ -9,14 +9,12 @@ queue of watch events.
 from collections import Counter
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Self
 
-from etcdpy.settings.flags.limits import (
+from etcdpy.base.http_defaults import (
     BODY_BYTES_MAX,
     HEADER_BYTES_MAX,
     REQUEST_TIMEOUT_MS,
     SEND_TIMEOUT_MS,
-    LimitSettings,
 )
 
 _MS_PER_S = 1000
@@ -57,17 +55,6 @@ class Limits:
     send_timeout_s: float | None = SEND_TIMEOUT_MS / _MS_PER_S
     head_bytes_max: int = HEADER_BYTES_MAX
     body_bytes_max: int = BODY_BYTES_MAX
-
-    @classmethod
-    def of(cls, settings: LimitSettings) -> Self:
-        """Return the limits that the settings specify."""
-        return cls(
-            head_timeout_s=settings.head_timeout_ms / _MS_PER_S or None,
-            body_timeout_s=settings.body_timeout_ms / _MS_PER_S or None,
-            send_timeout_s=settings.send_timeout_ms / _MS_PER_S or None,
-            head_bytes_max=settings.head_bytes_max,
-            body_bytes_max=settings.body_bytes_max,
-        )
 
 
 DEFAULT_LIMITS = Limits()

@@ -13,11 +13,11 @@ import socket
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from etcdpy.base.addresses import PORT_MAX, canonical_ip, is_ip, join_host_port, split_host_port
 from etcdpy.base.errors import ConfigError
+from etcdpy.base.go.addresses import PORT_MAX, canonical_ip, is_ip, join_host_port, split_host_port
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.base.go.urls import TLS_SCHEMES, parse_listen_url
 from etcdpy.base.loops import running_loop
-from etcdpy.base.os_errors import reason_of
-from etcdpy.base.urls import TLS_SCHEMES, parse_listen_url
 from etcdpy.http.acceptor import Listener, SocketFile
 
 #: The length of the kernel's accept queue; Go's runtime uses this value on a stock Linux.

@@ -8,10 +8,10 @@ Source: RFC 9112.
 
 from typing import NamedTuple
 
+from etcdpy.base.http_defaults import HEADER_BYTES_MAX
 from etcdpy.http import wire
 from etcdpy.http.chunks import TRUNCATED, ChunkReader
 from etcdpy.http.request_head import CHUNKED, Head, HeadReader, head_end_offset
-from etcdpy.settings.flags.limits import HEADER_BYTES_MAX
 
 # Up to this many CR and LF bytes are skipped after the body of a POST, for very old clients.
 _STRAY_BYTES_MAX = 4

@@ -13,9 +13,9 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.go.gotext import go_quote_bytes
+from etcdpy.base.go.strconv import INT64_MAX
 from etcdpy.base.lazy import multidict
-from etcdpy.base.strconv import INT64_MAX
 from etcdpy.http import target as targets
 from etcdpy.http import wire
 

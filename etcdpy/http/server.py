@@ -1,6 +1,6 @@
 """The base HTTP server: it accepts connections, detects their protocol and closes them.
 
-Subclasses, such as a member's (`v2.server`) and the proxies', handle requests in `serve`.
+Subclasses, such as a member's (`server.v2.server`) and the proxies', handle requests in `serve`.
 Until the server is ready, HTTP/2 connections get no response at all, so that gRPC clients choose
 another member. HTTP/1 requests reach `serve`, which decides whether they wait. A TLS client that
 supports both protocols gets HTTP/1 meanwhile, because it may be a health probe.
@@ -13,9 +13,6 @@ from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, cast
 
-from etcdpy.activity.limits import RateLimiter
-from etcdpy.activity.origin import NO_ORIGIN, Origin
-from etcdpy.activity.usage import Usage
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.loops import running_loop, sleep
 from etcdpy.http.acceptor import Acceptor, ConnectionInfo, Listener
@@ -30,9 +27,12 @@ from etcdpy.http.limit_tracking import LimitCounts, Limits
 from etcdpy.http.protocol_detection import ProtocolDetector
 from etcdpy.http.request_head import HeadReader
 from etcdpy.http.stream import HttpStream, StreamEvents
+from etcdpy.http.tls.contexts import ServerTls
+from etcdpy.http.usage.limits import RateLimiter
+from etcdpy.http.usage.origin import NO_ORIGIN, Origin
+from etcdpy.http.usage.usage import Usage
 from etcdpy.http.wire import DateLine
 from etcdpy.http.write_batch import WriteBatch
-from etcdpy.tls.contexts import ServerTls
 
 #: The default connection limit: the most file descriptors a process can have on a stock Linux.
 CONNECTIONS_MAX = 1 << 20

@@ -5,8 +5,8 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
-from etcdpy.base.durations import format_duration
-from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.go.durations import format_duration
+from etcdpy.base.go.gotext import go_quote_bytes
 from etcdpy.base.logs import fields
 
 log = logging.getLogger("etcdpy.etcdserver")

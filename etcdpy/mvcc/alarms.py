@@ -11,7 +11,7 @@ Source: spec/v3/cluster-maintenance.md, "Alarms".
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from etcdpy.base.gotext import go_value
+from etcdpy.base.go.gotext import go_value
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.pb import field_numbers, tags

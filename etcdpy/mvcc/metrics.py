@@ -6,7 +6,7 @@ clock, so the callers measure the durations.
 
 from typing import Final
 
-from etcdpy.base.durations import NS_PER_MS
+from etcdpy.base.go.durations import NS_PER_MS
 from etcdpy.base.histograms import Buckets, Histogram
 
 #: Histogram buckets, as in etcd. They are in seconds unless the name ends in `_MS`.

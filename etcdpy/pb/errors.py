@@ -6,7 +6,7 @@ Source: spec/v3/rpc.md.
 from typing import Final, NamedTuple
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.grpc_codes import Code
 
 
 class ErrorKind(NamedTuple):

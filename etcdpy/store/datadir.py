@@ -29,8 +29,8 @@ from contextlib import nullcontext, suppress
 from os.path import basename, join, normpath
 
 from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.levels import LATEST, V2, V3_ENGINE
-from etcdpy.base.os_errors import reason_of
 from etcdpy.store import names as own
 from etcdpy.store.damage import RepairKind, adding_remedy
 from etcdpy.store.descriptions import read_descriptions

@@ -3,7 +3,7 @@
 from os.path import join
 from typing import NamedTuple
 
-from etcdpy.base.gotext import go_value
+from etcdpy.base.go.gotext import go_value
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.store.damage import DamagedStoreError, RepairKind
 from etcdpy.store.files import Files

@@ -15,9 +15,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Protocol
 
-from etcdpy.base.durability import fdatasync, fsync
 from etcdpy.base.errors import FatalError
-from etcdpy.base.os_errors import reason_of
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.base.system.durability import fdatasync, fsync
 from etcdpy.consensus.interfaces import Flusher
 from etcdpy.store.flusher import KernelFlusher
 

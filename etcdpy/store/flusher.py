@@ -12,8 +12,8 @@ import struct
 import sys
 from typing import Self
 
-from etcdpy.base.durability import fdatasync
 from etcdpy.base.lazy import ctypes
+from etcdpy.base.system.durability import fdatasync
 
 #: System call numbers of io_setup, io_destroy, io_getevents and io_submit, by architecture.
 _CALLS = {"x86_64": (206, 207, 208, 209), "aarch64": (0, 1, 4, 2)}

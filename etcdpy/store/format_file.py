@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from zlib import crc32
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.gotext import go_value
+from etcdpy.base.go.gotext import go_value
 from etcdpy.base.levels import LATEST, LEVELS, V2, V3_ENGINE
 from etcdpy.store.damage import DamagedStoreError
 from etcdpy.store.files import Files, fatal_on_os_error, parent, read_whole, write_whole

@@ -31,7 +31,7 @@ class Standing(StrEnum):
 
 
 class Address(NamedTuple):
-    """What a member remembers of `--initial-advertise-peer-urls`; see `healing.mover`."""
+    """What a member remembers of `--initial-advertise-peer-urls`; see `server.healing.mover`."""
 
     flag: tuple[str, ...] = ()  # its last value; empty if none was recorded
     moving_from: tuple[str, ...] = ()  # the registered URLs that this value has yet to replace

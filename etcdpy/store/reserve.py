@@ -6,7 +6,7 @@ write needs, because the program that has filled the disk would take the rest. T
 the process for the same reason. It holds no data, and may be missing or have any size.
 
 Repeating a write is safe, because it puts the same bytes at the same offset. A failed sync is
-never repeated. `persistence.disk_space` decides how large a reserve should be.
+never repeated. `server.engine.disk_space` decides how large a reserve should be.
 """
 
 import errno

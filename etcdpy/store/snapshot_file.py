@@ -54,7 +54,7 @@ class CorruptSnapshotError(Exception):
 
 
 class DroppedRowFinder:
-    """Detects a snapshot in which an early etcdpy build omitted a row; see `startup.repair`.
+    """Detects a snapshot in which an early etcdpy build omitted a row; see `snapshot_repair`.
 
     A state machine's final rows are written as a separate run of blocks. If the first of those rows
     filled a whole block, the affected builds wrote an empty block instead. A correct final run

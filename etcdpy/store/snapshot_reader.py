@@ -12,9 +12,9 @@ import msgpack
 
 from etcdpy.base.blocks import HEADER_BYTES, ChecksumChain, read_header
 from etcdpy.base.errors import ContentError, FatalError
+from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.levels import V2
 from etcdpy.base.machine import SnapshotRow
-from etcdpy.base.os_errors import reason_of
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.store.files import Files, disk_error
 from etcdpy.store.record import DECODE_ERRORS, FILE_HEADER, check_ints, header_crc

@@ -30,7 +30,7 @@ from functools import partial
 import msgpack
 
 from etcdpy.base.errors import FatalError
-from etcdpy.base.os_errors import reason_of
+from etcdpy.base.go.os_errors import reason_of
 from etcdpy.consensus.messages import EntryTuple
 from etcdpy.store.durable_end import LogPosition
 from etcdpy.store.files import Files, fatal_on_os_error, parent

@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, get_args
 
-from etcdpy.api.admin.auth_calls import Access
-from etcdpy.api.client import Client
-from etcdpy.embed.slot import make_temporary_directory
+from etcdpy.client.admin.auth_calls import Access
+from etcdpy.client.client import Client
+from etcdpy.server.embedded.slot import make_temporary_directory
 
 if TYPE_CHECKING:
     from etcdpy.testing.certificates import Authority

@@ -21,10 +21,10 @@ from os import environ, getpid
 from pathlib import Path
 from typing import Any, Final, NamedTuple, ParamSpec, TypeVar
 
-from etcdpy.embed.instance import Instance
-from etcdpy.embed.life_cycle import LifeCycle
-from etcdpy.embed.server import Server
 from etcdpy.exceptions import ServerError
+from etcdpy.server.embedded.instance import Instance
+from etcdpy.server.embedded.life_cycle import LifeCycle
+from etcdpy.server.embedded.server import Server
 from etcdpy.testing.access import Certificates
 from etcdpy.testing.members import LocalMembers
 

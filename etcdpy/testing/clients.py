@@ -6,9 +6,9 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from weakref import WeakSet
 
-from etcdpy.api.async_client import AsyncClient
-from etcdpy.api.client import Client
-from etcdpy.api.coordination.keeper import Keeper
+from etcdpy.client.async_client import AsyncClient
+from etcdpy.client.client import Client
+from etcdpy.client.coordination.keeper import Keeper
 
 
 class Clients:

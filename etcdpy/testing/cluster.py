@@ -4,12 +4,12 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, ParamSpec, TypeVar
 
-from etcdpy.api.admin.auth_calls import Access
-from etcdpy.base.real_clock import monotonic
-from etcdpy.embed import control, disk_faults
-from etcdpy.embed.interference import check_host
-from etcdpy.embed.server import Server
+from etcdpy.base.system.real_clock import monotonic
+from etcdpy.client.admin.auth_calls import Access
 from etcdpy.exceptions import ServerError
+from etcdpy.server.embedded import control, disk_faults
+from etcdpy.server.embedded.interference import check_host
+from etcdpy.server.embedded.server import Server
 from etcdpy.testing.deployment import Deployment, to_span
 
 _P = ParamSpec("_P")

@@ -5,12 +5,12 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from typing import Any, Final, Self
 
-from etcdpy.api.admin.auth_calls import Access
-from etcdpy.api.async_client import AsyncClient
-from etcdpy.api.client import Client
-from etcdpy.embed import control
-from etcdpy.embed.interference import find_interference
-from etcdpy.embed.server import Server
+from etcdpy.client.admin.auth_calls import Access
+from etcdpy.client.async_client import AsyncClient
+from etcdpy.client.client import Client
+from etcdpy.server.embedded import control
+from etcdpy.server.embedded.interference import find_interference
+from etcdpy.server.embedded.server import Server
 from etcdpy.testing.access import ROOT, Certificates, Users
 from etcdpy.testing.child import ChildMembers
 from etcdpy.testing.clients import Clients

@@ -4,9 +4,9 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from typing import Any, ParamSpec, Protocol, TypeVar
 
-from etcdpy.embed import control
-from etcdpy.embed.cluster import Cluster
-from etcdpy.embed.server import Server
+from etcdpy.server.embedded import control
+from etcdpy.server.embedded.cluster import Cluster
+from etcdpy.server.embedded.server import Server
 from etcdpy.testing.access import Certificates
 
 _P = ParamSpec("_P")

@@ -2,7 +2,7 @@
 
 from urllib.parse import urlsplit
 
-from etcdpy.embed import control
+from etcdpy.server.embedded import control
 from etcdpy.testing.deployment import Deployment
 
 

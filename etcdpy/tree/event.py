@@ -1,8 +1,8 @@
 """Events: the results of tree operations, also sent to watchers. They are copies, not live nodes.
 
-Paths are full internal paths (`/1/foo` is the client's `/foo`), which `v2.events` shortens. `ttl_s`
-is computed once from the operation's clock and does not change in the history.
-Source: spec/v2/keys.md sections 8 and 9.
+Paths are full internal paths (`/1/foo` is the client's `/foo`), which `server.v2.events` shortens.
+`ttl_s` is computed once from the operation's clock and does not change in the history. Source:
+spec/v2/keys.md sections 8 and 9.
 """
 
 from collections.abc import Callable

@@ -15,7 +15,7 @@ from enum import Enum, StrEnum
 from typing import Any
 
 from etcdpy.base.errors import ContentError, EtcdError
-from etcdpy.base.gotext import go_value
+from etcdpy.base.go.gotext import go_value
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.node import Node, create_with_parents, new_directory
 from etcdpy.tree.paths import BACKUP_ROOT, CLUSTER_ROOT

@@ -8,9 +8,9 @@ be a million nodes, and each slot costs 8 bytes per node.
 from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
 
-from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.error_texts import KEY_NOT_FOUND, NOT_A_DIRECTORY
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.tree.event import NodeView, new_view
 from etcdpy.tree.paths import ROOT, below
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from etcdpy.base.errors import ContentError
-from etcdpy.base.gotext import go_value
+from etcdpy.base.go.gotext import go_value
 from etcdpy.tree.event import ACTIONS, Event, NodeView
 from etcdpy.tree.expiry import Expiry
 from etcdpy.tree.history import EVENTS_MAX, History

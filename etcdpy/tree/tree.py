@@ -9,7 +9,6 @@ repeat some code for speed; tests/tree/measure.py measures them.
 
 from collections.abc import Callable
 
-from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.error_texts import (
     COMPARE_FAILED,
     DIRECTORY_NOT_EMPTY,
@@ -18,6 +17,7 @@ from etcdpy.base.error_texts import (
     ROOT_READ_ONLY,
 )
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.digest import digest_of
 from etcdpy.tree.event import (

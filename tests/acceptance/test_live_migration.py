@@ -22,14 +22,14 @@ from tests.acceptance.kubernetes import ApiServer, Watch
 from tests.acceptance.patroni import FOLDER, Pair
 from tests.acceptance.test_kubernetes import MAPS, config_map, each
 from tests.acceptance.test_patroni import bootstrap, fail_over, follow, switch_over
-from tests.harness.process import Kind, Member, wait_until
-from tests.offline.importing.follow.running import (
+from tests.cli.importing.follow.running import (
     CAUGHT_UP,
     DEADLINE_S,
     NOT_SWITCHED,
     Import,
     v3_state,
 )
+from tests.harness.process import Kind, Member, wait_until
 
 pytestmark = [
     pytest.mark.acceptance,

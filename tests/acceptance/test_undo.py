@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.acceptance.kubernetes import READY_DEADLINE_S, ApiServer
-from tests.ctl.undo_recipe import Operator
+from tests.cli.etcdctl.undo_recipe import Operator
 from tests.harness.process import Kind, wait_until
 from tests.harness.secure import Files, SecureMember
 

@@ -13,7 +13,7 @@ from tests.harness.virtual_time import run_virtual
 PROGRAM = """
 import asyncio, threading
 from etcdpy.base import logs
-from etcdpy.base.system import run_on_loop
+from etcdpy.base.system.process import run_on_loop
 from etcdpy.base.tasks import spawn, spawn_restarting
 from etcdpy.base.timers import Timers
 

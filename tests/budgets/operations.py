@@ -7,11 +7,11 @@ from pathlib import Path
 
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.http.grpc.client_connection import ClientCall, ClientConnection
-from etcdpy.ops.disk import MeasuredFiles
 from etcdpy.pb import rpc_pb2
-from etcdpy.run import admission, member_startup
-from etcdpy.run.member import Member
-from etcdpy.settings.config import Config
+from etcdpy.server.member import admission, member_startup
+from etcdpy.server.member.member import Member
+from etcdpy.server.monitoring.disk import MeasuredFiles
+from etcdpy.server.settings.config import Config
 from tests.budgets.counting import FreezableLoop, Work
 from tests.harness.secure import Files
 

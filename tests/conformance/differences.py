@@ -7,7 +7,7 @@ A test fails on any difference that is not here, and on any entry that is no dif
 from dataclasses import dataclass
 
 from etcdpy.base.levels import LATEST
-from etcdpy.peers.protocol import PROTOCOL_VERSION
+from etcdpy.cluster.peers.protocol import PROTOCOL_VERSION
 from tests.conformance.transcript import Step
 
 END = b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"

@@ -13,13 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy import cli
-from etcdpy.run import member_process
-from etcdpy.settings.config import FIELDS, Config
-from etcdpy.settings.definitions import LIMITS, declared_settings
-from etcdpy.settings.flags.discovery import DiscoverySettings
-from etcdpy.settings.flags.ignored import NO_EFFECT_FLAGS
-from etcdpy.settings.sources import IGNORED_FLAGS
+from etcdpy.cli import main
+from etcdpy.cli.serve import member_process
+from etcdpy.server.settings.config import FIELDS, Config
+from etcdpy.server.settings.definitions import LIMITS, declared_settings
+from etcdpy.server.settings.flags.discovery import DiscoverySettings
+from etcdpy.server.settings.flags.ignored import NO_EFFECT_FLAGS
+from etcdpy.server.settings.sources import IGNORED_FLAGS
 from tests.conformance.normal import of_any_release
 from tests.harness.client import Connection
 from tests.harness.ports import free_port
@@ -127,7 +127,7 @@ def test_etcds_defaults_are_taken_and_are_ours(
     given |= {"data-dir": "default.etcd", "max-concurrent-streams": str(2**32 - 1)}
     flags = [f"--{flag}={value}" for flag, value in given.items()]
     assert len(flags) > 45
-    assert cli.main(flags) == 0
+    assert main.main(flags) == 0
     # These have defaults of their own here; docs/differences.md says why.
     wanted = Config(
         enable_v2=False,
@@ -233,7 +233,7 @@ def test_what_is_refused_at_the_start_is_refused_in_the_same_words(
         assert code == 1
         found = io.StringIO()
         with contextlib.redirect_stderr(found):
-            assert cli.main([flag, *places]) == 1, flag
+            assert main.main([flag, *places]) == 1, flag
         ours = found.getvalue().splitlines()[-1]
         assert ours.partition(" | ")[2] == said.partition(" | ")[2], flag
         assert " C | " in ours
@@ -243,7 +243,7 @@ def run_here(flags: list[str]) -> tuple[int, str]:
     """Return what our command says of `flags`, without a process of its own."""
     said = io.StringIO()
     with contextlib.redirect_stderr(said):
-        code = cli.main(flags)
+        code = main.main(flags)
     lines = [line for line in said.getvalue().splitlines() if line and " W | " not in line]
     return code, lines[0].rpartition(" | ")[2]
 

@@ -135,7 +135,7 @@ REFUSED: dict[str, Prepare] = {
 
 
 def short(cases: Iterable[str], *long: str) -> list[Any]:
-    """Return cases, those of the soak marked: `tests/startup` has the words of these too."""
+    """Return the cases, with those that `tests/server/bootstrap` also covers marked as soak."""
     return [pytest.param(each, marks=[pytest.mark.soak] if each in long else []) for each in cases]
 
 

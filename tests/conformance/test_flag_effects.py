@@ -7,10 +7,10 @@ import sys
 
 import pytest
 
+from etcdpy.cli.serve import v2_proxy
+from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.run import v2_proxy
-from etcdpy.settings.config import Config
-from etcdpy.tls.contexts import ClientTls
+from etcdpy.server.settings.config import Config
 from tests.conformance.v3.player import Player, path_of
 from tests.harness.certificates import Authority, client_context
 from tests.harness.client import Connection

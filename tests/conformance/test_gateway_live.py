@@ -17,8 +17,8 @@ from typing import Any
 
 import pytest
 
-from etcdpy import cli
-from etcdpy.run.gateway import COMMAND
+from etcdpy.cli import main
+from etcdpy.cli.serve.tcp_gateway import COMMAND
 from tests.harness.certificates import SERVER_AUTH, Authority, client_context
 from tests.harness.dns import NameServer
 from tests.harness.meeting import DOMAIN
@@ -104,7 +104,7 @@ def ask_ours(line: str) -> tuple[int, str, str]:
     """Return our command's output without the example in its help, which etcd does not have."""
     out, err = io.StringIO(), io.StringIO()
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
-        code = cli.main(["gateway", *line.split()])
+        code = main.main(["gateway", *line.split()])
     shown = [
         text.getvalue().removesuffix(COMMAND.example).replace("etcdpy", "etcd")
         for text in (out, err)

@@ -13,14 +13,14 @@ import pytest
 from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 
-from etcdpy.ops.metrics.etcd import ETCD
-from etcdpy.ops.metrics.requests import REQUESTS
+from etcdpy.server.monitoring.metrics.etcd import ETCD
+from etcdpy.server.monitoring.metrics.requests import REQUESTS
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.reference import Trait, lacks
 from tests.http.rawsocket import request
-from tests.ops.metrics.test_etcd_3_5 import THEIRS
+from tests.server.monitoring.metrics.test_etcd_3_5 import THEIRS
 
 pytestmark = [
     pytest.mark.etcd_3_4,

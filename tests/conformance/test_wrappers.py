@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.cli.etcdctl.here import run
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.rights import Asker
-from tests.ctl.here import run
 from tests.harness.cluster import Cluster, request_json
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, run_to_end, wait_until
@@ -136,7 +136,7 @@ def test_a_restore_logs_the_members_that_it_adds(tmp_path: Path) -> None:
     file = str(tmp_path / "backup.db")
     with Member(Kind.ETCDPY, tmp_path) as member:
         save = ["--endpoints", member.start().client_url, "snapshot", "save", file]
-        subprocess.run([sys.executable, "-m", "etcdpy.ctl", *save], check=True)
+        subprocess.run([sys.executable, "-m", "etcdpy.cli.etcdctl", *save], check=True)
     # The IDs are those of etcdutl 3.5.30.
     words = [
         "snapshot",

@@ -19,6 +19,7 @@ from pathlib import Path
 import uvloop
 
 from etcdpy.base.errors import FatalError
+from etcdpy.cluster.peers.frames import FrameDecoder, FrameEncoder, FrameKind
 from etcdpy.consensus.codec import decode_messages, encode_messages
 from etcdpy.consensus.core import Raft
 from etcdpy.consensus.driver import Driver
@@ -34,7 +35,6 @@ from etcdpy.consensus.messages import (
 )
 from etcdpy.consensus.pump import Action, Apply, Persist, Pump, SendAfterPersist, SendNow
 from etcdpy.consensus.state import RaftConfig
-from etcdpy.peers.frames import FrameDecoder, FrameEncoder, FrameKind
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import Files, OsFiles, UnsyncedFiles
 from etcdpy.store.storage import Storage

@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from etcdpy.base.errors import PeerError
+from etcdpy.cluster.peers.snapshot_stream import _BYTES_MAX, BlockKind
 from etcdpy.consensus import terms
 from etcdpy.consensus.codec import decode_messages, encode_messages
 from etcdpy.consensus.log import RaftLog
@@ -18,7 +19,6 @@ from etcdpy.consensus.messages import (
     SnapshotMeta,
 )
 from etcdpy.consensus.terms import TERMS_MAX, TermHistory, TermStart
-from etcdpy.peers.snapshot_stream import _BYTES_MAX, BlockKind
 from tests.consensus.harness import MemoryStorage
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.base.system import is_compiled
+from etcdpy.base.system.process import is_compiled
 from tests.deploy.network import DEADLINE_S, SOURCES, Network
 from tests.deploy.test_systemd import INSTALLED, Service, setting, variables, wait_for_notifications
 from tests.harness.certificates import Authority

@@ -1,6 +1,6 @@
 """The systemd unit is valid, and its command works with each part of the environment file.
 
-`tests/cluster/test_hardened.py` checks that the system call filter used here is the unit's.
+`tests/integration/test_hardened.py` checks that the system call filter used here is the unit's.
 """
 
 import platform
@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.settings.config import FIELDS
-from etcdpy.settings.definitions import flag_to_env
+from etcdpy.server.settings.config import FIELDS
+from etcdpy.server.settings.definitions import flag_to_env
 from tests.deploy.network import (
     DEADLINE_S,
     DEPLOY,

@@ -8,7 +8,7 @@ checksums, each of which follows from the last one, are computed anew.
 
 import re
 
-from etcdpy.peers.frames import FrameDecoder, FrameEncoder, FrameKind
+from etcdpy.cluster.peers.frames import FrameDecoder, FrameEncoder, FrameKind
 
 FRAME_BYTES_MAX = 1 << 27
 #: Messages that wait for the end of a cut; what is more is lost.

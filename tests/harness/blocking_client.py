@@ -10,9 +10,9 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, Self, cast
 
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.lazy import ssl
-from etcdpy.base.os_errors import reason_of
 from etcdpy.http.grpc.client_connection import (
     MESSAGE_BYTES_MAX,
     TIMED_OUT,

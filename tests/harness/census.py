@@ -16,7 +16,7 @@ from functools import partial
 from importlib import import_module
 from types import AsyncGeneratorType, CoroutineType, FrameType, GeneratorType
 
-from etcdpy.run import preload
+from etcdpy.server.member import preload
 
 #: What exists for as long as a request, or a connection of a client, does.
 PER_REQUEST = frozenset(
@@ -27,7 +27,7 @@ PER_REQUEST = frozenset(
         "etcdpy.http.grpc.client_connection.ClientCall",
         "etcdpy.http.grpc.connection.Connection",
         "etcdpy.mvcc.watch.groups.Watcher",
-        "etcdpy.proxy.grpc.shared_watches.Watcher",
+        "etcdpy.server.proxy.grpc.shared_watches.Watcher",
         "etcdpy.tree.watch.Watcher",
     }
 )

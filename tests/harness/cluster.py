@@ -43,7 +43,7 @@ START_TRIES = 5
 STEADY_TICKS = 100
 STEADY = ("--heartbeat-interval=50", f"--election-timeout={50 * STEADY_TICKS}")
 #: Skips the longest wait for the first election.  Two members that did so could split the vote.
-CAMPAIGN_AT_ONCE = {"etcdpy.clustering.first_election.TICKS_LEFT": -STEADY_TICKS}
+CAMPAIGN_AT_ONCE = {"etcdpy.cluster.membership.first_election.TICKS_LEFT": -STEADY_TICKS}
 #: What a request raises that was not answered.
 UNANSWERED = (NotSentError, OSError, HTTPException)
 

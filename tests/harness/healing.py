@@ -14,11 +14,11 @@ from tests.harness.process import Kind, ServerError, wait_until
 
 DEADLINE_S = 60.0
 #: A learner is promoted as soon as it has caught up.
-QUICK = {"etcdpy.healing.planner.PROMOTE_AFTER_S": 0}
+QUICK = {"etcdpy.server.healing.planner.PROMOTE_AFTER_S": 0}
 #: A removed member exits at once.
 NO_LINGER = {
-    "etcdpy.clustering.members.LINGER_S": 0,
-    "etcdpy.clustering.members.LINGER_ELECTIONS": 0,
+    "etcdpy.cluster.membership.members.LINGER_S": 0,
+    "etcdpy.cluster.membership.members.LINGER_ELECTIONS": 0,
 }
 TIMERS = ("--heartbeat-interval=50", "--election-timeout=1000")
 KEYS = [f"/key/{number:02}" for number in range(20)]

@@ -18,7 +18,7 @@ KINDS = [
 ]
 
 
-#: For tests of what harms clusters: `tests/cluster/test_faults.py` does all of it to etcdpy's.
+#: For tests of what harms clusters: `tests/integration/test_faults.py` does all of it to etcdpy's.
 ORIGINAL_FIRST = [
     pytest.param(Kind.ETCDPY, id="etcdpy", marks=pytest.mark.soak),
     pytest.param(Kind.ETCD, id="etcd", marks=pytest.mark.live),

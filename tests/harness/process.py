@@ -33,7 +33,7 @@ POLL_MIN_S, POLL_MAX_S = 0.01, 0.1
 #: second by itself.  Its shortest leases go by it too.
 ALONE = ("--heartbeat-interval=20", "--election-timeout=100")
 #: A new single member listens for former peers for over a second, and few tests have any.
-LISTEN_MS = "etcdpy.run.admission.LISTEN_MS"
+LISTEN_MS = "etcdpy.server.member.admission.LISTEN_MS"
 NO_LISTENING = {LISTEN_MS: 0}
 #: For comparisons with etcd 3.5 or its recordings.  The real etcd is started without it.
 AS_3_5 = "--reported-version=3.5.30"

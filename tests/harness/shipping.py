@@ -9,7 +9,7 @@ from tests.harness.metrics import metrics
 from tests.harness.process import Member, wait_until
 
 #: For `Member.constants`: the least log after which a checkpoint is due.
-CHECKPOINT_LOG_BYTES = "etcdpy.backup.shipping.checkpoints.LOG_BYTES_MIN"
+CHECKPOINT_LOG_BYTES = "etcdpy.server.backup.shipping.checkpoints.LOG_BYTES_MIN"
 #: Long enough for the shipper to notice that a checkpoint is due, and to take its snapshot.
 CHECKPOINT_START_S = 1.5
 

@@ -11,7 +11,6 @@ import os
 import socket
 import sys
 import time
-from contextlib import suppress
 from importlib import import_module
 from typing import Any
 
@@ -29,10 +28,7 @@ def main() -> None:
     parent, channel = int(sys.argv[1]), socket.socket(fileno=int(sys.argv[2]))
     tie(parent)
     clock.take_place()
-    for name in ("etcdpy.cli", "aiohttp", "dns.asyncresolver"):
-        import_module(name)
-    with suppress(ModuleNotFoundError):  # former releases do not have it
-        import_module("etcdpy.run.preload").load()
+    _load()
     gc.collect()
     gc.freeze()  # a look at what is loaded would copy it for each member
     while True:
@@ -53,6 +49,20 @@ def main() -> None:
     _take_over(json.loads(request), parent, log)
     channel.send(str(os.getpid()).encode())
     channel.close()
+
+
+def _load() -> None:
+    """Import what every member needs, from this release or an earlier one."""
+    for name in ("etcdpy.cli.main" if _has("cli/main") else "etcdpy.cli", "aiohttp"):
+        import_module(name)
+    import_module("dns.asyncresolver")
+    for path in filter(_has, ("server/member/preload", "run/preload")):
+        import_module("etcdpy." + path.replace("/", ".")).load()
+
+
+def _has(path: str) -> bool:
+    """Look at the files, because an editable installation would supply a missing module."""
+    return os.path.exists(f"{import_module('etcdpy').__path__[0]}/{path}.py")
 
 
 def _take_over(request: dict[str, Any], parent: int, log: int) -> None:
@@ -81,6 +91,13 @@ def _take_over(request: dict[str, Any], parent: int, log: int) -> None:
 def _override(name: str, value: int) -> None:
     """Set the constant `module.NAME`, also in the modules that have imported it."""
     module_name, _, constant = name.rpartition(".")
+    if not _has("cli/main"):  # an earlier release keeps the module in another package
+        ending = "." + module_name.rpartition(".")[2]
+        module_name = next(
+            name
+            for name, module in sys.modules.items()
+            if name.startswith("etcdpy.") and name.endswith(ending) and constant in vars(module)
+        )
     original = getattr(import_module(module_name), constant)
     for loaded_name, module in list(sys.modules.items()):
         if loaded_name.startswith("etcdpy.") and vars(module).get(constant) is original:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpy.peers.frames import Frame, FrameDecoder, FrameEncoder, FrameKind
+from etcdpy.cluster.peers.frames import Frame, FrameDecoder, FrameEncoder, FrameKind
 from tests.harness.answers import Answers
 
 SEED = 0x1234

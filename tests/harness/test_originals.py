@@ -9,7 +9,7 @@ from tests.harness.originals import find_original, preferring
 
 def test_ours_are_passed_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     texts = {
-        "ours": "#!/usr/bin/python3\nfrom etcdpy.ctl.__main__ import main\n",
+        "ours": "#!/usr/bin/python3\nfrom etcdpy.cli.etcdctl.__main__ import main\n",
         "theirs": "#!/bin/sh\n",
     }
     for name, text in texts.items():

@@ -6,8 +6,8 @@ from typing import Any
 from etcdpy.http.acceptor import PLAIN
 from etcdpy.http.connection import Connection
 from etcdpy.http.limit_tracking import Limits
-from etcdpy.run.route_tables import CLIENT_ROUTES
-from etcdpy.v2.server import HttpServer
+from etcdpy.server.member.route_tables import CLIENT_ROUTES
+from etcdpy.server.v2.server import HttpServer
 from tests.http.backend import TreeBackend
 
 

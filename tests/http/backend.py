@@ -11,12 +11,14 @@ from typing import Any
 
 from etcdpy import CLUSTER_VERSION
 from etcdpy.base.errors import EtcdError, ReconfigurationError
-from etcdpy.base.gojson.writer import format_time
+from etcdpy.base.go.gojson.writer import format_time
 from etcdpy.base.logs import find_level
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.clustering.identity import derive_member_id
+from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.membership.identity import derive_member_id
 from etcdpy.http.traffic import Traffic
-from etcdpy.replica.apply import Outcome
+from etcdpy.server.v2.auth.access import Authorizer
+from etcdpy.server.v2.backend import RaftStatus
 from etcdpy.tree import members as tree_members
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event
@@ -24,8 +26,6 @@ from etcdpy.tree.members import Member, MembershipFailure, publish, set_cluster_
 from etcdpy.tree.node import INLINE_LISTING_NODES_MAX
 from etcdpy.tree.tree import Tree, apply
 from etcdpy.tree.watch import Watcher
-from etcdpy.v2.auth.access import Authorizer
-from etcdpy.v2.backend import RaftStatus
 
 MEMBER_ID = 0x9E737FEBB6B99EEE
 CLUSTER_ID = 0xC8730D66636FF140

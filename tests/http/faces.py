@@ -14,8 +14,8 @@ from etcdpy.http.receiver import BodyPart
 from etcdpy.http.request_head import Head, HeadReader, read_fields
 from etcdpy.http.server import Server
 from etcdpy.http.wire import Framing, Request, Response
-from etcdpy.v2.backend import Backend
-from etcdpy.v2.routes import Handler
+from etcdpy.server.v2.backend import Backend
+from etcdpy.server.v2.routes import Handler
 
 T = TypeVar("T")
 

@@ -14,8 +14,8 @@ from etcdpy.http import wire
 from etcdpy.http.receiver import Receiver
 from etcdpy.http.request_head import HeadReader
 from etcdpy.http.wire import Request, Response
-from etcdpy.run.route_tables import CLIENT_ROUTES
-from etcdpy.v2 import keys
+from etcdpy.server.member.route_tables import CLIENT_ROUTES
+from etcdpy.server.v2 import keys
 from tests.http.alone import Transport, connect
 from tests.http.backend import TreeBackend
 from tests.tree import writes

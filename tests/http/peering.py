@@ -11,6 +11,11 @@ import pytest
 import uvloop
 
 from etcdpy.base.errors import FatalError, NoSpaceError, PeerError
+from etcdpy.cluster.peers.bindings import Bindings
+from etcdpy.cluster.peers.peer import Peer
+from etcdpy.cluster.peers.port import PeerPort
+from etcdpy.cluster.peers.protocol import Identity, PeerLimits, handshake_headers
+from etcdpy.cluster.peers.transport import PeerTransport
 from etcdpy.consensus.messages import (
     ConfState,
     Entry,
@@ -20,16 +25,11 @@ from etcdpy.consensus.messages import (
     SnapshotMeta,
 )
 from etcdpy.http.acceptor import Listener
-from etcdpy.peers.bindings import Bindings
-from etcdpy.peers.peer import Peer
-from etcdpy.peers.port import PeerPort
-from etcdpy.peers.protocol import Identity, PeerLimits, handshake_headers
-from etcdpy.peers.transport import PeerTransport
-from etcdpy.run.route_tables import PEER_ROUTES
+from etcdpy.server.member.route_tables import PEER_ROUTES
+from etcdpy.server.v2.routes import ExchangeRoute
+from etcdpy.server.v2.server import HttpServer
 from etcdpy.store.peer_records import Records, Standing
 from etcdpy.store.snapshot_file import PackedRows
-from etcdpy.v2.routes import ExchangeRoute
-from etcdpy.v2.server import HttpServer
 from tests.harness.ports import free_port
 from tests.http.backend import TreeBackend
 from tests.http.server import listen

@@ -7,10 +7,10 @@ from etcdpy.http import wire
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.grpc.server import GrpcConfig
 from etcdpy.http.limit_tracking import Limits
-from etcdpy.run.route_tables import CLIENT_ROUTES
-from etcdpy.tls.contexts import ServerTls
-from etcdpy.v2.routes import Routes
-from etcdpy.v2.server import HttpServer
+from etcdpy.http.tls.contexts import ServerTls
+from etcdpy.server.member.route_tables import CLIENT_ROUTES
+from etcdpy.server.v2.routes import Routes
+from etcdpy.server.v2.server import HttpServer
 from tests.harness.loop_thread import LoopThread
 from tests.http.backend import TreeBackend
 

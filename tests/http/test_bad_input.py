@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from etcdpy.base.http_defaults import BODY_BYTES_MAX, HEADER_BYTES_MAX
 from etcdpy.http.limit_tracking import Limits
-from etcdpy.settings.flags.limits import BODY_BYTES_MAX, HEADER_BYTES_MAX
 from tests.http.rawsocket import (
     FORM_HEAD,
     connect,

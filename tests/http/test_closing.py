@@ -8,8 +8,8 @@ from etcdpy.http.acceptor import PLAIN
 from etcdpy.http.connection import Connection
 from etcdpy.http.limit_tracking import Limit, LimitCounts, Limits
 from etcdpy.http.request_head import HeadReader
-from etcdpy.run.route_tables import CLIENT_ROUTES
-from etcdpy.v2.server import HttpServer
+from etcdpy.server.member.route_tables import CLIENT_ROUTES
+from etcdpy.server.v2.server import HttpServer
 from tests.harness.virtual_time import run_virtual
 from tests.http.backend import TreeBackend
 

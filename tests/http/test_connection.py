@@ -7,13 +7,13 @@ from functools import partial
 
 import pytest
 
+from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.http.connection import Connection
 from etcdpy.http.limit_tracking import Limit, Limits
 from etcdpy.http.write_batch import BUFFERED_BYTES_MAX
-from etcdpy.replica.apply import Outcome
+from etcdpy.server.v2.keys import KeysRenderer
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.node import INLINE_LISTING_NODES_MAX
-from etcdpy.v2.keys import KeysRenderer
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.virtual_time import run_virtual

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from etcdpy.base.gotext import go_quote_bytes
+from etcdpy.base.go.gotext import go_quote_bytes
 from etcdpy.http import form
 from etcdpy.http.form import FormError
 

@@ -4,10 +4,10 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from etcdpy.base.http_defaults import HEADER_BYTES_MAX
 from etcdpy.http import wire
 from etcdpy.http.receiver import BodyPart, Event, Receiver, Rejection
 from etcdpy.http.request_head import Head, HeadReader
-from etcdpy.settings.flags.limits import HEADER_BYTES_MAX
 from tests.http.rawsocket import put, request
 from tests.http.test_fuzz import PIECES
 

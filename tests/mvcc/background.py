@@ -16,7 +16,7 @@ _ENDED = object()
 
 
 class Background:
-    """Writes, rewrites and sweeps, under the same rules as `etcdpy.persistence`."""
+    """Writes, rewrites and sweeps, under the same rules as `etcdpy.server.engine`."""
 
     def __init__(self, keys: KVStateMachine, disk: MemoryDisk, random: Random) -> None:
         self._keys = keys

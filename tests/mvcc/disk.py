@@ -1,6 +1,6 @@
 """A deterministic disk for the storage engine: version files in memory, with seeded cache misses.
 
-It does what `etcdpy.store.engine` and `etcdpy.persistence` do for a member, without threads:
+It does what `etcdpy.store.engine` and `etcdpy.server.engine` do for a member, without threads:
 
     disk = MemoryDisk(Random(1))
     disk.flush(keys.store.engine)         # write all queued versions

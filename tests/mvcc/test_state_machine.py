@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from etcdpy.base.levels import V3_ENGINE
-from etcdpy.base.system import is_compiled
+from etcdpy.base.system.process import is_compiled
 from etcdpy.mvcc import command
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.encoded_kv import decode_kv

@@ -7,10 +7,10 @@ import pkgutil
 import sys
 
 import etcdpy
-import etcdpy.api
+import etcdpy.client
 
 assert [one.name for one in importlib.metadata.distributions()] == ["etcdpy-server"]
-for module in pkgutil.walk_packages(etcdpy.api.__path__, "etcdpy.api."):
+for module in pkgutil.walk_packages(etcdpy.client.__path__, "etcdpy.client."):
     importlib.import_module(module.name)
 url, other_ca = sys.argv[1:]
 #: A server that the CA has not signed, and a host that its certificate does not name.

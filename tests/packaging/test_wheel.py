@@ -16,16 +16,16 @@ import pytest
 from packaging.requirements import Requirement
 
 from etcdpy import ETCD_VERSION, __version__
-from tests.console.requests import send
 from tests.harness.certificates import client_context
 from tests.harness.process import Kind, Member
 from tests.harness.secure import SecureMember
 from tests.packaging.user_project import run_examples
+from tests.server.console.requests import send
 from tests.style.files import ROOT, nodes_of, python_files
 
 #: What a build reads.
 SOURCES = ("etcdpy", "etcdpy_pytest", "pyproject.toml", "setup.py", "README.md", "LICENSE")
-STATIC = ROOT / "etcdpy" / "console" / "static"
+STATIC = ROOT / "etcdpy/server/console" / "static"
 DEADLINE_S = 120
 PYTHONS = ("python3.11", "python3.12", "python3.13", "python3.14")
 
@@ -101,9 +101,9 @@ def test_its_metadata_names_version_licence_and_command(wheel: Path) -> None:
     assert archive.read(f"{folder}/entry_points.txt").decode().splitlines() == [
         "[console_scripts]",
         "etcd = etcdpy.__main__:main",
-        "etcdctl = etcdpy.ctl.__main__:main",
+        "etcdctl = etcdpy.cli.etcdctl.__main__:main",
         "etcdpy = etcdpy.__main__:main",
-        "etcdutl = etcdpy.ctl.__main__:etcdutl",
+        "etcdutl = etcdpy.cli.etcdctl.__main__:etcdutl",
         "",
         "[pytest11]",
         "etcdpy_pytest = etcdpy_pytest",

@@ -1,7 +1,7 @@
 """Handshakes and admissions: the real rules and records, on the simulated network.
 
 A machine with an empty store runs an `Applicant` instead of a member. The loop around the rules
-follows `etcdpy.run.admission`, but lacks the first check of the peers' member lists.
+follows `etcdpy.server.member.admission`, but lacks the first check of the peers' member lists.
 """
 
 from collections.abc import Collection
@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING
 
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import LATEST
-from etcdpy.clustering import admission
+from etcdpy.cluster.membership import admission
+from etcdpy.cluster.peers.bindings import Bindings
+from etcdpy.cluster.peers.protocol import PROTOCOL_VERSION, Handshake, PeerConnectionError, Report
 from etcdpy.consensus.status import Status
-from etcdpy.peers.bindings import Bindings
-from etcdpy.peers.protocol import PROTOCOL_VERSION, Handshake, PeerConnectionError, Report
-from etcdpy.startup import standing
-from etcdpy.startup.bootstrap import InitialState
+from etcdpy.server.bootstrap import standing
+from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.store.files import fatal_on_os_error
 from etcdpy.store.peer_records import Standing, read_records
 from etcdpy.tree.members import Member, list_members

@@ -10,7 +10,7 @@ from itertools import islice
 
 from etcdpy.consensus.messages import ConfState, Entry
 from etcdpy.tree.event import Event
-from tests.replica.ledger import Notes
+from tests.cluster.apply.ledger import Notes
 from tests.simulation.engine.inspection import inspected
 from tests.simulation.member import DIGEST_PERIOD, SimulatedMember
 from tests.simulation.v3.truth import KeysTruth

@@ -1,7 +1,7 @@
 """What a member does with its disk besides the log: start-up, and snapshots on their way.
 
-Start-up runs the steps of `etcdpy.startup.bootstrap` that need no settings. The streaming of a
-snapshot is that of the transport without its sockets.
+Start-up runs the steps of `etcdpy.server.bootstrap.bootstrap` that need no settings. The streaming
+of a snapshot is that of the transport without its sockets.
 """
 
 from collections.abc import Callable, Generator, Iterable
@@ -12,16 +12,16 @@ from typing import NamedTuple
 from etcdpy.base.errors import NoSpaceError, PeerError
 from etcdpy.base.levels import V2
 from etcdpy.base.machine import SnapshotRow
+from etcdpy.cluster.snapshots.receiving import ReceivedSnapshots
+from etcdpy.cluster.snapshots.restoring import Restorers
 from etcdpy.consensus.messages import SnapshotMeta
 from etcdpy.mvcc import machine as keys
 from etcdpy.mvcc.snapshot.restorer import Restorer as KeysRestorer
 from etcdpy.mvcc.snapshot.shipping import Shipment
-from etcdpy.persistence.transfer import outgoing_versions
-from etcdpy.replica.snapshot_receiving import ReceivedSnapshots
-from etcdpy.replica.snapshot_restore import Restorers
-from etcdpy.startup import bootstrap
-from etcdpy.startup.bootstrap import InitialState
-from etcdpy.startup.initial_cluster import NewCluster
+from etcdpy.server.bootstrap import bootstrap
+from etcdpy.server.bootstrap.bootstrap import InitialState
+from etcdpy.server.bootstrap.initial_cluster import NewCluster
+from etcdpy.server.engine.transfer import outgoing_versions
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import Files
 from etcdpy.store.snapshot_file import PackedRows
@@ -31,8 +31,8 @@ from etcdpy.store.wal import Limits
 from etcdpy.tree import machine as tree
 from etcdpy.tree.members import Member
 from etcdpy.tree.snapshot_restore import Restorer
-from tests.replica import ledger
-from tests.replica.ledger import LedgerRestorer
+from tests.cluster.apply import ledger
+from tests.cluster.apply.ledger import LedgerRestorer
 from tests.simulation.plan import Profile
 from tests.store.helpers import write_rows
 

@@ -77,7 +77,7 @@ class Host(Protocol):
         """Note that a snapshot took the place of log and tree."""
 
     def levels_said(self, member: "SimulatedMember") -> list[int]:
-        """Return the level that each member knows, as `replica.level_upgrade` wants it."""
+        """Return the level that each member knows, as `cluster.apply.level_upgrade` wants it."""
 
     def count(self, what: str) -> None:
         """Count something for the report."""

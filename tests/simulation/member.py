@@ -15,7 +15,14 @@ from typing import Any
 
 from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.levels import LATEST, V3, V3_ENGINE
-from etcdpy.clustering.conf_changes import apply_change
+from etcdpy.cluster.apply import level as levels
+from etcdpy.cluster.apply.applier import EntryApplier
+from etcdpy.cluster.apply.applier import Outcome as Waiter
+from etcdpy.cluster.apply.level import Level
+from etcdpy.cluster.apply.level_upgrade import find_upgrade
+from etcdpy.cluster.membership.conf_changes import apply_change
+from etcdpy.cluster.snapshots import term_rows
+from etcdpy.cluster.snapshots.receiving import ReceivedSnapshots, RestoredSnapshot
 from etcdpy.consensus.core import Raft
 from etcdpy.consensus.inbox import Batch, EntriesRead, SnapshotReport
 from etcdpy.consensus.keepalive import Keepalive
@@ -46,25 +53,18 @@ from etcdpy.mvcc.machine import NUMBER as KEYS
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import KEYS_PER_SLICE
-from etcdpy.persistence.legacy import limit_level
-from etcdpy.persistence.transfer import IncomingVersions
-from etcdpy.replica import level as levels
-from etcdpy.replica import term_rows
-from etcdpy.replica.apply import EntryApplier
-from etcdpy.replica.apply import Outcome as Waiter
-from etcdpy.replica.level import Level
-from etcdpy.replica.level_upgrade import find_upgrade
-from etcdpy.replica.snapshot_receiving import ReceivedSnapshots, RestoredSnapshot
-from etcdpy.startup.bootstrap import InitialState
+from etcdpy.server.bootstrap.bootstrap import InitialState
+from etcdpy.server.engine.legacy import limit_level
+from etcdpy.server.engine.transfer import IncomingVersions
+from etcdpy.server.v2.notifier import Notifier
+from etcdpy.server.v3.backend import TimeSettings
 from etcdpy.store.withdrawal_file import find_withdrawal
 from etcdpy.tree import members
 from etcdpy.tree.command import Command, CommandKind, encode
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.machine import TreeMachine
-from etcdpy.v2.notifier import Notifier
-from etcdpy.v3.backend import TimeSettings
-from tests.replica import ledger
-from tests.replica.ledger import Ledger, Note
+from tests.cluster.apply import ledger
+from tests.cluster.apply.ledger import Ledger, Note
 from tests.simulation.disk import CLUSTER_ID, Sent, restorers_of
 from tests.simulation.engine.member import SimulatedEngine
 from tests.simulation.host import Host, Outcome, Promise
@@ -596,7 +596,7 @@ class SimulatedMember:
         self._wake()
 
     def request_snapshot(self) -> None:
-        """Take a snapshot for the engine. It needs an index of its own, as in `run.replica`."""
+        """Take a snapshot for the engine. It needs an index of its own, as in `Replica`."""
         if self.applied == self.storage.snapshot_meta().index and Status(self.core).leader_id:
             self._proposals.append(self.applier.wrap(levels.NUMBER, levels.encode_no_op()))
         self.want_snapshot()

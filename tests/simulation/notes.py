@@ -6,7 +6,7 @@ survive what happens to a member, is all that is looked at here.
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.levels import V3
-from tests.replica.ledger import Note, Written
+from tests.cluster.apply.ledger import Note, Written
 from tests.simulation.member import SimulatedMember
 from tests.simulation.violation import Violation
 

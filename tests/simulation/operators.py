@@ -5,8 +5,8 @@ whatever of its own earlier changes may still commit, and while a disk is lost i
 member. Nothing else in a run is careful: `lost_disks` wipes any disk at any moment.
 """
 
-from etcdpy.clustering import admission
-from etcdpy.clustering.conf_changes import change_to_add, change_to_remove
+from etcdpy.cluster.membership import admission
+from etcdpy.cluster.membership.conf_changes import change_to_add, change_to_remove
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.tree.members import list_members
 from tests.simulation.machine import Machine

@@ -1,4 +1,4 @@
-"""Takes a simulated member's snapshots, in the steps of `etcdpy.replica.snapshot_taking`.
+"""Takes a simulated member's snapshots, in the steps of `etcdpy.cluster.snapshots.taking`.
 
 The rows are taken a few at a time, between the member's batches, so the state changes meanwhile.
 """
@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING
 from etcdpy.base.errors import EtcdError, FatalError, NoSpaceError
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.base.machine import Capture, SnapshotRow
+from etcdpy.cluster.snapshots import taking
+from etcdpy.cluster.snapshots.term_rows import begin_captures
 from etcdpy.consensus.messages import SnapshotMeta
 from etcdpy.consensus.status import Status
 from etcdpy.mvcc.engine.version_file import FileState
 from etcdpy.mvcc.machine import NUMBER as KEYS
 from etcdpy.mvcc.snapshot.capture import Capture as ManifestCapture
-from etcdpy.replica import snapshot_taking
-from etcdpy.replica.term_rows import begin_captures
 from etcdpy.store.snapshot_file import PackedRows
 from etcdpy.store.snapshot_reader import SnapshotReader
 from tests.simulation.disk import save_snapshot
@@ -125,15 +125,15 @@ class SimulatedSnapshotter:
         meta = member.applied_meta()
         if meta is None or _is_invalidated(captures) or self._level_then != member.level.current:
             return None
-        self._last_blocks = snapshot_taking._pack_last_rows(captures)
-        self._verify = snapshot_taking._verification_of(captures)
+        self._last_blocks = taking._pack_last_rows(captures)
+        self._verify = taking._verification_of(captures)
         revision = member.keys.store.revision
         await member.engine.runner.flush(meta.index, self._level_then)
         if _is_invalidated(captures):
             return None
         if member.keys.store.revision > revision:
             self._host.count("engine: writes during a snapshot's flush")
-        for block in snapshot_taking._pack_closing_rows(captures):
+        for block in taking._pack_closing_rows(captures):
             self._last_blocks += [] if block is None else [block]
             await sleep(ROW_PAUSE_S)
         keys = captures.get(KEYS)

@@ -20,7 +20,7 @@ from etcdpy.consensus.messages import (
     SnapshotRequest,
     SoftState,
 )
-from etcdpy.startup.bootstrap import InitialState
+from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.store.damage import RepairKind
 from etcdpy.store.findings import SnapshotSkipped, find_repair_kind
 from etcdpy.store.peer_records import Standing

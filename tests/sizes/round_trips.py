@@ -13,19 +13,19 @@ from typing import Any
 from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.base.bolt.writer import measure, pages_of
 from etcdpy.base.levels import LATEST, V3_ENGINE
+from etcdpy.cluster.snapshots.restoring import restore
+from etcdpy.cluster.snapshots.taking import write_snapshot_now
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.mvcc.encoded_kv import is_tombstone, key_of
 from etcdpy.mvcc.fetching import fetch_run, load_values
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import WorkBudget
-from etcdpy.replica.snapshot_restore import restore
-from etcdpy.replica.snapshot_taking import write_snapshot_now
-from etcdpy.startup.backup_file import BackupReader
+from etcdpy.server.restore.snapshot_file_v3 import BackupReader
+from etcdpy.server.v3.maintenance.snapshot_file import buckets_of
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.storage import Storage
 from etcdpy.store.wal import Limits
-from etcdpy.v3.maintenance.backup import buckets_of
 from tests.mvcc.disk import MemoryDisk
 from tests.store.simulated_files import SimulatedFiles
 

@@ -8,7 +8,7 @@ import pytest
 
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import V3_ENGINE
-from etcdpy.ctl.commands.storage.data_dir import copy_store
+from etcdpy.cli.etcdctl.commands.storage.data_dir import copy_store
 from etcdpy.store.damage import DamagedStoreError, RepairKind
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.durable_end import END_NAME, UNKNOWN_END, LogPosition, read_durable_end

@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 
 from etcdpy import Client
-from etcdpy.backup.directory import DirectoryTarget
-from tests.ctl.cluster import LEAVES_SOCKETS
-from tests.ctl.test_etcdutl import etcdutl
+from etcdpy.server.backup.directory import DirectoryTarget
+from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
+from tests.cli.etcdctl.test_etcdutl import etcdutl
+from tests.cli.importing.etcd_files import put, save_directory
 from tests.harness.process import Kind, Member, run_to_end
-from tests.offline.importing.etcd_files import put, save_directory
 from tests.store.foreign import check_untouched, litter
 from tests.store.saved import SNAPSHOTS, Saved, check_data, etcdpy, write_until_snapshot
 

@@ -9,7 +9,7 @@ import pytest
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.levels import V2, V3_ALARMS, V3_ENGINE
-from etcdpy.ctl.commands.storage.data_dir import copy_store
+from etcdpy.cli.etcdctl.commands.storage.data_dir import copy_store
 from etcdpy.store.datadir import DataDir, DataDirInUseError
 from etcdpy.store.files import Files, OsFiles, UnsyncedFiles
 from etcdpy.store.layout import has_store

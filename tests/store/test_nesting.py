@@ -7,10 +7,10 @@ import pytest
 
 from etcdpy import Server, exceptions
 from etcdpy.base.errors import ConfigError
-from etcdpy.settings.config import Config
-from etcdpy.startup.nesting import check_nesting
+from etcdpy.server.bootstrap.nesting import check_nesting
+from etcdpy.server.settings.config import Config
+from tests.cli.importing.etcd_files import put, save_directory
 from tests.harness.process import Kind, Member
-from tests.offline.importing.etcd_files import put, save_directory
 from tests.store.saved import Saved, check_data, etcdpy, failed_start
 
 

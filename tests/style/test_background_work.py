@@ -18,39 +18,54 @@ UNSUPERVISED = {
 
 #: By file: how many such calls it has, and what becomes of an exception.
 OWNED = {
-    "backup/shipping/worker.py": (2, "the session awaits each job, and reports its failure"),
+    "server/backup/shipping/worker.py": (2, "the session awaits each job, and reports its failure"),
     "base/loops.py": (1, "the caller awaits it"),
-    "base/system.py": (2, "sets up the supervised loop and its executor"),
+    "base/system/process.py": (2, "sets up the supervised loop and its executor"),
     "base/tasks.py": (3, "the supervision itself"),
-    "client/aio.py": (1, "the calls that wait for a health check read its result"),
-    "client/aio_session.py": (1, "the calls that wait for the login read its result"),
-    "client/aio_streams.py": (1, "`poll` reads the result of the opening, and `close` cancels it"),
+    "client/core/aio.py": (1, "the calls that wait for a health check read its result"),
+    "client/core/aio_session.py": (1, "the calls that wait for the login read its result"),
+    "client/core/aio_streams.py": (
+        1,
+        "`poll` reads the result of the opening, and `close` cancels it",
+    ),
     "consensus/log_reader.py": (1, "`_end` reads the result in a supervised callback"),
-    "credentials/passwords.py": (1, "each request awaits the check"),
-    "ctl/commands/healing/status.py": (1, "`map` raises the error of each probe"),
-    "ctl/commands/top/live.py": (1, "`_accept` reads the result of each fetch"),
-    "ctl/v2/importing.py": (1, "`import_snapshot` reads the result of each writer"),
-    "embed/control.py": (1, "`finish` passes it to the calling thread"),
-    "embed/instance.py": (7, "the instance's thread records it as the member's error"),
-    "embed/life_cycle.py": (2, "`_astop` reads the result"),
-    "embed/member_loop.py": (3, "the supervision of an embedded member"),
-    "healing/value_exchange.py": (1, "the peer is told that there is no copy, and asks again"),
+    "server/credentials/passwords.py": (1, "each request awaits the check"),
+    "cli/etcdctl/commands/healing/status.py": (1, "`map` raises the error of each probe"),
+    "cli/etcdctl/commands/top/live.py": (1, "`_accept` reads the result of each fetch"),
+    "cli/etcdctl/v2/importing.py": (1, "`import_snapshot` reads the result of each writer"),
+    "server/embedded/control.py": (1, "`finish` passes it to the calling thread"),
+    "server/embedded/instance.py": (7, "the instance's thread records it as the member's error"),
+    "server/embedded/life_cycle.py": (2, "`_astop` reads the result"),
+    "server/embedded/member_loop.py": (3, "the supervision of an embedded member"),
+    "server/healing/value_exchange.py": (
+        1,
+        "the peer is told that there is no copy, and asks again",
+    ),
     "http/server.py": (1, "`_served` logs it and responds with 500"),
-    "offline/restore/downloads.py": (1, "the caller reads the result of each download it needs"),
-    "peers/snapshot_stream.py": (1, "the transfer awaits the job"),
-    "proxy/grpc/watch.py": (1, "`_run` awaits the permission check and fails the call"),
-    "proxy/v2/group.py": (1, "`_done` logs it and ends the group's watches"),
-    "proxy/v2/relay.py": (1, "the task is handed to `Server.keep`"),
-    "replica/data_format.py": (1, "the apply loop reads the result"),
-    "replica/snapshot_taking.py": (1, "`_run` logs it and ends the member"),
-    "run/if_empty.py": (1, "`begin` is one coroutine, whose exception fails the restore"),
-    "run/member_startup.py": (1, "`start_serving` reads the result of the start"),
-    "run/restore_command.py": (1, "a restore is one coroutine, whose exception ends the command"),
-    "run/v2_proxy.py": (1, "`_live` reads the result, which ends the proxy"),
-    "startup/new_member.py": (1, "`begin` is one coroutine, whose exception ends the command"),
-    "persistence/reader.py": (1, "the read is repeated on the loop, where it raises"),
-    "tls/source_check.py": (2, "the check reads the result of each lookup, or cancels it"),
-    "v3/gateway/streaming.py": (1, "`relay` reads the result"),
+    "server/restore/continuous/downloads.py": (
+        1,
+        "the caller reads the result of each download it needs",
+    ),
+    "cluster/peers/snapshot_stream.py": (1, "the transfer awaits the job"),
+    "server/proxy/grpc/watch.py": (1, "`_run` awaits the permission check and fails the call"),
+    "server/proxy/v2/group.py": (1, "`_done` logs it and ends the group's watches"),
+    "server/proxy/v2/relay.py": (1, "the task is handed to `Server.keep`"),
+    "cluster/apply/data_format.py": (1, "the apply loop reads the result"),
+    "cluster/snapshots/taking.py": (1, "`_run` logs it and ends the member"),
+    "server/member/if_empty.py": (1, "`begin` is one coroutine, whose exception fails the restore"),
+    "server/member/member_startup.py": (1, "`start_serving` reads the result of the start"),
+    "cli/restore/snapshot_command.py": (
+        1,
+        "a restore is one coroutine, whose exception ends the command",
+    ),
+    "cli/serve/v2_proxy.py": (1, "`_live` reads the result, which ends the proxy"),
+    "server/restore/new_member.py": (
+        1,
+        "`begin` is one coroutine, whose exception ends the command",
+    ),
+    "server/engine/reader.py": (1, "the read is repeated on the loop, where it raises"),
+    "http/tls/source_check.py": (2, "the check reads the result of each lookup, or cancels it"),
+    "server/v3/gateway/streaming.py": (1, "`relay` reads the result"),
 }
 
 
@@ -75,7 +90,7 @@ def test_each_task_and_future_is_supervised_or_has_an_owner() -> None:
 
 
 def test_members_and_clients_do_not_use_the_sleep_that_a_host_may_mock() -> None:
-    commands = ("ctl/", "play/", "proxy/", "run/grpc_proxy")
+    commands = ("cli/etcdctl/", "cli/play/", "server/proxy/", "cli/serve/grpc_proxy")
     found = [
         name_of(path)
         for path in python_files("etcdpy")
@@ -87,8 +102,9 @@ def test_members_and_clients_do_not_use_the_sleep_that_a_host_may_mock() -> None
 
 #: The code that never runs inside an embedded member, or that implements its loop.
 OUTSIDE_MEMBERS = (
-    "api/", "base/loops", "base/system", "client/", "ctl/", "embed/", "play/", "proxy/",
-    "run/gateway", "run/grpc_proxy", "run/v2_proxy", "testing/",
+    "base/loops", "base/system/process", "cli/etcdctl/", "cli/play/", "cli/serve/grpc_proxy",
+    "cli/serve/tcp_gateway", "cli/serve/v2_proxy", "client/", "server/embedded/", "server/proxy/",
+    "testing/",
 )  # fmt: skip
 #: What a member may do directly on a loop that it shares with a host program.
 HARMLESS = {"time", "create_future"}

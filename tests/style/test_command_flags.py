@@ -16,12 +16,12 @@ from typing import NamedTuple
 
 import pytest
 
-from etcdpy.ctl import etcdutl
-from etcdpy.ctl.parsing import command_table as commands
-from etcdpy.ctl.parsing.command import Command
-from etcdpy.ctl.parsing.flags import Flag
-from etcdpy.ctl.v2 import command_table as v2
-from etcdpy.run import gateway, grpc_proxy_command
+from etcdpy.cli.etcdctl import etcdutl
+from etcdpy.cli.etcdctl.parsing import command_table as commands
+from etcdpy.cli.etcdctl.parsing.command import Command
+from etcdpy.cli.etcdctl.parsing.flags import Flag
+from etcdpy.cli.etcdctl.v2 import command_table as v2
+from etcdpy.cli.serve import grpc_proxy_command, tcp_gateway
 from tests.conformance.v3.etcdctl import read_steps
 from tests.harness.originals import find_original
 from tests.style.files import ROOT
@@ -40,16 +40,17 @@ class Program(NamedTuple):
 
 PROGRAMS = (
     Program(
-        "etcdctl", "etcdpy.ctl", commands.ROOT, commands.COMMANDS, ("etcdctl.run",),
-        ("ctl/test_*.py", "ctl/[!v]*/test_*.py", "client/test_*.py"),
+        "etcdctl", "etcdpy.cli.etcdctl", commands.ROOT, commands.COMMANDS, ("etcdctl.run",),
+        ("cli/etcdctl/test_*.py", "cli/etcdctl/[!v]*/test_*.py", "client/core/test_*.py"),
     ),
     Program(
-        "etcdutl", "etcdpy.ctl", etcdutl.ROOT, etcdutl.COMMANDS, ("etcdutl.run", "etcdutl.backup"),
-        ("ctl/test_etcdutl.py",),
+        "etcdutl", "etcdpy.cli.etcdctl", etcdutl.ROOT, etcdutl.COMMANDS,
+        ("etcdutl.run", "etcdutl.backup"),
+        ("cli/etcdctl/test_etcdutl.py",),
     ),
     Program(
-        "v2", "etcdpy.ctl.v2", v2.ROOT, v2.COMMANDS, ("etcdctl.run",),
-        ("ctl/v2/test_*.py", "ctl/test_etcdutl.py", "conformance/test_etcdctl.py",
+        "v2", "etcdpy.cli.etcdctl.v2", v2.ROOT, v2.COMMANDS, ("etcdctl.run",),
+        ("cli/etcdctl/v2/test_*.py", "cli/etcdctl/test_etcdutl.py", "conformance/test_etcdctl.py",
          "conformance/test_auth_clients.py"),
     ),
 )  # fmt: skip
@@ -57,12 +58,12 @@ PROGRAMS = (
 SERVERS = {
     "grpc-proxy": (
         grpc_proxy_command.FLAGS,
-        ("run/grpc_proxy*.py", "proxy/grpc/settings.py"),
-        ("proxy/grpc/test_*.py", "run/test_grpc_proxy*.py"),
+        ("cli/serve/grpc_proxy*.py", "server/proxy/grpc/settings.py"),
+        ("server/proxy/grpc/test_*.py", "cli/serve/test_grpc_proxy*.py"),
     ),
     "gateway": (
-        gateway.FLAGS,
-        ("run/gateway.py", "proxy/gateway/*.py"),
+        tcp_gateway.FLAGS,
+        ("cli/serve/tcp_gateway.py", "server/proxy/tcp_gateway/*.py"),
         ("conformance/test_gateway_live.py",),
     ),
 }
@@ -76,8 +77,10 @@ def module_of(name: str) -> tuple[dict[str, ast.AST], set[str]]:
         return {}, set()
     text = path.read_text()
     nodes = [n for n in ast.parse(text).body if isinstance(n, ast.FunctionDef | ast.ClassDef)]
-    others = set(re.findall(r"etcdpy\.ctl(?:\.\w+)+", text))
-    others |= set(map(".".join, re.findall(r"from (etcdpy\.ctl[\w.]*) import (\w+)", text)))
+    others = set(re.findall(r"etcdpy\.cli\.etcdctl(?:\.\w+)+", text))
+    others |= set(
+        map(".".join, re.findall(r"from (etcdpy\.cli\.etcdctl[\w.]*) import (\w+)", text))
+    )
     return {node.name: node for node in nodes}, {name, *others}
 
 

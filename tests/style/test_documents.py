@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 import yaml
 
-from etcdpy import cli
-from etcdpy.ctl.parsing.command_table import COMMANDS, flags_of
-from etcdpy.ctl.v2.command_table import COMMANDS as OLD_COMMANDS
-from etcdpy.ctl.v2.command_table import ROOT as OLD_ROOT
-from etcdpy.play import command as play_command
-from etcdpy.run import gateway, grpc_proxy_command
-from etcdpy.settings import sources, yaml_file
-from etcdpy.settings.config import FIELDS, Config
-from etcdpy.settings.definitions import (
+from etcdpy.cli import main
+from etcdpy.cli.etcdctl.parsing.command_table import COMMANDS, flags_of
+from etcdpy.cli.etcdctl.v2.command_table import COMMANDS as OLD_COMMANDS
+from etcdpy.cli.etcdctl.v2.command_table import ROOT as OLD_ROOT
+from etcdpy.cli.play import command as play_command
+from etcdpy.cli.serve import grpc_proxy_command, tcp_gateway
+from etcdpy.server.settings import sources, yaml_file
+from etcdpy.server.settings.config import FIELDS, Config
+from etcdpy.server.settings.definitions import (
     BOOLEAN,
     INT,
     INT64,
@@ -28,8 +28,8 @@ from etcdpy.settings.definitions import (
     URLS,
     Setting,
 )
-from etcdpy.settings.flags.ignored import NO_EFFECT_FLAGS
-from etcdpy.settings.renamed import GATES, NEW_NAMES
+from etcdpy.server.settings.flags.ignored import NO_EFFECT_FLAGS
+from etcdpy.server.settings.renamed import GATES, NEW_NAMES
 from tests.conformance import differences
 from tests.harness.together import together
 from tests.style.files import ROOT, name_of, prose_files, text_files
@@ -75,7 +75,7 @@ OTHER_FLAGS = {
 
 def row_of(setting: Setting[object]) -> str:
     """Return the row of the table in docs/configuration.md for one setting."""
-    default = cli.show_default(setting)
+    default = main.show_default(setting)
     shown = f"`{default}`" if default else ""
     allowed = ", ".join(note for note in (setting.unit, setting.allowed) if note)
     return (
@@ -148,12 +148,12 @@ def test_the_example_file_has_values_of_the_right_kind() -> None:
 @pytest.mark.parametrize("path", prose_files(), ids=name_of)
 def test_a_document_names_only_flags_that_exist(path: Path) -> None:
     known = {field.flag for field in FIELDS} | OTHER_FLAGS | {*NO_EFFECT_FLAGS, *NEW_NAMES}
-    known |= set(gateway.FLAGS) | set(grpc_proxy_command.FLAGS) | set(play_command.FLAGS)
+    known |= set(tcp_gateway.FLAGS) | set(grpc_proxy_command.FLAGS) | set(play_command.FLAGS)
     known |= {flag.name for command in COMMANDS for flag in flags_of(command)}
     known |= {flag.name for command in (OLD_ROOT, *OLD_COMMANDS) for flag in command.flags}
-    for place in cli._OFFLINE_COMMANDS.values():
+    for place in main._OFFLINE_COMMANDS.values():
         module, _, name = place.partition(":")
-        known |= set(getattr(import_module(f"etcdpy.offline.{module}"), name).flags)
+        known |= set(getattr(import_module(f"etcdpy.cli.{module}"), name).flags)
     assert set(_FLAG.findall(path.read_text())) <= known
 
 

@@ -7,19 +7,19 @@ from collections.abc import Iterator
 from tests.harness.process import ROOT
 
 #: Their messages are for Python programmers.
-PYTHON_API = ("__init__.py", "api/", "embed/", "testing/")
+PYTHON_API = ("__init__.py", "client/", "server/embedded/", "testing/")
 #: Where Python's notation is used, and why.
 ALLOWED = {
-    "base/gojson/writer.py": "formats floats",
-    "ops/metrics/exposition.py": "formats floats",
+    "base/go/gojson/writer.py": "formats floats",
+    "server/monitoring/metrics/exposition.py": "formats floats",
     "mvcc/digest.py": "is only hashed",
-    "offline/restore/verification.py": "is only hashed",
+    "server/restore/continuous/verification.py": "is only hashed",
     "pb/interval.py": "is a __repr__",
-    "backup/s3_errors.py": "compares class names",
-    "backup/shipping/session.py": "reports a bug of our own",
+    "server/backup/s3_errors.py": "compares class names",
+    "server/backup/shipping/session.py": "reports a bug of our own",
     "base/tasks.py": "reports a bug of our own",
     "consensus/writer.py": "reports a bug of our own",
-    "base/os_errors.py": "converts the texts",
+    "base/go/os_errors.py": "converts the texts",
 }
 #: Errors whose `str` has an errno, an address tuple, an object's address or a source line.
 RAW_ERRORS = re.compile(r"\b(OSError|Connection\w*Error|gaierror|SSLError|ClientError|Exception)\b")

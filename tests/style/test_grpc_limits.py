@@ -6,9 +6,9 @@ from etcdpy.http.grpc import admission, ping_policy, reader
 from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS as DEFAULTS
 from etcdpy.http.http2 import header_blocks, hpack, rate_limit
 from etcdpy.http.limit_tracking import DEFAULT_LIMITS
-from etcdpy.proxy.grpc import keep_alives, shared_watches, watch
-from etcdpy.v3.lease import service
-from etcdpy.v3.watch import blocked, memory
+from etcdpy.server.proxy.grpc import keep_alives, shared_watches, watch
+from etcdpy.server.v3.lease import service
+from etcdpy.server.v3.watch import blocked, memory
 from tests.style.files import ROOT
 
 _UNITS = {"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "min": 60, "h": 3600}

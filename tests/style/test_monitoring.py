@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 import yaml
 
-from etcdpy.ops.metrics.exposition import Kind, Metric
-from etcdpy.ops.metrics.member import METRICS
+from etcdpy.server.monitoring.metrics.exposition import Kind, Metric
+from etcdpy.server.monitoring.metrics.member import METRICS
 from tests.harness.together import together
 from tests.style.files import ROOT
 

@@ -1,6 +1,6 @@
 """Each name of a system module that the source uses is either always there or has a fallback.
 
-tests/cluster/test_large_history.py runs a member without the optional ones.
+tests/integration/test_large_history.py runs a member without the optional ones.
 """
 
 import ast

@@ -7,9 +7,9 @@ from collections import defaultdict
 from contextlib import ExitStack
 from pathlib import Path
 
-from etcdpy.settings import sources
-from etcdpy.settings.config import Config
-from etcdpy.startup.initial_cluster import NewCluster, plan_new_cluster
+from etcdpy.server.bootstrap.initial_cluster import NewCluster, plan_new_cluster
+from etcdpy.server.settings import sources
+from etcdpy.server.settings.config import Config
 from tests.harness.ports import free_port
 from tests.harness.process import Bare, Kind
 from tests.style.files import ROOT

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from etcdpy.ops.metrics.etcd import PROCESS
-from etcdpy.ops.metrics.exposition import Metric
-from etcdpy.proxy.grpc.metrics import PROXY_ONLY_METRICS
-from etcdpy.proxy.v2.metrics import PROXY
+from etcdpy.server.monitoring.metrics.etcd import PROCESS
+from etcdpy.server.monitoring.metrics.exposition import Metric
+from etcdpy.server.proxy.grpc.metrics import PROXY_ONLY_METRICS
+from etcdpy.server.proxy.v2.metrics import PROXY
 from tests.style.files import ROOT, name_of
 from tests.style.test_monitoring import row_of
 

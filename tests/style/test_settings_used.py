@@ -1,22 +1,22 @@
 """No flag is accepted and then forgotten: the product reads each setting, and a test sets it.
 
-A flag that has no meaning here belongs in `settings/flags/ignored.py`, where it warns.
+A flag that has no meaning here belongs in `server/settings/flags/ignored.py`, where it warns.
 """
 
 import ast
 import re
 from collections import defaultdict
 
-from etcdpy.settings.config import FIELDS
-from etcdpy.settings.flags.gates import GATES
+from etcdpy.server.settings.config import FIELDS
+from etcdpy.server.settings.flags.gates import GATES
 from tests.style.files import ROOT
 
 #: Settings that nothing reads, because what they enable is always on.
 ALWAYS_ON = {"experimental_enable_lease_checkpoint_persist", "pre_vote", "socket_reuse_address"}
 #: Tests that only parse a flag or list its name, and so do not show its effect.
-PARSING_ONLY = ("settings/", "sizes/", "style/", "conformance/test_config_live.py")
+PARSING_ONLY = ("server/settings/", "sizes/", "style/", "conformance/test_config_live.py")
 
-SETTINGS = ROOT / "etcdpy" / "settings"
+SETTINGS = ROOT / "etcdpy/server/settings"
 _READ = re.compile(r"(?:config|settings)\.(\w+)")
 
 
@@ -25,7 +25,7 @@ def names_read():
     pending = {
         name
         for path in (ROOT / "etcdpy").rglob("*.py")
-        if SETTINGS not in path.parents and "etcdpy.settings" in (text := path.read_text())
+        if SETTINGS not in path.parents and "etcdpy.server.settings" in (text := path.read_text())
         for name in _READ.findall(text)
     }
     reads = defaultdict(set)

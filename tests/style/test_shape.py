@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpy.base.collector import gc_paused
+from etcdpy.base.system.garbage_collector import gc_paused
 from tests.style.files import CODE, ROOT, name_of, nodes_of, python_files, tree_of
 
 #: Past about 400 lines a file has a second reason to exist; a few more are no reason to split it.
@@ -44,7 +44,7 @@ def test_no_file_is_long() -> None:
 
 
 def test_no_script_or_style_sheet_is_long() -> None:
-    static = ROOT / "etcdpy" / "console" / "static"
+    static = ROOT / "etcdpy/server/console" / "static"
     lines = {
         name_of(path): path.read_text().count("\n")
         for path in static.rglob("*")

@@ -23,8 +23,8 @@ from tests.style.test_examples import examples
 NOT_RUN = {
     ("README.md", "make test"): "runs this suite; its `make run` and `make cluster` are tested",
     ("CONTRIBUTING.md", "make test"): "runs this suite, and downloads a Debian package",
-    ("docs/audit-log.md", "as $key"): "needs jq; tests/activity/audit runs it",
-    ("docs/audit-log.md", "uniq -c"): "needs jq; tests/activity/audit runs it",
+    ("docs/audit-log.md", "as $key"): "needs jq; tests/server/audit runs it",
+    ("docs/audit-log.md", "uniq -c"): "needs jq; tests/server/audit runs it",
     ("docs/backup.md", "systemctl"): "needs systemd",
     (
         "docs/deployment.md",
@@ -44,9 +44,12 @@ NOT_RUN = {
     ("docs/install.md", "apt-get install gcc"): "installs system packages",
     ("docs/kubernetes.md", "k3s server"): "needs Kubernetes",
     ("docs/scaling.md", "make bench"): "compiles for minutes, then needs an idle machine",
-    ("docs/undo.md", "etcdctl top"): "needs a deletion; tests/ctl/undo_recipe.py runs it",
-    ("docs/undo.md", "backup log"): "needs a deletion; tests/ctl/undo_recipe.py runs it",
-    ("docs/undo.md", "etcdctl restore"): "needs a deletion; tests/ctl/undo_recipe.py runs it",
+    ("docs/undo.md", "etcdctl top"): "needs a deletion; tests/cli/etcdctl/undo_recipe.py runs it",
+    ("docs/undo.md", "backup log"): "needs a deletion; tests/cli/etcdctl/undo_recipe.py runs it",
+    (
+        "docs/undo.md",
+        "etcdctl restore",
+    ): "needs a deletion; tests/cli/etcdctl/undo_recipe.py runs it",
 }
 #: The blocks that the tests below run. `runs` adds to it.
 RUN: list[Block] = []
@@ -275,7 +278,7 @@ def test_v3_data_is_migrated(machine: Machine, block: str) -> None:
 @pytest.mark.soak
 @runs("docs/migrating.md", plan="--dry-run", block="default.etcd --name")
 def test_a_directory_of_etcd_is_imported(machine: Machine, plan: str, block: str) -> None:
-    shutil.copy(ROOT / "tests/offline/importing/data/etcd-3.7.1.tar.xz", machine.directory)
+    shutil.copy(ROOT / "tests/cli/importing/data/etcd-3.7.1.tar.xz", machine.directory)
     machine.run("tar xf etcd-3.7.1.tar.xz")
     assert "last term 2, last index 466" in machine.run(plan)
     (shown,) = re.findall(r"```text\n(.*?)```", (ROOT / "docs/migrating.md").read_text(), re.S)

@@ -14,21 +14,22 @@ from types import ModuleType
 
 import pytest
 
-from etcdpy.cli import _OFFLINE_COMMANDS
-from etcdpy.ctl import etcdctl, etcdutl
-from etcdpy.ctl.errors import CtlError
-from etcdpy.ctl.v2 import etcdctl as v2_etcdctl
-from etcdpy.offline import command as offline_command
-from etcdpy.play import command as play_command
-from etcdpy.run import gateway, grpc_proxy_command, restore_command
-from etcdpy.settings import sources
-from etcdpy.settings.config import Config
+from etcdpy.cli.common import command as offline_command
+from etcdpy.cli.etcdctl import etcdctl, etcdutl
+from etcdpy.cli.etcdctl.errors import CtlError
+from etcdpy.cli.etcdctl.v2 import etcdctl as v2_etcdctl
+from etcdpy.cli.main import _OFFLINE_COMMANDS
+from etcdpy.cli.play import command as play_command
+from etcdpy.cli.restore import snapshot_command
+from etcdpy.cli.serve import grpc_proxy_command, tcp_gateway
+from etcdpy.server.settings import sources
+from etcdpy.server.settings.config import Config
 from tests.style.files import ROOT, name_of, prose_files
 
 _BLOCK = re.compile(r"^```sh\n(.*?)^```", re.MULTILINE | re.DOTALL)
 #: An argument or a value in single quotes, which may span lines.
 _QUOTED = re.compile(r"(?<=[ =])'[^']*'")
-_SUBCOMMANDS = {"gateway": gateway.COMMAND, "grpc-proxy": grpc_proxy_command.COMMAND}
+_SUBCOMMANDS = {"gateway": tcp_gateway.COMMAND, "grpc-proxy": grpc_proxy_command.COMMAND}
 
 
 def commands(block: str) -> Iterator[tuple[list[str], bool]]:
@@ -68,10 +69,10 @@ def check_server(arguments: list[str]) -> None:
         return
     if arguments and arguments[0] in _OFFLINE_COMMANDS:
         module, _, name = _OFFLINE_COMMANDS[arguments[0]].partition(":")
-        parsed = getattr(import_module(f"etcdpy.offline.{module}"), name)._replace(run=lambda _: 0)
+        parsed = getattr(import_module(f"etcdpy.cli.{module}"), name)._replace(run=lambda _: 0)
         assert offline_command.run(parsed, arguments, lambda _: Config()) == 0, arguments
         return
-    line = sources.read_command_line(restore_command.split(arguments)[1])
+    line = sources.read_command_line(snapshot_command.split(arguments)[1])
     assert not line.extra, arguments
     if not {sources.VERSION_FLAG, sources.CONFIG_FILE_FLAG} & set(line.values):
         Config(**sources.values_of_command_line(line))

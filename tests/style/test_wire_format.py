@@ -9,7 +9,14 @@ from tests.style.files import ROOT, name_of, nodes_of, python_files
 from tools.generate_pb import generate
 
 #: These implement other binary formats, such as HTTP/2 and HPACK, and never import `pb.wire`.
-OTHER_FORMATS = ("base", "consensus", "http", "peers", "store", "tls", "v3/gateway/websocket.py")
+OTHER_FORMATS = (
+    "base",
+    "consensus",
+    "http",
+    "cluster/peers",
+    "store",
+    "server/v3/gateway/websocket.py",
+)
 #: The tag of a varint or length-delimited field numbered 1 to 15, as the start of a literal.
 TAG = re.compile(r"""b["']\\x(0[8a]|[1-7][028a])""", re.IGNORECASE)
 

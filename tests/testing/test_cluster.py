@@ -3,7 +3,7 @@
 import pytest
 
 import etcdpy
-from etcdpy.healing.join_rules import REPAIRS_MAX
+from etcdpy.server.healing.join_rules import REPAIRS_MAX
 from etcdpy.testing import EtcdCluster
 
 

@@ -9,7 +9,7 @@ from aioresponses import aioresponses
 
 import etcdpy
 from etcdpy.testing import Etcd
-from tests.embed.rig import run_python
+from tests.server.embedded.rig import run_python
 from tests.testing.runs import run_pytest
 
 GREEN = {

@@ -11,7 +11,7 @@ from typing import Final, Self
 
 from etcdpy.base.bolt import pages
 from etcdpy.base.bolt.pages import BRANCH, BUCKET, ITEM_BYTES, LEAF, PAGE
-from etcdpy.base.gotext import go_value
+from etcdpy.base.go.gotext import go_value
 
 #: Possible page sizes, which are also the possible offsets of the second meta page.
 _PAGE_SIZES: Final = tuple(1 << power for power in range(9, 17))

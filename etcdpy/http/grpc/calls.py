@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from time import perf_counter_ns
 from typing import Final
 
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.admission import CALL_BYTES
 from etcdpy.http.grpc.failures import as_rpc_error
 from etcdpy.http.grpc.messages import PREFIX_BYTES, pack

@@ -2,7 +2,7 @@
 
 All calls share one connection, which is opened on demand. More connections are opened only if the
 server limits the streams per connection. A server or network failure is returned as a status, never
-raised. Failover and retries belong to `etcdpy.client`.
+raised. Failover and retries belong to `etcdpy.client.core`.
 """
 
 import asyncio
@@ -12,9 +12,9 @@ from collections.abc import Callable, Sequence
 from typing import Final, cast
 
 from etcdpy.base.dialing import dial
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.loops import running_loop
-from etcdpy.base.real_clock import monotonic
+from etcdpy.base.system.real_clock import monotonic
 from etcdpy.http.grpc.client_connection import (
     MESSAGE_BYTES_MAX,
     TIMED_OUT,

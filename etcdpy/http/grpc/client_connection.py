@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from struct import Struct
 from typing import Final, NamedTuple
 
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.client_headers import HeaderCodec
 from etcdpy.http.grpc.messages import PREFIX_BYTES, MessageReader, pack
 from etcdpy.http.grpc.methods import RpcError

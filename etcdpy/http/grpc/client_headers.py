@@ -8,7 +8,7 @@ Source: gRPC over HTTP/2.
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.trailers import unescape
 from etcdpy.http.http2.hpack import Field, HpackDecoder, literal
 

@@ -12,8 +12,7 @@ import logging
 from functools import partial
 from typing import Final
 
-from etcdpy.activity.origin import NO_ORIGIN, Origin
-from etcdpy.base.tcp_options import limit_unsent
+from etcdpy.base.system.tcp_options import limit_unsent
 from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.grpc.admission import STREAM_WINDOW
 from etcdpy.http.grpc.calls import Call
@@ -24,6 +23,7 @@ from etcdpy.http.http2 import frames
 from etcdpy.http.http2.frames import NO_STREAM, Http2ConnectionError
 from etcdpy.http.http2.hpack import FIELDS_BYTES_MAX
 from etcdpy.http.send_timeout import SendTimeout
+from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 

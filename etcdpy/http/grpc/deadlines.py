@@ -8,8 +8,8 @@ precise enough, because the client enforces its own deadline.
 from collections.abc import Callable
 from typing import Final
 
-from etcdpy.base.durations import NS_PER_S
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.http2.frames import CANCEL
 

@@ -7,10 +7,10 @@ import socket
 from contextlib import suppress
 from typing import NamedTuple
 
-from etcdpy.base.addresses import PORT_MAX, join_host_port, split_host_port
+from etcdpy.base.go.addresses import PORT_MAX, join_host_port, split_host_port
+from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.lazy import ssl
 from etcdpy.base.lookups import LookupTimeoutError
-from etcdpy.base.os_errors import reason_of
 
 _SCHEMES = {"http": False, "https": True, "unix": False, "unixs": True}
 #: OpenSSL's reasons when the server responds with something other than TLS.

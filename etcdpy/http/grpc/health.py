@@ -8,7 +8,7 @@ Source: grpc.health.v1, spec/v3/rpc.md section 2.
 
 from typing import Final
 
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.pb import tags

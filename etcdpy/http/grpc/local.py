@@ -12,7 +12,6 @@ from collections.abc import Iterable, Sequence
 from itertools import count
 from typing import TYPE_CHECKING, cast
 
-from etcdpy.activity.origin import NO_ORIGIN, Origin
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.lazy import CachedModule
 from etcdpy.base.tasks import report
@@ -23,6 +22,7 @@ from etcdpy.http.grpc.methods import Method
 from etcdpy.http.grpc.server import GrpcConfig, GrpcLimits, GrpcServer
 from etcdpy.http.http2.hpack import Field
 from etcdpy.http.limit_tracking import LimitCounts, Limits
+from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 
 if TYPE_CHECKING:
     from etcdpy.http.grpc import client, client_connection

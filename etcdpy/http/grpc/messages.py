@@ -10,7 +10,7 @@ import zlib
 from struct import Struct
 from typing import Final
 
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.methods import RpcError
 
 #: The prefix of each message: a compressed flag and the length.

@@ -6,12 +6,12 @@ A unary call is counted when it ends. On a stream from the client, each message 
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from etcdpy.activity.limits import DELAY_S_MAX, RateLimiter
-from etcdpy.activity.prefixes import V3, Prefix, PrefixFinder
-from etcdpy.activity.usage import LARGE_BYTES, Usage, WatchUsage
-from etcdpy.base.durations import NS_PER_S
 from etcdpy.base.error_texts import RATE_LIMITED
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.http.usage.limits import DELAY_S_MAX, RateLimiter
+from etcdpy.http.usage.prefixes import V3, Prefix, PrefixFinder
+from etcdpy.http.usage.usage import LARGE_BYTES, Usage, WatchUsage
 
 if TYPE_CHECKING:
     from etcdpy.http.grpc.calls import Call
@@ -46,7 +46,7 @@ class CallMeter:
         self._find_prefix = policy.find_prefix
 
     def count(self, call: "Call", request: bytes, bytes_out: int, took_ns: int) -> None:
-        """Count a request. This is on the path of every call; see `tests.activity.measure`."""
+        """Count a request. This is on the path of every call; see `tests.http.usage.measure`."""
         origin = call.sender.origin
         if origin.is_internal:
             return

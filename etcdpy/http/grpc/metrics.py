@@ -8,8 +8,8 @@ from collections.abc import Callable
 from time import perf_counter_ns
 from typing import TYPE_CHECKING, Final
 
-from etcdpy.base.durations import NS_PER_S
-from etcdpy.base.grpc_codes import name_of
+from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.base.go.grpc_codes import name_of
 from etcdpy.base.histograms import Buckets, Histogram
 from etcdpy.http.grpc.metering import CallMeter
 from etcdpy.http.http2.hpack import Field

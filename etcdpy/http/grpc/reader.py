@@ -10,7 +10,7 @@ from struct import Struct
 from time import perf_counter_ns
 from typing import Final
 
-from etcdpy.base.durations import NS_PER_S
+from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.http.grpc.admission import CONCURRENT_MESSAGES_MAX, STREAM_WINDOW, may_be_delayed
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.deadlines import expire

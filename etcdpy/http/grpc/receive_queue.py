@@ -6,7 +6,7 @@ several frames, and for calls that `admission` delays.
 
 from typing import TYPE_CHECKING
 
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.admission import (
     CALL_BYTES,
     CONCURRENT_MESSAGES_MAX,

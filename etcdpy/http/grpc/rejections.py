@@ -5,8 +5,8 @@ Source: spec/v3/rpc.md section 3.
 
 from collections.abc import Iterable
 
-from etcdpy.base.gotext import go_quote_bytes
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.gotext import go_quote_bytes
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.request_head import GRPC, GZIP, Rejection
 from etcdpy.http.grpc.trailers import status_block

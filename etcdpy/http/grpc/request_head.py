@@ -11,8 +11,8 @@ Source: spec/v3/rpc.md section 3.
 import re
 from typing import Final
 
-from etcdpy.base.gotext import go_quote_bytes
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.gotext import go_quote_bytes
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.http2.frames import FRAME_SIZE_ERROR, PROTOCOL_ERROR
 from etcdpy.http.http2.hpack import Field, HpackDecoder, literal, size_of
 

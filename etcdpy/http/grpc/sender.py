@@ -14,7 +14,6 @@ from functools import partial
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
-from etcdpy.activity.origin import Origin
 from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.grpc.admission import Admission
 from etcdpy.http.grpc.messages import PREFIX_BYTES
@@ -26,6 +25,7 @@ from etcdpy.http.http2.frames import (
     Http2ConnectionError,
 )
 from etcdpy.http.http2.hpack import literal
+from etcdpy.http.usage.origin import Origin
 
 if TYPE_CHECKING:
     from etcdpy.http.grpc.calls import Call

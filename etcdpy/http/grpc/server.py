@@ -11,8 +11,6 @@ from dataclasses import dataclass
 from time import monotonic
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from etcdpy.activity.limits import RateLimiter
-from etcdpy.activity.usage import Usage
 from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.grpc.deadlines import Deadlines
 from etcdpy.http.grpc.metering import CallMeter, Policy
@@ -24,6 +22,8 @@ from etcdpy.http.grpc.sender import Sender
 from etcdpy.http.http2.frames import PING_ACK
 from etcdpy.http.limit_tracking import Limit, LimitCounts, Limits
 from etcdpy.http.slow_log import SlowLog
+from etcdpy.http.usage.limits import RateLimiter
+from etcdpy.http.usage.usage import Usage
 
 if TYPE_CHECKING:
     from etcdpy.http.grpc.connection import Connection

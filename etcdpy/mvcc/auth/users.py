@@ -8,7 +8,7 @@ Source: spec/v3/auth.md, "Administration".
 from collections.abc import Iterable, Sequence
 from typing import Any, Final, NamedTuple
 
-from etcdpy.base.gotext import go_value
+from etcdpy.base.go.gotext import go_value
 from etcdpy.base.machine import SnapshotRow
 from etcdpy.mvcc.auth.permissions import Permission, UserPermissions
 from etcdpy.pb.errors import (

@@ -18,5 +18,5 @@ is only marked as dead, until a rewrite copies the rest of its file into a new o
     rebuilding    rebuilds one part of a file from the other
     checksums     works backwards from a CRC
 
-`etcdpy.store.engine` does the I/O, and `etcdpy.persistence` schedules it.
+`etcdpy.store.engine` does the I/O, and `etcdpy.server.engine` schedules it.
 """

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
-from etcdpy.base.gotext import go_quote
+from etcdpy.base.go.gotext import go_quote
 from etcdpy.mvcc.encoded_kv import decode_kv, encode_kv, key_of, mod_revision
 from etcdpy.mvcc.engine.batch import (
     CHECKSUM_BYTES,

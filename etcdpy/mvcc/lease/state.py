@@ -1,6 +1,7 @@
 """The replicated state of leases: their TTLs and attached keys.
 
-Expiry times are not part of it. The leader tracks them with its own clock (`v3/lease/lessor.py`).
+Expiry times are not part of it. The leader tracks them with its own clock
+(`server/v3/lease/lessor.py`).
 """
 
 from collections.abc import Collection, Iterator

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any, Final
 
-from etcdpy.base.gotext import go_value
+from etcdpy.base.go.gotext import go_value
 from etcdpy.mvcc.encoded_kv import mod_revision, read_key_metadata
 from etcdpy.mvcc.engine.core import Engine
 from etcdpy.mvcc.snapshot.builder import StoreBuilder, WriteBatches

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from etcdpy.base.gotext import go_value
+from etcdpy.base.go.gotext import go_value
 from etcdpy.mvcc.encoded_kv import read_key_metadata
 from etcdpy.mvcc.engine.core import Engine
 from etcdpy.mvcc.revisions import Revisions

@@ -8,7 +8,7 @@ in the index.
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from etcdpy.base.gotext import go_value
+from etcdpy.base.go.gotext import go_value
 from etcdpy.mvcc.encoded_kv import key_of, lease_of
 from etcdpy.mvcc.engine.batch import CHECKSUM_BYTES, BlockTable
 from etcdpy.mvcc.engine.reader import Reader

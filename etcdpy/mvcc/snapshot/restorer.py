@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from etcdpy.base.errors import ContentError
-from etcdpy.base.gotext import go_value
+from etcdpy.base.go.gotext import go_value
 from etcdpy.mvcc.engine.core import Engine
 from etcdpy.mvcc.engine.version_file import FileState
 from etcdpy.mvcc.legacy import capture as legacy

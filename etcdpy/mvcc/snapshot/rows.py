@@ -16,7 +16,7 @@ from collections.abc import Iterator, Sequence
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
-from etcdpy.base.gotext import go_value
+from etcdpy.base.go.gotext import go_value
 from etcdpy.base.machine import SnapshotRow
 from etcdpy.mvcc.auth.users import users_of
 from etcdpy.mvcc.engine.version_file import FileState

@@ -70,7 +70,7 @@ class VersionDirectory:
         self.path = path
         self.repairs: Counter[RepairKind] = Counter() if repairs is None else repairs
         self.rebuilt: dict[str, Rebuilt] = {}  # by name; read instead of the file until it is saved
-        # A member's `persistence.repair` provides these two for the threads that read records.
+        # A member's `server.engine.repair` provides these two for the threads that read records.
         self.recover: Recover | None = None
         self.unreadable: dict[Record, Unreadable] = {}
         self.is_transfer_blocked = False  # a snapshot could not be sent because of one of them

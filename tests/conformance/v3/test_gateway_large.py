@@ -12,7 +12,7 @@ import pytest
 from websockets.sync.client import connect
 
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.v3.gateway.json_codec import write_message
+from etcdpy.server.v3.gateway.json_codec import write_message
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import Kind, Member
 

@@ -15,10 +15,6 @@ import pytest
 
 from etcdpy.pb import election_pb2
 from etcdpy.pb import rpc_pb2 as rpc
-from tests.cluster.nemesis import INSTALLED
-from tests.cluster.test_keys_kept import OPTIONS
-from tests.cluster.test_learners import add_learner, promote
-from tests.cluster.test_upgrade import let_forget
 from tests.conformance.v3.player import DEADLINE_S, Player, messages_of, start
 from tests.conformance.v3.rights import NOBODY, PASSWORD, Asker
 from tests.conformance.v3.test_golden import FOUND
@@ -28,6 +24,10 @@ from tests.harness.cluster import Cluster
 from tests.harness.link_proxy import Cut
 from tests.harness.ports import free_port
 from tests.harness.process import ROOT, Kind, Member, wait_until
+from tests.integration.nemesis import INSTALLED
+from tests.integration.test_keys_kept import OPTIONS
+from tests.integration.test_learners import add_learner, promote
+from tests.integration.test_upgrade import let_forget
 
 
 def ask(member: Member, method: str, user: str = NOBODY, /, **request: Any) -> Any:

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.pb.wire import length_delimited, varint
-from etcdpy.v3.gateway.paths import METHODS
+from etcdpy.server.v3.gateway.paths import METHODS
 from tests.conformance.v3.player import DEADLINE_S, Player
 from tests.conformance.v3.test_gateway import ask
 from tests.harness.blocking_client import BlockingClient

@@ -14,10 +14,10 @@ import grpc
 import pytest
 
 from etcdpy.base.bolt.reader import BoltFile
-from etcdpy.ctl import etcdutl
+from etcdpy.cli.etcdctl import etcdutl
 from etcdpy.pb import rpc_pb2 as rpc
+from tests.cli.etcdctl import here
 from tests.conformance.v3.test_snapshot import ctl
-from tests.ctl import here
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 from tests.mvcc.chance import Chance

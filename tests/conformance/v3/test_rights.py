@@ -8,7 +8,7 @@ import pytest
 from google.protobuf.json_format import MessageToDict
 
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.v3.gateway.paths import METHODS
+from etcdpy.server.v3.gateway.paths import METHODS
 from tests.conformance.v3 import rights
 from tests.conformance.v3.player import Player, messages_of, path_of
 from tests.conformance.v3.recordings import Script, scenarios

@@ -28,7 +28,7 @@ pytestmark = pytest.mark.parametrize(
 
 def etcdctl(kind: Kind, *words: str | bytes | Path, stdin: bytes = b"") -> str:
     """Run that server's etcdctl, which must succeed, and return its stderr."""
-    ours = [sys.executable, "-m", "etcdpy.ctl"]
+    ours = [sys.executable, "-m", "etcdpy.cli.etcdctl"]
     program = ours if kind is Kind.ETCDPY else [find_original("etcdctl")]
     environment = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONIOENCODING": "utf-8:strict"}
     done = subprocess.run(

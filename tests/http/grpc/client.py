@@ -13,13 +13,13 @@ import h2.config
 import h2.connection
 import h2.events
 
-from etcdpy.activity.origin import NO_ORIGIN, Origin
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.http.acceptor import PLAIN, ConnectionInfo
 from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.grpc.connection import Connection
 from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS, GrpcConfig, GrpcLimits, GrpcServer
 from etcdpy.http.limit_tracking import LimitCounts, Limits
+from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 from tests.http.grpc.services import Services
 
 SLICE_BYTES = 16_000

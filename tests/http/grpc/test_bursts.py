@@ -1,6 +1,6 @@
 """Bursts of an honest client wait for flow control and delayed dispatch, and are never rejected.
 
-`tests/cluster/test_bursts.py` has the same cases at full size, with real clients.
+`tests/integration/test_bursts.py` has the same cases at full size, with real clients.
 """
 
 import h2.events

@@ -16,10 +16,10 @@ from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult, Status
 from etcdpy.http.grpc.keepalive import KeepaliveParams
 from etcdpy.http.grpc.server import GrpcConfig, GrpcLimits
 from etcdpy.http.listeners import open_listeners
-from etcdpy.run.route_tables import CLIENT_ROUTES
-from etcdpy.tls.contexts import ServerTls
-from etcdpy.tls.settings import TlsSettings
-from etcdpy.v2.server import HttpServer
+from etcdpy.http.tls.contexts import ServerTls
+from etcdpy.http.tls.settings import TlsSettings
+from etcdpy.server.member.route_tables import CLIENT_ROUTES
+from etcdpy.server.v2.server import HttpServer
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.certificates import Authority
 from tests.harness.process import wait_until

@@ -16,8 +16,8 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.health import health_methods
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.grpc.server import GrpcConfig
-from etcdpy.tls.contexts import ServerTls
-from etcdpy.tls.settings import TlsSettings
+from etcdpy.http.tls.contexts import ServerTls
+from etcdpy.http.tls.settings import TlsSettings
 from tests.harness.certificates import Authority, Pair
 from tests.harness.originals import find_original
 from tests.harness.process import wait_until

@@ -23,9 +23,9 @@ from etcdpy.http.grpc.health import health_methods
 from etcdpy.http.grpc.server import GrpcConfig, GrpcLimits
 from etcdpy.http.http2 import frames
 from etcdpy.http.limit_tracking import Limit, Limits
-from etcdpy.tls.contexts import ServerTls
-from etcdpy.tls.settings import TlsSettings
-from etcdpy.v2.server import HttpServer
+from etcdpy.http.tls.contexts import ServerTls
+from etcdpy.http.tls.settings import TlsSettings
+from etcdpy.server.v2.server import HttpServer
 from tests.harness.http2 import DEADLINE_S, FORM, Http2Client, Reply
 from tests.harness.process import wait_until
 from tests.harness.secure import Files

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from etcdpy.base.grpc_codes import Code
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.local import InProcessServer
 from etcdpy.http.grpc.methods import Method, RpcError

@@ -1,6 +1,6 @@
 """The real storage engine on a simulated member's disk, with virtual time instead of threads.
 
-tasks       runs the coroutines and the thread work of `etcdpy.persistence` as scheduler events
+tasks       runs the coroutines and the thread work of `etcdpy.server.engine` as scheduler events
 limits      replaces the engine's sizes, clock and threads for the duration of a run
 reads       reads that miss the page cache, fail, or return a flipped byte
 member      one member's `EngineRunner`, and the counts of what it did

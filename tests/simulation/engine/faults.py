@@ -9,7 +9,7 @@ from etcdpy.mvcc.engine.rebuilding import read_index
 from etcdpy.mvcc.engine.scanning import read_batches
 from etcdpy.mvcc.engine.stubs import is_loaded
 from etcdpy.mvcc.engine.version_file import index_name, versions_name
-from etcdpy.persistence.loading import read_manifest
+from etcdpy.server.engine.loading import read_manifest
 from etcdpy.store.files import opened
 from etcdpy.store.recovery import choose
 from etcdpy.store.segments import scan

@@ -10,7 +10,7 @@ from etcdpy.mvcc.engine.damage import Record
 from etcdpy.mvcc.engine.scanning import find_entry
 from etcdpy.mvcc.engine.stubs import is_loaded
 from etcdpy.mvcc.store import Store
-from etcdpy.persistence.reader import BackgroundReader
+from etcdpy.server.engine.reader import BackgroundReader
 from etcdpy.store.engine.directory import VersionDirectory
 
 _NO_CACHE = ValueCache(0)

@@ -6,11 +6,11 @@ from functools import cache
 from types import ModuleType, SimpleNamespace
 from typing import Any
 
-from etcdpy.persistence import disposal, jobs, reader, retention, rewriter, runner, writer
+from etcdpy.server.engine import disposal, jobs, reader, retention, rewriter, runner, writer
 from tests.simulation.engine import tasks
 from tests.simulation.plan import EngineSizes
 
-_PACKAGES = ("etcdpy.mvcc.engine.", "etcdpy.store.engine.", "etcdpy.persistence.")
+_PACKAGES = ("etcdpy.mvcc.engine.", "etcdpy.store.engine.", "etcdpy.server.engine.")
 
 _TIME = SimpleNamespace(monotonic=tasks.monotonic, sleep=lambda _: None)
 _VIRTUAL: dict[str, Any] = {

@@ -1,4 +1,4 @@
-"""One member's storage engine: the real `EngineRunner`, wired as in `etcdpy.run.replica`."""
+"""One member's storage engine: the real `EngineRunner`, wired as in `server.member.replica`."""
 
 from collections import Counter, deque
 from collections.abc import Iterator, Sequence
@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, cast
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.mvcc.engine.version_file import FileState, versions_name
-from etcdpy.persistence.retention import HeldFiles
-from etcdpy.persistence.runner import EngineCallbacks, EngineRunner
+from etcdpy.server.engine.retention import HeldFiles
+from etcdpy.server.engine.runner import EngineCallbacks, EngineRunner
 from etcdpy.store.damage import RepairKind
 from etcdpy.store.files import Files
 from tests.simulation.engine.reads import FaultyReads

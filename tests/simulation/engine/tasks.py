@@ -1,6 +1,6 @@
 """Runs a member's coroutines and thread work as events of the scheduler.
 
-The functions here replace those of asyncio and `time` in `etcdpy.persistence` (see `limits`). A
+The functions here replace those of asyncio and `time` in `etcdpy.server.engine` (see `limits`). A
 thread's work takes effect at one moment and its result arrives later, so the event loop can change
 the store both before and after it.
 """

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from etcdpy.clustering import admission
-from etcdpy.clustering.conf_changes import change_to_add, change_to_remove
+from etcdpy.cluster.membership import admission
+from etcdpy.cluster.membership.conf_changes import change_to_add, change_to_remove
 from etcdpy.consensus.status import Status
 from etcdpy.tree.members import Member, list_members, set_cluster_size
 from tests.simulation import lost_disks

@@ -5,14 +5,14 @@ from os.path import basename
 from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpy.base.levels import SELF_HEALING
-from etcdpy.clustering.conf_changes import peer_urls_of, token_of
-from etcdpy.clustering.identity import derive_cluster_id
-from etcdpy.clustering.journal import Action
+from etcdpy.cluster.membership.conf_changes import peer_urls_of, token_of
+from etcdpy.cluster.membership.identity import derive_cluster_id
+from etcdpy.cluster.membership.journal import Action
 from etcdpy.consensus.codec import decode_conf_change
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
-from etcdpy.healing.join_protocol import JoinRequest, JoinResponse, Verdict
-from etcdpy.healing.planner import Decision, View
-from etcdpy.startup.initial_cluster import derive_members
+from etcdpy.server.bootstrap.initial_cluster import derive_members
+from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Verdict
+from etcdpy.server.healing.planner import Decision, View
 from etcdpy.store import names
 from etcdpy.tree.members import Member, cluster_size, list_members
 from tests.simulation.healing.machine import HealingMachine

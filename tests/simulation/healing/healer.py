@@ -1,19 +1,19 @@
-"""Runs the pure decisions for one store, in the steps of `etcdpy.healing.healer` and `.mover`."""
+"""Runs the pure decisions for one store, in the steps of `healing.healer` and `.mover`."""
 
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpy.base.levels import SELF_HEALING
-from etcdpy.clustering import admission
-from etcdpy.clustering.conf_changes import change_to_move, peer_urls_of, with_token
+from etcdpy.cluster.membership import admission
+from etcdpy.cluster.membership.conf_changes import change_to_move, peer_urls_of, with_token
 from etcdpy.consensus.status import Status
-from etcdpy.healing import join_rules, planner
-from etcdpy.healing.join_protocol import JoinRequest, JoinResponse, Verdict
-from etcdpy.healing.mover import next_address
-from etcdpy.healing.planner import Decision, Planner, View
-from etcdpy.startup.bootstrap import InitialState
-from etcdpy.startup.standing import read_founders
+from etcdpy.server.bootstrap.bootstrap import InitialState
+from etcdpy.server.bootstrap.standing import read_founders
+from etcdpy.server.healing import join_rules, planner
+from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Verdict
+from etcdpy.server.healing.mover import next_address
+from etcdpy.server.healing.planner import Decision, Planner, View
 from etcdpy.store import set_aside
 from etcdpy.store.peer_records import Address, Standing
 from etcdpy.tree import members

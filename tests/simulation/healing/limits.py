@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import Any
 
-from etcdpy.healing import joiner, planner
-from etcdpy.run import repair
+from etcdpy.server.healing import joiner, planner
+from etcdpy.server.member import repair
 from tests.simulation.healing import process
 from tests.simulation.healing.timers import (
     EVICT_AFTER,

@@ -1,7 +1,7 @@
 """One process of a machine, up to the start of its member.
 
 `repair.load` runs as a coroutine that is suspended while its joiner asks. The rounds follow
-`etcdpy.healing.join_loop`.
+`etcdpy.server.healing.join_loop`.
 """
 
 from collections.abc import Callable, Coroutine, Generator
@@ -13,18 +13,18 @@ from types import coroutine
 from typing import TYPE_CHECKING, Any, cast
 
 from etcdpy.base.errors import ConfigError, FatalError, InterruptedFoundingError, RemovedError
-from etcdpy.healing.join_protocol import JoinRequest, JoinResponse, Verdict
-from etcdpy.healing.joiner import Joiner
-from etcdpy.run import repair
-from etcdpy.settings.config import Config
-from etcdpy.startup import bootstrap
-from etcdpy.startup.bootstrap import InitialState
-from etcdpy.startup.initial_cluster import NewCluster, Placement, derive_members
-from etcdpy.startup.standing import abandon
+from etcdpy.server.bootstrap import bootstrap
+from etcdpy.server.bootstrap.bootstrap import InitialState
+from etcdpy.server.bootstrap.initial_cluster import NewCluster, Placement, derive_members
+from etcdpy.server.bootstrap.standing import abandon
+from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Verdict
+from etcdpy.server.healing.joiner import Joiner
+from etcdpy.server.member import repair
+from etcdpy.server.settings.config import Config
 from etcdpy.store import set_aside
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.layout import FORMAT_NAME, STORE_NAME
-from tests.replica import ledger
+from tests.cluster.apply import ledger
 from tests.simulation.disk import DATA_DIR, limits_of
 from tests.simulation.healing.healer import SimulatedHealer
 from tests.simulation.healing.machine import HealingMachine

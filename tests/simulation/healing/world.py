@@ -9,11 +9,11 @@ from etcdpy.base.errors import ConfigError, RejectedStoreError, RemovedError, Ro
 from etcdpy.base.levels import SELF_HEALING
 from etcdpy.consensus.messages import Message, MessageKind, SoftState, Withdrawal
 from etcdpy.consensus.status import Status
-from etcdpy.healing.join_protocol import JoinRequest, JoinResponse, Loss
-from etcdpy.run import repair
-from etcdpy.settings.config import Config
-from etcdpy.startup import standing
-from etcdpy.startup.bootstrap import InitialState
+from etcdpy.server.bootstrap import standing
+from etcdpy.server.bootstrap.bootstrap import InitialState
+from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Loss
+from etcdpy.server.member import repair
+from etcdpy.server.settings.config import Config
 from etcdpy.store.peer_records import Standing
 from etcdpy.store.withdrawal_file import write_withdrawal
 from tests.simulation.admissions import Admissions, Applicant

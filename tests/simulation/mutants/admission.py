@@ -4,15 +4,15 @@ from collections.abc import Collection, Iterable
 
 import pytest
 
-from etcdpy.clustering import admission
-from etcdpy.clustering.admission import View
-from etcdpy.peers.bindings import Bindings
-from etcdpy.peers.protocol import Handshake, Report
-from etcdpy.startup import bootstrap, standing
+from etcdpy.cluster.membership import admission
+from etcdpy.cluster.membership.admission import View
+from etcdpy.cluster.peers.bindings import Bindings
+from etcdpy.cluster.peers.protocol import Handshake, Report
+from etcdpy.server.bootstrap import bootstrap, standing
 from etcdpy.store.peer_records import Records, Standing
-from tests.clustering import test_admission as rule_tests
-from tests.clustering import test_reconfiguration as reconfiguration_tests
-from tests.peers import test_bindings as binding_tests
+from tests.cluster.membership import test_admission as rule_tests
+from tests.cluster.membership import test_reconfiguration as reconfiguration_tests
+from tests.cluster.peers import test_bindings as binding_tests
 from tests.simulation.mutants.harness import Patches, mutant
 
 

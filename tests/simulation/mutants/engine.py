@@ -12,8 +12,8 @@ from etcdpy.mvcc.engine.version_file import FileState, VersionFile
 from etcdpy.mvcc.snapshot import capture
 from etcdpy.mvcc.snapshot.rows import manifest_rows
 from etcdpy.mvcc.store import Store
-from etcdpy.persistence import loading, retention
-from etcdpy.persistence.runner import EngineRunner
+from etcdpy.server.engine import loading, retention
+from etcdpy.server.engine.runner import EngineRunner
 from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.store.engine.writing import FileWriter
 from tests.simulation.mutants.harness import Patches, keys_mutant

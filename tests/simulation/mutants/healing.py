@@ -5,16 +5,16 @@ Each removes one condition from the source of a function that makes a decision.
 
 from functools import partial
 
-from etcdpy.clustering import conf_changes
+from etcdpy.cluster.membership import conf_changes
+from etcdpy.cluster.peers import dialer
 from etcdpy.consensus import membership
-from etcdpy.healing import divergence, join_rules, joiner, mover, planner
-from etcdpy.healing.change_checksums import ChangeChecksums
-from etcdpy.healing.joiner import Joiner
-from etcdpy.healing.planner import Planner
-from etcdpy.healing.slow_disk_rule import SlowDiskRule
-from etcdpy.healing.value_exchange import ValueExchange
 from etcdpy.mvcc.engine.damage import CopyJudge
-from etcdpy.peers import dialer
+from etcdpy.server.healing import divergence, join_rules, joiner, mover, planner
+from etcdpy.server.healing.change_checksums import ChangeChecksums
+from etcdpy.server.healing.joiner import Joiner
+from etcdpy.server.healing.planner import Planner
+from etcdpy.server.healing.slow_disk_rule import SlowDiskRule
+from etcdpy.server.healing.value_exchange import ValueExchange
 from etcdpy.store.kept_log import KeptLog
 from etcdpy.tree import members
 from tests.simulation.mutants.harness import rewriting
@@ -22,16 +22,20 @@ from tests.simulation.mutants.harness import rewriting
 #: The names of the mutants that the self-healing runs can reveal begin with these.
 SIMULATED = ("healing, planner", "healing, join rules", "healing, joiner", "healing, mover")
 
-of_planner = partial(rewriting, SIMULATED[0], tests="healing/test_planner.py")
-of_rules = partial(rewriting, SIMULATED[1], tests="healing/test_join_rules.py")
-of_joiner = partial(rewriting, SIMULATED[2], tests="healing/test_joiner.py")
-of_mover = partial(rewriting, SIMULATED[3], tests="healing/test_mover.py")
-of_dialer = partial(rewriting, "healing, dialer", tests="peers/test_dialer.py")
-of_values = partial(rewriting, "healing, values", tests="healing/test_value_exchange.py")
+of_planner = partial(rewriting, SIMULATED[0], tests="server/healing/test_planner.py")
+of_rules = partial(rewriting, SIMULATED[1], tests="server/healing/test_join_rules.py")
+of_joiner = partial(rewriting, SIMULATED[2], tests="server/healing/test_joiner.py")
+of_mover = partial(rewriting, SIMULATED[3], tests="server/healing/test_mover.py")
+of_dialer = partial(rewriting, "healing, dialer", tests="cluster/peers/test_dialer.py")
+of_values = partial(rewriting, "healing, values", tests="server/healing/test_value_exchange.py")
 of_kept_log = partial(rewriting, "healing, kept log", tests="store/test_kept_log.py")
-of_checksums = partial(rewriting, "healing, checksums", tests="healing/test_change_checksums.py")
-of_divergence = partial(rewriting, "healing, divergence", tests="healing/test_divergence.py")
-of_slow_disk = partial(rewriting, "healing, slow disk", tests="healing/test_slow_disk_rule.py")
+of_checksums = partial(
+    rewriting, "healing, checksums", tests="server/healing/test_change_checksums.py"
+)
+of_divergence = partial(rewriting, "healing, divergence", tests="server/healing/test_divergence.py")
+of_slow_disk = partial(
+    rewriting, "healing, slow disk", tests="server/healing/test_slow_disk_rule.py"
+)
 
 of_planner(
     conf_changes.decided_on,

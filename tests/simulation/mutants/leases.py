@@ -6,8 +6,8 @@ from etcdpy.mvcc.lease.requests import FencedLeaseRequest
 from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.store import Store
 from etcdpy.pb.errors import LEASE_NOT_FOUND, V3Error
-from etcdpy.v3.lease.leader_queries import LeaderQueries
-from etcdpy.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
+from etcdpy.server.v3.lease.leader_queries import LeaderQueries
+from etcdpy.server.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
 from tests.simulation.mutants.harness import Patches, keys_mutant
 
 

@@ -3,14 +3,14 @@
 from collections.abc import Collection
 from typing import Any
 
+from etcdpy.cluster.apply import level_upgrade
+from etcdpy.cluster.apply.level import Level, LevelUpgrade
 from etcdpy.consensus import core, proposals, reads
 from etcdpy.consensus.core import HANDLERS
 from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.consensus.pump import Pump
 from etcdpy.consensus.quorum import majority
 from etcdpy.consensus.state import QueuedProposal, State
-from etcdpy.replica import level_upgrade
-from etcdpy.replica.level import Level, LevelUpgrade
 from tests.simulation import member
 from tests.simulation.mutants.harness import Patches, mutant
 

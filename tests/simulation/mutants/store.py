@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from etcdpy.base.machine import SnapshotRow
+from etcdpy.cluster.snapshots import taking
 from etcdpy.consensus.messages import ConfState, EntryTuple, SnapshotMeta
-from etcdpy.replica import snapshot_taking
 from etcdpy.store import durable_end, intact_log, segments, wal
 from etcdpy.store.durable_end import EndFile, LogPosition, RecordedEnd
 from etcdpy.store.patches import Patch
@@ -330,8 +330,8 @@ def large_row_dropped(patches: Patches) -> None:
             if block.row_count:
                 yield block
 
-    patches.replace(snapshot_taking, "_pack_last_rows", pack_last_rows)
-    patches.replace(snapshot_taking, "_pack_closing_rows", pack_closing_rows)
+    patches.replace(taking, "_pack_last_rows", pack_last_rows)
+    patches.replace(taking, "_pack_closing_rows", pack_closing_rows)
 
 
 @mutant("snapshot keeps what was removed while its rows were taken")

@@ -12,9 +12,9 @@ from etcdpy.mvcc.watch.hub import WatchHub
 from etcdpy.mvcc.watch.synced import SyncedWatchers
 from etcdpy.mvcc.watch.unsynced import UnsyncedWatchers
 from etcdpy.mvcc.work_budget import WorkBudget
-from etcdpy.v3.watch.blocked import WAITING_BYTES_MAX
-from etcdpy.v3.watch.dispatcher import Delivery, Dispatcher
-from etcdpy.v3.watch.subscription import Subscription
+from etcdpy.server.v3.watch.blocked import WAITING_BYTES_MAX
+from etcdpy.server.v3.watch.dispatcher import Delivery, Dispatcher
+from etcdpy.server.v3.watch.subscription import Subscription
 from tests.simulation.mutants.harness import Patches, keys_mutant
 
 

@@ -10,16 +10,16 @@ from typing import TYPE_CHECKING
 
 from etcdpy.base.levels import V3
 from etcdpy.base.reported_version import ReportedVersion
+from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.consensus.status import Status
 from etcdpy.mvcc.command import Command
-from etcdpy.replica.apply import Outcome
+from etcdpy.server.v3.backend import RequestLimits, TimeSettings
+from etcdpy.server.v3.context import ServiceContext
+from etcdpy.server.v3.lease.leader_queries import LeaderQueries
+from etcdpy.server.v3.lease.lessor import Lessor
+from etcdpy.server.v3.scheduler import ITERATION_BUDGET_S, Scheduler
+from etcdpy.server.v3.watch.dispatcher import Dispatcher
 from etcdpy.tree.members import Member, bumped_revision, list_members
-from etcdpy.v3.backend import RequestLimits, TimeSettings
-from etcdpy.v3.context import ServiceContext
-from etcdpy.v3.lease.leader_queries import LeaderQueries
-from etcdpy.v3.lease.lessor import Lessor
-from etcdpy.v3.scheduler import ITERATION_BUDGET_S, Scheduler
-from etcdpy.v3.watch.dispatcher import Dispatcher
 from tests.simulation.host import Promise
 from tests.simulation.v3.loop import VirtualLoop
 from tests.simulation.v3.watching import Watching

@@ -16,7 +16,7 @@ from etcdpy.mvcc.results import Result, TxnResult
 from etcdpy.pb.base import Request
 from etcdpy.pb.requests import PutRequest
 from etcdpy.pb.txn import Compare, TxnRequest
-from etcdpy.v3.lease.lessor import TimeLeft
+from etcdpy.server.v3.lease.lessor import TimeLeft
 from tests.simulation.host import Promise
 from tests.simulation.scheduler import SECOND, Scheduler
 from tests.simulation.v3.keyspace import LOCK

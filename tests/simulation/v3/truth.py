@@ -8,6 +8,7 @@ its place in the log, and a read's, by its revision.
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from etcdpy.cluster.apply.entries import HEADER_BYTES
 from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.mvcc import command as commands
 from etcdpy.mvcc.auth.requests import UserRequest
@@ -17,8 +18,7 @@ from etcdpy.mvcc.machine import NUMBER
 from etcdpy.mvcc.store import Store
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import LEASE_NOT_FOUND, V3Error
-from etcdpy.replica.entries import HEADER_BYTES
-from etcdpy.v3.maintenance.hashing import hash_history
+from etcdpy.server.v3.maintenance.hashing import hash_history
 from tests.mvcc.model import KV, Model
 from tests.mvcc.user_model import UserModel, needs_of
 from tests.simulation.engine.inspection import inspected

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, cast
 
 from etcdpy.http.grpc.metrics import CallMetrics
 from etcdpy.pb import rpc_pb2
-from etcdpy.v3.watch.memory import WatchMemory
-from etcdpy.v3.watch.service import WatchStream
+from etcdpy.server.v3.watch.memory import WatchMemory
+from etcdpy.server.v3.watch.service import WatchStream
 from tests.mvcc.listeners import Heard, heard_from
 from tests.mvcc.model import Model, selects
 from tests.simulation.scheduler import SECOND, Scheduler

@@ -1,0 +1,1 @@
+"""Parses and formats text as Go does, so that flags, messages and responses match etcd's."""

@@ -1,0 +1,97 @@
+"""A JSON encoder for bytes whose output matches Go's encoding/json.
+
+Responses must match etcd's byte for byte, and no Python library encodes as Go does. Go escapes `<`,
+`>`, `&`, U+2028 and U+2029, writes each invalid UTF-8 byte as the escape for U+FFFD, and has its
+own float format.
+Source: spec/v2/keys.md section 8, spec/v2/observability.md section 0.
+"""
+
+import json
+import math
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from etcdpy.base.go.durations import NS_PER_S
+
+# Bytes that may need escaping. Those from 0x80 on may be invalid UTF-8, U+2028 or U+2029.
+# To detect them, replace them with `bytes.translate` and compare. Its `delete` argument is slower,
+# because it builds a table on each call.
+_SPECIAL_BYTES = bytes(range(0x20)) + b'"\\<>&' + bytes(range(0x80, 0x100))
+_MARK_SPECIAL = bytes.maketrans(_SPECIAL_BYTES, b"?" * len(_SPECIAL_BYTES))
+
+
+# The escape sequence of every code point that needs one.
+_ESCAPES = {
+    **{code: f"\\u{code:04x}" for code in (*range(0x20), *b"<>&", 0x2028, 0x2029)},
+    **{code: "\\" + letter for code, letter in zip(b'\b\f\n\r\t"\\', 'bfnrt"\\', strict=True)},
+    # `surrogateescape` maps invalid bytes to this range. As in Go, each one is replaced.
+    **{0xDC00 + byte: "\\ufffd" for byte in range(0x80, 0x100)},
+}
+# Escapes control characters, quotes and backslashes as Go does.
+_ENCODER = json.JSONEncoder(ensure_ascii=False)
+
+
+def is_plain(text: bytes) -> bool:
+    """Return whether `text` is ASCII that needs no escaping in a JSON string."""
+    return text.translate(_MARK_SPECIAL) == text
+
+
+def quote(text: bytes) -> bytes:
+    """Return `text` as a JSON string literal, quotes included."""
+    if is_plain(text):
+        return b'"%b"' % text
+    try:
+        characters = text.decode()
+    except UnicodeDecodeError:
+        escaped = text.decode("utf-8", "surrogateescape").translate(_ESCAPES)
+        return b'"%b"' % escaped.encode()
+    # `translate` would be ten times slower, blocking the event loop for 60 ms per megabyte.
+    literal = _ENCODER.encode(characters)
+    for character in "<>&\u2028\u2029":
+        literal = literal.replace(character, _ESCAPES[ord(character)])
+    return literal.encode()
+
+
+def format_time(unix_ns: int) -> str:
+    """Format a time as Go's RFC3339Nano in UTC, without trailing zeros in the fraction."""
+    seconds, nanoseconds = divmod(unix_ns, NS_PER_S)
+    year, month, day, hour, minute, second, *_ = time.gmtime(seconds)
+    text = f"{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}"
+    if nanoseconds:
+        text += f".{nanoseconds:09d}".rstrip("0")
+    return text + "Z"
+
+
+def _float(value: float) -> str:
+    """Return a float as Go prints it: shortest digits, exponent below 1e-6 and from 1e21 on."""
+    if not math.isfinite(value):
+        raise ValueError(f"cannot encode {value} as JSON")
+    mantissa, _, exponent = repr(abs(value)).partition("e")
+    if not exponent or not 1e-6 <= abs(value) < 1e21:
+        return repr(value).removesuffix(".0").replace("e-0", "e-")
+    # Python uses an exponent below 1e-4 and from 1e16 on, but Go does not here, so expand it.
+    # Floats from 1e16 on have no fractional part.
+    digits, power = mantissa.replace(".", ""), int(exponent)
+    plain = digits.ljust(power + 1, "0") if power > 0 else "0." + "0" * (-power - 1) + digits
+    return "-" + plain if value < 0 else plain
+
+
+def dumps(value: Any) -> bytes:
+    """Encode a small, shallow value (not a key tree) as compact JSON, keeping key order.
+
+    Raises: TypeError for an unsupported type, ValueError for an infinite or NaN float.
+    """
+    if isinstance(value, str):
+        return quote(value.encode("utf-8", "surrogateescape"))
+    if value is None or value is True or value is False:
+        return {None: b"null", True: b"true", False: b"false"}[value]
+    if isinstance(value, int):
+        return b"%d" % value
+    if isinstance(value, float):
+        return _float(value).encode()
+    if isinstance(value, Mapping):
+        return b"{%b}" % b",".join(b"%b:%b" % (dumps(k), dumps(v)) for k, v in value.items())
+    if isinstance(value, list | tuple):
+        return b"[%b]" % b",".join(map(dumps, value))
+    raise TypeError(f"cannot encode {type(value).__name__} as JSON")

@@ -1,0 +1,1 @@
+"""The operating system and the interpreter: signals, limits, clocks, syncs and threads."""

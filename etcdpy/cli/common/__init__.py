@@ -1,0 +1,1 @@
+"""Command-line handling that the subcommands of `etcdpy` share."""

@@ -1,0 +1,141 @@
+"""The command line of the offline commands: their arguments, their own flags and a member's flags.
+
+Signals keep their default action. A command that is killed needs no clean-up, because the directory
+that it creates is marked as incomplete until the last step. The exception is a temporary copy of a
+backup, which is not encrypted: `interrupts` lets a command remove it.
+"""
+
+import sys
+import textwrap
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.go.flag_syntax import FlagError, PflagParser
+from etcdpy.base.go.strconv import parse_bool
+from etcdpy.base.progress import printable
+from etcdpy.server.settings.config import Config
+from etcdpy.server.settings.sources import CommandLine, HelpRequested, UsageError, read_command_line
+
+_HELP_WORDS: Final = frozenset({"-h", "-help", "--help"})
+_MEMBER_FLAGS_HELP: Final = (
+    "It also accepts a member's flags, such as --name, --data-dir and --initial-cluster, their\n"
+    "ETCD_* variables, and --config-file. See etcdpy --help."
+)
+
+LoadConfig = Callable[[CommandLine], Config]
+
+
+class Flag(NamedTuple):
+    """One of a command's own flags. Without a `value_name`, it is a boolean.
+
+    `parse` raises ValueError with the reason. A repeated flag's value is a tuple of all its values.
+    """
+
+    help: str
+    value_name: str = ""
+    parse: Callable[[str], Any] = str
+    default: Any = None
+    is_repeated: bool = False
+    shorthand: str = ""  # only for commands that do not take a member's flags
+
+
+class Invocation(NamedTuple):
+    """A parsed command line. `values` has every flag of the command, by name."""
+
+    argument: str
+    values: Mapping[str, Any]
+    #: Loads the new member's settings. Raises: ConfigError.
+    load_config: Callable[[], Config]
+    more_arguments: Sequence[str] = ()
+
+
+class Command(NamedTuple):
+    """A command. `run` returns the exit code, or raises ConfigError or FatalError."""
+
+    name: str  # one or two words
+    argument_name: str  # one word for each argument
+    about: str
+    example: str  # the words after the name
+    flags: Mapping[str, Flag]
+    run: Callable[[Invocation], int]
+    takes_member_flags: bool = False
+    failure_code: int = 1
+
+
+def run(command: Command, words: Sequence[str], load: LoadConfig) -> int:
+    """Run a command and return its exit code. `words` begins with the command's name."""
+    try:
+        return command.run(_parse(command, list(words), load))
+    except HelpRequested:
+        print(render_help(command))
+        return 0
+    except UsageError as error:
+        print(f"Error: {printable(str(error))}\nSee etcdpy {command.name} --help.", file=sys.stderr)
+        return error.exit_code
+    except (ConfigError, FatalError) as error:
+        print(f"Error: {printable(str(error))}", file=sys.stderr)
+        return command.failure_code
+
+
+def render_help(command: Command) -> str:
+    """Return the text for `--help`."""
+    lines = [f"Usage:\n  etcdpy {command.name} {command.argument_name} [flags]\n", command.about]
+    lines.append("\nFlags:")
+    for name, flag in command.flags.items():
+        short = f"-{flag.shorthand}, " if flag.shorthand else ""
+        lines.append(f"  {short}--{name} {flag.value_name}".rstrip())
+        lines += textwrap.wrap(flag.help, 100, initial_indent="    ", subsequent_indent="    ")
+    if command.takes_member_flags:
+        lines.append(f"\n{_MEMBER_FLAGS_HELP}")
+    lines.append(f"\nExample:\n  etcdpy {command.name} {command.example}")
+    return "\n".join(lines)
+
+
+def _parse(command: Command, words: list[str], load: LoadConfig) -> Invocation:
+    """Raises: UsageError, HelpRequested."""
+    if not _HELP_WORDS.isdisjoint(words):
+        raise HelpRequested
+    name = command.name.split()
+    if words[: len(name)] != name:
+        raise UsageError(f"expected: etcdpy {command.name} {command.argument_name}")
+    flags = command.flags
+    values = {flag_name: _default_of(flag) for flag_name, flag in flags.items()}
+
+    def store(flag_name: str, text: str) -> None:
+        flag = flags[flag_name]
+        value = flag.parse(text) if flag.value_name else parse_bool(text)
+        values[flag_name] = (*values[flag_name], value) if flag.is_repeated else value
+
+    parser = PflagParser(
+        {flag_name: not flag.value_name for flag_name, flag in flags.items()},
+        {flag.shorthand: flag_name for flag_name, flag in flags.items() if flag.shorthand},
+    )
+    line = CommandLine()
+    try:
+        if command.takes_member_flags:
+            arguments, line = _read_member_flags(list(parser.extract(words[len(name) :], store)))
+        else:
+            arguments = parser.parse(words[len(name) :], store)
+    except FlagError as error:
+        raise UsageError(str(error)) from None
+    count = len(command.argument_name.split())
+    if len(arguments) != count or not all(arguments):
+        needed = "one argument" if count == 1 else f"{count} arguments"
+        found = f", but got {len(arguments)}: {' '.join(arguments)}" if len(arguments) > 1 else ""
+        raise UsageError(f"{command.name} needs {needed}, {command.argument_name}{found}")
+    return Invocation(arguments[0], values, lambda: load(line), arguments[1:])
+
+
+def _default_of(flag: Flag) -> Any:
+    if flag.is_repeated:
+        return ()
+    return flag.default if flag.value_name else False
+
+
+def _read_member_flags(words: list[str]) -> tuple[list[str], CommandLine]:
+    """Return the arguments and a member's flags, which may come before and after them."""
+    arguments = []
+    while (line := read_command_line(words)).extra:
+        arguments.append(words.pop(-len(line.extra)))
+    return arguments, line

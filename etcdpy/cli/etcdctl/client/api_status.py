@@ -1,0 +1,67 @@
+"""Warnings on stderr about the v2 API of an etcdpy server.
+
+They never change a command's output or exit code: a server that cannot report its state, such as
+etcd itself, causes no warning.
+"""
+
+import sys
+from typing import Final
+
+from etcdpy.base.api_warnings import API_STATUS_PATH, V2_IS_OMITTED, find_open_api_warning
+from etcdpy.cli.etcdctl.client.connection import Client
+from etcdpy.pb.messages.api_status import ApiStatusResponse
+from etcdpy.pb.snapshot_v2 import V2Content
+from etcdpy.pb.wire import MalformedError
+
+#: The command itself has succeeded by now, so a warning is not worth a long wait.
+_TIMEOUT_S: Final = 2.0
+
+
+def warn_of_open_api(client: Client) -> None:
+    """Warn if one API has authentication enabled and the other is open."""
+    status = _fetch(client)
+    warning = find_open_api_warning(
+        serves_v2=status.serves_v2, has_v2_auth=status.has_v2_auth, has_v3_auth=status.has_v3_auth
+    )
+    if warning:
+        _warn(warning)
+
+
+def warn_of_omitted_v2_data(client: Client, content: V2Content) -> None:
+    """Warn if the server has v2 data that its snapshot, which reported `content`, lacks."""
+    if content is V2Content.OMITTED:
+        _warn(f"{V2_IS_OMITTED}. Pass these credentials with --v2-user")
+    elif content is V2Content.UNREPORTED:
+        _warn_of_older_server(client)
+
+
+def _warn_of_older_server(client: Client) -> None:
+    status = _fetch(client)
+    kinds = {"keys": status.has_v2_keys, "users": status.has_v2_users}
+    omitted = " and ".join(kind for kind, is_held in kinds.items() if is_held)
+    if omitted:
+        _warn(
+            f"the snapshot does not contain the {omitted} of the v2 API. A cluster restored from it"
+            " has an empty v2 store with v2 authentication disabled. To back up v2 as well,"
+            " upgrade the server, or run `ETCDCTL_API=2 etcdctl backup` on the data directory of a"
+            " stopped member"
+        )
+
+
+def is_etcdpy(client: Client) -> bool:
+    """Return whether the server is etcdpy, which alone serves the status call."""
+    return client.transport.call(API_STATUS_PATH, b"", timeout_s=_TIMEOUT_S).status.is_ok
+
+
+def _fetch(client: Client) -> ApiStatusResponse:
+    """Return the server's state, with every field false if it does not report one."""
+    response = client.transport.call(API_STATUS_PATH, b"", timeout_s=_TIMEOUT_S)
+    try:
+        return ApiStatusResponse.read(response.message if response.status.is_ok else b"")
+    except MalformedError:
+        return ApiStatusResponse()
+
+
+def _warn(text: str) -> None:
+    sys.stdout.flush()
+    print(f"Warning: {text}.", file=sys.stderr)

@@ -1,0 +1,265 @@
+"""A command's connection to its cluster: the client core with etcdctl's errors and hints.
+
+Source: spec/v3/etcdctl3.md sections 3 to 5.
+"""
+
+import os
+import sys
+import time
+from binascii import b2a_base64
+from typing import Final, NamedTuple, TypeVar
+
+from etcdpy.base.go.grpc_codes import Code, describe_status
+from etcdpy.base.lazy import ssl
+from etcdpy.cli.etcdctl.errors import NO_CONNECTION, CallError
+from etcdpy.client.core.blocking import BlockingChannel, BlockingStream
+from etcdpy.client.core.credentials import Credentials
+from etcdpy.client.core.options import CANCELED, ChannelOptions
+from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
+from etcdpy.http.grpc.endpoints import Endpoint
+from etcdpy.pb.errors import V2_ROOT_NEEDED
+from etcdpy.pb.messages import Message
+
+_M = TypeVar("_M", bound=Message)
+
+#: After this many seconds, a command without a timeout prints why it is still waiting.
+_EXPLAIN_AFTER_S: Final = 2.0
+
+
+class SecurityConfig(NamedTuple):
+    """The TLS settings and credentials of a connection."""
+
+    has_tls: bool  # the default for endpoints without a scheme
+    tls: "ssl.SSLContext | None"
+    user: str
+    password: str
+    token: str = ""  # replaces the user and password
+
+    @staticmethod
+    def of(
+        *,
+        cert: str,
+        key: str,
+        cacert: str,
+        is_plain: bool,
+        skips_verification: bool,
+        user: str,
+        password: str,
+        token: str = "",
+    ) -> "SecurityConfig":
+        """Build the settings from flag values, prompting for a missing password.
+
+        Raises: ArgumentsError if a certificate file cannot be used.
+        """
+        context = None
+        has_tls = bool(cert or key or cacert or not is_plain)
+        if has_tls or skips_verification:
+            from etcdpy.cli.etcdctl.client.tls import make_tls_context
+
+            context = make_tls_context(cert, key, cacert, skips_verification=skips_verification)
+        if token:
+            return SecurityConfig(has_tls, context, "", "", token)
+        if user and not password:
+            user, colon, password = user.partition(":")
+            if not colon:
+                from etcdpy.cli.etcdctl.output import prompts
+
+                password = prompts.read_password("Password: ")
+        return SecurityConfig(has_tls, context, user, password)
+
+
+class Client:
+    """A blocking gRPC client for a cluster or a single server."""
+
+    def __init__(
+        self,
+        endpoints: list[str],
+        security: SecurityConfig,
+        timeout_s: float | None,
+        options: ChannelOptions,
+        *,
+        keeps_dialing: bool = False,
+    ) -> None:
+        """Create a client without connecting yet.
+
+        `timeout_s` limits a unary call and the wait for the first server; None means no limit. With
+        `keeps_dialing`, the client also retries errors that are usually permanent, such as TLS
+        errors.
+        """
+        self.timeout_s = timeout_s
+        #: Whether any server was ever reached; None before the first attempt.
+        self.was_reached: bool | None = None
+        self._keeps_dialing = keeps_dialing
+        self._endpoints = endpoints
+        self._dial_timeout_s = options.dial_timeout_s
+        self._is_explained = False
+        self._security = security
+        login = map(os.fsencode, (security.user, security.password, security.token))
+        usable = [endpoint for endpoint in map(_normalize, endpoints) if _is_usable(endpoint)]
+        self._transport = (
+            BlockingChannel(
+                usable, security.tls, options, Credentials(*login), has_tls=security.has_tls
+            )
+            if usable
+            else None
+        )
+
+    def call(
+        self,
+        method: str,
+        request: Message | bytes,
+        response_type: type[_M],
+        *,
+        has_deadline: bool = True,
+        is_idempotent: bool = False,
+    ) -> _M:
+        """Call a method such as `KV/Range`, or a path, and return its response. Raises: CallError.
+
+        If `has_deadline` is false, the timeout applies only to the wait for the first server.
+        `is_idempotent` allows a write to be retried like a read.
+        """
+        message = request.encode() if isinstance(request, Message) else request
+        if error := self.transport.options.find_size_error(message):
+            raise error_of(error)
+        began_s = time.monotonic()
+        time_limit_s = self.timeout_s if has_deadline else None
+        # with a login, `connect` does the waiting, under its own time limit
+        if not self.transport.credentials.needs_login:
+            self._wait_for_server(self.timeout_s)
+            time_limit_s = (
+                None if time_limit_s is None else time_limit_s - (time.monotonic() - began_s)
+            )
+        channel, path = self.connect(), _path(method)
+        response = channel.call(path, message, timeout_s=time_limit_s, is_idempotent=is_idempotent)
+        if response.status.text == V2_ROOT_NEEDED.text and self._security.password:
+            login = os.fsencode(f"{self._security.user}:{self._security.password}")
+            basic = (b"authorization", b"Basic " + b2a_base64(login, newline=False))
+            response = channel.call(path, message, timeout_s=time_limit_s, metadata=(basic,))
+        if response.status.code == Code.DEADLINE_EXCEEDED:
+            self._explain()
+        if not response.status.is_ok:
+            raise error_of(response.status)
+        return response_type.read(response.message)
+
+    def open(
+        self,
+        method: str,
+        request: Message | None = None,
+        *,
+        has_deadline: bool = False,
+        metadata: tuple[tuple[bytes, bytes], ...] = (),
+    ) -> BlockingStream:
+        """Open a stream; `has_deadline` applies to the wait for a server. Raises: CallError."""
+        stream = self.connect(has_deadline=has_deadline).open(_path(method), metadata=metadata)
+        if request is not None:
+            stream.send(request.encode(), is_last=True)
+        return stream
+
+    def connect(self, *, has_deadline: bool = True) -> BlockingChannel:
+        """Wait for the first server and log in; return the channel. Raises: CallError."""
+        if not self.transport.credentials.needs_login:
+            self._wait_for_server(self.timeout_s if has_deadline else None)
+            return self.transport
+        # etcd's etcdctl applies --dial-timeout to the login, so scripts may have raised that flag.
+        time_limit_s = None if self.timeout_s is None else max(self.timeout_s, self._dial_timeout_s)
+        deadline_s = None if time_limit_s is None else time.monotonic() + time_limit_s
+        self._wait_for_server(time_limit_s)
+        if status := self.transport.log_in(deadline_s):
+            if status.code == Code.DEADLINE_EXCEEDED:
+                self._explain()
+            raise CallError(str(error_of(status)), status.code, NO_CONNECTION)
+        return self.transport
+
+    @property
+    def transport(self) -> BlockingChannel:
+        """The channel, which may not be connected yet. Raises: CallError."""
+        if self._transport is None:
+            self.was_reached = False
+            self._explain()
+            raise error_of(TIMED_OUT)
+        return self._transport
+
+    def close(self) -> None:
+        """Close the connections."""
+        if self._transport is not None:
+            self._transport.close()
+
+    def _wait_for_server(self, time_limit_s: float | None) -> None:
+        """Dial until a server responds, because it may still be starting. Raises: CallError."""
+        if self.was_reached:
+            return
+        if time_limit_s is not None and time_limit_s <= 0:
+            raise error_of(TIMED_OUT)
+        channel = self.transport
+        end_s = time.monotonic() + (_EXPLAIN_AFTER_S if time_limit_s is None else time_limit_s)
+        error = channel.connect(end_s, tries_once=True)
+        if error and error.code == Code.UNAVAILABLE and not self._is_failure_permanent():
+            error = channel.connect(end_s)
+        if error and error != CANCELED:
+            self._explain()
+            error = channel.connect(None) if time_limit_s is None else TIMED_OUT
+        self.was_reached = None if error == CANCELED else error is None
+        if error:
+            raise error_of(error)
+
+    def _is_failure_permanent(self) -> bool:
+        """Return whether every endpoint fails with an error that retrying will not fix."""
+        if self._keeps_dialing:
+            return False
+        security = self._security
+        from etcdpy.cli.etcdctl.client import diagnostics
+
+        return diagnostics.are_failures_permanent(
+            self._endpoints, security.tls, has_tls=security.has_tls
+        )
+
+    def _explain(self) -> None:
+        """Print why no server responds, at most once per client."""
+        if self._is_explained or (self.timeout_s is not None and self.timeout_s <= 0):
+            return
+        self._is_explained = True
+        sys.stdout.flush()
+        from etcdpy.cli.etcdctl.client import diagnostics
+
+        diagnostics.explain(
+            self._endpoints,
+            self._security.tls,
+            has_tls=self._security.has_tls,
+            was_reached=bool(self.was_reached),
+        )
+
+
+def error_of(status: Status) -> CallError:
+    """Convert a gRPC status to an error with the same text as in etcd's Go client."""
+    text = status.text
+    if status.code == Code.DEADLINE_EXCEEDED:
+        text = "context deadline exceeded"
+    elif status != CANCELED and not _is_etcd_error(status):
+        text = describe_status(status.code, text)
+    return CallError(text, status.code)
+
+
+def _is_etcd_error(status: Status) -> bool:
+    """Return whether the error comes from the etcd server rather than from the gRPC transport."""
+    return status.text.startswith("etcdserver: ")
+
+
+def _path(method: str) -> str:
+    return method if method.startswith("/") else f"/etcdserverpb.{method}"
+
+
+def _normalize(endpoint: str) -> str:
+    """Rewrite `unix:path` as `unix://path`, and return other endpoints unchanged."""
+    scheme, colon, rest = endpoint.partition(":")
+    if colon and scheme in ("unix", "unixs") and not rest.startswith("//"):
+        return f"{scheme}://{rest}"
+    return endpoint
+
+
+def _is_usable(endpoint: str) -> bool:
+    """Return whether the endpoint is a valid address."""
+    try:
+        Endpoint.parse(endpoint)
+    except ValueError:
+        return False
+    return True

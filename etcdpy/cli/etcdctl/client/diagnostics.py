@@ -1,0 +1,227 @@
+"""Hints on stderr that explain why a server was unreachable or rejected a request.
+
+Each hint starts with `etcdctl: ` and precedes etcd's own error text, which is not changed. An
+unreachable server is probed with a new connection, because the failed one does not reveal details
+such as whether the server uses TLS.
+"""
+
+import socket
+import sys
+from collections.abc import Sequence
+from contextlib import closing
+from typing import Final, NamedTuple
+
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.base.lazy import ssl
+from etcdpy.base.lookups import LookupTimeoutError, connect
+from etcdpy.cli.etcdctl.output.terminal import printable
+from etcdpy.http.grpc.endpoints import Endpoint, context_for
+
+_PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"
+#: The type of an HTTP/2 SETTINGS frame. It follows the three length bytes of the first frame.
+_SETTINGS: Final = b"\x04"
+#: The timeout of each step of a probe.
+_TIMEOUT_S: Final = 1.0
+_READINESS_BYTES_MAX: Final = 4096
+
+#: Explanations of certificate errors, by OpenSSL verification code.
+_CERTIFICATE_ERRORS: Final = {
+    10: "the server's certificate has expired",
+    9: "the server's certificate is not valid yet: check the clocks",
+    62: "the server's certificate does not cover this host name: use a name that it lists",
+    64: "the server's certificate does not cover this IP address: use an address that it lists",
+}
+_UNKNOWN_AUTHORITY: Final = (
+    "certificate signed by an unknown authority: pass the CA file with --cacert"
+)
+
+#: Advice for server errors, by a substring of the error text.
+_ADVICE: Final = {
+    "user name is empty": "authentication is enabled: pass --user NAME",
+    "permission denied": "to see the permissions, run `etcdctl user get NAME --detail` as root",
+    "database space exceeded": (
+        "the storage quota is exceeded: free space with `compaction REVISION` and `defrag`,"
+        " then `alarm disarm`"
+    ),
+    "request is too large": "the server's --max-request-bytes limits a request (default 1.5 MiB)",
+    "etcdserver: no leader": "a leader needs a quorum: check `endpoint status --cluster`",
+    "unknown service etcdserverpb": "this server has no v3 API: try ETCDCTL_API=2",
+}
+
+
+class _Reason(NamedTuple):
+    """Why a server is unreachable. `is_permanent` means that retrying will not help."""
+
+    text: str
+    is_permanent: bool = True
+
+
+def advise(error: str) -> None:
+    """Print advice for a server error, if there is any."""
+    for part, advice in _ADVICE.items():
+        if part in error:
+            print(f"etcdctl: {advice}", file=sys.stderr)
+
+
+def explain(
+    endpoints: Sequence[str], tls: "ssl.SSLContext | None", *, has_tls: bool, was_reached: bool
+) -> None:
+    """Print why each endpoint did not respond. If `was_reached` is false, no request was sent."""
+    for text in endpoints:
+        reason = _diagnose(text, tls, has_tls=has_tls)
+        if reason is _SLOW and not was_reached:
+            reason = _NO_RESPONSE
+        # Use a single write, because `endpoint health` calls this from several threads.
+        sys.stderr.write(f"etcdctl: {printable(text)}: {reason.text}\n")
+
+
+def are_failures_permanent(
+    endpoints: Sequence[str], tls: "ssl.SSLContext | None", *, has_tls: bool
+) -> bool:
+    """Return whether every endpoint fails with an error that retrying will not fix."""
+    return all(_diagnose(text, tls, has_tls=has_tls).is_permanent for text in endpoints)
+
+
+def find_unready_reason(text: str, tls: "ssl.SSLContext | None", *, has_tls: bool) -> str:
+    """Return why an endpoint's `/readyz` fails at once, or "". The result is not escaped."""
+    from http.client import HTTPConnection, HTTPException
+
+    try:
+        endpoint = Endpoint.parse(text, has_tls=has_tls)
+        with closing(HTTPConnection(endpoint.host or "localhost")) as connection:
+            connection.sock = _dial(endpoint)
+            if endpoint.is_tls:
+                context = tls or ssl.create_default_context()
+                context.set_alpn_protocols(["http/1.1"])
+                name = endpoint.server_name
+                connection.sock = context.wrap_socket(connection.sock, server_hostname=name)
+            connection.request("GET", "/readyz")
+            with connection.getresponse() as response:
+                lines = response.read(_READINESS_BYTES_MAX).decode(errors="replace").split("\n")
+    except (OSError, ValueError, HTTPException):
+        return ""
+    return "; ".join(line.partition(" failed: ")[2] for line in lines if line.startswith("[-]"))
+
+
+def _diagnose(text: str, tls: "ssl.SSLContext | None", *, has_tls: bool) -> _Reason:
+    try:
+        return _probe(Endpoint.parse(text, has_tls=has_tls), tls)
+    except ValueError:
+        return _Reason("invalid endpoint: use HOST:PORT or https://HOST:PORT")
+
+
+def _probe(endpoint: Endpoint, tls: "ssl.SSLContext | None") -> _Reason:
+    """Connect to a server and diagnose the problem."""
+    try:
+        sock = _dial(endpoint)
+    except OSError as error:
+        return _unreachable(endpoint, error)
+    try:
+        with sock:
+            context = context_for(endpoint, tls)
+            if context is None:
+                reason = _send_preface(sock)
+                return _NEEDS_TLS if reason is not _SLOW and _has_tls(endpoint) else reason
+            with context.wrap_socket(sock, server_hostname=endpoint.server_name) as secured:
+                return _send_preface(secured)
+    except OSError as error:
+        return (
+            _HAS_NO_TLS if endpoint.is_tls and _is_plain(endpoint) else _diagnose_handshake(error)
+        )
+
+
+_SLOW: Final = _Reason(
+    "the server is reachable but did not respond in time; it may still apply the request."
+    " Raise --command-timeout to wait longer",
+    is_permanent=False,
+)
+_NO_RESPONSE: Final = _Reason(
+    "the port is open, but the server did not respond in time; it may be starting or hung."
+    " Raise --command-timeout to wait longer",
+    is_permanent=False,
+)
+_NEEDS_TLS: Final = _Reason("the server requires TLS: use https://")
+_HAS_NO_TLS: Final = _Reason("the server does not use TLS: use http://")
+_NOT_ETCD: Final = _Reason("the server does not provide etcd's v3 API")
+_CLOSED: Final = _Reason(
+    "the connection was closed immediately: is the server behind the proxy or port mapping up?",
+    is_permanent=False,
+)
+
+
+def _dial(endpoint: Endpoint) -> socket.socket:
+    """Open a TCP or Unix socket connection. Raises: OSError."""
+    if not endpoint.path:
+        return connect(endpoint.host, endpoint.port, _TIMEOUT_S)
+    sock = socket.socket(socket.AF_UNIX)
+    sock.settimeout(_TIMEOUT_S)
+    try:
+        sock.connect(endpoint.path)
+    except OSError:
+        sock.close()
+        raise
+    return sock
+
+
+def _send_preface(sock: socket.socket) -> _Reason:
+    """Send the HTTP/2 preface and diagnose the server from its reply. Raises: OSError."""
+    try:
+        sock.sendall(_PREFACE)
+        response = sock.recv(64)
+    except ConnectionError:
+        response = b""
+    if not response:
+        return _CLOSED
+    return _SLOW if response[3:4] == _SETTINGS else _NOT_ETCD
+
+
+def _is_plain(endpoint: Endpoint) -> bool:
+    """Return whether the server speaks HTTP/2 without TLS."""
+    try:
+        with _dial(endpoint) as sock:
+            return _send_preface(sock) is _SLOW
+    except OSError:
+        return False
+
+
+def _has_tls(endpoint: Endpoint) -> bool:
+    """Return whether the server accepts a TLS handshake."""
+    context = ssl.create_default_context()
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    try:
+        with _dial(endpoint) as sock, context.wrap_socket(sock):
+            return True
+    except OSError as error:
+        # An alert, such as for a missing client certificate, also proves that the server uses TLS.
+        return "ALERT" in (getattr(error, "reason", None) or "")
+
+
+def _unreachable(endpoint: Endpoint, error: OSError) -> _Reason:
+    """Explain why connecting failed."""
+    if isinstance(error, ConnectionRefusedError):
+        text = "connection refused: check that the server is running and listens on this port"
+        return _Reason(text, is_permanent=False)
+    if isinstance(error, TimeoutError):
+        return _Reason(
+            "connection timed out: check the address and any firewall", is_permanent=False
+        )
+    if isinstance(error, LookupTimeoutError):
+        text = f"the DNS lookup of {printable(endpoint.host)} timed out: check the name servers"
+        return _Reason(text, is_permanent=False)
+    if isinstance(error, socket.gaierror):
+        # The name of a container exists only once the container has started.
+        text = f"cannot resolve {printable(endpoint.host)}: check the host name"
+        return _Reason(text, is_permanent=False)
+    return _Reason(reason_of(error), is_permanent=isinstance(error, PermissionError))
+
+
+def _diagnose_handshake(error: OSError) -> _Reason:
+    """Explain an error that occurred after the connection was established."""
+    if isinstance(error, TimeoutError):
+        return _SLOW
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return _Reason(_CERTIFICATE_ERRORS.get(error.verify_code, _UNKNOWN_AUTHORITY))
+    if "CERTIFICATE" in (getattr(error, "reason", None) or ""):
+        return _Reason("the server requires a trusted client certificate: pass --cert and --key")
+    return _Reason(reason_of(error))

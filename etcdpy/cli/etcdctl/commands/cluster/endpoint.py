@@ -1,0 +1,240 @@
+"""`endpoint health`, `status` and `hashkv`, which query each endpoint separately.
+
+Source: spec/v3/etcdctl3.md section 10.
+"""
+
+import sys
+import time
+from queue import SimpleQueue
+from threading import Thread
+from typing import Final, NamedTuple
+
+from etcdpy.base.go.durations import format_duration
+from etcdpy.base.go.gotext import go_quote
+from etcdpy.base.go.sizes import size_text
+from etcdpy.cli.etcdctl.errors import CallError, CtlError
+from etcdpy.cli.etcdctl.invocation import Invocation
+from etcdpy.cli.etcdctl.output.formats import Lines, header_fields, table, to_json
+from etcdpy.pb.errors import PERMISSION_DENIED
+from etcdpy.pb.messages.cluster import MemberListRequest, MemberListResponse
+from etcdpy.pb.messages.kv import RangeResponse
+from etcdpy.pb.messages.maintenance import (
+    AlarmRequest,
+    AlarmResponse,
+    HashKVRequest,
+    HashKVResponse,
+    StatusResponse,
+)
+from etcdpy.pb.requests import RangeRequest
+
+ALARM_NAMES: Final = ("NONE", "NOSPACE", "CORRUPT")
+_STATUS_COLUMNS: Final = (
+    "ENDPOINT",
+    "ID",
+    "VERSION",
+    "DB SIZE",
+    "IS LEADER",
+    "IS LEARNER",
+    "RAFT TERM",
+    "RAFT INDEX",
+    "RAFT APPLIED INDEX",
+    "ERRORS",
+)
+
+
+class _Health(NamedTuple):
+    """The result of one endpoint's health check. `error` is empty if it is healthy."""
+
+    endpoint: str
+    took: str
+    error: str
+
+
+def endpoints_of(invocation: Invocation) -> list[str]:
+    """Return the given endpoints, or every member's endpoints with `--cluster`.
+
+    Raises: CtlError.
+    """
+    endpoints = invocation.endpoints
+    if not invocation.options.is_on("cluster"):
+        return endpoints
+    try:
+        response = invocation.client.call(
+            "Cluster/MemberList", MemberListRequest(linearizable=True), MemberListResponse
+        )
+    except CallError as error:
+        text = f"failed to fetch endpoints from etcd cluster member list: {error}"
+        raise CtlError(text) from None
+    return [url for member in response.members for url in member.clientURLs]
+
+
+def health(invocation: Invocation) -> None:
+    """Check all endpoints concurrently and print the results in order of completion."""
+    output, endpoints = invocation.output, endpoints_of(invocation)
+    if output.format_name == "protobuf":
+        raise output.unsupported_format_error()
+    _ = invocation.security  # prompts for the password before the threads start
+    responses: SimpleQueue[_Health] = SimpleQueue()
+    for endpoint in endpoints:
+        Thread(
+            target=lambda result=endpoint: responses.put(_check_health(invocation, result)),
+            daemon=True,
+        ).start()
+    found = [responses.get() for _ in endpoints]
+    rows = [
+        (result.endpoint, str(not result.error).lower(), result.took, result.error)
+        for result in found
+    ]
+    if output.format_name == "simple":
+        for result in found:
+            if result.error:
+                text = f"{result.endpoint} is unhealthy: failed to commit proposal: {result.error}"
+                print(text, file=sys.stderr)
+            else:
+                text = f"{result.endpoint} is healthy: successfully committed proposal"
+                text += f": took = {result.took}"
+                print(text, flush=True)
+    else:
+        output.show(
+            None, (), _health_fields(found), table(("ENDPOINT", "HEALTH", "TOOK", "ERROR"), rows),
+            json=[_health_object(result) for result in found],
+        )  # fmt: skip
+    if any(result.error for result in found):
+        raise CtlError("unhealthy cluster")
+
+
+def _check_health(invocation: Invocation, endpoint: str) -> _Health:
+    """Read a key through one endpoint, then check for active alarms."""
+    begin_ns, error = time.monotonic_ns(), ""
+    try:
+        client = invocation.client_for([endpoint] if endpoint else ["-"])
+        try:
+            client.call("KV/Range", RangeRequest(b"health").encode(), RangeResponse)
+        except CallError as failure:
+            # a permission error also proves that the member works
+            if str(failure) != PERMISSION_DENIED.text:
+                raise
+        took = format_duration(time.monotonic_ns() - begin_ns)
+        if not error:
+            alarms = client.call("Maintenance/Alarm", AlarmRequest(), AlarmResponse).alarms
+            if alarms:
+                names = "".join(f"{ALARM_NAMES[alarm.alarm]} " for alarm in alarms)
+                error = f"Active Alarm(s): {names}"
+    except CtlError as failure:
+        error = str(failure)
+        took = format_duration(time.monotonic_ns() - begin_ns)
+    return _Health(endpoint, took, error)
+
+
+def _health_object(result: _Health) -> dict[str, object]:
+    shown = {"endpoint": result.endpoint, "health": not result.error, "took": result.took}
+    return {**shown, "error": result.error} if result.error else shown
+
+
+def _health_fields(found: list[_Health]) -> Lines:
+    for result in found:
+        yield f'"Endpoint" : {go_quote(result.endpoint)}'.encode()
+        yield b'"Health" : ' + to_json(not result.error)
+        yield f'"Took" : {result.took}'.encode()
+        yield f'"Error" : {result.error}'.encode()
+        yield b""
+
+
+def status(invocation: Invocation) -> None:
+    """Print the status of each endpoint."""
+    found, failure = list[tuple[str, StatusResponse]](), ""
+    output = invocation.output
+    for endpoint in endpoints_of(invocation):
+        try:
+            client = invocation.client_for([endpoint] if endpoint else ["-"])
+            found.append((endpoint, client.call("Maintenance/Status", b"", StatusResponse)))
+        except CallError as error:
+            failure = f"Failed to get the status of endpoint {endpoint} ({error})"
+            print(failure, file=sys.stderr)
+    if output.format_name == "protobuf":
+        raise output.unsupported_format_error()
+    rows = [_status_row(endpoint, response) for endpoint, response in found]
+    output.show(
+        None,
+        (", ".join(row).encode() for row in rows),
+        _status_fields(found),
+        table(_STATUS_COLUMNS, rows),
+        json=[{"Endpoint": endpoint, "Status": response} for endpoint, response in found],
+    )
+    if failure:
+        raise CtlError("")
+
+
+def _status_row(endpoint: str, response: StatusResponse) -> tuple[str, ...]:
+    return (
+        endpoint,
+        f"{response.header.member_id:x}",
+        response.version,
+        size_text(response.dbSize),
+        str(response.leader == response.header.member_id).lower(),
+        str(response.isLearner).lower(),
+        str(response.raftTerm),
+        str(response.raftIndex),
+        str(response.raftAppliedIndex),
+        ", ".join(response.errors),
+    )
+
+
+def _status_fields(found: list[tuple[str, StatusResponse]]) -> Lines:
+    for endpoint, response in found:
+        yield from header_fields(response.header)
+        yield f'"Version" : {go_quote(response.version)}'.encode()
+        yield b'"DBSize" : %d' % response.dbSize
+        yield b'"Leader" : %d' % response.leader
+        yield b'"IsLearner" : ' + to_json(response.isLearner)
+        yield b'"RaftIndex" : %d' % response.raftIndex
+        yield b'"RaftTerm" : %d' % response.raftTerm
+        yield b'"RaftAppliedIndex" : %d' % response.raftAppliedIndex
+        yield f'"Errors" : [{" ".join(map(go_quote, response.errors))}]'.encode()
+        yield f'"Endpoint" : {go_quote(endpoint)}'.encode()
+        if (
+            response.storageVersion
+        ):  # etcd 3.6 added these fields; printing them last keeps the other lines in place
+            downgrade = response.downgradeInfo
+            yield f'"StorageVersion" : {go_quote(response.storageVersion)}'.encode()
+            yield b'"DBSizeInUse" : %d' % response.dbSizeInUse
+            yield b'"DBSizeQuota" : %d' % response.dbSizeQuota
+            yield f'"DowngradeTargetVersion" : {go_quote(downgrade.targetVersion)}'.encode()
+            yield b'"DowngradeEnabled" : ' + to_json(downgrade.enabled)
+        yield b""
+
+
+def hashkv(invocation: Invocation) -> None:
+    """Print the hash of each endpoint's key-value history."""
+    found, failure = list[tuple[str, HashKVResponse]](), ""
+    output, request = invocation.output, HashKVRequest(revision=invocation.options.number("rev"))
+    for endpoint in endpoints_of(invocation):
+        try:
+            client = invocation.client_for([endpoint] if endpoint else ["-"])
+            found.append((endpoint, client.call("Maintenance/HashKV", request, HashKVResponse)))
+        except CallError as error:
+            failure = str(error)
+            text = f"Failed to get the hash of endpoint {endpoint} ({error})"
+            print(text, file=sys.stderr)
+    if output.format_name == "protobuf":
+        raise output.unsupported_format_error()
+    rows = [(endpoint, str(response.hash)) for endpoint, response in found]
+    output.show(
+        None,
+        (", ".join(row).encode() for row in rows),
+        _hash_fields(found),
+        table(("ENDPOINT", "HASH"), rows),
+        json=[{"Endpoint": endpoint, "HashKV": response} for endpoint, response in found],
+    )
+    if failure:
+        raise CtlError(failure)
+
+
+def _hash_fields(found: list[tuple[str, HashKVResponse]]) -> Lines:
+    for endpoint, response in found:
+        yield from header_fields(response.header)
+        yield f'"Endpoint" : {go_quote(endpoint)}'.encode()
+        yield b'"Hash" : %d' % response.hash
+        if response.hash_revision:
+            yield b'"HashRevision" : %d' % response.hash_revision
+        yield b""

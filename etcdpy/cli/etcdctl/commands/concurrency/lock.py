@@ -1,0 +1,216 @@
+"""`lock` and `elect`: the client with the oldest key under a name is the owner or leader.
+
+Each client creates the key `name/LEASE` and waits until all older keys are deleted. If a client
+dies, its key expires with its lease. On a clean exit it deletes the key and lets the lease expire.
+Source: spec/v3/etcdctl3.md section 9.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from threading import Thread
+from typing import Final
+
+from etcdpy.cli.etcdctl.client.connection import Client, error_of
+from etcdpy.cli.etcdctl.commands.concurrency.session import Session
+from etcdpy.cli.etcdctl.commands.kv.keys import range_fields, range_lines
+from etcdpy.cli.etcdctl.errors import ArgumentsError, CallError, CtlError
+from etcdpy.cli.etcdctl.invocation import Invocation
+from etcdpy.cli.etcdctl.process.signals import Signals
+from etcdpy.client.core import contention
+from etcdpy.client.core.cancellation import Cancellation
+from etcdpy.client.core.contention import Ticket
+from etcdpy.client.core.streams import StreamError, Watcher
+from etcdpy.pb.messages.kv import DeleteRangeResponse, KeyValue, RangeResponse, TxnResponse
+from etcdpy.pb.messages.lease import LeaseTimeToLiveRequest, LeaseTimeToLiveResponse
+from etcdpy.pb.messages.watch import WatchCreateRequest, WatchResponse
+from etcdpy.pb.requests import DeleteRangeRequest, RangeRequest
+
+#: The lease TTL of a candidate, which limits how long a dead leader blocks the election.
+_ELECTION_TTL_S: Final = 60
+
+
+def lock(invocation: Invocation) -> None:
+    """Hold a lock, or run a command while it is held."""
+    name, *command = invocation.require_arguments(
+        1, None, "lock takes a lock name argument and an optional command to execute"
+    )
+    with _acquired(
+        invocation, os.fsencode(name), b"", invocation.options.number("ttl"), "mutex"
+    ) as held:
+        session, own_key = held
+        if command:
+            with _watch_for_revocation(invocation, session, own_key):
+                session.run(command, _variables(own_key))
+        else:
+            _show(invocation, own_key.key)
+            session.hold("session expired")
+
+
+def elect(invocation: Invocation) -> None:
+    """Campaign in an election, or observe it with `--listen`."""
+    name, *proposals = invocation.require_arguments(
+        1, 2, "elect takes one election name argument and an optional proposal argument"
+    )
+    if invocation.options.is_on("listen"):
+        if proposals:
+            raise ArgumentsError("proposal given but -l is set")
+        _observe_until_signal(invocation, os.fsencode(name))
+        return
+    if not proposals:
+        raise ArgumentsError("no proposal argument but -l not set")
+    value = os.fsencode(proposals[0])
+    with _acquired(invocation, os.fsencode(name), value, _ELECTION_TTL_S, "election") as (
+        session,
+        own_key,
+    ):
+        _show(invocation, own_key.key)
+        session.hold("elect: session expired")
+
+
+@contextmanager
+def _acquired(
+    invocation: Invocation, name: bytes, value: bytes, ttl_s: int, recipe: str
+) -> Iterator[tuple[Session, Ticket]]:
+    """Wait until our key is the oldest, and delete it at the end. Raises: CtlError."""
+    client = invocation.client
+    with closing(Session(_another_client(invocation), ttl_s)) as session:
+        key = contention.key_of(name, session.lease_id)
+        client.transport.cancellation = session.wakeup
+        try:
+            try:
+                own_key, is_owner = _create_key(client, name, value, session.lease_id)
+                if not is_owner:
+                    _wait_for_turn(client, name, own_key, recipe)
+            except CallError:
+                if session.is_lost:
+                    raise CtlError(f"{recipe}: session is expired") from None
+                raise
+            client.transport.cancellation = None
+            yield session, own_key
+        except BaseException:
+            # If the session is lost, no server may be reachable, and the key expires anyway.
+            if not session.is_lost:
+                with suppress(CallError):
+                    _delete_key(client, key)
+            raise
+        _delete_key(client, key)
+
+
+def _another_client(invocation: Invocation) -> Client:
+    """Return a client for another thread."""
+    return invocation.client_for([endpoint.strip() for endpoint in invocation.endpoints])
+
+
+@contextmanager
+def _watch_for_revocation(
+    invocation: Invocation, session: Session, own_key: Ticket
+) -> Iterator[None]:
+    """End the session as soon as its lease is revoked, because the next owner starts at once."""
+    client = _another_client(invocation)
+    client.timeout_s = None
+    client.transport.cancellation = finished = Cancellation()
+
+    def watch() -> None:
+        # Errors can be ignored, because the next renewal also detects a revoked lease.
+        with closing(client), suppress(CallError):
+            _wait_for_deletion(client, own_key.key, own_key.revision + 1)
+            request = LeaseTimeToLiveRequest(ID=session.lease_id)
+            if client.call("Lease/LeaseTimeToLive", request, LeaseTimeToLiveResponse).TTL < 0:
+                session.lose()
+
+    Thread(target=watch, daemon=True).start()
+    try:
+        yield
+    finally:
+        finished.set()
+
+
+def _create_key(client: Client, name: bytes, value: bytes, lease_id: int) -> tuple[Ticket, bool]:
+    """Create this client's key unless it exists. Return it, and whether it is the oldest."""
+    response = _transact(client, contention.enqueue_request(name, lease_id, value))
+    return contention.read_enqueued(name, lease_id, response)
+
+
+def _wait_for_turn(client: Client, name: bytes, own_key: Ticket, recipe: str) -> None:
+    """Wait until no older key exists. Raises: CtlError if our own key was deleted meanwhile."""
+    while True:
+        turn = contention.read_turn(_transact(client, contention.turn_request(name, own_key)))
+        if not turn.is_queued:
+            raise CtlError(f"{recipe}: session is expired")
+        if turn.predecessor is None:
+            return
+        _wait_for_deletion(client, turn.predecessor, turn.revision + 1)
+
+
+def _transact(client: Client, request: bytes) -> TxnResponse:
+    return client.call("KV/Txn", request, TxnResponse, has_deadline=False, is_idempotent=True)
+
+
+def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:
+    for response in _changes(client, key, b"", revision):
+        if any(event.type for event in response.events):
+            return
+
+
+def _changes(client: Client, key: bytes, end: bytes, revision: int) -> Iterator[WatchResponse]:
+    """Yield the changes from a revision on, until the server cancels. Raises: CallError."""
+    with closing(Watcher(client.connect())) as watcher:
+        watcher.add(WatchCreateRequest(key=key, range_end=end).encode(), revision)
+        try:
+            while (data := watcher.receive()) is not None:
+                response = WatchResponse.read(data)
+                if response.canceled:
+                    return
+                yield response
+        except StreamError as error:
+            raise error_of(error.status) from None
+
+
+def _delete_key(client: Client, key: bytes) -> None:
+    client.transport.cancellation = None
+    request = DeleteRangeRequest(key).encode()
+    client.call("KV/DeleteRange", request, DeleteRangeResponse, is_idempotent=True)
+
+
+def _variables(own_key: Ticket) -> dict[bytes, bytes]:
+    return {b"ETCD_LOCK_KEY": own_key.key, b"ETCD_LOCK_REV": b"%d" % own_key.revision}
+
+
+def _show(invocation: Invocation, key: bytes) -> None:
+    response = invocation.client.call("KV/Range", RangeRequest(key).encode(), RangeResponse)
+    invocation.output.show(
+        response, range_lines(response, invocation.output), range_fields(response)
+    )
+
+
+def _observe_until_signal(invocation: Invocation, name: bytes) -> None:
+    """Observe an election until a signal arrives."""
+    channel = invocation.client.connect()
+    with closing(Signals()) as signals:
+        channel.cancellation = signals.wakeup
+        try:
+            _observe(invocation, name)
+        except CallError:
+            if not signals.received:
+                raise
+
+
+def _observe(invocation: Invocation, name: bytes) -> None:
+    """Print each new leader."""
+    client, shown, request = invocation.client, None, contention.owner_request(name)
+    while True:
+        response = client.call("KV/Range", request.encode(), RangeResponse, has_deadline=False)
+        leader: KeyValue | None = response.kvs[0] if response.kvs else None
+        now = (leader.key, leader.mod_revision) if leader else None
+        if leader and now != shown:
+            leader_response = RangeResponse(header=response.header, kvs=[leader])
+            invocation.output.show(
+                leader_response,
+                range_lines(leader_response, invocation.output),
+                range_fields(leader_response),
+            )
+        shown = now
+        for change in _changes(client, *contention.key_range(name), response.header.revision + 1):
+            if change.events:
+                break

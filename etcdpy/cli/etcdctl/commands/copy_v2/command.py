@@ -1,0 +1,121 @@
+"""The `copy-v2` command: its flags, and the v3 key that each v2 node becomes."""
+
+import math
+import os
+import posixpath
+from collections.abc import Iterator
+from itertools import chain
+from typing import Final
+
+from etcdpy.cli.etcdctl.commands.copy_v2.leases import TTL_S_MAX, Leases
+from etcdpy.cli.etcdctl.commands.copy_v2.listing import Node
+from etcdpy.cli.etcdctl.commands.copy_v2.report import Outcome, Report
+from etcdpy.cli.etcdctl.commands.copy_v2.source import ServerClock, Source
+from etcdpy.cli.etcdctl.commands.copy_v2.writer import Item, Writer
+from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
+from etcdpy.cli.etcdctl.invocation import Invocation
+from etcdpy.cli.etcdctl.output.prompts import read_password
+from etcdpy.cli.etcdctl.output.terminal import printable
+from etcdpy.http.grpc.endpoints import Endpoint
+
+#: etcd sends nothing until it has built the whole listing, which can exceed the usual timeout.
+_SILENCE_S: Final = 60.0
+_HIDDEN: Final = (
+    "v2 does not list hidden keys and directories, whose names start with _: to copy one, name it"
+    " as the prefix"
+)
+_UNPROTECTED: Final = (
+    "v2 permissions do not apply to the v3 keys: unless v3 authentication is enabled too, every"
+    " client can read and change the copies"
+)
+
+
+def copy_v2(invocation: Invocation) -> None:
+    """Copy a v2 key or directory into v3 keys."""
+    (typed,) = invocation.require_arguments(1, 1, "copy-v2 needs a v2 prefix; use / for all keys")
+    options, output = invocation.options, invocation.output
+    if output.format_name not in ("simple", "json", "text-json"):
+        raise output.unsupported_format_error()
+    is_dry_run = options.is_on("dry-run")
+    report = Report(is_json=output.format_name != "simple", is_dry_run=is_dry_run)
+    path, source = posixpath.normpath("/" + typed.strip("/")), _source_of(invocation)
+    client = invocation.client
+    client.connect()
+    if source.login and source.has_auth():
+        report.warn(_UNPROTECTED)
+    with source.subtree(path, source.find_inherited_expiry(path, report.warn)) as nodes:
+        clock, root = ServerClock(), next(nodes)
+        dest_prefix = options.text("dest-prefix") if "dest-prefix" in options.given else None
+        destination = _destination_of(root, dest_prefix)
+        leases = Leases(client, clock, destination)
+        overwrites = options.is_on("overwrite")
+        writer = Writer(client, leases, report, overwrites=overwrites, is_dry_run=is_dry_run)
+        try:
+            for item in _items(root, nodes, destination, clock, report):
+                writer.add(item)
+            writer.flush()
+        except CtlError:
+            report.end(is_complete=False)
+            raise
+    if root.value is None:
+        report.warn(_HIDDEN)
+    report.end(is_complete=True)
+    if count := report.failed_count:
+        raise CtlError(f"{count} of the keys {'cannot be' if is_dry_run else 'were not'} copied")
+
+
+def _source_of(invocation: Invocation) -> Source:
+    """Return the v2 API that the flags describe. Raises: CtlError."""
+    options, security = invocation.options, invocation.security
+    others = options.text("v2-endpoints")
+    try:
+        endpoints = [
+            Endpoint.parse(text.strip(), has_tls=security.has_tls)
+            for text in (others.split(",") if others else invocation.endpoints)
+        ]
+    except ValueError as error:
+        raise ArgumentsError(str(error)) from None
+    endpoints = [endpoint for endpoint in endpoints if not endpoint.path]
+    if not endpoints:
+        raise ArgumentsError("copy-v2 reads v2 over TCP: give such an address in --v2-endpoints")
+    login = options.text("v2-user")
+    if login and ":" not in login:
+        login += ":" + read_password("Password of the v2 user: ")
+    elif "v2-user" not in options.given and security.user and not others:
+        login = f"{security.user}:{security.password}"  # never sent to another cluster
+    silence_s = invocation.timeout_s if "command-timeout" in options.given else _SILENCE_S
+    return Source(endpoints, security.tls, login, silence_s)
+
+
+def _destination_of(root: Node, dest_prefix: str | None) -> bytes:
+    """Return the v3 key for a v2 key, or the prefix of the v3 keys for a directory."""
+    name = root.key if dest_prefix is None else dest_prefix
+    is_open = not name or name.endswith("/")
+    if root.value is None:
+        return os.fsencode(name if is_open else f"{name}/")
+    return os.fsencode(name + posixpath.basename(root.key) if is_open else name)
+
+
+def _items(
+    root: Node, nodes: Iterator[Node], destination: bytes, clock: ServerClock, report: Report
+) -> Iterator[Item]:
+    """Yield the keys to write, and report the nodes that cannot be copied exactly."""
+    skipped_count = len(root.key.rstrip("/")) + 1
+    for node in chain([root], nodes):
+        name = node.key.encode()
+        if node.value is None:
+            if not node.has_children and node.key != "/":
+                report.add(Outcome.EMPTY_DIRECTORY, name)
+            continue
+        if "key" in node.lossy_fields:
+            report.add(Outcome.INVALID_NAME, name)
+            continue
+        if node.lossy_fields:
+            report.warn(f"{printable(name)} is not UTF-8: v2 returns U+FFFD for each invalid byte")
+        end_s = None
+        if node.expiry and node.expiry.ttl_s + 2 > TTL_S_MAX:  # rounding adds up to two seconds
+            report.warn(f"the TTL of {printable(name)} is too long for a lease: it will not expire")
+        elif node.expiry:
+            clock.learn(node.expiry)
+            end_s = math.ceil(node.expiry.time_s)
+        yield Item(destination + node.key[skipped_count:].encode(), node.value.encode(), end_s)

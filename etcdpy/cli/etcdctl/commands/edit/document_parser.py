@@ -1,0 +1,218 @@
+"""Parses key-value documents, whether `export` wrote them or a user edited them.
+
+The format, JSON or YAML, is detected from the content. UTF-8, UTF-16, byte-order marks, Windows
+line endings and comments are accepted. All values are strings, so `8080`, `yes` and `1.10` are
+stored as typed. Ambiguous input is rejected.
+"""
+
+import json
+import re
+from base64 import b64decode
+from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from typing import Final, NamedTuple, NoReturn
+
+from etcdpy.base.lazy import LazyModule
+from etcdpy.cli.etcdctl.commands.edit.export_writer import END_MARKER, START_MARKER
+from etcdpy.cli.etcdctl.output.terminal import printable
+
+yaml: Final = LazyModule("yaml")
+
+_TAG: Final = "tag:yaml.org,2002:"
+_JSON: Final = re.compile(r"(?://[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/|\s++)*+\{")
+_COMMENTS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|//[^\n]*+|#[^\n]*+|/\*(?s:.*?)\*/')
+_TRAILING_COMMAS: Final = re.compile(r'("(?:\\.|[^"\\])*+")|,(?=\s*+[}\]])')
+_MEMBERS: Final = ("prefix", "revision", "keys", "base64_keys")
+_BASE64: Final = "base64"
+#: By a pattern in the line at which the YAML parser failed.
+_HINTS: Final = {
+    r"^ *\t": "the line is indented with a tab: use spaces",
+    r"^```": "remove the Markdown fence around the document",
+    r"(^ *|:)\xa0|\xa0:": "replace the no-break space in this line or the one before",
+}
+
+#: The intermediate form of both formats: strings, bytes tagged as binary, and mappings.
+Tree = str | bytes | dict[str, "Tree"]
+
+
+class DocumentError(ValueError):
+    """The document is invalid. The message says where."""
+
+
+class Document(NamedTuple):
+    """A parsed document. Without a prefix, it covers only the keys that it lists."""
+
+    prefix: bytes | None
+    pairs: dict[bytes, bytes]
+    is_complete: bool  # False if truncation cannot be detected, as in YAML without the end marker
+
+
+def load(data: bytes) -> Document:
+    """Read a document. Raises: DocumentError."""
+    text = _decode(data)
+    is_complete = bool(_JSON.match(text)) or _has_line(text, END_MARKER)
+    if not is_complete and _has_line(text, START_MARKER):
+        raise DocumentError(f"the export is truncated: its last line, `{END_MARKER}`, is missing")
+    tree = _parse(text)
+    if not isinstance(tree, dict) or not tree.keys() & {"keys", "base64_keys"}:
+        raise DocumentError("the `keys:` section is missing")
+    for name in tree:
+        if name not in _MEMBERS:
+            known = ", ".join(_MEMBERS)
+            raise DocumentError(
+                f"unknown field {printable(name)} (expected {known}); put keys under `keys:`"
+            )
+    pairs = dict[bytes, bytes]()
+    for name in ("keys", "base64_keys"):
+        members = tree.get(name, {})
+        if not isinstance(members, dict):
+            raise DocumentError(f"`{name}` must be a mapping of keys to values")
+        for key, value in members.items():
+            found = _bytes_of(key, key) if name == "keys" else _from_base64(key, key)
+            if not found or found in pairs:
+                problem = "is a duplicate key" if found else "is an empty key"
+                raise DocumentError(f"{printable(key)} {problem}")
+            pairs[found] = _bytes_of(value, key)
+    prefix = tree.get("prefix")
+    return Document(None if prefix is None else _bytes_of(prefix, "prefix"), pairs, is_complete)
+
+
+def _has_line(text: str, line: str) -> bool:
+    """Return whether a line occurs unindented, and so outside of every value."""
+    return re.search(rf"^{re.escape(line)}[ \t\r]*$", text, re.MULTILINE) is not None
+
+
+def read_tree(data: bytes) -> Tree:
+    """Parse JSON or YAML into nested mappings of strings. Raises: DocumentError."""
+    return _parse(_decode(data))
+
+
+def _parse(text: str) -> Tree:
+    return _from_json(text) if _JSON.match(text) else _from_yaml(text)
+
+
+def _decode(data: bytes) -> str:
+    """Decode UTF-8 or UTF-16, detecting the encoding. Raises: DocumentError."""
+    if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        encoding = "utf-16"
+    elif data[:2].count(0) == 1:  # UTF-16 without a BOM: the first character is ASCII
+        encoding = "utf-16-le" if data[1] == 0 else "utf-16-be"
+    else:
+        encoding, data = "utf-8", data.removeprefix(BOM_UTF8)
+    try:
+        return data.decode(encoding)
+    except UnicodeDecodeError as error:
+        line = data.count(b"\n", 0, error.start) + 1
+        problem = f"line {line} is not valid {encoding.upper()}: save the file as UTF-8"
+        raise DocumentError(problem) from None
+
+
+def _from_json(text: str) -> Tree:
+    """Parse JSON, allowing comments and trailing commas. Raises: DocumentError."""
+
+    def blank_out(found: re.Match[str]) -> str:
+        return found[1] or " " * len(found[0])  # spaces keep the positions in errors correct
+
+    text = _TRAILING_COMMAS.sub(blank_out, _COMMENTS.sub(blank_out, text))
+    try:
+        found: Tree = json.loads(
+            text,
+            object_pairs_hook=_members_of,
+            parse_int=str,
+            parse_float=str,
+            parse_constant=str,
+            strict=False,
+        )
+    except json.JSONDecodeError as error:
+        raise DocumentError(f"line {error.lineno}: invalid JSON: {error.msg}") from None
+    except RecursionError:
+        raise DocumentError("the document is nested too deeply") from None
+    return found
+
+
+def _members_of(pairs: list[tuple[str, object]]) -> dict[str, object]:
+    """Build a JSON object, rejecting duplicate keys, nulls and lists. Raises: DocumentError."""
+    found = dict[str, object]()
+    for name, value in pairs:
+        if name in found:
+            raise DocumentError(f"{printable(name)} is a duplicate key")
+        if value is None or isinstance(value, list):
+            _reject_value(name, "null" if value is None else "a list")
+        found[name] = str(value).lower() if isinstance(value, bool) else value
+    return found
+
+
+def _from_yaml(text: str) -> Tree:
+    """Parse YAML, keeping all scalars as strings. Raises: DocumentError."""
+    loader = getattr(yaml, "CBaseLoader", None) or yaml.BaseLoader
+    try:
+        node = yaml.compose(text, Loader=loader)
+    except yaml.YAMLError as error:
+        mark = getattr(error, "problem_mark", None)
+        where = f"line {mark.line + 1}: " if mark else ""
+        problem = getattr(error, "problem", None) or getattr(error, "reason", "") or "unreadable"
+        hint = _find_hint(text, mark.line) if mark else ""
+        raise DocumentError(f"{where}invalid YAML: {hint or problem}") from None
+    except RecursionError:
+        raise DocumentError("the document is nested too deeply") from None
+    return "" if node is None else _tree_of(node, "the document", 0)
+
+
+def _find_hint(text: str, line_number: int) -> str:
+    """Return the cause of an error that editors and copying introduce, for a 0-based line."""
+    # The parser may notice the error one line late.
+    lines = "\n".join(text.splitlines()[max(line_number - 1, 0) : line_number + 1])
+    return next((hint for one, hint in _HINTS.items() if re.search(one, lines, re.MULTILINE)), "")
+
+
+def _tree_of(node: object, name: str, level: int) -> Tree:
+    """Convert a YAML node. Raises: DocumentError."""
+    line = node.start_mark.line + 1  # type: ignore[attr-defined]
+    tag, value = node.tag.removeprefix(_TAG), node.value  # type: ignore[attr-defined]
+    if isinstance(node, yaml.ScalarNode):
+        if tag == "binary":
+            return _from_base64(value, name)
+        if tag != "str":
+            raise DocumentError(f"line {line}: {printable(name)} has the unknown tag {tag}")
+        if not node.style and value.lower() in ("", "~", "null"):
+            _reject_value(name, value or "nothing")
+        return str(value)
+    if not isinstance(node, yaml.MappingNode) or level > 2:
+        _reject_value(name, "a list" if level <= 2 else "a nested structure")
+    found = dict[str, Tree]()
+    for key_node, value_node in value:
+        key = _tree_of(key_node, name, 3)
+        if not isinstance(key, str):
+            raise DocumentError(f"line {line}: binary keys belong under `base64_keys:`")
+        if key in found:
+            at = key_node.start_mark.line + 1
+            raise DocumentError(f"line {at}: {printable(key)} is a duplicate key")
+        found[key] = _tree_of(value_node, key, level + 1)
+    return found
+
+
+def _reject_value(name: str, what: str) -> NoReturn:
+    raise DocumentError(f"{printable(name)} has {what} as its value: use a quoted string")
+
+
+def _bytes_of(value: Tree, name: str) -> bytes:
+    """Return the bytes of a string or of `{"base64": …}`. Raises: DocumentError."""
+    if isinstance(value, bytes):
+        return value
+    if isinstance(value, dict):
+        data = value.get(_BASE64)
+        if len(value) != 1 or not isinstance(data, str):
+            _reject_value(name, "a nested structure")
+        return _from_base64(data, name)
+    try:
+        # Combine surrogate pairs, which JSON uses above U+FFFF and the YAML parser leaves apart.
+        return value.encode("utf-16", "surrogatepass").decode("utf-16").encode()
+    except UnicodeDecodeError:
+        raise DocumentError(f"{printable(name)} contains an unpaired UTF-16 surrogate") from None
+
+
+def _from_base64(text: str, name: str) -> bytes:
+    """Decode base64, ignoring whitespace. Raises: DocumentError."""
+    try:
+        return b64decode("".join(text.split()), validate=True)
+    except ValueError:
+        raise DocumentError(f"{printable(name)} is not valid base64") from None

@@ -1,0 +1,195 @@
+"""`export`, `import` and `restore`: copy keys to and from a file, or revert them to a revision."""
+
+import os
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from itertools import chain
+from pathlib import Path
+from typing import NamedTuple
+
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.cli.etcdctl.client.connection import Client
+from etcdpy.cli.etcdctl.client.key_range import KeyRange
+from etcdpy.cli.etcdctl.commands.edit.changes import (
+    BATCH_BYTES_MAX,
+    BATCH_MAX,
+    Change,
+    ChangeCounts,
+    apply_changes,
+)
+from etcdpy.cli.etcdctl.commands.edit.export_reader import ExportFile, Pair, ReprefixedPairs
+from etcdpy.cli.etcdctl.commands.edit.export_writer import END_MARKER, write_document
+from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
+from etcdpy.cli.etcdctl.invocation import Invocation
+from etcdpy.cli.etcdctl.output.prompts import can_confirm, confirm
+from etcdpy.cli.etcdctl.output.terminal import printable
+from etcdpy.cli.etcdctl.parsing.edit_table import RESTORE_FROM_FLAGS
+from etcdpy.pb.messages.kv import KeyValue, TxnResponse
+from etcdpy.pb.requests import RangeRequest
+from etcdpy.pb.txn import TxnRequest
+
+
+class _Contents(NamedTuple):
+    """The contents of an import file."""
+
+    prefix: bytes | None
+    pairs: Iterable[Pair]  # sorted by key
+    is_complete: bool  # whether the file is known not to be truncated
+
+
+def export(invocation: Invocation) -> None:
+    """Print all keys with a prefix as YAML or JSON."""
+    (prefix,) = map(
+        os.fsencode,
+        invocation.require_arguments(1, 1, "export needs a prefix; use '' for all keys"),
+    )
+    output = invocation.output
+    if output.format_name not in ("simple", "json"):
+        raise output.unsupported_format_error()
+    keys = KeyRange.of_prefix(invocation.client, prefix, max(0, invocation.options.number("rev")))
+    write_document(sys.stdout.buffer, prefix, keys, is_json=output.format_name == "json")
+
+
+def import_file(invocation: Invocation) -> None:
+    """Write the keys and values in a file to the cluster."""
+    (name,) = invocation.require_arguments(1, 1, "import needs a file; use - for stdin")
+    prefix, wanted, is_complete = _read(name)
+    if "dest-prefix" in invocation.options.given:
+        dest_prefix = os.fsencode(invocation.options.text("dest-prefix"))
+        if prefix is None or not all(key.startswith(prefix) for key, _ in wanted):
+            raise ArgumentsError(
+                "--dest-prefix needs a file with a `prefix` field that every key starts with"
+            )
+        wanted = ReprefixedPairs(wanted, len(prefix), dest_prefix)
+        prefix = dest_prefix
+    client, counts, is_dry_run = (
+        invocation.client,
+        ChangeCounts(),
+        invocation.options.is_on("dry-run"),
+    )
+    changes = _changes_to(client, wanted, counts)
+    if invocation.options.is_on("prune"):
+        if prefix is None:
+            raise ArgumentsError("--prune needs a file with a prefix, which limits what is deleted")
+        if not (is_complete or is_dry_run or invocation.options.is_on("yes")):
+            _confirm_prune(name, _removals(client, prefix, wanted))
+        changes = chain(changes, _removals(client, prefix, wanted))
+    apply_changes(client, changes, counts, is_dry_run=is_dry_run)
+
+
+def _confirm_prune(name: str, removals: Iterable[Change]) -> None:
+    """Ask to confirm --prune when the file may be truncated. Raises: CtlError if unconfirmed."""
+    warning = f"{printable(name)} does not end with `{END_MARKER}`, so it may be truncated"
+    if not can_confirm():
+        raise ArgumentsError(f"{warning}: check --prune with --dry-run, then add --yes")
+    if not confirm(f"{warning}. --prune deletes {sum(1 for _ in removals)} keys."):
+        raise CtlError("nothing was imported or deleted")
+
+
+def _read(name: str) -> _Contents:
+    """Read and validate a whole file. Raises: CtlError."""
+    path = Path(name)
+    if name != "-" and path.is_file():
+        with suppress(OSError, ValueError):
+            exported = ExportFile(path)
+            return _Contents(exported.prefix, exported, exported.is_complete)
+    from etcdpy.cli.etcdctl.commands.edit import document_parser
+
+    try:
+        with open(0 if name == "-" else name, "rb", closefd=name != "-") as file:
+            found = document_parser.load(file.read())
+    except OSError as error:
+        raise CtlError(f"{printable(name)}: {reason_of(error)}") from None
+    except document_parser.DocumentError as error:
+        raise CtlError(f"{printable(name)}: {error}") from None
+    pairs = [Pair(*pair) for pair in sorted(found.pairs.items())]
+    return _Contents(found.prefix, pairs, found.is_complete)
+
+
+def _changes_to(client: Client, wanted: Iterable[Pair], counts: ChangeCounts) -> Iterator[Change]:
+    """Yield the changes that make the stored values match `wanted`."""
+    for pairs in _batches(wanted):
+        request = TxnRequest()
+        request.success = [RangeRequest(pair.key) for pair in pairs]
+        response = client.call("KV/Txn", request.encode(), TxnResponse)
+        for (key, value), result in zip(pairs, response.responses, strict=True):
+            kvs = result.response_range.kvs if result.response_range else ()
+            yield from _change(key, value, kvs[0] if kvs else None, counts)
+
+
+def _batches(wanted: Iterable[Pair]) -> Iterator[list[Pair]]:
+    """Split pairs into batches to read, assuming that the stored values have similar sizes."""
+    batch, size = list[Pair](), 0
+    for pair in wanted:
+        if batch and (len(batch) == BATCH_MAX or size > BATCH_BYTES_MAX):
+            yield batch
+            batch, size = [], 0
+        batch.append(pair)
+        size += len(pair.key) + len(pair.value)
+    if batch:
+        yield batch
+
+
+def _change(
+    key: bytes, value: bytes | None, before: KeyValue | None, counts: ChangeCounts
+) -> Iterator[Change]:
+    """Yield the change that a key needs, if any."""
+    if value == (before.value if before else None):
+        counts.unchanged += 1
+    else:
+        yield Change(key, value, before)
+
+
+def _removals(client: Client, prefix: bytes, wanted: Iterable[Pair]) -> Iterator[Change]:
+    """Yield a deletion for each key with the prefix that is not in `wanted`, which is sorted."""
+    pairs = iter(wanted)
+    pair = next(pairs, None)
+    for kv in KeyRange.of_prefix(client, prefix).read(keys_only=True):
+        while pair and pair.key < kv.key:
+            pair = next(pairs, None)
+        if not pair or pair.key != kv.key:
+            yield Change(kv.key, None, kv)
+
+
+def restore(invocation: Invocation) -> None:
+    """Revert all keys with a prefix to an earlier revision, or bring them back from a backup."""
+    (prefix,) = map(
+        os.fsencode,
+        invocation.require_arguments(1, 1, "restore needs a prefix; use '' for all keys"),
+    )
+    given = invocation.options.given
+    if "from" in given:
+        from etcdpy.cli.etcdctl.commands.edit import restore_v3
+
+        restore_v3.restore_from(invocation, prefix)
+        return
+    for flag in RESTORE_FROM_FLAGS:
+        if flag.name in given:
+            raise ArgumentsError(f"--{flag.name} needs --from, a backup or a snapshot file")
+    revision = invocation.options.number("rev")
+    if revision <= 0:
+        raise ArgumentsError("restore needs --rev, the revision to revert to, or --from")
+    client, counts = invocation.client, ChangeCounts()
+    then = KeyRange.of_prefix(client, prefix, revision)
+    now = KeyRange.of_prefix(client, prefix)
+    changes = _differences(then.read(), now.read(), counts)
+    apply_changes(client, changes, counts, is_dry_run=invocation.options.is_on("dry-run"))
+
+
+def _differences(
+    then: Iterator[KeyValue], now: Iterator[KeyValue], counts: ChangeCounts
+) -> Iterator[Change]:
+    """Yield the changes that turn `now` into `then`. Both are sorted by key."""
+    old, new = next(then, None), next(now, None)
+    while old or new:
+        if new is None or (old and old.key < new.key):
+            assert old is not None
+            yield Change(old.key, old.value, None)
+            old = next(then, None)
+        elif old is None or new.key < old.key:
+            yield Change(new.key, None, new)
+            new = next(now, None)
+        else:
+            yield from _change(new.key, old.value, new, counts)
+            old, new = next(then, None), next(now, None)

@@ -1,0 +1,46 @@
+"""Opens the backup or snapshot file that `restore --from` names, for either API."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.cli.common.interrupts import unwinding_on_signals
+from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
+from etcdpy.cli.etcdctl.parsing.flags import Options
+from etcdpy.server.restore.continuous.extracting import Source
+
+
+def source_of(options: Options) -> Source:
+    """Return the source and the moment that the flags select. Raises: ArgumentsError."""
+    if not options.text("from"):
+        raise ArgumentsError("restore needs --from, a continuous backup or a snapshot file")
+    if len(options.given.keys() & {"rev", "time", "index"}) > 1:
+        raise ArgumentsError("give only one of --rev, --time and --index")
+    # An unset shell variable must not silently select the newest state.
+    if options.given.get("time") == "":
+        raise ArgumentsError("--time is empty")
+    for name in ("rev", "index"):
+        if name in options.given and options.number(name) <= 0:
+            raise ArgumentsError(f"--{name} must be at least 1, got {options.number(name)}")
+    return Source(
+        location=options.text("from"),
+        time=options.text("time"),
+        revision=options.number("rev"),
+        index=options.number("index"),
+        timeline=options.text("timeline"),
+        key_file=options.text("backup-key-file"),
+    )
+
+
+@contextmanager
+def reading_source() -> Iterator[None]:
+    """Convert the source's errors, and unwind the block before a signal kills the process.
+
+    An open source may keep decrypted data in temporary files, which must not be left behind.
+    Raises: CtlError.
+    """
+    try:
+        with unwinding_on_signals():
+            yield
+    except (ConfigError, FatalError) as error:
+        raise CtlError(str(error)) from None

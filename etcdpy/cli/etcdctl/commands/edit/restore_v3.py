@@ -1,0 +1,128 @@
+"""`restore --from`: writes v3 keys from a backup or a snapshot file into a running cluster.
+
+The source is read twice. The first pass prints the diff and remembers each key's revision, but no
+values. The second writes exactly those keys, each only if it still has that revision. No key is
+deleted, and a repeated run finds the keys of an interrupted one unchanged.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from etcdpy.cli.etcdctl.client.connection import Client
+from etcdpy.cli.etcdctl.client.key_range import KeyRange
+from etcdpy.cli.etcdctl.commands.edit.changes import (
+    BatchLimits,
+    Change,
+    batches,
+    is_too_large,
+    try_batch,
+)
+from etcdpy.cli.etcdctl.commands.edit.restore_report import Report, Skip
+from etcdpy.cli.etcdctl.commands.edit.restore_source import reading_source, source_of
+from etcdpy.cli.etcdctl.errors import CallError
+from etcdpy.cli.etcdctl.invocation import Invocation
+from etcdpy.pb.errors import LEASE_NOT_FOUND
+from etcdpy.pb.interval import prefix_end
+from etcdpy.pb.messages.kv import KeyValue
+from etcdpy.pb.messages.lease import LeaseTimeToLiveRequest, LeaseTimeToLiveResponse
+from etcdpy.server.restore.continuous.extracting import V3Key, open_v3
+
+
+def restore_from(invocation: Invocation, prefix: bytes) -> None:
+    """Show the diff between the cluster and the source, and apply it. Raises: CtlError."""
+    source, output = source_of(invocation.options), invocation.output
+    if output.format_name != "simple":
+        raise output.unsupported_format_error()
+    client, report = invocation.client, Report(invocation.options)
+    KeyRange.of_prefix(client, prefix)  # a wrong endpoint or password fails before the download
+    with reading_source(), open_v3(source, prefix or b"\0", prefix_end(prefix)) as found:
+        restore = _Restore(client, report)
+        restore.plan(found.keys(), KeyRange.of_prefix(client, prefix).read())
+        if report.approve(found.description):
+            with report.writing():
+                restore.write(found.keys())
+
+
+class _Restore:
+    """The two passes of one restore. The methods raise CtlError."""
+
+    def __init__(self, client: Client, report: Report) -> None:
+        self._client = client
+        self._report = report
+        self._limits = BatchLimits()
+        #: For each key to write, its `mod_revision` in the diff, or 0 if it was missing.
+        self._planned = dict[bytes, int]()
+        self._is_lease_alive = dict[int, bool]()
+
+    def plan(self, wanted: Iterable[V3Key], stored: Iterator[KeyValue]) -> None:
+        """Decide about each key of the source. Both arguments are sorted by key."""
+        report, kv = self._report, next(stored, None)
+        for one in wanted:
+            while kv and kv.key < one.key:
+                kv = next(stored, None)
+            current = kv if kv and kv.key == one.key else None
+            if current and (current.value, current.lease) == (one.value, one.lease):
+                report.unchanged += 1
+            elif not self._can_attach(one.lease):
+                report.skip(one.key, Skip.LEASE_GONE)
+            elif current is None:
+                self._planned[one.key] = 0
+                report.plan_addition(one.key)
+            elif report.overwrites:
+                self._planned[one.key] = current.mod_revision
+                report.plan_change(one.key, current.value, one.value)
+            else:
+                report.skip(one.key, Skip.DIFFERS)
+
+    def write(self, wanted: Iterable[V3Key]) -> None:
+        """Write the planned keys."""
+        changes = (self._change_of(one) for one in wanted if one.key in self._planned)
+        for batch in batches(changes, self._limits):
+            self._write_batch(batch)
+
+    def _change_of(self, one: V3Key) -> Change:
+        revision = self._planned[one.key]
+        before = KeyValue(key=one.key, mod_revision=revision) if revision else None
+        return Change(one.key, one.value, before, one.lease)
+
+    def _write_batch(self, batch: list[Change]) -> None:
+        """Write a batch, without the keys that turn out to be unwritable."""
+        while batch:
+            try:
+                modified = try_batch(self._client, batch)
+            except CallError as error:
+                if self._limits.shrink(error, len(batch), sum(one.size for one in batch)):
+                    half = len(batch) // 2
+                    self._write_batch(batch[:half])
+                    self._write_batch(batch[half:])
+                    return
+                if is_too_large(error):
+                    batch = self._skip(batch, [batch[0].key], Skip.TOO_LARGE)
+                elif str(error) == LEASE_NOT_FOUND.text and (keys := self._find_unleased(batch)):
+                    batch = self._skip(batch, keys, Skip.LEASE_GONE)
+                else:
+                    raise
+                continue
+            if not modified:
+                break
+            batch = self._skip(batch, modified, Skip.MODIFIED)
+        for change in batch:
+            self._report.count_written(is_new=change.before is None)
+
+    def _skip(self, batch: list[Change], keys: list[bytes], reason: Skip) -> list[Change]:
+        """Report the keys as skipped, and return the rest of the batch."""
+        for key in keys:
+            self._report.skip(key, reason)
+        return [change for change in batch if change.key not in keys]
+
+    def _find_unleased(self, batch: list[Change]) -> list[bytes]:
+        """Return the keys whose lease has ended since the diff."""
+        self._is_lease_alive.clear()
+        return [change.key for change in batch if not self._can_attach(change.lease or 0)]
+
+    def _can_attach(self, lease: int) -> bool:
+        """Return whether the lease exists in the cluster. 0 stands for no lease."""
+        if lease and lease not in self._is_lease_alive:
+            request = LeaseTimeToLiveRequest(ID=lease)
+            response = self._client.call("Lease/LeaseTimeToLive", request, LeaseTimeToLiveResponse)
+            self._is_lease_alive[lease] = response.TTL >= 0
+        return not lease or self._is_lease_alive[lease]

@@ -1,0 +1,118 @@
+"""`cluster status`: what each member is doing or waiting for, and what an operator must do."""
+
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Final
+
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.cli.etcdctl.client.diagnostics import find_unready_reason
+from etcdpy.cli.etcdctl.commands.top.source import Document, ReportSource, to_json
+from etcdpy.cli.etcdctl.commands.top.table import Column, lay_out, safe_text
+from etcdpy.cli.etcdctl.commands.top.view import count_of, rows_of, text_of
+from etcdpy.cli.etcdctl.errors import BAD_FEATURE, CallError, CtlError
+from etcdpy.cli.etcdctl.invocation import Invocation
+
+#: The fields of the activity report that `-w json` prints.
+_FIELDS: Final = ("cluster_id", "member_id", "size", "members", "joiners", "alarms", "advice")
+_COLUMNS: Final = (
+    *(Column(title, is_text=True) for title in ("MEMBER", "ID", "ROLE")),
+    Column("LAG"),
+    *(Column(title, is_text=True) for title in ("STATE", "DETAIL")),
+)
+_NO_QUORUM: Final = (
+    "etcdctl: if the quorum is lost, start the other members. Only if the data of a majority is"
+    " lost for good, run 'etcdpy recover' on a survivor"
+)
+_NO_STATUS: Final = (
+    "the server has no cluster status: it is etcd, or an older release of etcdpy; use 'etcdctl"
+    " endpoint status --cluster'"
+)
+
+
+def status(invocation: Invocation) -> None:
+    """Show the members' states. Without a report, show why each endpoint is not ready."""
+    invocation.require_arguments(0, 0, "cluster status takes no arguments")
+    output = invocation.output
+    if output.format_name not in ("simple", "table", "json"):
+        raise output.unsupported_format_error()
+    try:
+        report = _fetch(invocation)
+    except CallError as error:
+        if error.status in (Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE):
+            _explain_endpoints(invocation)
+        raise CallError(safe_text(str(error)), error.status, error.code) from None
+    if output.format_name == "json":
+        print(to_json({name: report.get(name) for name in _FIELDS}))
+    else:
+        print(*render(report), sep="\n")
+
+
+def _fetch(invocation: Invocation) -> Document:
+    """Raises: CtlError."""
+    client, is_v2_required = invocation.client, bool(invocation.options.text("v2-user"))
+    source = ReportSource(client, invocation.v2_login, is_v2_required=is_v2_required)
+    try:
+        client.connect()
+        report = source.fetch(1, "")
+    except CtlError as error:
+        if error.code == BAD_FEATURE:
+            raise CtlError(_NO_STATUS, BAD_FEATURE) from None
+        raise
+    finally:
+        client.close()
+    if "advice" not in report:
+        raise CtlError(_NO_STATUS, BAD_FEATURE)
+    return report
+
+
+def _explain_endpoints(invocation: Invocation) -> None:
+    """Print the reasons of processes that serve only their probes, such as one without data."""
+    endpoints, security = [one.strip() for one in invocation.endpoints], invocation.security
+    find = partial(find_unready_reason, tls=security.tls, has_tls=security.has_tls)
+    with ThreadPoolExecutor(len(endpoints)) as pool:
+        for endpoint, reason in zip(endpoints, pool.map(find, endpoints), strict=True):
+            if reason:
+                print(safe_text(f"etcdctl: {endpoint} is not ready: {reason}"), file=sys.stderr)
+    # Without a quorum, a restarted member serves no report, and no password is accepted.
+    print(_NO_QUORUM, file=sys.stderr)
+
+
+def render(report: Document) -> Iterator[str]:
+    """Yield the lines for a report, whose fields may be missing or have any type."""
+    members = sorted(rows_of(report, "members"), key=_name)
+    voter_count = sum(not member.get("is_learner") for member in members)
+    size = f"size {count_of(report, 'size')}" if report.get("size") else "no fixed size"
+    yield f"Cluster {text_of(report, 'cluster_id')}: {size}, {voter_count} voting"
+    yield ""
+    yield from lay_out(_COLUMNS, [_cells(member) for member in members], None)
+    notes = [_describe_joiner(joiner) for joiner in rows_of(report, "joiners")]
+    notes += [
+        f"Alarm {text_of(alarm, 'alarm')} on member {text_of(alarm, 'member_id')}"
+        for alarm in rows_of(report, "alarms")
+    ]
+    if notes:
+        yield from ("", *notes)
+    advice = report.get("advice")
+    if isinstance(advice, list) and advice:
+        yield from ("", "What to do:", *(f"- {safe_text(str(text))}" for text in advice))
+
+
+def _name(member: Document) -> str:
+    return text_of(member, "name") or text_of(member, "id")
+
+
+def _cells(member: Document) -> list[str]:
+    role = text_of(member, "role")
+    if role == "unknown":
+        role = "learner" if member.get("is_learner") else "voter"
+    texts = (text_of(member, name) for name in ("state", "detail"))
+    return [_name(member), text_of(member, "id"), role, count_of(member, "lag"), *texts]
+
+
+def _describe_joiner(joiner: Document) -> str:
+    name, url = text_of(joiner, "name"), text_of(joiner, "peer_url")
+    return (
+        f"{f'{name} at {url}' if url else 'A machine'} waits to join: {text_of(joiner, 'reason')}"
+    )

@@ -1,0 +1,62 @@
+"""`--state`: saves the last processed revision, so that a watch or a mirror can resume from it."""
+
+import json
+import sys
+from pathlib import Path
+
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.cli.etcdctl.errors import CtlError
+from etcdpy.cli.etcdctl.output.terminal import printable
+
+
+class StateFile:
+    """A file that stores one revision of one cluster. `revision` is 0 until the first save."""
+
+    def __init__(self, name: str, keys: bytes) -> None:
+        """Load the file if it exists. `keys` identifies the watched or mirrored range.
+
+        Raises: CtlError if the file is invalid or was saved for another range.
+        """
+        self.revision = 0
+        self._path = Path(name)
+        self._keys = printable(keys)
+        self._cluster = ""
+        try:
+            found = json.loads(self._path.read_bytes())
+            self.revision, self._cluster = int(found["revision"]), str(found["cluster"])
+            saved_keys = found["keys"]
+        except FileNotFoundError:
+            return
+        except OSError as error:
+            raise self._error(reason_of(error)) from None
+        except (KeyError, TypeError, ValueError):
+            raise self._error("not a state file of `watch` or `make-mirror`") from None
+        if saved_keys != self._keys:
+            raise self._error(
+                f"this state file was saved for a different key range: {printable(str(saved_keys))}"
+            )
+
+    def check(self, cluster_id: int) -> None:
+        """Check that the saved revision belongs to this cluster. Raises: CtlError."""
+        cluster = f"{cluster_id:x}"
+        if self._cluster not in ("", cluster):
+            raise self._error(f"this state file belongs to cluster {printable(self._cluster)}")
+        self._cluster = cluster
+
+    def save(self, revision: int) -> None:
+        """Record that all changes up to `revision` have been processed. Raises: OSError."""
+        self.revision = revision
+        state = {"cluster": self._cluster, "keys": self._keys, "revision": revision}
+        part = self._path.with_name(self._path.name + ".part")
+        part.write_text(json.dumps(state) + "\n")
+        part.replace(self._path)
+
+    def explain_compaction(self) -> None:
+        """Print how to recover when the changes after the saved revision have been compacted."""
+        text = (
+            f"{printable(str(self._path))} refers to a compacted revision: delete it to start over"
+        )
+        print(f"etcdctl: {text}", file=sys.stderr)
+
+    def _error(self, problem: str) -> CtlError:
+        return CtlError(f"{printable(str(self._path))}: {problem}")

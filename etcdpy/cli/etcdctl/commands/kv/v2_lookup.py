@@ -1,0 +1,39 @@
+"""Prints a hint when a key is missing from v3 but exists in the v2 store of the same server."""
+
+import sys
+import time
+from typing import Final
+from urllib.parse import quote
+
+from etcdpy.cli.etcdctl.invocation import Invocation
+from etcdpy.cli.etcdctl.output.terminal import printable
+from etcdpy.cli.etcdctl.v2.http1 import Deadlines, HttpError, Server, send_request
+from etcdpy.http.grpc.endpoints import Endpoint, context_for
+
+#: A hint is not worth a long wait.
+_TIMEOUT_S: Final = 0.5
+_FOUND: Final = 200
+
+
+def hint_if_in_v2(invocation: Invocation, key: str) -> None:
+    """Print a hint if the first endpoint has this key or directory in its v2 store."""
+    path = key.strip("/")
+    if not path:  # the v2 root always exists
+        return
+    try:
+        endpoint = Endpoint.parse(
+            invocation.endpoints[0].strip(), has_tls=invocation.security.has_tls
+        )
+        context = context_for(endpoint, invocation.security.tls)
+        if context is not None:
+            context.set_alpn_protocols(["http/1.1"])
+        target = quote(path, errors="surrogateescape")
+        request = f"GET /v2/keys/{target} HTTP/1.1\r\nHost: {endpoint.authority}\r\n\r\n".encode()
+        until_s = time.monotonic() + _TIMEOUT_S
+        server = Server(endpoint.host, endpoint.port, context)
+        if send_request(server, request, Deadlines(until_s, until_s)).status != _FOUND:
+            return
+    except (HttpError, OSError, ValueError):
+        return  # the hint is optional
+    text = f"{printable(f'/{path}')} exists only in the v2 store: set ETCDCTL_API=2 to read it"
+    print(f"etcdctl: {text}", file=sys.stderr)

@@ -1,0 +1,197 @@
+"""The `snapshot` commands: save a snapshot from a member, inspect it and restore it.
+
+Source: spec/v3/etcdctl3.md section 12, spec/v3/snapshot-file.md section 4.
+"""
+
+import os
+import sys
+from contextlib import AbstractContextManager, nullcontext
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import google_crc32c
+
+from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.base.go.gotext import go_quote
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.base.go.os_errors import describe_error, reason_of
+from etcdpy.base.go.sizes import size_text
+from etcdpy.base.system.directories import sync_directory
+from etcdpy.base.system.durability import fsync
+from etcdpy.cli.etcdctl.client.api_status import warn_of_omitted_v2_data
+from etcdpy.cli.etcdctl.commands.storage.file_lock import shared_lock
+from etcdpy.cli.etcdctl.commands.timeouts import stream_responses
+from etcdpy.cli.etcdctl.errors import INTERRUPTED, ArgumentsError, CallError, CtlError
+from etcdpy.cli.etcdctl.invocation import Invocation
+from etcdpy.cli.etcdctl.output.formats import table
+from etcdpy.cli.etcdctl.output.progress import Progress
+from etcdpy.pb.messages.maintenance import SnapshotResponse
+from etcdpy.pb.snapshot_v2 import V2Content, content_of, v2_metadata
+
+_REVISION_BYTES: Final = 8
+_NOT_V2_ROOT: Final = "the server did not accept --v2-user as a root user of the v2 API"
+
+
+def save(invocation: Invocation) -> None:
+    """Save a snapshot of one member to a file."""
+    (name,) = invocation.require_arguments(1, 1, "snapshot save expects one argument")
+    if len(invocation.endpoints) != 1:
+        shown = " ".join(invocation.endpoints)
+        text = f"snapshot must be requested to one selected node, not multiple [{shown}]"
+        raise CtlError(text, INTERRUPTED)
+    if name == "-":
+        _save_to_stdout(invocation)
+        return
+    # Write directly to a device or a pipe, because a rename would replace it with a regular file.
+    is_file = not os.path.exists(name) or os.path.isfile(name)
+    part = f"{name}.part" if is_file else name
+    client = invocation.client
+    try:
+        file = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+    except OSError as error:
+        raise CtlError(
+            f"could not open {part} (open {part}: {reason_of(error)})", INTERRUPTED
+        ) from None
+    try:
+        content = _copy(invocation, file)
+        if is_file:
+            fsync(file)
+            Path(part).rename(name)
+            sync_directory(Path(name).parent)
+    except (CallError, OSError) as error:
+        if is_file:
+            Path(part).unlink(missing_ok=True)
+        raise CtlError(describe_error(error), INTERRUPTED) from None
+    finally:
+        os.close(file)
+    print(f"Snapshot saved at {name}")
+    warn_of_omitted_v2_data(client, content)
+
+
+def _save_to_stdout(invocation: Invocation) -> None:
+    """Stream a snapshot to stdout. Raises: CtlError."""
+    client = invocation.client
+    if sys.stdout.isatty():
+        raise ArgumentsError(
+            "cannot write a snapshot to a terminal: redirect it to a file or a pipe"
+        )
+    try:
+        content = _copy(invocation, sys.stdout.fileno())
+    except (CallError, OSError) as error:
+        raise CtlError(describe_error(error), INTERRUPTED) from None
+    warn_of_omitted_v2_data(client, content)
+
+
+def _copy(invocation: Invocation, file: int) -> V2Content:
+    """Stream the server's snapshot to a file descriptor. Raises: CallError, OSError."""
+    metadata = v2_metadata(*map(os.fsencode, invocation.v2_login))
+    progress, content = Progress(size_text), None
+    for data in stream_responses(invocation, "Maintenance/Snapshot", b"", metadata=metadata):
+        part = SnapshotResponse.read(data)
+        if content is None:
+            content = content_of(data)
+            if content is V2Content.OMITTED and invocation.options.text("v2-user"):
+                raise CallError(_NOT_V2_ROOT, Code.PERMISSION_DENIED)
+        _write(file, part.blob)
+        progress.add(len(part.blob), part.remaining_bytes)
+    progress.end()
+    return content or V2Content.UNREPORTED
+
+
+def _write(file: int, data: bytes) -> None:
+    """Write all of `data`, continuing after short writes. Raises: OSError."""
+    left = memoryview(data)
+    while left:
+        left = left[os.write(file, left) :]
+
+
+class _Status(NamedTuple):
+    """The summary of a snapshot file."""
+
+    hash: int
+    revision: int
+    keys: int
+    size: int
+    version: str  # the storage version; empty before etcd 3.6
+
+
+def status(invocation: Invocation) -> None:
+    """Run the deprecated `etcdctl snapshot status`."""
+    _point_to_etcdutl("status")
+    show_status(invocation)
+
+
+def show_status(invocation: Invocation) -> None:
+    """Print the hash, revision, key count and size of a snapshot file."""
+    (name,) = invocation.require_arguments(1, 1, "snapshot status requires exactly one argument")
+    output = invocation.output
+    lock: AbstractContextManager[None] = nullcontext()
+    if "timeout" in invocation.options.flags:  # only etcdutl has this flag
+        lock = shared_lock(name, invocation.options)
+    try:
+        with lock:
+            found = _read_status(Path(name))
+    except OSError as error:
+        raise CtlError(f"stat {name}: {reason_of(error)}") from None
+    except ValueError as error:
+        raise CtlError(f"{name}: {error}") from None
+    row = (f"{found.hash:x}", str(found.revision), str(found.keys), size_text(found.size))
+    names = ("Hash", "Revision", "Keys", "Size")
+    fields = [f'"{name}" : {value}' for name, value in zip(names, found, strict=False)]
+    json: dict[str, object] = {
+        "hash": found.hash,
+        "revision": found.revision,
+        "totalKey": found.keys,
+        "totalSize": found.size,
+    }
+    if found.version:
+        fields.append(f'"Version" : {go_quote(found.version)}')
+        json["version"] = found.version
+    output.show(
+        None,
+        [", ".join(row).encode()],
+        (line.encode() for line in fields),
+        table(("HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE"), [row]),
+        json=json,
+    )
+
+
+def _read_status(path: Path) -> _Status:
+    """Scan a whole snapshot file. Raises: OSError, ValueError."""
+    checksum = revision = count = 0
+    with BoltFile(path) as file:
+        for bucket in file.buckets:
+            checksum = google_crc32c.extend(checksum, bucket)
+            for key, value in file.items(bucket):
+                checksum = google_crc32c.extend(checksum, key + value)
+                count += 1
+                if bucket == b"key":
+                    revision = int.from_bytes(key[:_REVISION_BYTES], "big")
+        version = dict(file.items(b"meta")).get(b"storageVersion", b"").decode(errors="replace")
+        return _Status(checksum, revision, count, file.size_bytes, version)
+
+
+def restore(invocation: Invocation) -> None:
+    """Run the deprecated `etcdctl snapshot restore`."""
+    _point_to_etcdutl("restore")
+    restore_data_dir(invocation)
+
+
+def restore_data_dir(invocation: Invocation) -> None:
+    """Create an etcdpy data directory from a snapshot file."""
+    (name,) = invocation.require_arguments(1, 1, "snapshot restore requires exactly one argument")
+    options = invocation.options
+    is_bumped, is_marked = options.number("bump-revision") > 0, options.is_on("mark-compacted")
+    if is_bumped != is_marked:
+        raise ArgumentsError("--mark-compacted required if --revision-bump > 0")
+    if "initial-memory-map-size" in options.given:
+        text = "--initial-memory-map-size has no effect: etcdpy does not map its data into memory"
+        print(f"Warning: {text}.", file=sys.stderr)
+    # Imported late, because loading the server's modules takes longer than any other command.
+    from etcdpy.cli.etcdctl.commands.storage import snapshot_restore
+
+    snapshot_restore.restore(Path(name), options)
+
+
+def _point_to_etcdutl(command: str) -> None:
+    print(f"Deprecated: Use `etcdutl snapshot {command}` instead.\n", file=sys.stderr)

@@ -1,0 +1,94 @@
+"""`etcdutl check v2store`: whether a stopped member holds v2 data, which etcd 3.6 rejects.
+
+The v2 store is rebuilt in memory from the newest snapshot and the whole log after it. Neither is
+modified. Source: spec/v3/etcdctl3.md section 15.
+"""
+
+from contextlib import suppress
+from os.path import isdir
+from typing import Final
+
+from etcdpy.base.errors import ContentError, EtcdError, FatalError
+from etcdpy.cli.etcdctl.commands.storage.data_dir import stopped
+from etcdpy.cli.etcdctl.commands.storage.file_lock import lock_timeout_s
+from etcdpy.cli.etcdctl.errors import CtlError
+from etcdpy.cli.etcdctl.invocation import Invocation
+from etcdpy.cluster.apply.entries import HEADER_BYTES
+from etcdpy.cluster.membership.conf_changes import apply_change
+from etcdpy.consensus.codec import decode_conf_change
+from etcdpy.consensus.messages import Entry, EntryKind
+from etcdpy.server.v2.auth.store import ROLES, USERS
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.recovery import RecoveryPoint, choose, read_entries
+from etcdpy.store.segments import scan
+from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots import Snapshots
+from etcdpy.tree.command import decode
+from etcdpy.tree.machine import NUMBER as TREE
+from etcdpy.tree.machine import ClusterRestorer
+from etcdpy.tree.paths import KEYS_ROOT
+from etcdpy.tree.tree import APPLY, Tree
+
+_DIRECTORIES: Final = {"keys": KEYS_ROOT, "users": USERS, "roles": ROLES}
+
+
+def check(invocation: Invocation) -> None:
+    """Fail if the v2 store holds anything but the cluster's members."""
+    options = invocation.options
+    path, wal_path = options.text("data-dir"), options.text("wal-dir")
+    with stopped(path, wal_path, lock_timeout_s(options)) as data_dir:
+        tree = _load(data_dir)
+    found = [
+        kind
+        for kind, directory in _DIRECTORIES.items()
+        if (node := tree.find_node(directory)) is not None and node.children
+    ]
+    if found:
+        raise CtlError(f"detected custom content in v2store\nIt holds v2 {', '.join(found)}.")
+    print("No custom content found in v2store.")
+
+
+def _load(data_dir: DataDir) -> Tree:
+    """Return the v2 store at the end of the log. Raises: FatalError if data is damaged."""
+    files = data_dir.files
+    snapshots = Snapshots(files, data_dir.snapshots_path, data_dir.store_id)
+    segments = scan(files, data_dir.wal_path, data_dir.store_id).segments
+    # A copy of the directory may have omitted an empty subdirectory.
+    found = snapshots.listing().snapshots if isdir(data_dir.snapshots_path) else []
+    choice = choose(snapshots, found, segments, memory_bytes=0)
+    tree = _restore(data_dir, choice)
+    # Read the whole log. The commit index on disk can lag, because it is only written along with
+    # later entries.
+    for entry in read_entries(files, choice.log, choice.log.end.index):
+        if entry.index > choice.meta.index:
+            _apply(tree, entry)
+    return tree
+
+
+def _restore(data_dir: DataDir, choice: RecoveryPoint) -> Tree:
+    """Return the v2 store of the chosen snapshot. Raises: FatalError."""
+    if choice.found is None:
+        return Tree()
+    restorer = ClusterRestorer()
+    with SnapshotReader(data_dir.files, choice.found.path, data_dir.store_id) as reader:
+        try:
+            for machine, rows in reader.rows():
+                for row in rows if machine == TREE else ():
+                    restorer.feed(row)
+            return restorer.finish()
+        except ContentError as error:
+            raise FatalError(f"{choice.found.path}: {error}") from error
+
+
+def _apply(tree: Tree, entry: Entry) -> None:
+    """Apply an entry if it changes the v2 store. Raises: FatalError."""
+    if entry.kind == EntryKind.CONF_CHANGE:
+        # A membership change advances the store's index, which a later compare-and-delete may test.
+        apply_change(tree, decode_conf_change(entry.data), cluster_id=0)
+    elif entry.data and entry.data[HEADER_BYTES - 1] == TREE:
+        try:
+            command = decode(entry.data[HEADER_BYTES:])
+        except ValueError as error:
+            raise FatalError(f"entry {entry.index} cannot be decoded: {error}") from error
+        with suppress(EtcdError):  # the client was sent this error, and nothing changed
+            APPLY[command.kind](tree, command)

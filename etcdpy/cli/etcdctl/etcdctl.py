@@ -1,0 +1,111 @@
+"""etcdctl for the v3 API: parses the command line, runs the command and returns its exit code.
+
+Command lookup and the error for an unknown command follow cobra, which etcd's etcdctl uses.
+Source: spec/v3/etcdctl3.md sections 1 and 7.
+"""
+
+import os
+import sys
+from collections.abc import Sequence
+
+from etcdpy.base.go.flag_syntax import FlagError
+from etcdpy.base.go.gotext import go_quote
+from etcdpy.cli.etcdctl.commands.dispatch import load_handler
+from etcdpy.cli.etcdctl.errors import FAILED, NO_CONNECTION, CtlError
+from etcdpy.cli.etcdctl.invocation import Invocation
+from etcdpy.cli.etcdctl.parsing.command import Command
+from etcdpy.cli.etcdctl.parsing.command_table import (
+    COMMANDS,
+    ROOT,
+    find,
+    flags_of,
+    is_upstream,
+)
+from etcdpy.cli.etcdctl.parsing.flags import parse_flags, strip_flags
+from etcdpy.cli.etcdctl.runner import run_main
+
+#: The largest edit distance at which a command is suggested for a typo.
+_DISTANCE_MAX = 2
+
+
+def main() -> int:
+    """Run the command in `sys.argv` and return its exit code."""
+    version = os.environ.get("ETCDCTL_API", "")
+    if version not in ("", "3"):
+        print(f"unsupported API version: {version}", file=sys.stderr)
+        return FAILED
+    return run_main(run)
+
+
+def run(words: Sequence[str]) -> int:
+    """Run a command line. Raises: CtlError."""
+    command, words = find(words)
+    if command is ROOT and (typed := strip_flags(words, flags_of(ROOT))):
+        return _reject_command(typed[0], words)
+    try:
+        options, arguments = parse_flags(words, flags_of(command))
+    except FlagError as error:
+        unknown = str(error).removeprefix("unknown flag: ")
+        known = [flag.name for flag in flags_of(command)]
+        from etcdpy.cli.etcdctl.parsing import v2_hints
+
+        v2_hints.suggest_flag(unknown, known)
+        if command.name == "put":
+            print("etcdctl: a value that starts with a dash must come after --", file=sys.stderr)
+        print(f"Error: {error}\n", file=sys.stderr, flush=True)
+        _show_help(command)
+        print()
+        raise CtlError(str(error)) from None
+    if options.is_on("help") or not command.handler:
+        _show_help(command)
+        return 0
+    handler = load_handler(command.handler)
+    call = Invocation(command, options, arguments, list(words))
+    try:
+        code = handler(call)
+    except CtlError as error:
+        if call.is_unreachable:  # overrides the handler's exit code
+            error.code = NO_CONNECTION
+        raise
+    return code or 0
+
+
+def _show_help(command: Command) -> None:
+    from etcdpy.cli.etcdctl.commands.shell import help
+
+    help.show(command)
+
+
+def _reject_command(word: str, words: Sequence[str]) -> int:
+    text = f'unknown command {go_quote(word)} for "etcdctl"'
+    similar = [
+        command
+        for command in COMMANDS[:-1]
+        if " " not in command.name and _is_similar(word.lower(), command.name)
+    ]
+    similar = [command for command in similar if is_upstream(command)] or similar
+    if similar:
+        text += "\n\nDid you mean this?\n" + "".join(f"\t{command.name}\n" for command in similar)
+    from etcdpy.cli.etcdctl.parsing import v2_hints
+
+    v2_hints.suggest_command(word, words)
+    print(f"Error: {text}\nRun 'etcdctl --help' for usage.", file=sys.stderr)
+    raise CtlError(text)
+
+
+def _is_similar(word: str, name: str) -> bool:
+    # At distance 2, every word of two letters would match a name of two letters.
+    distance_max = min(_DISTANCE_MAX, len(name) - 1)
+    return name.startswith(word) or _distance(word, name) <= distance_max
+
+
+def _distance(word: str, other: str) -> int:
+    """Return the Levenshtein distance between two words."""
+    row = list(range(len(other) + 1))
+    for at, letter in enumerate(word, 1):
+        last, row[0] = row[0], at
+        for place, wanted in enumerate(other, 1):
+            change = last + (letter != wanted)
+            last = row[place]
+            row[place] = min(change, last + 1, row[place - 1] + 1)
+    return row[-1]

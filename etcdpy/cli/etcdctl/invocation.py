@@ -1,0 +1,207 @@
+"""The context of a command handler: its arguments, flags, output and client.
+
+As in etcd's etcdctl, environment variables and connection settings are read only when the handler
+first needs a client or the output format. Errors in the arguments are therefore reported first.
+Source: spec/v3/etcdctl3.md sections 2 to 5.
+"""
+
+import os
+import sys
+from functools import cached_property
+from typing import Final
+
+from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.base.go.flag_syntax import FlagError
+from etcdpy.base.go.gojson.writer import quote
+from etcdpy.base.variables import find_leftover, show_unknown
+from etcdpy.cli.etcdctl.client.connection import Client, SecurityConfig
+from etcdpy.cli.etcdctl.errors import NO_CONNECTION, ArgumentsError, CtlError
+from etcdpy.cli.etcdctl.output.formats import Output
+from etcdpy.cli.etcdctl.parsing.command import Command
+from etcdpy.cli.etcdctl.parsing.command_table import CONTEXT, GLOBAL_FLAGS, HELP
+from etcdpy.cli.etcdctl.parsing.flags import Options
+from etcdpy.client.core.balancer import CONNECT_TIMEOUT_S
+from etcdpy.client.core.options import ChannelOptions
+from etcdpy.http.grpc.client_connection import MESSAGE_BYTES_MAX
+from etcdpy.http.grpc.keepalive import KeepaliveParams
+
+#: The default of --max-request-bytes, as in etcd's Go client.
+_REQUEST_BYTES_MAX: Final = 2 * 1024 * 1024
+_VARIABLE: Final = "ETCDCTL_"
+#: ETCDCTL_ variables that do not correspond to a global flag.
+_OTHER_VARIABLES: Final = ("ETCDCTL_API", "ETCDCTL_WATCH_KEY", "ETCDCTL_WATCH_RANGE_END")
+
+
+class Invocation:
+    """One run of a command. `words` is the command line without the command's name."""
+
+    def __init__(
+        self, command: Command, options: Options, arguments: list[str], words: list[str]
+    ) -> None:
+        self.command = command
+        self.options = options
+        self.arguments = arguments
+        self.words = words
+        self._clients: list[Client] = []
+
+    @property
+    def is_unreachable(self) -> bool:
+        """Whether the command tried to connect and reached no server."""
+        found = {client.was_reached for client in self._clients}
+        return False in found and True not in found
+
+    def require_arguments(self, count_min: int, count_max: int | None, message: str) -> list[str]:
+        """Return the arguments after checking their number. Raises: ArgumentsError(message)."""
+        if len(self.arguments) < count_min or (
+            count_max is not None and len(self.arguments) > count_max
+        ):
+            raise ArgumentsError(message)
+        return self.arguments
+
+    @cached_property
+    def output(self) -> Output:
+        """The writer for results. The first use applies the environment. Raises: CtlError."""
+        self._read_variables()
+        return Output(self.options.text("write-out"), is_hex=self.options.is_on("hex"))
+
+    @property
+    def timeout_s(self) -> float:
+        """The value of `--command-timeout`, in seconds."""
+        return self.options.number("command-timeout") / NS_PER_S
+
+    @cached_property
+    def security(self) -> SecurityConfig:
+        """The TLS settings and credentials. Raises: CtlError."""
+        options = self.options
+        for name in ("cert", "key", "cacert"):
+            if options.given.get(name) == "" and name in self._explicit_flags:
+                raise ArgumentsError(f"empty string is passed to --{name} option")
+        user, password = options.text("user"), options.text("password")
+        return SecurityConfig.of(
+            cert=options.text("cert"),
+            key=options.text("key"),
+            cacert=options.text("cacert"),
+            is_plain=options.is_on("insecure-transport"),
+            skips_verification=options.is_on("insecure-skip-tls-verify"),
+            user=user,
+            password=password,
+            token=options.text("auth-jwt-token"),
+        )
+
+    @cached_property
+    def v2_login(self) -> tuple[str, str]:
+        """The name and password of `--v2-user`, or else those of `--user`. Raises: CtlError."""
+        user, colon, password = self.options.text("v2-user").partition(":")
+        if not user:
+            return self.security.user, self.security.password
+        if not colon:
+            from etcdpy.cli.etcdctl.output import prompts
+
+            password = prompts.read_password("Password of the v2 user: ")
+        return user, password
+
+    @cached_property
+    def channel_options(self) -> ChannelOptions:
+        """The timeouts and message size limits of connections. Raises: CtlError."""
+        number = self.options.number
+        sent, received = number("max-request-bytes"), number("max-recv-bytes")
+        if 0 < received < sent:
+            text = f"gRPC message recv limit ({received} bytes) must be greater than send limit"
+            raise CtlError(f"{text} ({sent} bytes)", NO_CONNECTION)
+        dial_timeout_s, ping_s, response_timeout_s = (
+            number(name) / NS_PER_S
+            for name in ("dial-timeout", "keepalive-time", "keepalive-timeout")
+        )
+        return ChannelOptions(
+            dial_timeout_s if dial_timeout_s > 0 else CONNECT_TIMEOUT_S,
+            KeepaliveParams.from_flags(ping_s, response_timeout_s),
+            sent if sent > 0 else _REQUEST_BYTES_MAX,
+            received if received > 0 else MESSAGE_BYTES_MAX,
+        )
+
+    @cached_property
+    def endpoints(self) -> list[str]:
+        """The endpoints from SRV discovery or, failing that, as given. Raises: CtlError."""
+        _ = self.output
+        endpoints = self.options.value("endpoints")
+        assert isinstance(endpoints, tuple)
+        if domain := self.options.text("discovery-srv"):
+            name = self.options.text("discovery-srv-name")
+            allows_insecure = self.options.is_on("insecure-discovery")
+            from etcdpy.cli.etcdctl.client import discovery
+
+            found = discovery.find(domain, name, allows_insecure=allows_insecure)
+            return found or list(endpoints)
+        return list(endpoints)
+
+    @cached_property
+    def client(self) -> Client:
+        """The client for all endpoints. Raises: CtlError."""
+        return self.client_for([endpoint.strip() for endpoint in self.endpoints])
+
+    def client_for(self, endpoints: list[str]) -> Client:
+        """Return a new client for the given endpoints. Raises: CtlError."""
+        if endpoints in ([], [""]):
+            raise CtlError("etcdclient: no available endpoints", NO_CONNECTION)
+        keeps_dialing = "command-timeout" in self.options.given
+        client = Client(
+            endpoints,
+            self.security,
+            self.timeout_s,
+            self.channel_options,
+            keeps_dialing=keeps_dialing,
+        )
+        self._clients.append(client)
+        return client
+
+    @cached_property
+    def _explicit_flags(self) -> set[str]:
+        """The names of the flags on the command line, recorded before the environment is
+        applied.
+        """
+        return set(self.options.given)
+
+    def _read_variables(self) -> None:
+        """Fill in missing flags from ETCDCTL_ variables and the context. Raises: CtlError."""
+        known = {_VARIABLE + _upper(flag.name): flag for flag in GLOBAL_FLAGS if flag is not HELP}
+        typed = self._explicit_flags
+        for name, text in os.environ.items():
+            if not name.startswith(_VARIABLE) or name in _OTHER_VARIABLES:
+                continue
+            flag = known.get(name)
+            if flag is None or not text:
+                _warn("unrecognized environment variable", f"{name}={show_unknown(name, text)}")
+            elif flag.name not in typed:
+                if leftover := find_leftover(name, text):
+                    _warn(leftover, name)
+                try:
+                    self.options.set(flag, text)
+                except FlagError:
+                    continue  # etcd's etcdctl also falls back to the default
+        if context := self.options.text("context"):
+            # --context overrides other variables, whereas ETCDCTL_CONTEXT only supplies defaults.
+            overridden = typed if "context" in typed else set(self.options.given)
+            from etcdpy.cli.etcdctl.parsing import contexts
+
+            contexts.apply(context, self.options, overridden)
+        if self.options.is_on("debug"):
+            self._show_settings()
+
+    def _show_settings(self) -> None:
+        for flag in GLOBAL_FLAGS:
+            if flag not in (CONTEXT, HELP):
+                value = flag.show(self.options.value(flag.name))
+                if flag.name == "auth-jwt-token" and value:
+                    value = "****"
+                print(f"{_VARIABLE}{_upper(flag.name)}={value}", file=sys.stderr)
+
+
+def _upper(name: str) -> str:
+    return name.upper().replace("-", "_")
+
+
+def _warn(text: str, variable: str) -> None:
+    """Print a warning in the JSON log format of etcd's etcdctl."""
+    shown = quote(os.fsencode(variable)).decode()
+    line = f'{{"level":"warn","msg":"{text}","environment-variable":{shown}}}'
+    print(line, file=sys.stderr)

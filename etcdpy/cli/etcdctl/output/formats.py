@@ -1,0 +1,197 @@
+"""Prints results in the format selected by `--write-out`.
+
+A command passes a lazy iterator of lines for each format that it supports, and only the selected
+iterator is consumed. JSON and protobuf output are derived from the response message.
+Source: spec/v3/etcdctl3.md section 6.
+"""
+
+import sys
+from binascii import b2a_base64
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from etcdpy.base.go.gojson.writer import quote
+from etcdpy.base.go.gotext import go_quote_bytes
+from etcdpy.cli.etcdctl.errors import BAD_FEATURE, CtlError
+from etcdpy.cli.etcdctl.output.terminal import escape_text, is_terminal
+from etcdpy.pb.messages import Message
+from etcdpy.pb.messages.kv import KeyValue, ResponseHeader
+
+FORMATS: Final = (
+    "simple", "json", "fields", "table", "protobuf", "text-json", "jsonl", "k8s",
+)  # fmt: skip
+
+_WORDS: Final = {None: b"null", True: b"true", False: b"false"}
+
+Lines = Iterable[bytes]
+
+
+class Output:
+    """Writes results to stdout."""
+
+    def __init__(self, format_name: str, *, is_hex: bool) -> None:
+        """Raises: CtlError if the format is unknown."""
+        if format_name not in FORMATS:
+            raise CtlError("unsupported output format", BAD_FEATURE)
+        self.format_name = format_name
+        self.is_hex = is_hex
+        self.is_terminal = is_terminal()
+
+    def show(
+        self,
+        response: Message | None,
+        simple: Lines,
+        fields: Lines | None = None,
+        table: Lines | None = None,
+        json: object = None,
+        **others: Lines,
+    ) -> None:
+        """Print a result. `json`, if given, replaces the response in JSON output.
+
+        Raises: CtlError if the command does not support the selected format.
+        """
+        if self.format_name == "json":
+            self.write([to_json(response if json is None else json)])
+        elif self.format_name == "text-json":
+            self.write(readable_lines([response if json is None else json]))
+        elif self.format_name == "protobuf" and response is not None:
+            sys.stdout.buffer.write(response.encode())
+            sys.stdout.buffer.flush()
+        else:
+            given = {"simple": simple, "fields": fields, "table": table, **others}
+            lines = given.get(self.format_name)
+            if lines is None:
+                raise self.unsupported_format_error()
+            self.write(lines)
+
+    def unsupported_format_error(self) -> CtlError:
+        """Return the error for a format that the command does not support."""
+        return CtlError(f"{self.format_name} not supported as output format", BAD_FEATURE)
+
+    def text(self, data: bytes) -> bytes:
+        """Return a key or a value for the simple format, hex-encoded with `--hex`."""
+        if not self.is_hex:
+            return data
+        return b"".join([b"\\x%02x" % byte for byte in data])
+
+    def pair(self, kv: KeyValue) -> bytes:
+        """Return a key and its value on two lines."""
+        return b"%b\n%b" % (self.text(kv.key), self.text(kv.value))
+
+    @staticmethod
+    def write(lines: Lines) -> None:
+        """Write lines to stdout, regardless of the format."""
+        sys.stdout.buffer.write(b"".join([line + b"\n" for line in lines]))
+        sys.stdout.buffer.flush()
+
+    def write_raw(self, parts: Lines) -> None:
+        """Write bytes without separators. On a terminal, unprintable characters are escaped."""
+        for part in parts:
+            sys.stdout.buffer.write(escape_text(part, "\n\t") if self.is_terminal else part)
+        sys.stdout.buffer.flush()
+
+
+def readable_lines(values: Iterable[object]) -> Lines:
+    """Yield each value as one line of text-json."""
+    from etcdpy.cli.etcdctl.output import text_json
+
+    yield from text_json.lines(values)
+
+
+def header_fields(header: ResponseHeader) -> Lines:
+    """Yield the response header for `-w fields`."""
+    yield b'"ClusterID" : %d' % header.cluster_id
+    yield b'"MemberID" : %d' % header.member_id
+    yield b'"Revision" : %d' % header.revision
+    yield b'"RaftTerm" : %d' % header.raft_term
+
+
+def pair_fields(kv: KeyValue, before: bytes = b"") -> Lines:
+    """Yield a key-value pair for `-w fields`, with `before` as the prefix of each field name."""
+    yield b'"%bKey" : %b' % (before, go_quote_bytes(kv.key))
+    yield b'"%bCreateRevision" : %d' % (before, kv.create_revision)
+    yield b'"%bModRevision" : %d' % (before, kv.mod_revision)
+    yield b'"%bVersion" : %d' % (before, kv.version)
+    yield b'"%bValue" : %b' % (before, go_quote_bytes(kv.value))
+    yield b'"%bLease" : %d' % (before, kv.lease)
+
+
+def to_json(value: object) -> bytes:
+    """Encode JSON as Go does: bytes in base64, and empty message fields omitted."""
+    match value:
+        case None | bool():
+            text = _WORDS[value]
+        case int():
+            text = b"%d" % value
+        case str():
+            text = quote(value.encode("utf-8", "surrogateescape"))
+        case bytes():
+            text = b'"%b"' % b2a_base64(value, newline=False)
+        case Message():
+            text = _object(_fields_of(value))
+            if value.choice:
+                text = b'{"%b":%b}' % (value.choice.encode(), text)
+        case Mapping():
+            text = _object(value)
+        case _:
+            assert isinstance(value, Sequence)
+            text = b"[" + b",".join(map(to_json, value)) + b"]"
+    return text
+
+
+def _object(fields: Mapping[str, object]) -> bytes:
+    parts = [b'"%b":%b' % (name.encode(), to_json(value)) for name, value in fields.items()]
+    return b"{" + b",".join(parts) + b"}"
+
+
+def _fields_of(message: Message) -> dict[str, object]:
+    """Return the non-empty fields of a message in declaration order."""
+    given = vars(message)
+    found = {name: given.get(name) for _, name, _ in message.fields}
+    return {name: value for name, value in found.items() if value or isinstance(value, Message)}
+
+
+def header_object(header: ResponseHeader) -> dict[str, object]:
+    """Return the header's fields, for responses whose JSON has them at the top level."""
+    return _fields_of(header)
+
+
+def table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> Lines:
+    """Yield the lines of a table with centred headings and right-aligned, wrapped cells."""
+    shown = [[_wrap(cell) for cell in row] for row in rows]
+    widths = [
+        max([len(head), *(len(line) for row in shown for line in row[at])])
+        for at, head in enumerate(heads)
+    ]
+    frame = "+" + "+".join("-" * (width + 2) for width in widths) + "+"
+    yield frame.encode()
+    yield _row([_centre(head, width) for head, width in zip(heads, widths, strict=True)])
+    yield frame.encode()
+    for row in shown:
+        for number in range(max(map(len, row))):
+            cells = [cell[number] if number < len(cell) else "" for cell in row]
+            yield _row([cell.rjust(width) for cell, width in zip(cells, widths, strict=True)])
+    yield frame.encode()
+
+
+_CELL_MAX: Final = 30
+
+
+def _wrap(text: str) -> list[str]:
+    """Wrap a cell's text at spaces."""
+    lines = [""]
+    for word in text.split(" "):
+        if lines[-1] and len(lines[-1]) + 1 + len(word) > _CELL_MAX:
+            lines.append(word)
+        else:
+            lines[-1] = f"{lines[-1]} {word}" if lines[-1] else word
+    return lines
+
+
+def _centre(text: str, width: int) -> str:
+    left = (width - len(text)) // 2
+    return (" " * left + text).ljust(width)
+
+
+def _row(cells: Sequence[str]) -> bytes:
+    return ("| " + " | ".join(cells) + " |").encode("utf-8", "surrogateescape")

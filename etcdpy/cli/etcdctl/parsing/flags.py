@@ -1,0 +1,104 @@
+"""Flag definitions and typed flag values for etcdctl and etcdutl.
+
+`base/go/flag_syntax.py` implements the syntax. Source: spec/v3/etcdctl3.md section 1.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from etcdpy.base.go.durations import format_duration, parse_duration_ns
+from etcdpy.base.go.flag_syntax import PflagParser
+from etcdpy.base.go.strconv import parse_bool, parse_int
+
+Value = bool | int | str | tuple[str, ...]
+
+
+class Flag(NamedTuple):
+    """A flag definition. The default determines the type; a duration is an int of nanoseconds."""
+
+    name: str
+    default: Value
+    help: str
+    shorthand: str = ""
+    is_duration: bool = False
+
+    @property
+    def is_boolean(self) -> bool:
+        """Whether the flag can be given without a value."""
+        return isinstance(self.default, bool)
+
+    def parse(self, text: str) -> Value:
+        """Parse a value of this flag. Raises: ValueError with Go's error text."""
+        if self.is_duration:
+            return parse_duration_ns(text)
+        if isinstance(self.default, bool):
+            return parse_bool(text)
+        if isinstance(self.default, int):
+            return parse_int(text)
+        return tuple(text.split(",")) if isinstance(self.default, tuple) else text
+
+    def show(self, value: Value) -> str:
+        """Format a value as Go prints it."""
+        if self.is_duration:
+            return format_duration(int(str(value)))
+        if isinstance(value, tuple):
+            return "[" + ",".join(value) + "]"
+        return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+class Options:
+    """The values of a command's flags, and which of them were given."""
+
+    def __init__(self, flags: Sequence[Flag]) -> None:
+        self.flags = {flag.name: flag for flag in flags}
+        self.given: dict[str, Value] = {}
+
+    def set(self, flag: Flag, text: str) -> None:
+        """Set a flag from a variable or a context. Raises: FlagError."""
+        _parser([flag]).set(flag.name, text, self.store)
+
+    def store(self, name: str, text: str) -> None:
+        """Parse and store a flag's value; a list flag accumulates. Raises: ValueError."""
+        value, earlier = self.flags[name].parse(text), self.given.get(name)
+        if isinstance(value, tuple) and isinstance(earlier, tuple):
+            value = earlier + value
+        self.given[name] = value
+
+    def value(self, name: str) -> Value:
+        """Return a flag's value, or its default if it was not given."""
+        return self.given.get(name, self.flags[name].default)
+
+    def is_on(self, name: str) -> bool:
+        """Return the value of a boolean flag."""
+        return self.value(name) is True
+
+    def number(self, name: str) -> int:
+        """Return the value of an integer flag, or a duration in nanoseconds."""
+        value = self.value(name)
+        assert isinstance(value, int)
+        return value
+
+    def text(self, name: str) -> str:
+        """Return the value of a string flag."""
+        value = self.value(name)
+        assert isinstance(value, str)
+        return value
+
+
+def parse_flags(words: Sequence[str], flags: Sequence[Flag]) -> tuple[Options, list[str]]:
+    """Return the flag values and the positional arguments. Raises: FlagError."""
+    options = Options(flags)
+    return options, _parser(flags).parse(words, options.store)
+
+
+def strip_flags(words: Sequence[str], flags: Sequence[Flag]) -> list[str]:
+    """Return the words that could name a command, skipping flags and their values."""
+    arguments = (words[position] for position in _parser(flags).argument_positions(words))
+    return [word for word in arguments if word not in ("", "-")]
+
+
+def _parser(flags: Sequence[Flag]) -> PflagParser:
+    return PflagParser(
+        {flag.name: flag.is_boolean for flag in flags},
+        {flag.shorthand: flag.name for flag in flags if flag.shorthand},
+    )

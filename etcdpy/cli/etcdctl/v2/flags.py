@@ -1,0 +1,63 @@
+"""Flag parsing for the v2 commands. `base/go/flag_syntax.py` implements the syntax.
+
+Global flags precede the command. A command's own flags may also follow its arguments. There, a word
+that is not one of its flags is an argument, so `set /a -5` works.
+Source: spec/v2/etcdctl2.md section 1.
+"""
+
+from collections.abc import Mapping, Sequence
+
+from etcdpy.base.go.flag_syntax import parse_goflags
+from etcdpy.base.go.strconv import StrconvError
+from etcdpy.cli.etcdctl.parsing.flags import Flag, Options
+
+
+def parse(words: Sequence[str], flags: Sequence[Flag]) -> tuple[Options, list[str]]:
+    """Return the flag values and the words from the first non-flag on. Raises: FlagError."""
+    options, known = Options(flags), _by_name(flags)
+    is_boolean = {name: flag.is_boolean for name, flag in known.items()}
+    rest = parse_goflags(words, is_boolean, lambda name, text: _store(options, known[name], text))
+    return options, rest
+
+
+def in_order(words: Sequence[str], flags: Sequence[Flag]) -> list[str]:
+    """Reorder the words so that the command's flags come first.
+
+    The word after a flag moves with it, even if the flag is boolean. A later `--` then remains
+    among the arguments, where `exec-watch` looks for it.
+    """
+    known, first, rest = _by_name(flags), list[str](), list[str]()
+    may_be_value = False
+    for at, word in enumerate(words):
+        if word == "--":
+            first.append(word)
+            rest += words[at + 1 :]
+            break
+        name = word.removeprefix("-").removeprefix("-").partition("=")[0]
+        if word.startswith("-") and name in known:
+            first.append(word)
+            may_be_value = "=" not in word
+        elif may_be_value:
+            first.append(word)
+            may_be_value = False
+        else:
+            rest.append(word)
+    return first + rest
+
+
+def _by_name(flags: Sequence[Flag]) -> Mapping[str, Flag]:
+    return {name: flag for flag in flags for name in (flag.name, flag.shorthand) if name}
+
+
+def _store(options: Options, flag: Flag, text: str) -> None:
+    """Parse and store a flag's value. Raises: ValueError with the reason that Go gives."""
+    if isinstance(flag.default, tuple):  # each use adds one item, which may contain commas
+        before = options.given.get(flag.name, ())
+        assert isinstance(before, tuple)
+        options.given[flag.name] = (*before, text)
+        return
+    try:
+        options.given[flag.name] = flag.parse(text)
+    except ValueError as error:
+        reason = error.brief if isinstance(error, StrconvError) else "parse error"
+        raise ValueError(reason) from None

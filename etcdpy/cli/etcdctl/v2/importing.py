@@ -1,0 +1,121 @@
+"""`import`: writes the keys of an etcd 0.4 snapshot to a cluster, as etcdctl 2.x does.
+
+A snapshot is the key tree as JSON. etcd 0.4 stores it base64-encoded, after a checksum.
+Source: spec/v2/etcdctl2.md section 8.
+"""
+
+import copy
+import json
+import math
+import time
+from base64 import b64decode
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
+from pathlib import Path
+from threading import Event
+from typing import Any, Final, NamedTuple
+
+from etcdpy.base.go.os_errors import describe_error
+from etcdpy.cli.etcdctl.errors import CtlError
+from etcdpy.cli.etcdctl.v2.client import Client, Request
+from etcdpy.cli.etcdctl.v2.invocation import Invocation
+from etcdpy.cli.etcdctl.v2.keys import encode_form, request_keys, target_of
+
+#: Shorter TTLs are raised to this value, to give their clients time to find the new cluster.
+_TTL_S_MIN: Final = 300
+_NO_EXPIRY: Final = "0001-01-01T00:00:00Z"
+_CHECKSUM_DIGITS: Final = 8
+#: Each writer is a thread with a connection; a larger `-c` would only exhaust descriptors.
+_WRITERS_MAX: Final = 100
+
+Node = dict[str, Any]
+
+
+class _Key(NamedTuple):
+    name: str
+    value: str
+    ttl_s: int  # 0 means no expiry
+
+
+def import_snapshot(invocation: Invocation) -> None:
+    """Import all keys. Hidden keys are included only if `--hidden` names them."""
+    name, writer_count = invocation.options.text("snap"), invocation.options.number("c")
+    if writer_count < 1:
+        raise CtlError(f"-c must be at least 1, got {writer_count}")
+    if not name:
+        raise CtlError("no snapshot file provided (use --snap)")
+    try:
+        root = _read(Path(name).read_bytes())
+    except OSError:
+        raise CtlError(f"cannot read snapshot file {name}") from None
+    except (ValueError, KeyError, TypeError) as error:
+        raise CtlError(f"cannot recover the snapshot file: {describe_error(error)}") from None
+    hidden = invocation.options.value("hidden")
+    assert isinstance(hidden, tuple)
+    nodes = [root, *(_find(root, path) for path in hidden)]
+    keys = [key for node in nodes for key in _keys_in(node)]
+    client = invocation.client
+    client.deadline_s = None  # a large import can take any amount of time
+    writer_count, failed = min(writer_count, _WRITERS_MAX), Event()
+    with ThreadPoolExecutor(writer_count) as pool:
+        shares = [keys[first::writer_count] for first in range(writer_count)]
+        writers = [pool.submit(_write, client, share, failed) for share in shares if share]
+    for writer in writers:
+        writer.result()
+    print(f"finished importing {len(keys)} keys")
+
+
+def _write(shared: Client, keys: list[_Key], failed: Event) -> None:
+    """Write keys until all are done or any writer has failed. Raises: RequestError."""
+    client = copy.copy(shared)
+    client.endpoints = list(shared.endpoints)  # each request reorders them
+    try:
+        for key in keys:
+            if not failed.is_set():
+                request_keys(
+                    client,
+                    Request("PUT", target_of(key.name, {}), encode_form(key.value, key.ttl_s)),
+                )
+    except Exception:
+        failed.set()
+        raise
+
+
+def _read(data: bytes) -> Node:
+    """Return the root of the tree. Raises: ValueError, KeyError, TypeError."""
+    if data[_CHECKSUM_DIGITS : _CHECKSUM_DIGITS + 1] == b"\n":
+        data = b64decode(json.loads(data[_CHECKSUM_DIGITS:])["state"])
+    root: Node = json.loads(data)["Root"]
+    list(_keys_in(root))  # validates the whole file before any key is written
+    return root
+
+
+def _find(root: Node, path: str) -> Node:
+    """Return the node at a path. Raises: CtlError."""
+    node = root
+    for name in filter(None, path.split("/")):
+        children: dict[str, Node] = node["Children"] or {}
+        if name not in children:
+            raise CtlError(f"{path} is not in the snapshot")
+        node = children[name]
+    return node
+
+
+def _keys_in(node: Node) -> Iterator[_Key]:
+    """Yield the node if it is a key, or else all keys below it that are not hidden."""
+    if node["Children"] is None:
+        yield _Key(node["Path"], node["Value"], _ttl_of(node["ExpireTime"]))
+        return
+    for name, child in sorted(node["Children"].items()):
+        if not name.startswith("_"):
+            yield from _keys_in(child)
+
+
+def _ttl_of(end: str) -> int:
+    """Return the TTL in seconds for an expiry time. Raises: ValueError."""
+    if end == _NO_EXPIRY:
+        return 0
+    moment = datetime.fromisoformat(end)
+    left_s = moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() - time.time()
+    return max(_TTL_S_MIN, math.ceil(left_s))

@@ -1,0 +1,112 @@
+"""The context of a v2 command handler: its arguments, flags and client.
+
+Source: spec/v2/etcdctl2.md sections 1 and 2.
+"""
+
+import os
+import sys
+from functools import cached_property
+
+from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.base.lazy import ssl
+from etcdpy.base.variables import find_leftover
+from etcdpy.cli.etcdctl.errors import NO_CONNECTION, CtlError
+from etcdpy.cli.etcdctl.parsing.flags import Options
+from etcdpy.cli.etcdctl.v2.client import Client, RequestError, full_endpoint
+
+_DEFAULT = "http://127.0.0.1:2379,http://127.0.0.1:4001"
+
+
+class Invocation:
+    """One run of a command. `settings` holds the global flags, which precede the command."""
+
+    def __init__(self, settings: Options, options: Options, arguments: list[str]) -> None:
+        self.settings = settings
+        self.options = options
+        self.arguments = arguments
+
+    @property
+    def output(self) -> str:
+        """The output format."""
+        return self.settings.text("output")
+
+    @cached_property
+    def client(self) -> Client:
+        """The client, using all members' URLs unless `--no-sync` is set.
+
+        Raises: CtlError, RequestError.
+        """
+        client, is_verbose = self.unsynced_client, self.settings.is_on("debug")
+        if not self.settings.is_on("no-sync"):
+            self._sync(client, is_verbose)
+        if is_verbose:
+            print(f"Cluster-Endpoints: {', '.join(client.endpoints)}", file=sys.stderr)
+        client.begin(self.settings.number("total-timeout") / NS_PER_S)
+        return client
+
+    @cached_property
+    def unsynced_client(self) -> Client:
+        """A client for the given endpoints only, without a total timeout. Raises: CtlError."""
+        endpoints, tls = self._endpoints(), self._tls()
+        user = self._text("username")
+        if user and ":" not in user:
+            from etcdpy.cli.etcdctl.output import prompts
+
+            user += ":" + prompts.read_password("Password: ")
+        request_s = self.settings.number("timeout") / NS_PER_S
+        is_verbose = self.settings.is_on("debug")
+        return Client(endpoints, tls, user, request_s, is_verbose=is_verbose)
+
+    def _sync(self, client: Client, is_verbose: bool) -> None:
+        """Switch the client to the endpoints of all members. Raises: CtlError, RequestError."""
+        given = ",".join(client.endpoints)
+        if is_verbose:
+            print(f"start to sync cluster using endpoints({given})", file=sys.stderr)
+        client.begin(self.settings.number("total-timeout") / NS_PER_S)
+        try:
+            client.sync()
+        except RequestError as error:
+            if error.is_network_error:
+                error.code = NO_CONNECTION
+            raise
+        if is_verbose:
+            print(f"got endpoints({','.join(client.endpoints)}) after sync", file=sys.stderr)
+
+    def _text(self, name: str) -> str:
+        """Return a global flag's value, falling back to its environment variable."""
+        variable = f"ETCDCTL_{name.upper().replace('-', '_')}"
+        if given := self.settings.text(name):
+            return given
+        text = os.environ.get(variable, "")
+        if leftover := find_leftover(variable, text):
+            print(f"Warning: {leftover}.", file=sys.stderr)
+        return text
+
+    def _endpoints(self) -> list[str]:
+        """Return the endpoints from discovery, flags or variables. Raises: CtlError."""
+        names = ("endpoints", "endpoint", "peers")
+        given = next(filter(None, map(self._text, names)), _DEFAULT).split(",")
+        if domain := self._text("discovery-srv"):
+            given = self._discover(domain) or given
+        return [full_endpoint(text) for text in given]
+
+    def _discover(self, domain: str) -> list[str]:
+        from etcdpy.cli.etcdctl.client import discovery
+
+        allows_insecure = self.settings.is_on("insecure-discovery") or bool(
+            os.environ.get("ETCDCTL_INSECURE_DISCOVERY")
+        )
+        name = os.environ.get("ETCDCTL_DISCOVERY_SRV_NAME", "")
+        return discovery.find(domain, name, allows_insecure=allows_insecure)
+
+    def _tls(self) -> "ssl.SSLContext | None":
+        """Return the TLS context, or None if no TLS files are given. Raises: CtlError."""
+        cert, key, authorities = map(self._text, ("cert-file", "key-file", "ca-file"))
+        if not (cert or key or authorities):
+            return None
+        from etcdpy.cli.etcdctl.client.tls import make_tls_context
+
+        try:
+            return make_tls_context(cert, key, authorities, skips_verification=False)
+        except CtlError as error:
+            raise CtlError(str(error)) from None

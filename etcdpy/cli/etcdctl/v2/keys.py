@@ -1,0 +1,236 @@
+"""The v2 commands for keys and directories, and their output formats.
+
+Source: spec/v2/etcdctl2.md sections 3 and 4.
+"""
+
+import posixpath
+import sys
+from typing import Any
+
+from etcdpy.base.go.gojson.writer import dumps
+from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
+from etcdpy.cli.etcdctl.v2.client import Client, Request, RequestError, read_json
+from etcdpy.cli.etcdctl.v2.http1 import escape
+from etcdpy.cli.etcdctl.v2.invocation import Invocation
+
+#: The punctuation that is not escaped in a URL path.
+_PATH = "$&+,/:;=@"
+_NODE_FIELDS = (
+    "key",
+    "dir",
+    "value",
+    "nodes",
+    "createdIndex",
+    "modifiedIndex",
+    "expiration",
+    "ttl",
+)
+#: The fields that JSON output always includes, with their defaults.
+_ALWAYS = {"key": "", "value": "", "nodes": None, "createdIndex": 0, "modifiedIndex": 0}
+
+Node = dict[str, Any]
+
+
+def put(invocation: Invocation) -> None:
+    """Set a key's value."""
+    key, value = key_of(invocation), _value(invocation)
+    index = invocation.options.number("swap-with-index")
+    query = {
+        "prevIndex": str(index) if index else "",
+        "prevValue": invocation.options.text("swap-with-value"),
+    }
+    _show(invocation, _write(invocation, "PUT", key, query, value))
+
+
+def make(invocation: Invocation) -> None:
+    """Create a key, or an in-order key with `--in-order`."""
+    key, value = key_of(invocation), _value(invocation)
+    if invocation.options.is_on("in-order"):
+        _show(invocation, _write(invocation, "POST", key, {}, value))
+    else:
+        _show(invocation, _write(invocation, "PUT", key, {"prevExist": "false"}, value))
+
+
+def update(invocation: Invocation) -> None:
+    """Update the value of an existing key."""
+    _show(
+        invocation,
+        _write(invocation, "PUT", key_of(invocation), {"prevExist": "true"}, _value(invocation)),
+    )
+
+
+def make_dir(invocation: Invocation) -> None:
+    """Create a directory."""
+    _put_dir(invocation, {"dir": "true", "prevExist": "false"})
+
+
+def put_dir(invocation: Invocation) -> None:
+    """Create a directory, replacing any key with that name."""
+    _put_dir(invocation, {"dir": "true"})
+
+
+def update_dir(invocation: Invocation) -> None:
+    """Update the TTL of an existing directory."""
+    _put_dir(invocation, {"dir": "true", "prevExist": "true"})
+
+
+def _put_dir(invocation: Invocation, query: dict[str, str]) -> None:
+    result = _write(invocation, "PUT", key_of(invocation), query, None)
+    if invocation.output != "simple":
+        _show(invocation, result)
+
+
+def remove(invocation: Invocation) -> None:
+    """Remove a key or a directory."""
+    key, options = key_of(invocation), invocation.options
+    index = options.number("with-index")
+    query = {
+        "dir": "true" if options.is_on("dir") else "",
+        "prevIndex": str(index) if index else "",
+        "prevValue": options.text("with-value"),
+        "recursive": "true" if options.is_on("recursive") else "",
+    }
+    _remove(invocation, key, query)
+
+
+def remove_dir(invocation: Invocation) -> None:
+    """Remove a key or an empty directory."""
+    _remove(invocation, key_of(invocation), {"dir": "true"})
+
+
+def _remove(invocation: Invocation, key: str, query: dict[str, str]) -> None:
+    result = request_keys(invocation.client, Request("DELETE", target_of(key, query), is_once=True))
+    if invocation.output != "simple" or not result["node"].get("dir"):
+        _show(invocation, result)
+
+
+def get(invocation: Invocation) -> None:
+    """Show the value of a key."""
+    result = _read(invocation, key_of(invocation), is_recursive=False)
+    if result["node"].get("dir"):
+        raise CtlError(f"{result['node']['key']}: is a directory")
+    _show(invocation, result)
+
+
+def list_keys(invocation: Invocation) -> None:
+    """List the keys in a directory."""
+    key = invocation.arguments[0] if invocation.arguments else "/"
+    result = _read(invocation, key, is_recursive=invocation.options.is_on("recursive"))
+    if invocation.output != "simple":
+        _show(invocation, result)
+        return
+    node, mark = result["node"], "/" if invocation.options.is_on("p") else ""
+    lines = [] if node.get("dir") else [node["key"]]
+    left = list(reversed(node.get("nodes") or []))
+    while left:
+        child = left.pop()
+        lines.append(child["key"] + (mark if child.get("dir") else ""))
+        left += reversed(child.get("nodes") or [])
+    sys.stdout.write("".join(f"{line}\n" for line in lines))
+
+
+def _read(invocation: Invocation, key: str, *, is_recursive: bool) -> Node:
+    query = {
+        "quorum": str(invocation.options.is_on("quorum")).lower(),
+        "recursive": str(is_recursive).lower(),
+        "sorted": str(invocation.options.is_on("sort")).lower(),
+    }
+    return request_keys(invocation.client, Request("GET", target_of(key, query)))
+
+
+def _write(
+    invocation: Invocation, method: str, key: str, query: dict[str, str], value: str | None
+) -> Node:
+    """Write a value, or a directory if `value` is None."""
+    body = encode_form(value, invocation.options.number("ttl"))
+    # A retry would duplicate the key, or fail on the key that the first attempt created.
+    is_once = method == "POST" or query.get("prevExist") == "false"
+    return request_keys(
+        invocation.client, Request(method, target_of(key, query), body, is_once=is_once)
+    )
+
+
+def encode_form(value: str | None, ttl_s: int) -> str:
+    """Return the form-encoded body of a write request."""
+    form = {"ttl": str(ttl_s)} if ttl_s > 0 else {}
+    if value is not None:
+        form["value"] = value
+    return "&".join(f"{name}={escape(text, ' ').replace(' ', '+')}" for name, text in form.items())
+
+
+def key_of(invocation: Invocation) -> str:
+    """Return the key argument. Raises: CtlError."""
+    if not invocation.arguments:
+        raise ArgumentsError("Error:  key required")
+    return invocation.arguments[0]
+
+
+def _value(invocation: Invocation) -> str:
+    """Return the value argument, or all of stdin if it is missing. Raises: CtlError."""
+    value = invocation.arguments[1] if len(invocation.arguments) > 1 else None
+    if value is None:
+        value = sys.stdin.buffer.read().decode("utf-8", "surrogateescape")
+        if not value:
+            raise ArgumentsError("Error:  value required")
+    return value
+
+
+def target_of(key: str, query: dict[str, str]) -> str:
+    """Return the URL path and query for a key, omitting empty parameters."""
+    path = posixpath.normpath(f"/{key.lstrip('/')}")
+    slash = "/" if key.endswith("/") and path != "/" else ""
+    text = "&".join(f"{name}={escape(value)}" for name, value in query.items() if value)
+    return f"/v2/keys{escape(path + slash, _PATH)}{'?' if text else ''}{text}"
+
+
+def request_keys(client: Client, request: Request) -> Node:
+    """Send a keys API request and return its result with the etcd index. Raises: RequestError."""
+    response = client.send(request)
+    if not response.body:
+        raise RequestError("client: response body is empty")
+    found: Node = read_json(response.body)
+    if not isinstance(found, dict) or ("errorCode" not in found and "node" not in found):
+        read_json(b"")  # raises the usual error for invalid JSON
+    if "errorCode" in found:
+        cause, index = found.get("cause", ""), found.get("index", 0)
+        raise RequestError(f"{found['errorCode']}: {found['message']} ({cause}) [{index}]")
+    found["index"] = response.headers.get("x-etcd-index", "0")
+    return found
+
+
+def _show(invocation: Invocation, result: Node) -> None:
+    show(result, invocation.output)
+
+
+def show(result: Node, output: str) -> None:
+    """Print a result in the given output format."""
+    node, before = result["node"], result.get("prevNode") or {}
+    is_removal = result["action"] == "delete"
+    if output == "json":
+        shown = {
+            "action": result["action"],
+            "node": _full(node),
+            "prevNode": _full(before) if before else None,
+        }
+        print(dumps(shown).decode("utf-8", "surrogateescape"))
+    elif output == "simple":
+        print(f"PrevNode.Value: {before.get('value', '')}" if is_removal else node.get("value", ""))
+    elif output == "extended":
+        lines = [f"Key: {node['key']}", f"Created-Index: {node['createdIndex']}"]
+        lines.append(f"Modified-Index: {node['modifiedIndex']}")
+        if before:
+            lines.append(f"PrevNode.Value: {before.get('value', '')}")
+        lines += [f"TTL: {node.get('ttl', 0)}", f"Index: {result['index']}"]
+        if not is_removal:
+            lines += ["", node.get("value", "")]
+        print("\n".join(lines))
+    else:
+        print(f"Unsupported output format: {output}", file=sys.stderr)
+
+
+def _full(node: Node) -> Node:
+    """Return a node and its descendants with the JSON fields that etcd's etcdctl prints."""
+    full = {name: node.get(name, _ALWAYS.get(name)) for name in _NODE_FIELDS}
+    if node.get("nodes"):
+        full["nodes"] = [_full(child) for child in node["nodes"]]
+    return {name: value for name, value in full.items() if value or name in _ALWAYS}

@@ -1,0 +1,200 @@
+"""`user`, `role` and `auth`: authentication and permissions for the v2 API.
+
+Source: spec/v2/etcdctl2.md section 7.
+"""
+
+import posixpath
+import sys
+from typing import Any
+
+from etcdpy.base.api_warnings import V3_IS_OPEN
+from etcdpy.cli.etcdctl.errors import CtlError
+from etcdpy.cli.etcdctl.output.prompts import read_password
+from etcdpy.cli.etcdctl.v2.http1 import escape
+from etcdpy.cli.etcdctl.v2.invocation import Invocation
+from etcdpy.cli.etcdctl.v2.members import request_api
+
+_NEW_PASSWORD = "New password: "
+_NO_PERMISSIONS = {"read": None, "write": None}
+
+
+def _user(invocation: Invocation, method: str, name: str, value: object = None) -> Any:
+    return request_api(invocation.client, method, f"auth/users/{escape(name)}", value)
+
+
+def _role(invocation: Invocation, method: str, name: str, value: object = None) -> Any:
+    return request_api(invocation.client, method, f"auth/roles/{escape(name)}", value)
+
+
+def _single_argument(invocation: Invocation, what: str) -> str:
+    """Return the one argument. Raises: CtlError."""
+    if len(invocation.arguments) != 1:
+        raise CtlError(f"Please provide a {what}")
+    return invocation.arguments[0]
+
+
+def _require_no_arguments(invocation: Invocation) -> None:
+    """Check that there are no arguments. Raises: CtlError."""
+    if invocation.arguments:
+        raise CtlError("No arguments accepted")
+
+
+def add(invocation: Invocation) -> None:
+    """Add a user, or set the password of an existing user."""
+    text = _single_argument(invocation, "username")
+    name, colon, password = text.partition(":")
+    _ = invocation.client  # reports connection errors before the password prompt
+    if not colon:
+        password = read_password(_NEW_PASSWORD)
+    _user(invocation, "PUT", name, {"user": name, "password": password, "roles": None})
+    print(f"User {name} created")
+
+
+def get(invocation: Invocation) -> None:
+    """Show a user's roles."""
+    found = _user(invocation, "GET", _single_argument(invocation, "username"))
+    roles = [role["role"] for role in found.get("roles") or ()]
+    print(f"User: {found['user']}\nRoles: {' '.join(roles)}")
+
+
+def list_users(invocation: Invocation) -> None:
+    """List all users."""
+    _require_no_arguments(invocation)
+    for name in _names(invocation):
+        print(name)
+
+
+def _names(invocation: Invocation) -> list[str]:
+    return [
+        user["user"] for user in request_api(invocation.client, "GET", "auth/users")["users"] or ()
+    ]
+
+
+def remove(invocation: Invocation) -> None:
+    """Remove a user."""
+    name = _single_argument(invocation, "username")
+    _user(invocation, "DELETE", name)
+    print(f"User {name} removed")
+
+
+def change_password(invocation: Invocation) -> None:
+    """Change a user's password."""
+    name = _single_argument(invocation, "username")
+    if name not in _names(invocation):  # otherwise the server would create the user
+        raise CtlError(f"auth: User {name} does not exist.")
+    _user(
+        invocation,
+        "PUT",
+        name,
+        {"user": name, "password": read_password(_NEW_PASSWORD), "roles": None},
+    )
+    print("Password updated")
+
+
+def grant(invocation: Invocation) -> None:
+    """Grant roles to a user."""
+    _change_user(invocation, "grant")
+
+
+def revoke(invocation: Invocation) -> None:
+    """Revoke roles from a user."""
+    _change_user(invocation, "revoke")
+
+
+def _change_user(invocation: Invocation, change: str) -> None:
+    roles = invocation.options.value("roles")
+    if not roles:
+        raise CtlError("No roles specified; please use `--roles`")
+    name = _single_argument(invocation, "username")
+    _user(invocation, "PUT", name, {"user": name, "roles": None, change: roles})
+    print(f"User {name} updated")
+
+
+def add_role(invocation: Invocation) -> None:
+    """Add a role."""
+    name = _single_argument(invocation, "role name")
+    _ = invocation.client
+    try:
+        _role(invocation, "GET", name)
+    except CtlError:
+        _role(invocation, "PUT", name, {"role": name, "permissions": {"kv": _NO_PERMISSIONS}})
+        print(f"Role {name} created")
+    else:
+        raise CtlError(f"Role {name} already exists")
+
+
+def get_role(invocation: Invocation) -> None:
+    """Print a role's permissions."""
+    found = _role(invocation, "GET", _single_argument(invocation, "role name"))
+    keys = found["permissions"]["kv"]
+    print(f"Role: {found['role']}")
+    for kind in ("read", "write"):
+        print(f"KV {kind.title()}:", *(keys[kind] or ()), sep="\n\t")
+
+
+def list_roles(invocation: Invocation) -> None:
+    """List all roles."""
+    _require_no_arguments(invocation)
+    for role in request_api(invocation.client, "GET", "auth/roles")["roles"] or ():
+        print(role["role"])
+
+
+def remove_role(invocation: Invocation) -> None:
+    """Remove a role."""
+    name = _single_argument(invocation, "role name")
+    _role(invocation, "DELETE", name)
+    print(f"Role {name} removed")
+
+
+def grant_role(invocation: Invocation) -> None:
+    """Grant a role a permission on a key path."""
+    _change_role(invocation, "grant")
+
+
+def revoke_role(invocation: Invocation) -> None:
+    """Revoke a role's permission on a key path."""
+    _change_role(invocation, "revoke")
+
+
+def _change_role(invocation: Invocation, change: str) -> None:
+    path, options = invocation.options.text("path"), invocation.options
+    if not path:
+        raise CtlError("No path specified; please use `--path`")
+    clean = posixpath.normpath(f"/{path.lstrip('/')}")
+    clean += "/" if path.endswith("/") and clean != "/" else ""
+    if clean != path:
+        raise CtlError(f"Not canonical path; please use `--path={clean}`")
+    permissions = [right for right in ("read", "write", "readwrite") if options.is_on(right)]
+    if len(permissions) != 1:
+        raise CtlError("Please specify exactly one of --read, --write or --readwrite")
+    name = _single_argument(invocation, "role name")
+    _role(invocation, "GET", name)
+    keys = {kind: [path] if kind in permissions[0] else None for kind in ("read", "write")}
+    _role(
+        invocation,
+        "PUT",
+        name,
+        {"role": name, "permissions": {"kv": _NO_PERMISSIONS}, change: {"kv": keys}},
+    )
+    print(f"Role {name} updated")
+
+
+def enable_auth(invocation: Invocation) -> None:
+    """Enable authentication for the v2 API."""
+    _require_no_arguments(invocation)
+    client = invocation.client
+    request_api(client, "PUT", "auth/enable")
+    print("Authentication Enabled", flush=True)
+    try:
+        is_v3_open = request_api(client, "GET", "auth/v3") == {"enabled": False}
+    except CtlError:  # etcd has no such route
+        return
+    if is_v3_open:
+        print(f"Warning: {V3_IS_OPEN}.", file=sys.stderr)
+
+
+def disable_auth(invocation: Invocation) -> None:
+    """Disable authentication for the v2 API."""
+    _require_no_arguments(invocation)
+    request_api(invocation.client, "DELETE", "auth/enable")
+    print("Authentication Disabled")

@@ -1,0 +1,73 @@
+"""`watch` and `exec-watch`: one long-polling request per event, each starting after the last.
+
+Source: spec/v2/etcdctl2.md section 4.
+"""
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
+from etcdpy.cli.etcdctl.v2.client import Request
+from etcdpy.cli.etcdctl.v2.invocation import Invocation
+from etcdpy.cli.etcdctl.v2.keys import Node, key_of, request_keys, show, target_of
+
+
+def watch(invocation: Invocation) -> None:
+    """Print the next event, or every event with `--forever`."""
+    key = key_of(invocation)
+    is_recursive = invocation.options.is_on("recursive")
+    for event in _changes(invocation, key):
+        if event["node"].get("dir"):
+            continue
+        if is_recursive:
+            print(f"[{event['action']}] {event['node']['key']}")
+        show(event, invocation.output)
+        sys.stdout.flush()
+        if not invocation.options.is_on("forever"):
+            return
+
+
+def run_each(invocation: Invocation) -> None:
+    """Start a command for each event, without waiting for it to exit."""
+    words = invocation.arguments
+    if len(words) < 2:
+        raise ArgumentsError("Error:  key and command to exec required")
+    if "--" in words[1:]:
+        key, command = words[0], words[words.index("--", 1) + 1 :]
+    else:  # the key is the last word, as in etcd's etcdctl
+        key, command = words[-1], words[:-1]
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # lets the kernel reap the children
+    for event in _changes(invocation, key):
+        node = event["node"]
+        if node.get("dir"):
+            print(f"Ignored dir {node['key']} change", file=sys.stderr, flush=True)
+            continue
+        variables = {
+            "ETCD_WATCH_ACTION": event["action"],
+            "ETCD_WATCH_MODIFIED_INDEX": str(node["modifiedIndex"]),
+            "ETCD_WATCH_KEY": node["key"],
+            "ETCD_WATCH_VALUE": node.get("value", ""),
+        }
+        try:
+            subprocess.Popen(command, env={**os.environ, **variables})
+        except OSError as error:
+            raise CtlError(f"{command[0]}: {reason_of(error)}") from None
+
+
+def _changes(invocation: Invocation, key: str) -> Iterator[Node]:
+    """Yield the events of a key until Ctrl-C. Raises: CtlError, RequestError."""
+    client = invocation.client
+    client.deadline_s = None
+    signal.signal(signal.SIGINT, lambda *_: os._exit(0))
+    after = invocation.options.number("after-index")
+    index = after + 1 if after else 0
+    is_recursive = str(invocation.options.is_on("recursive")).lower()
+    while True:
+        query = {"recursive": is_recursive, "wait": "true", "waitIndex": str(index)}
+        event = request_keys(client, Request("GET", target_of(key, query), is_watch=True))
+        index = event["node"]["modifiedIndex"] + 1
+        yield event

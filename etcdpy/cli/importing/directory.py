@@ -1,0 +1,152 @@
+"""Opens the data directory of a stopped etcd: its database, its log and its v2 store."""
+
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+
+from etcdpy.base.progress import Progress
+from etcdpy.cli.importing import etcd_v2, requests
+from etcdpy.cli.importing.database import Database, open_database
+from etcdpy.cli.importing.errors import SourceError, reading
+from etcdpy.cli.importing.releases import V3_5, V3_6
+from etcdpy.cli.importing.snap_file import read_snap, snap_path
+from etcdpy.cli.importing.wal import CONF_CHANGE, SEGMENT_NAME, EtcdLog, LogEntry, list_segments
+from etcdpy.server.restore.snapshot_file_v3 import KEY_BUCKET
+from etcdpy.tree.members import list_members
+from etcdpy.tree.tree import Tree
+
+_DATABASE: Final = "snap/db"
+
+
+def find_member_directory(path: Path) -> Path:
+    """Return the directory that holds `snap`. Raises: SourceError."""
+    with reading(path):
+        for member in (path / "member", path):
+            if (member / _DATABASE).is_file():
+                return member
+    raise SourceError(
+        f"{path} is not a data directory of etcd 3.4 to 3.7: it has no member/{_DATABASE}"
+    )
+
+
+class EtcdDirectory:
+    """A checked directory. `log` has all entries after the consistent index of `database`.
+
+    `tree` is the v2 store at the end of the log, and is empty for etcd 3.6 and later.
+    """
+
+    def __init__(self, member: Path, wal_path: Path | None, stack: ExitStack) -> None:
+        """The databases stay open until `stack` is closed. Raises: SourceError."""
+        self.database = stack.enter_context(open_database(member / _DATABASE))
+        self._snap_path = member / "snap"
+        with reading(member):
+            self.log = _read_log(wal_path or member / "wal", is_default=wal_path is None)
+            self.warnings = list(self.log.warnings)
+            received = self._find_received_database()
+        if received is not None:
+            self.database = stack.enter_context(open_database(received))
+        self.version = self.database.version or (3, 0)
+        with reading(self.database.path):
+            self._check_log(self.database)
+            members = {key for key, _ in self.database.items(b"members")}
+        self.tree = Tree()
+        if self.version < V3_6:
+            with reading(self.log.directory):
+                self.tree = self._rebuild_v2_store()
+                members = {b"%x" % member.id for member in list_members(self.tree)}
+        # A member that was removed is not listed, and the remaining one has later writes.
+        self.member_count = len(members | {b"%x" % self.log.member_id})
+
+    def _find_received_database(self) -> Path | None:
+        """Return the leader's database, if etcd was stopped before it had installed it."""
+        for snapshot in self.log.snapshots[:1]:
+            path = self._snap_path / f"{snapshot.index:016x}.snap.db"
+            if snapshot.index > self.database.consistent_index and path.is_file():
+                return path
+        return None
+
+    def _check_log(self, database: Database) -> None:
+        """Raise SourceError unless the log continues the database."""
+        log, index = self.log, database.consistent_index
+        known = {
+            key for name in (b"members", b"members_removed") for key, _ in database.items(name)
+        }
+        # etcd 3.4 does not update these buckets when it restores a snapshot.
+        if self.version >= V3_5 and known and b"%x" % log.member_id not in known:
+            raise SourceError(
+                f"{log.directory} is the log of member {log.member_id:x}, which is not in the"
+                f" cluster of {database.path}"
+            )
+        if not index and database.find_last_key(KEY_BUCKET) is not None:
+            raise SourceError(f"{database.path} has keys, but no consistent index")
+        if index + 1 < log.first_index:
+            raise SourceError(
+                f"{database.path} ends with entry {index}, but the log in {log.directory} begins"
+                f" with entry {log.first_index}: a segment or a .snap.db file is missing"
+            )
+        # A database from the leader can be ahead of the snapshot that it came with.
+        if index > log.last.index >= log.first_index:
+            raise SourceError(
+                f"{log.paths[-1]} ends with entry {log.last.index}, but {database.path} has"
+                f" applied entry {index}: the end of the log is missing; import another member,"
+                " or accept the loss and import that file alone with --skip-hash-check"
+            )
+
+    def _rebuild_v2_store(self) -> Tree:
+        tree, index = self._load_v2_snapshot()
+        progress = Progress("rebuilding the v2 store", self.log.last.index - index, "entries")
+        for entry in self.log.entries_after(index):
+            try:
+                _apply_to_v2_store(tree, entry, is_3_4=self.version < V3_5)
+            except ValueError as error:
+                raise entry.fail(error) from error
+            progress.advance()
+        return tree
+
+    def _load_v2_snapshot(self) -> tuple[Tree, int]:
+        """Return the newest readable v2 store that the log continues, and its index."""
+        log, problems = self.log, []
+        for snapshot in log.snapshots:
+            if snapshot.index + 1 < log.first_index:
+                break
+            path = snap_path(self._snap_path, snapshot)
+            try:
+                with reading(path):
+                    found = etcd_v2.load_v2_store(read_snap(path, snapshot)), snapshot.index
+            except (SourceError, TypeError) as error:
+                problems.append(str(error))
+            else:
+                self.warnings += [f"{one}; using {path.name} and the log" for one in problems[:1]]
+                return found
+        if log.first_index > 1:
+            problem = problems[0] if problems else f"{self._snap_path} has no usable .snap file"
+            raise SourceError(
+                f"{problem}; the v2 store cannot be rebuilt, because the log in {log.directory}"
+                f" begins with entry {log.first_index}"
+            )
+        self.warnings += [f"{one}; using the whole log" for one in problems[:1]]
+        return etcd_v2.new_v2_store(), 0
+
+
+def _read_log(path: Path, *, is_default: bool) -> EtcdLog:
+    if is_default and not any(SEGMENT_NAME.fullmatch(one.name) for one in path.glob("*.wal")):
+        raise SourceError(
+            f"{path} has no write-ahead log: if etcd ran with --wal-dir, pass that directory as"
+            " --source-wal-dir"
+        )
+    total_bytes = sum(segment.stat().st_size for segment in list_segments(path))
+    return EtcdLog(path, Progress("checking the log", total_bytes).advance)
+
+
+def _apply_to_v2_store(tree: Tree, entry: LogEntry, *, is_3_4: bool) -> None:
+    """Raises: ValueError."""
+    if entry.type == CONF_CHANGE:
+        etcd_v2.apply_conf_change(tree, entry.data)
+    elif entry.data:
+        request = requests.decode_request(entry.data)
+        if request.kind == requests.V2:
+            etcd_v2.apply_v2_request(tree, request.message, is_3_4=is_3_4)
+        elif request.kind == requests.CLUSTER_VERSION_SET:
+            etcd_v2.apply_cluster_version_set(tree, request.message)
+        elif request.kind == requests.MEMBER_ATTRIBUTES_SET:
+            etcd_v2.apply_member_attr_set(tree, request.message)

@@ -1,0 +1,129 @@
+"""The flags of `etcdpy import` that apply to a running cluster."""
+
+import getpass
+import os
+import posixpath
+from collections.abc import Mapping
+from typing import Any, Final
+
+from etcdpy.base.go.durations import parse_duration_s
+from etcdpy.cli.common.command import Flag
+from etcdpy.cli.importing.follow.access import Access
+from etcdpy.cli.importing.follow.migration import Options
+from etcdpy.cli.importing.follow.v2_copy import V2Options
+from etcdpy.http.grpc.endpoints import Endpoint
+from etcdpy.http.tls.settings import TlsSettings
+from etcdpy.server.settings.sources import UsageError
+
+_SCHEMES: Final = ("http://", "https://", "unix://", "unixs://")
+_QUIET_DEFAULT_S: Final = 1.0
+
+
+def _parse_hidden_path(text: str) -> bytes:
+    path = posixpath.normpath(b"/" + os.fsencode(text).lstrip(b"/"))
+    if b"/_" not in path:
+        raise ValueError("no name in this path begins with _, so it is copied anyway")
+    return path
+
+
+def _parse_period_s(text: str) -> float:
+    period_s = parse_duration_s(text)
+    if period_s < 0:
+        raise ValueError("it must not be negative")
+    return period_s
+
+
+FLAGS: Final = {
+    "follow": Flag(
+        "Keep copying a running cluster's writes until you switch with Enter or SIGUSR1. Without"
+        " this flag, the cluster's writers must be stopped."
+    ),
+    "quiet-period": Flag(
+        "For how long a running cluster must have no writes before the import ends (default 1s).",
+        "DURATION",
+        _parse_period_s,
+        _QUIET_DEFAULT_S,
+    ),
+    "user": Flag(
+        "A user of the running cluster that has the root role. A missing password is read from"
+        " ETCDCTL_PASSWORD or the terminal.",
+        "NAME[:PASSWORD]",
+    ),
+    "password": Flag("The password of --user, whose name may then contain a colon.", "PASSWORD"),
+    "cacert": Flag("The CA certificates that verify the running cluster.", "FILE"),
+    "cert": Flag("The client certificate for the running cluster.", "FILE"),
+    "key": Flag("The key of the client certificate.", "FILE"),
+    "insecure-skip-tls-verify": Flag("Accept any certificate from the running cluster."),
+    "v2-hidden-path": Flag(
+        "A hidden v2 key or directory to copy from a running etcd, such as /_locks. Listings omit"
+        " names that begin with _. Can be repeated.",
+        "PATH",
+        _parse_hidden_path,
+        is_repeated=True,
+    ),
+    "v2-user": Flag("The v2 user of the running cluster, if it is not --user.", "NAME[:PASSWORD]"),
+    "without-v2-users": Flag(
+        "Import a running etcd that has v2 authentication enabled. Its v2 users cannot be read, so"
+        " the new member has v2 authentication disabled."
+    ),
+    "without-v2": Flag("Do not copy the v2 keys and users of a running cluster."),
+}
+
+
+def is_url(source: str) -> bool:
+    """Return whether the argument names a running cluster."""
+    return "://" in source
+
+
+def reject_flags(values: Mapping[str, Any]) -> None:
+    """Raise UsageError if a flag is set that needs a running cluster."""
+    for name, flag in FLAGS.items():
+        if values[name] and values[name] != flag.default:
+            raise UsageError(
+                f"--{name} needs the URL of a running cluster, such as http://host:2379"
+            )
+
+
+def read_options(source: str, values: Mapping[str, Any], environ: Mapping[str, str]) -> Options:
+    """Return the options, and prompt for missing passwords. Raises: UsageError.
+
+    As in etcdctl, the connection's flags default to their `ETCDCTL_*` variables.
+    """
+
+    def value_of(name: str) -> str:
+        return str(values[name] or environ.get(f"ETCDCTL_{name.upper()}", ""))
+
+    endpoints = tuple(dict.fromkeys(source.split(",")))
+    for text in endpoints:
+        try:
+            if not text.startswith(_SCHEMES):
+                raise ValueError("it must begin with http:// or https://")
+            Endpoint.parse(text)
+        except ValueError as error:
+            raise UsageError(f'invalid source URL "{text}": {error}') from None
+    tls = TlsSettings(
+        value_of("cert"),
+        value_of("key"),
+        value_of("cacert"),
+        is_self_signed=values["insecure-skip-tls-verify"],
+    )
+    user = value_of("user")
+    password = values["password"] or ("" if ":" in user else value_of("password"))
+    login = _read_login("user", user, password)
+    v2_login = _read_login("v2-user", values["v2-user"], "") if values["v2-user"] else login
+    v2 = V2Options(values["v2-hidden-path"], values["without-v2"], values["without-v2-users"])
+    access = Access(endpoints, tls, login, v2_login)
+    return Options(access, v2, values["follow"], values["quiet-period"])
+
+
+def _read_login(flag: str, user: str, password: str) -> tuple[bytes, bytes]:
+    if user and not password:
+        user, colon, password = user.partition(":")
+        if not colon and not os.isatty(0):
+            raise UsageError(f"--{flag} {user} needs a password, as in --{flag} {user}:PASSWORD")
+        if not colon:
+            try:
+                password = getpass.getpass(f"Password of {user}: ")
+            except EOFError:
+                raise UsageError(f"--{flag} {user} needs a password") from None
+    return os.fsencode(user), os.fsencode(password)

@@ -1,0 +1,191 @@
+"""The source's v2 API, of which only GET requests are used."""
+
+import http.client
+import json
+import re
+import socket
+import ssl
+from base64 import b64encode
+from typing import Any, Final, NamedTuple
+from urllib.parse import quote
+
+from etcdpy.cli.importing.errors import SourceError
+from etcdpy.cli.importing.follow.access import Access
+from etcdpy.cli.importing.follow.errors import quoted
+from etcdpy.http.grpc.endpoints import Endpoint, explain_failure
+
+#: A member may be silent for this long. It builds a whole listing before it sends any of it.
+_TIMEOUT_S: Final = 60.0
+_CONNECT_TIMEOUT_S: Final = 2.0
+#: A watch responds at once if the history has an event, and otherwise waits for a new one.
+_HISTORY_TIMEOUT_S: Final = 1.0
+#: How often each member is tried. A quorum read fails while the cluster elects a leader.
+_ROUNDS: Final = 3
+#: A key that is not expected to exist. Reading it costs nothing, and returns the store's index.
+_PROBE: Final = b"/_etcdpy_import_probe"
+_KEY_NOT_FOUND: Final = 100
+_ENABLE_PATH: Final = "/v2/auth/enable"
+#: The API writes this escape for each byte that is not UTF-8. A real U+FFFD is not escaped.
+_ESCAPE: Final = re.compile(rb"\\(?:\\|ufffd)")
+
+
+class Response(NamedTuple):
+    """A response. `body` is its JSON, in which each lost byte is a lone surrogate, or None."""
+
+    status: int
+    store_index: int
+    body: Any
+
+
+class V2Api:
+    """A client that tries the members in turn. All methods raise SourceError if none responds."""
+
+    def __init__(self, access: Access) -> None:
+        """Raises: ConfigError."""
+        self._name = access.name
+        self._endpoints = [Endpoint.parse(text) for text in access.endpoints]
+        self._tls = access.new_tls_context()
+        self._login = access.v2_login
+        self._headers: dict[str, str] = {}
+
+    def find_servers(self) -> bool:
+        """Keep the members that serve the v2 API, and return whether there are any."""
+        serving, failures = [], []
+        for endpoint in self._endpoints:
+            try:
+                status = self._send(endpoint, _ENABLE_PATH, _TIMEOUT_S).status
+            except (OSError, http.client.HTTPException) as error:
+                failures.append(_explain(endpoint, error))
+                continue
+            if status != http.client.NOT_FOUND:
+                serving.append(endpoint)
+        if len(failures) == len(self._endpoints):
+            raise SourceError(
+                f"cannot tell whether the source has v2 keys: {failures[0]}."
+                " Pass --without-v2 to import only v3"
+            )
+        self._endpoints = serving
+        return bool(serving)
+
+    def is_auth_enabled(self) -> bool:
+        """Return whether v2 authentication is enabled. If so, later requests send the login."""
+        body = self._get_ok(_ENABLE_PATH, "its authentication status").body
+        is_enabled = isinstance(body, dict) and bool(body.get("enabled"))
+        if is_enabled and self._login[0]:
+            self._headers = {"Authorization": f"Basic {b64encode(b':'.join(self._login)).decode()}"}
+        return is_enabled
+
+    def has_users(self) -> bool:
+        """Return whether there are v2 users. Authentication must be disabled."""
+        body = self._get_ok("/v2/auth/users", "its users").body
+        return isinstance(body, dict) and bool(body.get("users"))
+
+    def index(self) -> int:
+        """Return the store's current index."""
+        return self._get_key(_PROBE, "quorum=true").store_index
+
+    def find_listing(self, path: bytes) -> dict[str, Any] | None:
+        """Return the current node at a path with its visible descendants, or None."""
+        response = self._get_key(path, "quorum=true&recursive=true")
+        return self._node_of(response) if response.status == http.client.OK else None
+
+    def find_node(self, path: bytes) -> dict[str, Any] | None:
+        """Like `find_listing`, without the descendants of the node's children."""
+        response = self._get_key(path, "quorum=true")
+        return self._node_of(response) if response.status == http.client.OK else None
+
+    def find_event(self, index: int) -> dict[str, Any] | None:
+        """Return the event at an index, or None if watches do not report it, as for a refresh."""
+        target = f"/v2/keys/?wait=true&recursive=true&waitIndex={index}"
+        try:
+            response = self._send(self._endpoints[0], target, _HISTORY_TIMEOUT_S)
+        except (OSError, http.client.HTTPException):
+            return None
+        if response.status != http.client.OK or response.body is None:
+            return None
+        return response.body if self._node_of(response).get("modifiedIndex") == index else None
+
+    def _node_of(self, response: Response) -> dict[str, Any]:
+        node = response.body.get("node") if isinstance(response.body, dict) else None
+        if not isinstance(node, dict):
+            raise SourceError(f"{self._name}: a response of the v2 API is invalid")
+        return node
+
+    def _get_key(self, path: bytes, query: str) -> Response:
+        response = self._get(f"/v2/keys{quote(path)}?{query}")
+        code = response.body.get("errorCode") if isinstance(response.body, dict) else None
+        if response.status == http.client.OK or code == _KEY_NOT_FOUND:
+            return response
+        raise self._rejection("all keys" if path == _PROBE else quoted(path), response)
+
+    def _get_ok(self, target: str, what: str) -> Response:
+        response = self._get(target)
+        if response.status != http.client.OK:
+            raise self._rejection(what, response)
+        return response
+
+    def _rejection(self, what: str, response: Response) -> SourceError:
+        reason = response.body.get("message") if isinstance(response.body, dict) else None
+        text = f"{self._name}: cannot read {what} through the v2 API: {reason or response.status}"
+        if response.status == http.client.UNAUTHORIZED:
+            text += "; pass --v2-user with a v2 user that has the root role"
+        return SourceError(text)
+
+    def _get(self, target: str) -> Response:
+        for _ in range(_ROUNDS * len(self._endpoints)):
+            endpoint = self._endpoints[0]
+            try:
+                response = self._send(endpoint, target, _TIMEOUT_S)
+                if response.status < http.client.INTERNAL_SERVER_ERROR:
+                    return response
+                failure = f"{endpoint.authority}: status {response.status}"
+            except (OSError, http.client.HTTPException) as error:
+                failure = _explain(endpoint, error)
+            self._endpoints.append(self._endpoints.pop(0))
+        raise SourceError(f"the source's v2 API does not respond: {failure}")
+
+    def _send(self, endpoint: Endpoint, target: str, timeout_s: float) -> Response:
+        """Raises: OSError, HTTPException."""
+        connection = http.client.HTTPConnection(endpoint.host, endpoint.port or None)
+        try:
+            connection.sock = _connect(endpoint, self._tls)
+            connection.sock.settimeout(timeout_s)
+            connection.request("GET", target, headers=self._headers)
+            with connection.getresponse() as response:
+                index = response.getheader("X-Etcd-Index", "0")
+                number = int(index) if index.isdecimal() else 0
+                return Response(response.status, number, parse_json(response.read()))
+        finally:
+            connection.close()
+
+
+def parse_json(data: bytes) -> Any:
+    """Return the value of a response body, or None if it is not JSON."""
+    marked = _ESCAPE.sub(lambda found: rb"\udc80" if len(found[0]) > 2 else found[0], data)
+    try:
+        return json.loads(marked)
+    except (ValueError, RecursionError):
+        return None
+
+
+def _connect(endpoint: Endpoint, tls: ssl.SSLContext | None) -> socket.socket:
+    if endpoint.path:
+        plain = socket.socket(socket.AF_UNIX)
+    else:
+        plain = socket.create_connection((endpoint.host, endpoint.port), _CONNECT_TIMEOUT_S)
+    try:
+        if endpoint.path:
+            plain.settimeout(_CONNECT_TIMEOUT_S)
+            plain.connect(endpoint.path)
+        if tls is None or not endpoint.is_tls:
+            return plain
+        return tls.wrap_socket(plain, server_hostname=endpoint.host)
+    except OSError:
+        plain.close()
+        raise
+
+
+def _explain(endpoint: Endpoint, error: Exception) -> str:
+    if isinstance(error, OSError):
+        return explain_failure(endpoint, error)
+    return f"{endpoint.path or endpoint.authority}: the response is not valid HTTP/1.1"

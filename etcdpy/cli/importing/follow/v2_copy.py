@@ -1,0 +1,158 @@
+"""Copies the source's v2 store at the switch.
+
+An etcdpy source has all of it in its snapshot. From etcd, only the keys can be read, and of the
+hidden ones only those whose paths the operator names.
+"""
+
+from typing import Final, NamedTuple
+
+from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.base.progress import say
+from etcdpy.cli.importing.errors import SourceError
+from etcdpy.cli.importing.follow.access import Access
+from etcdpy.cli.importing.follow.errors import StillWritingError, quoted
+from etcdpy.cli.importing.follow.v2_api import V2Api
+from etcdpy.cli.importing.follow.v2_listing import build_tree, find_newest, read_keys
+from etcdpy.cli.importing.source import count
+from etcdpy.pb.messages.api_status import ApiStatusResponse
+from etcdpy.server.restore.snapshot_file_v2 import read_v2
+from etcdpy.tree.event import EXPIRE
+from etcdpy.tree.node import Node, find_below, walk
+from etcdpy.tree.tree import Tree
+
+_USE_DIRECTORY: Final = "stop the source and import its data directory instead"
+
+
+class V2Options(NamedTuple):
+    """What the operator has decided about v2."""
+
+    hidden_paths: tuple[bytes, ...] = ()
+    is_skipped: bool = False
+    drops_users: bool = False
+
+
+class V2Copy:
+    """Call `prepare`, then at each switch `mark`, `read` and `check_unchanged`, and finally `tree`.
+
+    Give every snapshot of the source to `take_snapshot`. The methods raise SourceError.
+    """
+
+    def __init__(
+        self, access: Access, options: V2Options, status: ApiStatusResponse | None
+    ) -> None:
+        """`status` is what an etcdpy source reports of itself, and None for etcd."""
+        self._api = V2Api(access)
+        self._options = options
+        self._is_in_snapshot = status is not None and not options.is_skipped
+        self._has_v2_data = status is not None and (status.has_v2_keys or status.has_v2_users)
+        self._is_served = False
+        self._index = 0  # up to which the source's changes are copied, or are expirations
+        self._saved: Tree | None = None
+        self._saved_index = 0  # the source's index just before its last snapshot
+        self._root: Node | None = None  # the listed keys
+
+    def prepare(self) -> None:
+        """Reject a source whose v2 store cannot be copied, before its snapshot is downloaded."""
+        self._is_served = not self._options.is_skipped and self._api.find_servers()
+        if self._options.hidden_paths and not self._is_served:
+            raise SourceError("--v2-hidden-path is set, but no v2 API is read")
+        self.mark()
+        if self._is_in_snapshot:
+            say("v2: will copy all keys, users and roles from the source's snapshot")
+        else:
+            self._announce()
+
+    def take_snapshot(self, file: BoltFile) -> None:
+        """Keep the v2 store of a snapshot that was begun after `mark`. Raises: ValueError."""
+        if not self._is_in_snapshot:
+            return
+        saved = read_v2(file)
+        if saved is not None and saved.is_omitted:
+            raise SourceError(
+                "the source left the v2 store out of its snapshot, because v2 authentication is"
+                " enabled; pass --v2-user with a v2 user that has the root role"
+            )
+        self._saved = None if saved is None else saved.tree
+        self._saved_index = self._index
+        if saved is None and self._has_v2_data:  # earlier releases omit it from their snapshots
+            say("The source's snapshot lacks its v2 store, so the v2 API is read instead.")
+            self._is_in_snapshot = False
+            self._announce()
+
+    @property
+    def needs_snapshot(self) -> bool:
+        """Whether the last snapshot's v2 store is older than the mark."""
+        return self._is_in_snapshot and self._saved_index != self._index
+
+    def mark(self) -> None:
+        """Note the source's index. Any later change, other than an expiration, is a write."""
+        if not self._is_served:
+            return
+        if self._is_in_snapshot:
+            self._api.is_auth_enabled()  # so that the next request logs in
+        else:
+            self._check_auth()
+        self._index = self._api.index()
+
+    def read(self) -> None:
+        """List the keys, unless the snapshot has them."""
+        self._root = None
+        if self._saved is not None or not self._is_served:
+            return
+        self._check_auth()
+        self._root = read_keys(self._api, self._options.hidden_paths)
+
+    def check_unchanged(self) -> None:
+        """Raises: StillWritingError if a client has written since `mark`."""
+        if not self._is_served:
+            return
+        current = self._api.index()
+        for index in range(self._index + 1, current + 1):
+            event = self._api.find_event(index)
+            if event is None:
+                path, modified = find_newest(read_keys(self._api, self._options.hidden_paths))
+                what = f"v2 key {quoted(path)}" if modified >= index else "the v2 store"
+                raise StillWritingError(f"{what} was changed at index {max(index, modified)}")
+            if event.get("action") != EXPIRE:
+                path = str(event["node"].get("key")).encode(errors="replace")
+                raise StillWritingError(f"v2 key {quoted(path)} was changed at index {index}")
+        self._index = current
+
+    def tree(self) -> Tree:
+        """Return the copy. Keys that have expired since it was read expire when it is started."""
+        if self._saved is not None:
+            return self._saved
+        return Tree() if self._root is None else build_tree(self._root, self._index)
+
+    def _check_auth(self) -> None:
+        """Reject v2 authentication, whose users a copy through the API would drop."""
+        if self._api.is_auth_enabled() and not self._options.drops_users:
+            raise SourceError(
+                "v2 authentication is enabled on the source, and the v2 API does not return"
+                f" passwords. To keep the v2 users, {_USE_DIRECTORY}. To import the v2 keys with v2"
+                " authentication disabled, pass --without-v2-users"
+            )
+
+    def _announce(self) -> None:
+        """Say what will be copied."""
+        if not self._is_served:
+            reason = "--without-v2" if self._options.is_skipped else "the source does not serve it"
+            say(f"v2: will copy nothing ({reason})")
+            return
+        self.read()
+        root, self._root = self._root, None
+        assert root is not None
+        node_count = sum(1 for _ in walk(root, iter))
+        say(
+            f"v2: will copy {count(node_count, 'key or directory', 'keys and directories')} with"
+            " TTLs and indexes. Hidden keys, whose names begin with _, need --v2-hidden-path"
+        )
+        for path in self._options.hidden_paths:
+            if find_below(root, path[1:].split(b"/")) is None:
+                say(f"Warning: the source has no v2 key {quoted(path)} at present")
+        if self._api.is_auth_enabled():
+            say(
+                "Warning: v2 authentication will be DISABLED, and v2 users and roles are not copied"
+            )
+        elif self._api.has_users():
+            say(f"Warning: v2 users and roles are not copied. To keep them, {_USE_DIRECTORY}")

@@ -1,0 +1,30 @@
+"""Reads etcd's `.snap` files, which hold the v2 store of etcd 3.5 and earlier.
+
+file     = protobuf { crc = 1, snapshot = 2 }
+snapshot = protobuf { v2 store as JSON = 1, metadata = 2 { index = 2, term = 3 } }
+"""
+
+from pathlib import Path
+
+import google_crc32c
+
+from etcdpy.cli.importing.wal import LogPosition
+from etcdpy.pb.fields import read_fields
+
+
+def snap_path(directory: Path, position: LogPosition) -> Path:
+    """Return the path of the snapshot that ends with an entry."""
+    return directory / f"{position.term:016x}-{position.index:016x}.snap"
+
+
+def read_snap(path: Path, position: LogPosition) -> bytes:
+    """Return the v2 store in the snapshot at `position`. Raises: ValueError, OSError."""
+    fields = read_fields(path.read_bytes())
+    if type(fields.get(2)) is not bytes or google_crc32c.value(fields[2]) != fields.get(1):
+        raise ValueError("the checksum does not match")
+    fields = read_fields(fields[2])
+    metadata = read_fields(fields.get(2, b""))
+    if (metadata.get(2), metadata.get(3)) != position:
+        raise ValueError("the index and term do not match the file name")
+    store: bytes = fields.get(1, b"")
+    return store

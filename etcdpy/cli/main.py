@@ -1,0 +1,344 @@
+"""The `etcdpy` command: parses the arguments, then starts a member or reports an error.
+
+Exit codes and output streams match etcd. A command line that cannot be parsed exits with 2, after
+printing the reason and the usage to stderr. Unusable settings or storage exit with 1, after one log
+line. `--help` and `--version` exit with 0. No input, signal or closed pipe causes a traceback.
+Modules that an ordinary member does not need are imported on demand.
+
+Source: spec/v2/config.md section 1, spec/v2/cluster.md sections 1, 6 and 11.
+"""
+
+import logging
+import os
+import socket
+import sys
+from collections.abc import Mapping, Sequence
+from functools import partial
+from importlib import import_module
+from itertools import groupby
+from typing import Any
+
+from etcdpy.base import logs
+from etcdpy.base.errors import ConfigError, FatalError, StartFailedError
+from etcdpy.base.reported_version import ReportedVersion
+from etcdpy.base.system import process
+from etcdpy.base.versions import __version__
+from etcdpy.cli.restore import snapshot_command
+from etcdpy.cli.serve import log_outputs, member_process
+from etcdpy.server.bootstrap.discovery_errors import DiscoveryError, explain
+from etcdpy.server.settings import sources
+from etcdpy.server.settings.config import FIELDS, Config
+from etcdpy.server.settings.definitions import Setting, flag_to_env
+from etcdpy.server.settings.flags.ignored import NO_EFFECT_FLAGS
+from etcdpy.server.settings.flags.monitoring import MonitoringSettings
+from etcdpy.server.settings.flags.rotation import parse_rotation
+from etcdpy.server.settings.renamed import NEW_NAMES
+
+log = logging.getLogger("etcdpy.etcdmain")
+
+USAGE = """Usage:
+
+  etcdpy [flags]
+    Start a member of an etcd-compatible key-value store. Without flags, it forms a one-member
+    cluster that serves clients at http://localhost:2379.
+    Example: etcdpy --name node1 --data-dir node1.etcd
+
+  etcdpy --config-file FILE
+    Start a member with settings from a YAML file. Other flags and ETCD_* variables are ignored.
+    Example: etcdpy --config-file etcd.yml
+
+  etcdpy play [flags]
+    Start three members and a web page on which you can kill, pause and isolate them and watch Raft.
+    Example: etcdpy play --no-browser --port 8379
+
+  etcdpy gateway start [flags]
+    Start a TCP proxy that forwards connections to a cluster's members. Add -h to list its flags.
+    Example: etcdpy gateway start --endpoints 10.0.0.1:2379,10.0.0.2:2379
+
+  etcdpy grpc-proxy start [flags]
+    Start a gRPC proxy for a cluster's v3 API. Add -h to list its flags.
+    Example: etcdpy grpc-proxy start --endpoints 10.0.0.1:2379,10.0.0.2:2379
+
+  etcdpy snapshot restore FILE [flags]
+    Create a new member's data directory from a backup made by `etcdctl snapshot save`. It accepts
+    a member's flags, --skip-hash-check, and --bump-revision N together with --mark-compacted.
+    Example: etcdpy snapshot restore backup.db --data-dir restored.etcd
+
+  etcdpy import SOURCE [flags]
+    Create a new member's data directory from etcd's data directory, snapshot or running cluster.
+    Example: etcdpy import /var/lib/etcd --data-dir imported.etcd
+
+  etcdpy backup list URL [flags]
+    Show what can be restored from the continuous backup that --backup-url has written.
+    Example: etcdpy backup list s3://backups/etcd
+
+  etcdpy backup log URL PREFIX [flags]
+    List the changes under a prefix from a continuous backup, with their times and revisions.
+    Example: etcdpy backup log s3://backups/etcd /registry/configmaps/ --since 1h
+
+  etcdpy restore URL [flags]
+    Create a new member's data directory from a continuous backup, at any retained moment.
+    Example: etcdpy restore s3://backups/etcd --to-revision 1234 --data-dir restored.etcd
+
+  etcdpy recover DIR [flags]
+    Recover a cluster that has permanently lost its quorum. Run it beside a surviving member.
+    Example: etcdpy recover default.etcd --accept-data-loss
+
+  etcdpy salvage DIR FILE [flags]
+    Write a snapshot file of all that is readable in a damaged data directory, and list the losses.
+    Example: etcdpy salvage default.etcd salvaged.db
+
+  etcdpy verify DIR|FILE|URL [flags]
+    Check a stopped member's data directory, a snapshot file or a continuous backup for damage.
+    Example: etcdpy verify backup.db
+
+  etcdpy --version
+    Print the version.
+
+  etcdpy -h | --help
+    Print this help and all flags of a member.
+"""
+
+#: Where in `etcdpy.cli.common` each command is defined, by its first word or its first two.
+_OFFLINE_COMMANDS = {
+    "backup": "restore.list_command:COMMAND",
+    "backup log": "restore.log_command:COMMAND",
+    "import": "importing.command:COMMAND",
+    "recover": "recover.command:COMMAND",
+    "restore": "restore.continuous_command:COMMAND",
+    "salvage": "salvage.command:COMMAND",
+    "verify": "verify.command:COMMAND",
+}
+
+_ADVERTISE_HINT = (
+    "When listening on specific address(es), this etcd process must advertise accessible url(s)"
+    " to each connected client."
+)
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    """Run the command with `argv` (by default `sys.argv[1:]`) and return its exit code."""
+    _open_standard_streams()
+    log_outputs.make_non_blocking(log_outputs.STDERR)
+    logs.setup()
+    return _run(sys.argv[1:] if argv is None else argv, os.environ)
+
+
+def _open_standard_streams() -> None:
+    """Open the null device in place of stdin, stdout or stderr if the parent has closed them.
+
+    Otherwise the first files to be opened would get those descriptor numbers, and a fatal message
+    from the C library could be written into a data file.
+    """
+    for number in range(3):
+        try:
+            os.fstat(number)
+        except OSError:
+            os.open(os.devnull, os.O_RDWR)  # gets the lowest free descriptor, which is `number`
+    for name in ("stdout", "stderr"):
+        if getattr(sys, name) is None:
+            setattr(sys, name, open(os.devnull, "w"))  # noqa: SIM115 - as long as the process
+
+
+def _run(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
+    command = arguments[0] if arguments else ""
+    if command == "gateway":
+        from etcdpy.cli.serve import tcp_gateway  # noqa: PLC0415 - a member does not need it
+
+        return tcp_gateway.run(arguments[1:])
+    if command == "grpc-proxy":
+        from etcdpy.cli.serve import grpc_proxy_command  # noqa: PLC0415 - a member does not need it
+
+        return grpc_proxy_command.run(arguments[1:])
+    if command == "play":
+        from etcdpy.cli.play import command as play  # noqa: PLC0415 - a member does not need it
+
+        return play.run(arguments[1:])
+    if command in _OFFLINE_COMMANDS:
+        from etcdpy.cli.common.command import run  # noqa: PLC0415 - a member does not need it
+
+        place = _OFFLINE_COMMANDS.get(" ".join(arguments[:2]), _OFFLINE_COMMANDS[command])
+        module, _, name = place.partition(":")
+        chosen = getattr(import_module(f"etcdpy.cli.{module}"), name)
+        return run(chosen, arguments, partial(_load, environ=environ))
+    return _run_member_command(arguments, environ)
+
+
+def _run_member_command(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
+    """Handle the commands that take a member's flags, and return the exit code."""
+    try:
+        backup, arguments = snapshot_command.split(arguments)
+        line = sources.read_command_line(arguments)
+    except sources.HelpRequested:
+        print(USAGE, file=sys.stderr)
+        return _print_output(render_flags())
+    except sources.UsageError as error:
+        print(f"{error}\n{USAGE}", file=sys.stderr)
+        return error.exit_code
+    try:
+        if line.extra:
+            raise ConfigError(f"'{line.extra[0]}' is not a valid flag")
+        if line.values.get(sources.VERSION_FLAG):
+            return _print_output("\n".join(version_lines(_find_reported_version(line, environ))))
+        config = _load(line, environ)
+    except ConfigError as error:
+        return _report_config_error(error)
+    return _start(config, backup)
+
+
+def _print_output(text: str) -> int:
+    """Print `text` to stdout and return the exit code: 0, or 1 if the write failed."""
+    try:
+        print(text, flush=True)
+    except OSError:
+        # The pipe is closed or the disk is full. Discard the buffered output, which would fail
+        # again when the interpreter closes stdout.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        return 1
+    return 0
+
+
+def _load(line: sources.CommandLine, environ: Mapping[str, str]) -> Config:
+    """Load the settings from the configuration file, if given, or else from flags and variables.
+
+    Raises: ConfigError or a subclass.
+    """
+    flag = sources.CONFIG_FILE_FLAG
+    path = str(line.values.get(flag) or sources.read_variable(flag_to_env(flag), environ))
+    values: dict[str, Any]
+    if path:
+        log.info(
+            'Loading server configuration from "%s". Other configuration command line flags and'
+            " environment variables will be ignored if provided.",
+            path,
+        )
+        from etcdpy.server.settings import yaml_file  # noqa: PLC0415 - PyYAML is slow to load
+
+        values = yaml_file.values_of_file(path)
+    else:
+        sources.read_environment(line, environ)
+        values = sources.values_of_command_line(line)
+    values = sources.advertise_default_host(values, find_default_host)
+    # Select the logger first, so that validation errors are logged in the requested format.
+    if values.get("logger") == "zap":
+        logs.setup("zap", log_format=values.get("log_format", "json"))
+    config = Config(**values)
+    level = "debug" if config.debug else config.log_level
+    rotation = (
+        parse_rotation(config.log_rotation_config_json) if config.enable_log_rotation else None
+    )
+    log_outputs.setup(
+        config.logger,
+        level,
+        config.log_outputs,
+        config.log_package_levels,
+        rotation,
+        log_format=config.log_format,
+    )
+    if not values.get("data_dir"):
+        log.warning("no data-dir provided, using default data-dir ./%s", config.data_dir)
+    return config
+
+
+def _start(config: Config, backup: snapshot_command.Backup | None) -> int:
+    """Run the member, or restore its data directory from `backup`; return the exit code."""
+    for text in version_lines(config.reported_version):
+        log.info("%s", text)
+    try:
+        return (
+            member_process.run(config) if backup is None else snapshot_command.run(config, backup)
+        )
+    except DiscoveryError as error:
+        logs.mark_fatal(str(error))
+        explain(error, url=config.discovery, name=config.name, data_dir=config.data_dir)
+        return error.exit_code
+    except (ConfigError, FatalError) as error:
+        log.critical("%s", error)
+        return error.exit_code if isinstance(error, ConfigError) else 1
+    except Exception as error:  # process boundary
+        log.critical("exiting after an unexpected error", exc_info=error)
+        return 1
+
+
+def _report_config_error(error: ConfigError) -> int:
+    """Report a configuration error in one line and return the exit code."""
+    match error:
+        case sources.EnvironmentConflictError():
+            sources.pkg_flags_log.critical("%s", error)
+        case StartFailedError():
+            log.critical("%s", error)
+        case sources.UnloggedConfigError():
+            print(error, file=sys.stderr)
+        case _:
+            log.error(
+                "error verifying flags, %s. See 'etcd --help'.",
+                error,
+                extra=logs.fields("failed to verify flags", error=str(error)),
+            )
+            if str(error).startswith("--advertise-client-urls is required"):
+                log.error(_ADVERTISE_HINT)
+    return error.exit_code
+
+
+def _find_reported_version(line: sources.CommandLine, environ: Mapping[str, str]) -> str:
+    """Return the version for `--version`, without reading other settings. Raises: ConfigError."""
+    setting = vars(MonitoringSettings)["reported_version"]
+    name = flag_to_env(setting.flag)
+    text = line.values.get(setting.flag) or sources.read_variable(name, environ) or setting.default
+    try:
+        return ReportedVersion(str(text)).text
+    except ValueError as error:
+        raise ConfigError(f'invalid value "{text}" for {name}: {error}') from None
+
+
+def version_lines(reported: str) -> list[str]:
+    """Return the output of `--version`: etcd's four lines, which scripts parse, then our own."""
+    host = os.uname()
+    machine = {"x86_64": "amd64", "aarch64": "arm64"}.get(host.machine, host.machine)
+    return [
+        f"etcd Version: {reported}",
+        "Git SHA: Not provided",
+        f"Go Version: none (CPython {sys.version.split()[0]})",
+        f"Go OS/Arch: {host.sysname.lower()}/{machine}",
+        f"etcdpy Version: {__version__}{' (compiled)' if process.is_compiled() else ''}",
+    ]
+
+
+def render_flags() -> str:
+    """Return the help for all flags, grouped by section."""
+    lines: list[str] = []
+    for section, rows in groupby(FIELDS, lambda row: row.section):
+        lines += ["", f"{section}:", *map(_render_flag, rows)]
+    lines += ["", "Flag names of etcd 3.6 and later:"]
+    lines += [f"  --{flag}\n    {row.help}" for flag, row in NEW_NAMES.items()]
+    lines += ["", "Flags without effect, accepted for compatibility with etcd:"]
+    lines += [f"  --{flag}\n    No effect: {row.help}." for flag, row in NO_EFFECT_FLAGS.items()]
+    lines += ["", "General:", "  --config-file ''", "    Path of a YAML configuration file."]
+    lines += ["  --version 'false'", "    Print the version and exit."]
+    return "\n".join(lines[1:])
+
+
+def _render_flag(setting: Setting[object]) -> str:
+    notes = ", ".join(note for note in (setting.unit, setting.allowed) if note)
+    text = f"  --{setting.flag} '{show_default(setting)}'\n    {setting.help}"
+    return f"{text} ({notes})" if notes else text
+
+
+def show_default(row: Setting[object]) -> str:
+    """Return a setting's default as it would be typed on the command line."""
+    if isinstance(row.default, tuple):
+        return ",".join(row.default)
+    return str(row.default).lower() if isinstance(row.default, bool) else str(row.default)
+
+
+def find_default_host() -> str | None:
+    """Return this machine's IPv4 address on its default route, or None if there is none.
+
+    Connecting a datagram socket only consults the routing table; no packet is sent.
+    """
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.connect(("203.0.113.1", 9))  # TEST-NET-3, which is never on a local network
+            return str(probe.getsockname()[0])
+        except OSError:
+            return None

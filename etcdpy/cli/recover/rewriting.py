@@ -1,0 +1,137 @@
+"""Turns a stopped member's store into that of its cluster's only voter, at a higher revision.
+
+The entries of `--force-new-cluster` and a restore's revision bump are applied in memory. The result
+replaces the log as a leader's snapshot does, by one frame in the WAL, so a crash leaves either the
+old store or the new one.
+"""
+
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import replace
+from typing import Any, Final, NamedTuple
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.levels import SELF_HEALING, V3_ENGINE
+from etcdpy.base.machine import Machine
+from etcdpy.cluster.snapshots.taking import write_snapshot_now
+from etcdpy.consensus.messages import ConfState, HardState, SnapshotMeta
+from etcdpy.mvcc import machine as keys_machine
+from etcdpy.mvcc.engine.core import Engine
+from etcdpy.mvcc.store import FIRST_REVISION, Store
+from etcdpy.server.bootstrap.bootstrap import InitialState, reopen
+from etcdpy.server.bootstrap.force_new_cluster import plan_forced, read_log
+from etcdpy.server.engine.loading import new_engine
+from etcdpy.server.restore.continuous.bump import begin_new_history, far_above
+from etcdpy.server.restore.replay import Replayer
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.engine.writing import write_queue
+from etcdpy.store.files import fatal_on_os_error
+from etcdpy.store.peer_records import Standing
+from etcdpy.store.set_aside import keep_set_aside
+from etcdpy.store.wal import Limits
+from etcdpy.store.withdrawal_file import remove_withdrawal
+from etcdpy.tree import members
+from etcdpy.tree.lost_stores import record_lost_stores
+from etcdpy.tree.machine import TreeMachine
+from etcdpy.tree.members import Member, Removal
+
+_RANDOM_BYTES: Final = 16
+#: More elections than the lost members can have held on their own.
+_TERM_STEP: Final = 10**6
+
+
+class Rewritten(NamedTuple):
+    """The result of a recovery."""
+
+    old_revision: int
+    new_revision: int
+    has_places: bool  # the other members can replace themselves
+
+
+def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bool) -> Rewritten:
+    """Rewrite the store. `unique_stores` are recorded, so that no repair deletes them. Blocking.
+
+    With `keeps_places`, each other member becomes a learner with a new ID and a store that does not
+    exist. A joiner at its peer URL then replaces it like any other member.
+
+    Raises: ConfigError, with the store unchanged; FatalError.
+    """
+    start = reopen(data_dir, Limits())
+    with closing(start.storage):
+        forced = plan_forced(start.storage, start.tree, start.member_id, Removal.EVICTED)
+        replayer = _new_replayer(start)
+        first_index = forced.entries[0].index if forced.entries else forced.hard_state.commit + 1
+        for entry in read_log(start.storage, start.storage.snapshot_meta().index + 1, first_index):
+            replayer.apply_entry(entry)
+        others = [one for one in members.list_members(start.tree) if one.id != start.member_id]
+        for entry in forced.entries:
+            replayer.apply_entry(entry)
+        store, tree, level = replayer.store, replayer.tree, replayer.level.current
+        if level < V3_ENGINE:
+            raise ConfigError(
+                f"the cluster is at feature level {level}, and a recovery needs level {V3_ENGINE};"
+                " restart this member once with --force-new-cluster instead"
+            )
+        has_places = keeps_places and level >= SELF_HEALING
+        for member in others if has_places else ():
+            _keep_place(start, member)
+        record_lost_stores(tree, unique_stores)
+        result = Rewritten(store.revision, far_above(store.revision), has_places)
+        begin_new_history(store, tree, result.new_revision)
+        members.record_bumped_revision(tree, result.new_revision)
+        keep_set_aside(data_dir.files, data_dir.layout)
+        _install(start, replayer, forced.hard_state)
+    # Last, because the withdrawal must stay if the old log does.
+    with fatal_on_os_error("record the member's admission in", data_dir.path):
+        # The former peers' logs now fork from this one, so none may provide a snapshot.
+        records = start.bindings.records
+        start.bindings.records = records._replace(standing=Standing.ADMITTED, stores={})
+        start.bindings.save()
+    remove_withdrawal(data_dir)
+    return result
+
+
+def _new_replayer(start: InitialState) -> Replayer:
+    versions = start.data_dir.versions
+
+    def write_versions(engine: Engine) -> None:
+        with fatal_on_os_error("write to", versions.path):
+            write_queue(versions, engine)
+
+    store = start.states.get(keys_machine.NUMBER)
+    if store is None:
+        store = Store(FIRST_REVISION, new_engine(versions))
+    return Replayer(store, start.tree, start.level, write_versions)
+
+
+def _keep_place(start: InitialState, member: Member) -> None:
+    if member.is_learner and not member.is_managed:
+        return  # the tool that added it decides about it
+    store_id = start.data_dir.files.random_bytes(_RANDOM_BYTES)
+    member_id = int.from_bytes(store_id[:8], "big") or 1
+    place = replace(member, id=member_id, client_urls=(), is_learner=True, is_managed=True)
+    members.join_member(start.tree, place, store_id, 0, now_ns=0)
+
+
+def _install(start: InitialState, replayer: Replayer, forced: HardState) -> None:
+    """Durably replace the log by a snapshot of the replayer's state."""
+    data_dir, store, level = start.data_dir, replayer.store, replayer.level.current
+    data_dir.upgrade_format(level)  # the member may not have applied the upgrade yet
+    store.engine.queue.complete_batch()
+    with fatal_on_os_error("write to", data_dir.versions.path):
+        write_queue(data_dir.versions, store.engine)
+    data_dir.versions.sync()
+    listed = members.list_members(replayer.tree)
+    conf = ConfState(
+        tuple(one.id for one in listed if not one.is_learner),
+        tuple(one.id for one in listed if one.is_learner),
+    )
+    # The lost members may have gone further. No position of their logs must name another entry
+    # here, or they would count as conflicting when they return.
+    meta = SnapshotMeta(far_above(forced.commit), forced.term + _TERM_STEP, conf)
+    kv_machine = keys_machine.KVStateMachine()
+    kv_machine.replace(store)
+    machines: list[Machine[Any]] = [TreeMachine(replayer.tree, lambda: None), kv_machine]
+    origin = data_dir.files.random_bytes(_RANDOM_BYTES)  # tells two recoveries apart
+    write_snapshot_now(start.storage, machines, meta, level, origin, replaces_log=True)
+    start.storage.install(meta, HardState(meta.term, 0, meta.index))

@@ -1,0 +1,1 @@
+"""The commands that restore or list backups. `server.restore` does the work."""

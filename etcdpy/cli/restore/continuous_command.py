@@ -1,0 +1,144 @@
+"""`etcdpy restore URL`: creates a member from a continuous backup."""
+
+import os
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+from etcdpy.base.go.durations import NS_PER_MS
+from etcdpy.base.progress import say
+from etcdpy.cli.common.command import Command, Flag, Invocation
+from etcdpy.cli.common.interrupts import unwinding_on_signals
+from etcdpy.server.backup.archive import Archive
+from etcdpy.server.restore.continuous.choosing import Axis, Point
+from etcdpy.server.restore.continuous.listing import open_archive
+from etcdpy.server.restore.continuous.restoring import Request, rehearse, restore_member
+from etcdpy.server.restore.continuous.time_parsing import ParsedTime, parse_time
+from etcdpy.server.restore.new_member import open_new_member
+from etcdpy.server.settings.config import Config
+from etcdpy.server.settings.sources import UsageError
+from etcdpy.store.files import OsFiles
+
+#: Revisions continue from the new one, and must fit into an int64.
+_NUMBER_MAX: Final = 10**18
+_POINT_FLAGS: Final = {"to-time": Axis.TIME, "to-revision": Axis.REVISION, "to-index": Axis.INDEX}
+
+
+def _parse_number(text: str) -> int:
+    if not (
+        text.isascii() and text.isdecimal() and len(text) < 20 and 0 < int(text) <= _NUMBER_MAX
+    ):
+        raise ValueError(f"expected a number from 1 to {_NUMBER_MAX}")
+    return int(text)
+
+
+def parse_typed_time(text: str) -> ParsedTime:
+    """Parse a time relative to this machine's clock. Raises: ValueError."""
+    return parse_time(text, time.time_ns())
+
+
+def parse_timeline(text: str) -> str:
+    """Parse the value of `--timeline`. Raises: ValueError."""
+    if not text:
+        raise ValueError("expected an ID that etcdpy backup list shows")
+    return text
+
+
+def _read_point(values: Mapping[str, Any]) -> Point | None:
+    """Raises: UsageError."""
+    given = [name for name in _POINT_FLAGS if values[name] is not None]
+    if len(given) > 1:
+        raise UsageError(f"--{given[0]} and --{given[1]} cannot be used together")
+    if not given:
+        return None
+    value = values[given[0]]
+    if isinstance(value, ParsedTime):
+        say(value.note)
+        return Point(Axis.TIME, value.time_ns // NS_PER_MS, value.time_ns > time.time_ns())
+    return Point(_POINT_FLAGS[given[0]], value)
+
+
+def _dry_run(archive: Archive, request: Request, config: Config) -> None:
+    """Show what a restore would give. A member may still be running on the data directory."""
+    with unwinding_on_signals():
+        restored = rehearse(archive, request)
+    say(f"Dry run: would restore {restored.moment} into {config.data_dir}")
+    say(restored.contents)
+    with suppress(OSError):
+        if OsFiles().list_names(config.data_dir):
+            say(f"Warning: {config.data_dir} is not empty; a restore does not replace a member")
+    say("Nothing was changed. To restore exactly this state, use:")
+    say(f"  {restored.flags}")
+
+
+def _run(invocation: Invocation) -> int:
+    values = invocation.values
+    request = Request(_read_point(values), values["timeline"], values["new-revision"])
+    # A member's settings would reject this variable without ETCD_BACKUP_URL.
+    key_variable = os.environ.pop("ETCD_BACKUP_KEY_FILE", "")
+    config = invocation.load_config()
+    key_path = values["backup-key-file"] or config.backup_key_file or key_variable
+    if values["dry-run"]:
+        _dry_run(open_archive(invocation.argument, key_path), request, config)
+        return 0
+    # The directory is marked first, so that a script which ignores any failure starts no member.
+    with open_new_member(config) as member:
+        restored = restore_member(member, open_archive(invocation.argument, key_path), request)
+    say(f"Restored {restored.moment} into {config.data_dir}")
+    say(restored.contents)
+    say(f"The new revision is {restored.new_revision}, and all earlier history is compacted.")
+    is_alone = len(member.cluster.initial_members) == 1
+    say("To repeat this restore, use:" if is_alone else "Restore each of the other members with:")
+    say(f"  {restored.flags}")
+    return 0
+
+
+COMMAND: Final = Command(
+    name="restore",
+    argument_name="URL",
+    about=(
+        "Create the data directory of a new cluster's member from the continuous backup at URL, a\n"
+        "directory or s3://bucket/prefix. By default, the newest shipped state is restored."
+    ),
+    example='s3://backups/etcd --to-time "10m ago" --data-dir restored.etcd',
+    flags={
+        "to-time": Flag(
+            'Restore the state at this time: 2026-03-01T14:30:00Z, 14:30, "yesterday 14:30", "10m'
+            ' ago", Unix time, or the output of date or journalctl. A time without a zone is local'
+            " time.",
+            "TIME",
+            parse_typed_time,
+        ),
+        "to-revision": Flag(
+            "Restore the moment at which this v3 revision was created.", "N", _parse_number
+        ),
+        "to-index": Flag(
+            "Restore the state after this Raft log entry. A restore prints this flag for the other"
+            " members.",
+            "N",
+            _parse_number,
+        ),
+        "timeline": Flag(
+            "The timeline to restore, if several fit. etcdpy backup list shows them.",
+            "ID",
+            parse_timeline,
+            default="",
+        ),
+        "new-revision": Flag(
+            "The revision at which the new cluster starts (default: a round number more than a"
+            " billion above every shipped revision). A restore prints this flag for the other"
+            " members.",
+            "N",
+            _parse_number,
+            default=0,
+        ),
+        "dry-run": Flag(
+            "Download and replay the backup in $TMPDIR and show the result, without creating the"
+            " data directory."
+        ),
+        "backup-key-file": Flag("The file with the key that the backup is encrypted with.", "FILE"),
+    },
+    run=_run,
+    takes_member_flags=True,
+)

@@ -1,0 +1,130 @@
+"""`etcdpy backup list URL`: shows what a continuous backup can restore. It needs no key."""
+
+import json
+from typing import Any, Final, NamedTuple
+
+from etcdpy.base.go.sizes import size_text
+from etcdpy.base.progress import say
+from etcdpy.cli.common.command import Command, Flag, Invocation
+from etcdpy.server.backup import objects
+from etcdpy.server.backup.archive import Archive
+from etcdpy.server.backup.catalog import Catalog
+from etcdpy.server.backup.opening import open_target
+from etcdpy.server.restore.continuous.downloads import OBJECT_ERRORS
+from etcdpy.server.restore.continuous.listing import read_catalogs
+from etcdpy.server.restore.continuous.timelines import Moment, first_of, gaps_of, last_of
+from etcdpy.server.restore.continuous.times import format_time_ms
+
+_HEADINGS: Final = ("TIMELINE", "STATE", "FROM", "TO", "REVISIONS", "SIZE", "ENCRYPTION")
+#: This many objects are tried to find a timeline's key, in case the newest are damaged.
+_PROBES_MAX: Final = 3
+
+
+class _Summary(NamedTuple):
+    """`key_id` is empty if the timeline is not encrypted, and None if that is unknown."""
+
+    catalog: Catalog
+    size_bytes: int
+    key_id: bytes | None
+
+
+def _summarize(archive: Archive, catalog: Catalog) -> _Summary:
+    size_bytes = sum(info.size_bytes for info in catalog.segments)
+    for folder in (objects.CHECKPOINTS, objects.CHUNKS):
+        listed = archive.target.list_objects(f"{catalog.timeline}/{folder}")
+        size_bytes += sum(one.size_bytes for one in listed)
+    names = [info.name for info in catalog.segments[-_PROBES_MAX:]]
+    names += [info.name for info in catalog.checkpoints[-_PROBES_MAX:]]
+    for name in reversed(names):
+        try:
+            return _Summary(catalog, size_bytes, archive.read_key_id(name))
+        except OBJECT_ERRORS:
+            continue
+    return _Summary(catalog, size_bytes, None)
+
+
+def _rows_of(summary: _Summary) -> list[tuple[str, ...]]:
+    catalog, size_bytes, key_id = summary
+    spans = [(first_of(span), last_of(span), "restorable") for span in catalog.ranges()]
+    spans += [(gap.before, gap.after, "gap") for gap in gaps_of(catalog)]
+    spans.sort(key=lambda span: (span[0].log_index, span[1].log_index))
+    cells = [
+        (
+            state,
+            format_time_ms(first.time_ms),
+            format_time_ms(last.time_ms),
+            f"{first.revision}-{last.revision}",
+        )
+        for first, last, state in spans
+    ] or [("no checkpoint", "-", "-", "-")]
+    encryption = "unknown" if key_id is None else f"key {key_id.hex()}" if key_id else "none"
+    first_row = (catalog.timeline, *cells[0], size_text(size_bytes), encryption)
+    return [first_row, *((catalog.timeline, *row, "", "") for row in cells[1:])]
+
+
+def _table_of(summaries: list[_Summary]) -> str:
+    rows = [_HEADINGS, *(row for summary in summaries for row in _rows_of(summary))]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+
+
+def _json_of_moment(moment: Moment) -> dict[str, Any]:
+    time = format_time_ms(moment.time_ms)
+    return {"time": time, "revision": moment.revision, "index": moment.log_index}
+
+
+def _json_of(summary: _Summary) -> dict[str, Any]:
+    catalog, size_bytes, key_id = summary
+    return {
+        "id": catalog.timeline,
+        "sizeBytes": size_bytes,
+        "encrypted": None if key_id is None else bool(key_id),
+        "keyId": key_id.hex() if key_id else None,
+        "ranges": [
+            {
+                "from": _json_of_moment(first_of(span)),
+                "to": _json_of_moment(last_of(span)),
+                "checkpoints": len(span.checkpoints),
+            }
+            for span in catalog.ranges()
+        ],
+        "gaps": [
+            {"from": _json_of_moment(gap.before), "to": _json_of_moment(gap.after)}
+            for gap in gaps_of(catalog)
+        ],
+    }
+
+
+def parse_format(text: str) -> str:
+    """Parse the value of `--write-out`. Raises: ValueError."""
+    if text not in ("table", "simple", "json"):  # etcdctl calls its default format `simple`
+        raise ValueError("expected table or json")
+    return text
+
+
+def _run(invocation: Invocation) -> int:
+    archive = Archive(open_target(invocation.argument), None)
+    summaries = [_summarize(archive, catalog) for catalog in read_catalogs(archive)]
+    if invocation.values["write-out"] == "json":
+        say(json.dumps({"url": archive.target.url, "timelines": list(map(_json_of, summaries))}))
+    else:
+        say(_table_of(summaries))
+    return 0
+
+
+COMMAND: Final = Command(
+    name="backup list",
+    argument_name="URL",
+    about=(
+        "Show the timelines of the continuous backup at URL, a directory or s3://bucket/prefix,\n"
+        "and the times and revisions that each can restore. To find damage, use etcdpy verify."
+    ),
+    example="s3://backups/etcd -w json",
+    flags={
+        "write-out": Flag(
+            "The output format: table (default) or json.", "FORMAT", parse_format, shorthand="w"
+        ),
+        "backup-key-file": Flag("Ignored, because a listing needs no key.", "FILE"),
+    },
+    run=_run,
+)

@@ -1,0 +1,244 @@
+"""`etcdpy backup log URL PREFIX`: lists the changes under a prefix from a continuous backup."""
+
+import json
+import os
+import shlex
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.go.durations import NS_PER_MS
+from etcdpy.base.go.gotext import escape_unprintable
+from etcdpy.base.go.sizes import size_text
+from etcdpy.base.progress import printable, say
+from etcdpy.cli.common.command import Command, Flag, Invocation
+from etcdpy.cli.common.interrupts import unwinding_on_signals
+from etcdpy.cli.restore.continuous_command import parse_timeline, parse_typed_time
+from etcdpy.cli.restore.list_command import parse_format
+from etcdpy.pb.interval import KeyInterval, prefix_end
+from etcdpy.server.backup.archive import Archive
+from etcdpy.server.backup.catalog import Catalog, Range
+from etcdpy.server.backup.target import BackupError
+from etcdpy.server.restore.continuous.changes import Change, ChangeCollector, Changes, v2_path_of
+from etcdpy.server.restore.continuous.choosing import (
+    Axis,
+    Point,
+    Route,
+    choose_newest,
+    select_timeline,
+)
+from etcdpy.server.restore.continuous.listing import open_archive, read_catalogs
+from etcdpy.server.restore.continuous.replaying import replay
+from etcdpy.server.restore.continuous.restoring import load_any, temporary_versions
+from etcdpy.server.restore.continuous.sparse import Scope, SparseLoader
+from etcdpy.server.restore.continuous.time_parsing import ParsedTime
+from etcdpy.server.restore.continuous.timelines import describe_gap, first_of, gaps_of, last_of
+from etcdpy.server.restore.continuous.times import format_time_ms
+
+_ROW: Final = "{:24}  {:3}  {:10}  {:18}  {:6}  {}"
+_HEADINGS: Final = ("TIME", "API", "REVISION", "STATE BEFORE", "ACTION", "KEYS")
+
+
+class _Printer:
+    """Prints the changes from `since_ms` on, and remembers the largest deletion."""
+
+    def __init__(self, timeline: str, since_ms: int, *, is_json: bool) -> None:
+        self.is_empty = True
+        self.largest: tuple[int, Changes] | None = None  # the last one, with its number of keys
+        self._timeline = timeline
+        self._since_ms = since_ms
+        self._is_json = is_json
+
+    def report(self, entry: Changes) -> None:
+        if entry.time_ms < self._since_ms:
+            return
+        if self.is_empty and not self._is_json:
+            say(_ROW.format(*_HEADINGS))
+        self.is_empty = False
+        for change in entry.changes:
+            say(json.dumps(self._json_of(entry, change)) if self._is_json else _row(entry, change))
+        count = sum(one.key_count for one in entry.changes if one.action == "delete")
+        if count and (self.largest is None or count >= self.largest[0]):
+            self.largest = count, entry
+
+    def _json_of(self, entry: Changes, change: Change) -> dict[str, Any]:
+        is_v3 = change.api == "v3"
+        return {
+            "time": format_time_ms(entry.time_ms),
+            "api": change.api,
+            "timeline": self._timeline,
+            "revision": entry.revision if is_v3 else None,
+            "index": entry.log_index,
+            "before": {"revision": entry.revision - is_v3, "index": entry.log_index - 1},
+            "action": change.action,
+            "key": _decode(change.key),
+            "lastKey": _decode(change.last_key) or None,
+            "count": change.key_count or None,
+            "valueBytes": change.value_bytes,
+            "lease": _lease_text(change.lease) if change.lease else None,
+            "user": _decode(change.user) or None,
+        }
+
+
+def _decode(data: bytes) -> str:
+    return data.decode("utf-8", "backslashreplace")
+
+
+def _lease_text(lease: int) -> str:
+    return f"{lease % 2**64:016x}"
+
+
+def _flag_before(entry: Changes) -> str:
+    """Return etcdctl's flag for the state before an entry. A v2 change creates no revision."""
+    if entry.changes[0].api == "v3":
+        return f"--rev {entry.revision - 1}"
+    return f"--index {entry.log_index - 1}"
+
+
+def _row(entry: Changes, change: Change) -> str:
+    keys, notes = _decode(change.key), []
+    if change.last_key:
+        keys = f"{change.key_count:,} keys, from {keys} to {_decode(change.last_key)}"
+    elif change.key_count != 1:
+        notes.append(f"with {change.key_count - 1:,} below it" if change.key_count else "directory")
+    if change.value_bytes is not None:
+        notes.append(size_text(change.value_bytes))
+    if change.lease:
+        notes.append(f"lease {_lease_text(change.lease)}")
+    if change.user:
+        notes.append(f"user {_decode(change.user)}")
+    text = escape_unprintable(f"{keys} ({', '.join(notes)})" if notes else keys)
+    time, revision = format_time_ms(entry.time_ms), entry.revision if change.api == "v3" else "-"
+    return _ROW.format(time, change.api, str(revision), _flag_before(entry), change.action, text)
+
+
+def _note(text: str) -> None:
+    print(printable(text), file=sys.stderr, flush=True)
+
+
+def _choose_catalog(url: str, catalogs: list[Catalog], timeline: str, since_ms: int) -> Catalog:
+    """Return the timeline to list, and note which changes it lacks. Raises: ConfigError."""
+    catalog = choose_newest(select_timeline(url, catalogs, timeline))
+    ranges = catalog.ranges()
+    if not ranges:
+        raise ConfigError(
+            f"{url}/{catalog.timeline} has no checkpoint, so its changes cannot be listed; see"
+            " etcdpy backup list for other timelines"
+        )
+    _note(f"Timeline {catalog.timeline} has {first_of(ranges[0])} to {last_of(ranges[-1])}")
+    for other in catalogs:
+        if not timeline and other is not catalog and other.last_time_ms >= since_ms:
+            _note(f"Timeline {other.timeline} is not listed; choose it with --timeline")
+    for gap in gaps_of(catalog):
+        if gap.after.time_ms >= since_ms:
+            _note(f"Warning: {describe_gap(url, catalog.timeline, gap)} or listed")
+    return catalog
+
+
+def _route_through(timeline: str, span: Range, since_ms: int) -> Route:
+    starts = [info for info in span.checkpoints if info.time_ms < since_ms]
+    end = Point(Axis.INDEX, span.last_index)
+    return Route(timeline, end, span, starts[::-1] or span.checkpoints[:1], None)
+
+
+def _list(
+    archive: Archive, route: Route, scope: Scope, path: bytes, report: Callable[[Changes], None]
+) -> None:
+    """Report the changes along a route. Raises: BackupError, which names all damage."""
+    problems: list[str] = []
+    with unwinding_on_signals(), temporary_versions() as versions:
+        state = load_any(SparseLoader(archive, route, versions, scope), route, problems)
+        if state is not None:
+            ChangeCollector(state, scope, path, report)
+            if replay(archive, state, route.span, route.point, problems.append):
+                for problem in dict.fromkeys(problems):
+                    _note(f"Warning: {problem}; other objects had the same data")
+                return
+    reached = first_of(route.span) if state is None else state.moment
+    lines = [f"the changes after {reached} cannot be listed:", *dict.fromkeys(problems)]
+    advice = "A later --since may start at a checkpoint after the damage."
+    raise BackupError("\n  ".join(lines) + f"\n{advice}")
+
+
+def _run(invocation: Invocation) -> int:
+    values, url, prefix = invocation.values, invocation.argument, invocation.more_arguments[0]
+    since_ms = 0
+    if values["since"] is not None:
+        _note(values["since"].note)
+        since_ms = values["since"].time_ns // NS_PER_MS
+    key_path = values["backup-key-file"]
+    archive = open_archive(url, key_path or os.environ.get("ETCD_BACKUP_KEY_FILE", ""))
+    catalogs = read_catalogs(archive)
+    catalog = _choose_catalog(archive.target.url, catalogs, values["timeline"], since_ms)
+    low = os.fsencode(prefix)
+    interval = None if values["api"] == "v2" else KeyInterval(low, prefix_end(low))
+    scope = Scope(interval, has_v2=values["api"] != "v3")
+    printer = _Printer(catalog.timeline, since_ms, is_json=values["write-out"] == "json")
+    for span in catalog.ranges():
+        if span.segments and span.last_time_ms >= since_ms:
+            route = _route_through(catalog.timeline, span, since_ms)
+            _list(archive, route, scope, v2_path_of(prefix), printer.report)
+    if printer.is_empty:
+        _note(f"No changes under {prefix} were found.")
+    elif printer.largest is not None:
+        entry = printer.largest[1]
+        words = ["etcdctl", "restore", prefix, "--from", url, *_flag_before(entry).split()]
+        words += ["--timeline", catalog.timeline] if len(catalogs) > 1 else []
+        words += ["--backup-key-file", key_path] if key_path else []
+        _note(f"To undo the largest deletion, at {format_time_ms(entry.time_ms)}, use:")
+        variable = "ETCDCTL_API=2 " if entry.changes[0].api == "v2" else ""
+        _note(f"  {variable}{shlex.join(words)}")
+    return 0
+
+
+def _parse_api(text: str) -> str:
+    if text not in ("v2", "v3"):
+        raise ValueError("expected v2 or v3")
+    return text
+
+
+def _parse_since(text: str) -> ParsedTime:
+    """Like `--to-time`, and a bare duration is an age, as in `etcdctl top --since`."""
+    try:
+        return parse_typed_time(text)
+    except ValueError:
+        with suppress(ValueError):
+            return parse_typed_time(f"{text} ago")
+        raise
+
+
+COMMAND: Final = Command(
+    name="backup log",
+    argument_name="URL PREFIX",
+    about=(
+        "List the changes under PREFIX in the continuous backup at URL, oldest first. Each has\n"
+        "the flag that makes etcdctl restore --from read the state before it. In the v2 API,\n"
+        "PREFIX is a key or a directory."
+    ),
+    example="s3://backups/etcd /registry/configmaps/ --since 1h",
+    flags={
+        "since": Flag(
+            "List the changes from this time on: an age such as 30m, or a time as for etcdpy"
+            " restore --to-time (default: all that the backup has).",
+            "TIME",
+            _parse_since,
+        ),
+        "api": Flag("List only the changes in this API: v2 or v3.", "API", _parse_api),
+        "timeline": Flag(
+            "The timeline to list (default: the newest). etcdpy backup list shows them.",
+            "ID",
+            parse_timeline,
+            default="",
+        ),
+        "write-out": Flag(
+            "The output format: table (default), or json for one object on each line.",
+            "FORMAT",
+            parse_format,
+            shorthand="w",
+        ),
+        "backup-key-file": Flag("The file with the key that the backup is encrypted with.", "FILE"),
+    },
+    run=_run,
+)

@@ -1,0 +1,92 @@
+"""`etcdpy snapshot restore`: creates a new member's data directory from an etcd backup.
+
+It accepts the flags of a new member, such as its name, data directory and initial cluster.
+
+Source: spec/v3/snapshot-file.md section 5.
+"""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.go.flag_syntax import FlagError, PflagParser
+from etcdpy.base.go.strconv import parse_bool, parse_uint
+from etcdpy.base.system.garbage_collector import claim_gc
+from etcdpy.server.settings.config import Config
+from etcdpy.server.settings.sources import UsageError
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.files import OsFiles
+
+log = logging.getLogger("etcdpy.snapshot")
+
+_COMMAND: Final = "snapshot"
+_SKIP, _BUMP, _MARK = "skip-hash-check", "bump-revision", "mark-compacted"
+_IS_BOOLEAN: Final = {_SKIP: True, _BUMP: False, _MARK: True}
+
+#: The limit for `--bump-revision`: half of the revision range.
+_BUMP_MAX: Final = 2**62
+
+
+class Backup(NamedTuple):
+    """The backup file to restore, and the restore options.
+
+    If `verify_hash`, the hash at the end of the file is verified. `bump` is added to the revision,
+    and all earlier revisions are marked as compacted, so that clients which saw revisions newer
+    than the backup do not confuse them with new ones.
+    """
+
+    path: Path
+    verify_hash: bool
+    bump: int
+
+
+def split(arguments: Sequence[str]) -> tuple[Backup | None, Sequence[str]]:
+    """Split the arguments into the backup to restore and the member's flags.
+
+    The backup is None unless the command is `snapshot restore`.
+
+    Raises: UsageError.
+    """
+    if arguments[:1] != [_COMMAND]:
+        return None, arguments
+    own, rest = dict.fromkeys(_IS_BOOLEAN, "0"), list[str]()
+    try:
+        rest.extend(PflagParser(_IS_BOOLEAN, {}).extract(arguments[2:], own.__setitem__))
+    except FlagError:  # the last word lacks its value; `rest` has all the words before it
+        own[_BUMP] = ""
+    if arguments[1:2] != ["restore"] or not rest or rest[0].startswith("-"):
+        raise UsageError("snapshot restore requires the path of a backup file")
+    try:
+        is_skipped, is_marked = parse_bool(own[_SKIP]), parse_bool(own[_MARK])
+        bump = parse_uint(own[_BUMP])
+    except ValueError:
+        raise UsageError(
+            f"--{_BUMP} takes a number; --{_SKIP} and --{_MARK} take true or false"
+        ) from None
+    if bump > _BUMP_MAX:
+        raise UsageError(f"--{_BUMP} can be at most {_BUMP_MAX}")
+    if is_marked != (bump > 0):
+        raise UsageError(f"--{_BUMP} and --{_MARK} must be used together")
+    return Backup(Path(rest[0]), not is_skipped, bump), rest[1:]
+
+
+def run(config: Config, backup: Backup) -> int:
+    """Restore the backup and return the exit code. Raises: ConfigError, FatalError."""
+    if not 0 <= backup.bump <= _BUMP_MAX:
+        raise ConfigError(f"--{_BUMP} must be from 0 to {_BUMP_MAX}, got {backup.bump}")
+    # imported late because only a restore needs it
+    from etcdpy.server.restore.from_snapshot_file import restore  # noqa: PLC0415 - only a restore needs it
+
+    claim_gc()
+    data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir, is_for_restore=True)
+    try:
+        revision = asyncio.run(
+            restore(config, data_dir, backup.path, verify_hash=backup.verify_hash, bump=backup.bump)
+        )
+    finally:
+        data_dir.close()
+    log.info("restored %s into %s: revision %d", backup.path, config.data_dir, revision)
+    return 0

@@ -1,0 +1,104 @@
+"""Keeps a salvage from turning authentication off.
+
+Lost entries may have enabled it. The API is then locked: authentication is enabled, and `root` gets
+a new password. Enabling takes several entries, so the loss of fewer proves that it stayed off.
+"""
+
+import secrets
+
+from etcdpy.mvcc.auth.users import ROOT, User, Users
+from etcdpy.server.credentials.passwords import hash_now
+from etcdpy.server.v2.auth import documents, rules
+from etcdpy.server.v2.auth.store import ENABLED_KEY, ROLES, USERS
+from etcdpy.tree.command import Command, CommandKind
+from etcdpy.tree.tree import Tree
+
+_V2_ROOT = USERS + b"/" + rules.ROOT.encode()
+_V2_GUEST = ROLES + b"/" + rules.GUEST.encode()
+
+
+class AuthDoubt:
+    """Follows the replay of one API, to decide whether its authentication may have been on."""
+
+    def __init__(self) -> None:
+        self.was_on_at_commit = False
+        self.seems_on = False  # from the entries after a gap
+        self._steps_left: float | None = None  # before it may be on; None until entries are lost
+
+    @property
+    def may_be_on(self) -> bool:
+        """Whether enough entries are lost or doubtful to have enabled authentication."""
+        return self._steps_left is not None and self._steps_left <= 0
+
+    def observe(self, is_on: bool, *, is_committed: bool) -> None:
+        """Take the state after an entry. An entry that is not committed may never have counted."""
+        if is_committed:
+            self.was_on_at_commit = is_on
+
+    def lose_state(self) -> None:
+        """Record that the state before the log is unknown."""
+        self._steps_left = 0
+
+    def lose_entries(self, count: float, steps_needed: int) -> None:
+        """Record lost entries, before which enabling would have taken `steps_needed` entries."""
+        left = steps_needed if self._steps_left is None else min(self._steps_left, steps_needed)
+        self._steps_left = left - count
+
+    def count_step(self, is_on: bool | None) -> None:
+        """Record a readable change of users, which may have failed for lack of a lost one.
+
+        `is_on` is what the entry suggests about authentication, if anything.
+        """
+        if self._steps_left is not None:
+            self._steps_left -= 1
+            self.seems_on = self.seems_on if is_on is None else is_on
+
+
+def count_v3_steps(users: Users) -> int:
+    """Return how many entries it takes to enable v3's authentication."""
+    root = users.by_name.get(ROOT)
+    return 1 + (root is None) + (root is None or ROOT not in root.roles)
+
+
+def count_v2_steps(tree: Tree) -> int:
+    """Return how many entries it takes to enable v2's authentication."""
+    return 1 + sum(tree.find_node(path) is None for path in (_V2_ROOT, _V2_GUEST))
+
+
+def is_v2_on(tree: Tree) -> bool:
+    """Return whether v2's authentication is enabled."""
+    switch = tree.find_node(ENABLED_KEY)
+    return switch is not None and switch.value == b"true"
+
+
+def is_v2_closed(tree: Tree) -> bool:
+    """Return whether v2 has a root user and restricts guests, which enabling alone does not."""
+    guest = tree.find_node(_V2_GUEST)
+    is_open = guest is not None and documents.read_role(guest.value) == rules.NEW_GUEST_ROLE
+    return is_v2_on(tree) and not is_open and tree.find_node(_V2_ROOT) is not None
+
+
+def new_password() -> str:
+    """Return a random password that needs no quoting."""
+    return secrets.token_hex(16)
+
+
+def lock_v3(users: Users, password: str) -> None:
+    """Enable v3's authentication, and set the password of `root`."""
+    root = users.by_name[ROOT] = User(ROOT, hash_now(password), 0, has_no_password=False)
+    root.roles = [ROOT]
+    users.is_enabled = True
+    users.note_change()
+
+
+def lock_v2(tree: Tree, password: str) -> None:
+    """Enable v2's authentication, set the password of `root`, and deny guests everything."""
+    root = rules.User(rules.ROOT, hash_now(password).decode(), (rules.ROOT,))
+    guest = rules.Role(rules.GUEST, rules.Permissions((), ()))
+    files = {
+        _V2_ROOT: documents.render_user(root),
+        _V2_GUEST: documents.render_role(guest),
+        ENABLED_KEY: b"true",
+    }
+    for path, value in files.items():
+        tree.set(Command(CommandKind.SET, 0, path, value))

@@ -1,0 +1,245 @@
+"""Checks the data directory of a stopped member: first its files, and then their content."""
+
+from collections.abc import Sequence
+from contextlib import ExitStack, closing, suppress
+from functools import partial
+from os.path import exists, isdir, join, normpath
+from typing import Any
+
+from etcdpy.base.errors import ConfigError, ContentError, FatalError
+from etcdpy.base.levels import V3_ENGINE
+from etcdpy.cli.verify import checksums
+from etcdpy.cli.verify.checksums import IntactSnapshot
+from etcdpy.cli.verify.files import ScratchVersions, SourceFiles
+from etcdpy.cli.verify.report import CannotCheckError, Report
+from etcdpy.cli.verify.summary import show_summary
+from etcdpy.cli.verify.version_files import VersionCheck
+from etcdpy.cluster.snapshots.restoring import Restorers
+from etcdpy.mvcc.machine import NUMBER as KEYS
+from etcdpy.mvcc.snapshot.restorer import Restorer
+from etcdpy.mvcc.store import FIRST_REVISION, Store
+from etcdpy.server.bootstrap.bootstrap import RESTORERS, Identity
+from etcdpy.server.bootstrap.loading import accept_snapshot
+from etcdpy.server.engine.rebuilding import rebuild_damaged
+from etcdpy.server.restore.replay import Replayer
+from etcdpy.store.damage import describe_remedy
+from etcdpy.store.datadir import DataDir, DataDirInUseError
+from etcdpy.store.engine.directory import DamagedFileError, VersionDirectory
+from etcdpy.store.format_file import CREATING, MOVING, READY, Format, read_format
+from etcdpy.store.intact_log import find_intact_log
+from etcdpy.store.layout import FORMAT_NAME, STORE_NAME, VERSIONS_NAME, Layout
+from etcdpy.store.recovery import RecoveryPoint, choose, read_entries
+from etcdpy.store.segments import Segment, list_segments
+from etcdpy.store.snapshot_file import CorruptSnapshotError
+from etcdpy.store.snapshots import Snapshots
+from etcdpy.tree.machine import NUMBER as TREE
+from etcdpy.tree.members import bumped_revision
+from etcdpy.tree.tree import Tree
+
+
+def check_data_directory(path: str, wal_dir: str, report: Report) -> None:
+    """Check a directory that a member has used. Raises: CannotCheckError."""
+    if wal_dir and not isdir(wal_dir):
+        raise CannotCheckError(f"--wal-dir {wal_dir} is not a directory")
+    files, layout = SourceFiles(), Layout(normpath(path), wal_dir and normpath(wal_dir))
+    with ExitStack() as stack:
+        data_dir = _open(files, layout, report)
+        if data_dir is not None:
+            stack.callback(data_dir.close)
+        store = _find_format(files, layout) if data_dir is None else data_dir.description
+        if store is None:
+            return
+        _check_files(files, layout, store, data_dir, report)
+    if started := [lock for lock in files.missing_locks if exists(lock)]:
+        raise CannotCheckError(f"a member started during the check, and created {started[0]}")
+
+
+def _check_files(
+    files: SourceFiles, layout: Layout, store: Format, data_dir: DataDir | None, report: Report
+) -> None:
+    """`data_dir` is None if a member would reject the directory before it reads these files."""
+    wal_path, snapshots_path = layout.directories(store)
+    snapshots = Snapshots(files, snapshots_path, store.store_id)
+    segments = checksums.check_log(files, wal_path, store.store_id, report)
+    if not segments and not report.problem_count:
+        report.add_problem(f"no write-ahead log segment in {wal_path}")
+    intact = checksums.check_snapshots(snapshots, report)
+    segments = segments or _find_repairable_log(files, wal_path, store.store_id, intact)
+    usable = _find_usable(snapshots, intact, segments)
+    with closing(VersionDirectory(files, join(layout.path, VERSIONS_NAME))) as versions:
+        check, point = VersionCheck(versions, usable, report), None
+        check.check_indexes()
+        if data_dir is not None and segments:
+            report.show(
+                f"checked: format {store.version}, {len(segments)} log segments,"
+                f" {len(intact)} snapshots, {len(check.states)} version files"
+            )
+            point = _check_content(data_dir, versions, segments, intact, report)
+        used = usable[:1] if point is None else [one for one in intact if one.info == point.found]
+        lost_count = check.check_values(used[0].manifest if used else [], segments)
+    if point is None:
+        report.show(f"remedy: the member cannot start; {describe_remedy(*layout)}")
+    elif lost_count:
+        report.show(
+            "remedy: the member has lost values; if it starts, overwrite or delete their keys and"
+            f" compact. Otherwise: {describe_remedy(*layout)}"
+        )
+    elif report.problem_count:
+        report.show(
+            "remedy: the damage is harmless; start the member, and run `etcdctl endpoint hashkv` on"
+            " it, which repairs what it needs"
+        )
+
+
+def _find_repairable_log(
+    files: SourceFiles, directory: str, store_id: bytes, intact: list[IntactSnapshot]
+) -> list[Segment]:
+    """Return the part of a damaged log that a start keeps, if a snapshot covers the rest."""
+    terms = {one.info.index: one.info.term for one in intact if not one.info.is_received}
+    with suppress(FatalError):
+        paths = list_segments(files, directory)[0]
+        return find_intact_log(files, directory, paths, store_id, {0: 0} | terms).segments
+    return []
+
+
+def _open(files: SourceFiles, layout: Layout, report: Report) -> DataDir | None:
+    """Lock the directory. Return None if a member would reject it or start empty."""
+    try:
+        data_dir = DataDir.open(files, *layout, is_read_only=True)
+    except DataDirInUseError as error:
+        raise CannotCheckError(
+            f"{error}: stop the member, or verify a snapshot from `etcdctl snapshot save`"
+        ) from error
+    except (ConfigError, FatalError) as error:
+        found = _read_formats(files, layout)
+        is_newer = "etcdpy.format: unknown format" in str(error) and not found
+        if is_newer or any(store.state == MOVING for store in found):
+            raise CannotCheckError(str(error)) from error
+        report.add_problem(str(error))
+        return None
+    found = _read_formats(files, layout)
+    if data_dir.is_fresh:
+        data_dir.close()
+        if all(store.state == CREATING for store in found):
+            raise CannotCheckError(f"{layout.path} has no data: its first start did not finish")
+        report.add_problem(
+            f"{join(layout.path, STORE_NAME)} is missing: a member would start empty"
+        )
+        return None
+    for patch in data_dir.patches:
+        report.add_problem(f"{patch.finding.path} is damaged; the next start repairs it")
+    is_copied = not data_dir.patches and found != [data_dir.description] * 2
+    if data_dir.format_version >= V3_ENGINE and is_copied:
+        report.note(
+            f"{join(layout.path, FORMAT_NAME)} does not match {STORE_NAME}, as when only that"
+            " folder was copied; the next start rewrites it"
+        )
+    return data_dir
+
+
+def _read_formats(files: SourceFiles, layout: Layout) -> list[Format]:
+    """Return the contents of the store file and the format file, as far as they are readable."""
+    found = []
+    for name in (STORE_NAME, FORMAT_NAME):
+        with suppress(FatalError):
+            found.append(read_format(files, join(layout.path, name)))
+    return found
+
+
+def _find_format(files: SourceFiles, layout: Layout) -> Format | None:
+    """Return the format by which the files of a rejected directory can still be checked."""
+    found = _read_formats(files, layout)
+    is_known = len(set(found)) == 1 and found[0].state == READY
+    return found[0] if is_known else None
+
+
+def _find_usable(
+    snapshots: Snapshots, intact: list[IntactSnapshot], segments: list[Segment]
+) -> list[IntactSnapshot]:
+    """Omit the snapshots from a leader that were never installed, whose files may be gone."""
+    installed = None
+    if segments and any(one.info.is_received for one in intact):
+        with suppress(FatalError):  # the check of the content reports it
+            installed = choose(snapshots, [one.info for one in intact], segments, 0).found
+    return [one for one in intact if not one.info.is_received or one.info == installed]
+
+
+def _check_content(
+    data_dir: DataDir,
+    versions: VersionDirectory,
+    segments: list[Segment],
+    intact: Sequence[IntactSnapshot],
+    report: Report,
+) -> RecoveryPoint | None:
+    """Load the snapshot that a start would use, replay the log after it, and print the totals.
+
+    Return None if a member cannot start.
+    """
+    is_damaged = report.problem_count > 0
+    states: dict[int, Any] = {}
+    snapshots = Snapshots(data_dir.files, data_dir.snapshots_path, data_dir.store_id)
+    with closing(ScratchVersions(versions)) as scratch:
+        prepare = partial(rebuild_damaged, versions)
+        restorers: Restorers = {
+            **RESTORERS,
+            KEYS: partial(Restorer, scratch.new_engine, scratch.write_versions, prepare),
+        }
+
+        def accept(point: RecoveryPoint) -> None:
+            try:
+                accept_snapshot(data_dir, restorers, states, point)
+            except DamagedFileError as error:
+                if not is_damaged:
+                    report.add_problem(str(error))
+                raise CorruptSnapshotError(str(error)) from error
+            except CorruptSnapshotError as error:
+                if point.found is not None:
+                    report.add_problem(f"{point.found.path}: {error}")
+                raise
+
+        try:
+            identity = Identity.decode(segments[-1].header.metadata, data_dir)
+            report.show(f"member: {identity.member_id:x} of cluster {identity.cluster_id:x}")
+            point = choose(snapshots, [one.info for one in intact], segments, 0, accept)
+            try:
+                _replay(data_dir, point, states, scratch, report)
+            except DamagedFileError as error:  # the check of the values finds out what that means
+                report.add_problem(f"cannot compute the totals: {error}")
+        except FatalError as error:
+            if is_damaged:
+                report.note(f"a member cannot start on this directory: {error}")
+            else:
+                report.add_problem(str(error))
+            return None
+    return point
+
+
+def _replay(
+    data_dir: DataDir,
+    point: RecoveryPoint,
+    states: dict[int, Any],
+    scratch: ScratchVersions,
+    report: Report,
+) -> None:
+    """Apply the whole log, since the stored commit index can lag. Raises: FatalError."""
+    store, tree = states.get(KEYS), states.get(TREE)
+    if tree is None and point.found is not None:
+        raise FatalError(f"{point.found.path}: it lacks the v2 store and the members")
+    replayer = Replayer(
+        Store(FIRST_REVISION, scratch.new_engine()) if store is None else store,
+        Tree() if tree is None else tree,
+        point.level,
+        scratch.write_versions,
+    )
+    last_index = point.log.end.index
+    progress = report.progress("replaying the log", last_index - point.meta.index, "entries")
+    for entry in read_entries(data_dir.files, point.log, last_index):
+        if entry.index > point.meta.index:
+            try:
+                replayer.apply_entry(entry)
+            except ContentError as error:
+                raise FatalError(f"the log in {data_dir.wal_path}: {error}") from error
+            progress.advance()
+    replayer.sweep()
+    report.show(f"log index: {last_index}")
+    show_summary(report, replayer.store, replayer.tree, bumped_revision(replayer.tree))

@@ -1,0 +1,96 @@
+"""Saves a snapshot to a file, which appears only when it is complete, verified and durable.
+
+Source: spec/v3/snapshot-file.md.
+"""
+
+import hashlib
+import logging
+import os
+import tempfile
+from contextlib import closing
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from etcdpy.base.api_warnings import V2_IS_OMITTED
+from etcdpy.base.system.directories import sync_directory
+from etcdpy.base.system.durability import fsync
+from etcdpy.base.system.real_clock import monotonic
+from etcdpy.client.core.retry import StreamRetry
+from etcdpy.client.runtime import ReopenableStream, Runtime
+from etcdpy.exceptions import RequestError
+from etcdpy.pb.messages.maintenance import SnapshotResponse
+from etcdpy.pb.snapshot_v2 import V2Content, content_of
+
+log = logging.getLogger("etcdpy.client")
+
+_PATH: Final = "/etcdserverpb.Maintenance/Snapshot"
+
+
+class _PartFile:
+    """A temporary file beside the target, which only its owner can read."""
+
+    def __init__(self, target: Path) -> None:
+        if target.exists() and not target.is_file():  # a rename would replace a device or a pipe
+            raise ValueError(f"path must name a regular file, but {str(target)!r} is not one")
+        number, name = tempfile.mkstemp(".part", f"{target.name}.", target.parent)
+        self._file = os.fdopen(number, "wb")
+        self._path, self._target = Path(name), target
+        self._digest = hashlib.sha256()
+        self._tail = b""  # the last bytes, which are not hashed because they may be the hash
+
+    def write(self, blob: bytes) -> None:
+        self._file.write(blob)
+        data, size = self._tail + blob, self._digest.digest_size
+        self._digest.update(data[:-size])
+        self._tail = data[-size:]
+
+    def commit(self) -> int:
+        """Verify the file, give it its final name and return its size."""
+        if self._tail != self._digest.digest():
+            message = "the snapshot is incomplete or corrupt: its SHA-256 hash does not match"
+            raise RequestError(message, code="DATA_LOSS")
+        self._file.flush()
+        fsync(self._file.fileno())
+        self._path.replace(self._target)
+        sync_directory(self._target.parent)
+        return self._file.tell()
+
+    def close(self) -> None:
+        self._path.unlink(missing_ok=True)
+        self._file.close()
+
+
+async def save(
+    runtime: Runtime, path: str | os.PathLike[str], endpoint: str | None, timeout: float | None
+) -> int:
+    """Save a snapshot and return its size in bytes. `timeout` limits the wait for each message."""
+    timeout_s = runtime.resolve_timeout_s(timeout)
+    return await runtime.at(endpoint, lambda source: _copy(source, Path(path), timeout_s))
+
+
+async def _copy(runtime: Runtime, path: Path, timeout_s: float) -> int:
+    with closing(runtime.new_stream()) as stream, closing(_PartFile(path)) as file:
+        message = await _start(runtime, stream, timeout_s)
+        if message is not None and content_of(message) is V2Content.OMITTED:
+            log.warning("%s", V2_IS_OMITTED)
+        while message is not None:
+            await runtime.offload(partial(file.write, SnapshotResponse.read(message).blob))
+            message = await stream.receive(monotonic() + timeout_s)
+        assert stream.status is not None
+        if not stream.status.is_ok:
+            raise stream.error()
+        return await runtime.offload(file.commit)
+
+
+async def _start(runtime: Runtime, stream: ReopenableStream, timeout_s: float) -> bytes | None:
+    """Start the call, logging in again if the token has expired, and return the first message."""
+    retry, end_s = StreamRetry(runtime.credentials), monotonic() + timeout_s
+    while True:
+        await stream.open(_PATH, runtime.credentials.v2_metadata, end_s)
+        stream.send(b"", is_last=True)
+        message = await stream.receive(end_s)
+        if message is not None or not (
+            stream.status and retry.should_reauthenticate(stream.status.text)
+        ):
+            return message

@@ -1,0 +1,318 @@
+"""Acquires and releases a lock, a slot of a semaphore or the leadership of an election.
+
+Each attempt has a lease of its own, and revoking that lease is the only way in which it ends. This
+deletes the key if it exists, and also keeps a request that is still in flight from creating it
+later. A failed revocation is repeated in the background until the lease has expired.
+"""
+
+import logging
+import math
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from contextvars import ContextVar
+from dataclasses import dataclass
+from functools import partial
+from threading import RLock
+from typing import Any, NamedTuple, Self
+from weakref import WeakSet
+
+from etcdpy.base.system.real_clock import monotonic
+from etcdpy.client import txn
+from etcdpy.client.arguments import to_int, to_key, to_seconds
+from etcdpy.client.coordination.held_keys import confirm
+from etcdpy.client.coordination.keeper import Keeper, check_callback
+from etcdpy.client.coordination.lease_state import LeaseState, to_ttl
+from etcdpy.client.coordination.queueing import Attempt, DroppedError, describe_foreign, quoted
+from etcdpy.client.core.contention import Ticket, key_of
+from etcdpy.client.runtime import Latch, left_until, wait_for_any
+from etcdpy.exceptions import Error, LeaseLostError, LeaseNotFoundError, LockTimeoutError
+
+log = logging.getLogger("etcdpy.client")
+
+
+class ContenderSpec(NamedTuple):
+    """The arguments of `lock`, `election` or `semaphore`."""
+
+    name: bytes
+    ttl_s: int
+    timeout: float | None
+    on_lost: Callable[[Any], object] | None
+    #: The number of holders.
+    slots_count: int
+
+    @classmethod
+    def of(
+        cls,
+        name: object,
+        ttl: float,
+        timeout: float | None,
+        on_lost: Callable[[Any], object] | None,
+        count: int = 1,
+    ) -> Self:
+        """Check the arguments. Raises: TypeError, ValueError."""
+        check_callback(on_lost)
+        count = to_int(count, "count", minimum=1)
+        timeout_s = None if timeout is None else to_seconds(timeout, "timeout")
+        return cls(to_key(name, "name"), to_ttl(ttl), timeout_s, on_lost, count)
+
+
+@dataclass(slots=True)
+class Tenure:
+    """The time from a successful acquisition on. `was_lost` applies once `is_over` is true."""
+
+    lease: LeaseState
+    ticket: Ticket
+    is_over: bool = False
+    was_lost: bool = False
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the key was lost, or may have been, before it was released."""
+        is_lease_lost = self.lease.is_lost  # first, because a release also ends the lease
+        return self.was_lost if self.is_over else is_lease_lost
+
+    def end(self) -> None:
+        """Record the start of the release."""
+        self.was_lost = self.lease.is_lost
+        self.is_over = True
+
+    @property
+    def guard(self) -> txn.Compare:
+        """The comparison that holds as long as the key exists."""
+        return txn.Key(self.ticket.key).create_revision == self.ticket.revision
+
+
+@dataclass(slots=True, eq=False)
+class _Block:
+    """A `with` block of an election."""
+
+    contender: "Contender"
+    is_open: bool = True
+
+
+#: The blocks that the running code is in. A task inherits them, so a campaign belongs to its block
+#: even if it runs in a task of its own, as under `asyncio.wait_for`.
+_blocks: ContextVar[tuple[_Block, ...]] = ContextVar("etcdpy election blocks", default=())
+
+
+class _Occupant(NamedTuple):
+    """The thread or task that is using a contender, from its attempt until it releases."""
+
+    owner: object
+    block: _Block | None
+    #: The other threads or tasks that have tried to acquire in the meantime.
+    rivals: WeakSet[object]
+    left: Latch
+
+
+class Contender:
+    """One lock, election or semaphore object. Threads or tasks that share it take turns."""
+
+    def __init__(self, keeper: Keeper, spec: ContenderSpec, noun: str) -> None:
+        """`noun` is "lock", "election" or "semaphore", for messages."""
+        keeper.check_open()
+        self.keeper = keeper
+        self.spec = spec
+        self.title = f"{noun} {quoted(spec.name)}"
+        #: The current tenure, or else the last one.
+        self.tenure: Tenure | None = None
+        self._runtime = keeper.runtime
+        self._mutex = RLock()
+        self._occupant: _Occupant | None = None
+        self._foreign_key = b""  # the last one that was logged
+
+    def get_tenure(self) -> Tenure:
+        """Return the tenure that has not been released yet. Raises: RuntimeError."""
+        tenure = self.tenure
+        if tenure is None or tenure.is_over:
+            raise RuntimeError(f"{self.title} is not held by this object")
+        return tenure
+
+    async def acquire(
+        self, facade: object, value: bytes, timeout: float | None, *, blocking: bool
+    ) -> bool:
+        """Become the owner. `facade` is the argument of the `on_lost` callback."""
+        if not blocking and timeout is not None:
+            raise ValueError("a timeout cannot be combined with blocking=False")
+        timeout = self.spec.timeout if timeout is None else timeout
+        timeout_s = math.inf if timeout is None else to_seconds(timeout, "timeout")
+        end_s = monotonic() + timeout_s if blocking else 0.0
+        if not await self._enter(end_s, blocking=blocking):
+            if not blocking:
+                return False
+            raise LockTimeoutError(
+                f"{self.title} is not acquired after {timeout_s:g} s: another thread or task that"
+                " shares this object holds it or is waiting for it"
+            )
+        try:
+            if await self._contend(facade, value, end_s, timeout_s if blocking else None):
+                return True
+        except BaseException:
+            self._leave()
+            raise
+        self._leave()
+        return False
+
+    async def release(self, timeout: float | None) -> None:
+        """Give up the key. Raises: LeaseLostError if it was lost before, RuntimeError."""
+        end_s = monotonic() + self._runtime.resolve_timeout_s(timeout)
+        with self._mutex:
+            tenure = self.get_tenure()
+            tenure.end()
+        await self._give_up(tenure, end_s)
+
+    async def resign(self, timeout: float | None, block: _Block | None = None) -> None:
+        """Release if there is a tenure, unless a rival of the caller has won it.
+
+        Any other thread or task may resign, such as one that shuts the program down.
+        """
+        end_s = monotonic() + self._runtime.resolve_timeout_s(timeout)
+        with self._mutex:
+            tenure, occupant = self.tenure, self._occupant
+            if tenure is None or tenure.is_over or occupant is None:
+                return
+            caller, winner = self._runtime.current(), occupant.block
+            if caller is not occupant.owner and (block is None or block is not winner):
+                is_other_block = block is not None and winner is not None and winner.is_open
+                if is_other_block or caller in occupant.rivals:
+                    return
+            tenure.end()
+        await self._give_up(tenure, end_s)
+
+    def enter_block(self) -> None:
+        """Note that the caller has entered the `with` block of an election."""
+        _blocks.set((*(one for one in _blocks.get() if one.is_open), _Block(self)))
+
+    async def resign_on_exit(self, error: BaseException | None) -> None:
+        """Leave the block of an election, and resign unless another block has won."""
+        if (block := self._find_block()) is not None:
+            block.is_open = False
+            _blocks.set(tuple(one for one in _blocks.get() if one.is_open))
+        await self._exit(self.resign(None, block), error)
+
+    async def release_on_exit(self, error: BaseException | None) -> None:
+        """Release at the end of the block of a lock or a semaphore."""
+        await self._exit(self.release(None), error)
+
+    async def _exit(self, releasing: Awaitable[None], error: BaseException | None) -> None:
+        """A failure to release does not replace the block's own `error`."""
+        try:
+            await releasing
+        except (Error, RuntimeError) as failure:
+            if error is None:
+                raise
+            error.add_note(f"In addition, {self.title} was not released cleanly: {failure}")
+
+    async def _give_up(self, tenure: Tenure, end_s: float) -> None:
+        try:
+            # A retried revocation cannot tell whether the lease had been lost, but a read can.
+            check = confirm(tenure.ticket)
+            if tenure.was_lost or await self._runtime.run(check, left_until(end_s)) is None:
+                tenure.was_lost = True
+                self.keeper.lose(tenure.lease)
+                raise self._lost(tenure.lease, "while it was held")
+            await self.keeper.revoke(tenure.lease, left_until(end_s))
+        except BaseException:
+            await self.keeper.abandon(tenure.lease, end_s)
+            raise
+        finally:
+            self._leave()
+
+    async def proclaim(self, value: bytes, timeout: float | None) -> None:
+        """Change the key's value. Raises: LeaseLostError, RuntimeError."""
+        self.keeper.check_open()
+        tenure = self.get_tenure()
+        put = txn.Put(tenure.ticket.key, value, lease=tenure.lease.id)
+        if not tenure.is_lost:
+            with suppress(LeaseNotFoundError):
+                if (await self._runtime.run(txn.txn([tenure.guard], [put], []), timeout)).succeeded:
+                    return
+        self.keeper.on_key_deleted(tenure.lease)
+        raise self._lost(tenure.lease, "while it was held")
+
+    async def wait_lost(self, timeout: float | None) -> bool:
+        """Wait for a loss, a release or the timeout, and return whether it was a loss."""
+        tenure = self.tenure or self.get_tenure()
+        await self.keeper.wait_lost(tenure.lease, timeout)
+        return tenure.is_lost
+
+    async def _enter(self, end_s: float, *, blocking: bool) -> bool:
+        """Wait until no other thread or task uses this object; return false at the deadline."""
+        owner = self._runtime.current()
+        while True:
+            self.keeper.check_open()
+            with self._mutex:
+                if (occupant := self._occupant) is None:
+                    self._occupant = _Occupant(owner, self._find_block(), WeakSet(), Latch())
+                    return True
+                occupant.rivals.add(owner)
+            if occupant.owner is owner and blocking:
+                raise RuntimeError(f"{self.title} is not reentrant: release it first")
+            if monotonic() >= end_s:
+                return False
+            await wait_for_any(self._runtime, (occupant.left, self.keeper.closed), end_s)
+
+    def _leave(self) -> None:
+        with self._mutex:
+            occupant, self._occupant = self._occupant, None
+        assert occupant is not None
+        occupant.left.set()
+
+    def _find_block(self) -> _Block | None:
+        blocks = reversed(_blocks.get())
+        return next((one for one in blocks if one.contender is self and one.is_open), None)
+
+    async def _contend(
+        self, facade: object, value: bytes, end_s: float, timeout_s: float | None
+    ) -> bool:
+        """Queue up and wait. Unless this returns true, it leaves no key behind.
+
+        At the deadline it raises LockTimeoutError, or returns false if `timeout_s` is None.
+        """
+        keeper, spec = self.keeper, self.spec
+        lease = await keeper.grant(spec.ttl_s, None)
+        attempt = Attempt(keeper, lease, spec.name, spec.slots_count, self._warn_of_foreign)
+        try:
+            keeper.keep_alive(lease, is_for_lock=True)
+            ticket, revision = await attempt.enqueue(value)
+            if revision := revision or await attempt.wait_for_turn(ticket, end_s):
+                attempt.check_alive()
+                self._begin(facade, Tenure(lease, ticket), revision)
+                return True
+            reason = None if timeout_s is None else await attempt.explain_timeout(timeout_s)
+            await keeper.revoke(lease, None)
+        except BaseException as error:
+            await keeper.abandon(lease)
+            if isinstance(error, DroppedError):
+                keeper.check_open()
+                raise self._lost(lease, "while waiting for it") from None
+            raise
+        if reason is not None:
+            raise LockTimeoutError(f"{self.title} {reason}")
+        return False
+
+    def _begin(self, facade: object, tenure: Tenure, revision: int) -> None:
+        self.keeper.watch_key(tenure.lease, tenure.ticket, revision)
+        if (on_lost := self.spec.on_lost) is not None:
+            self.keeper.call_when_lost(tenure.lease, partial(_report_loss, tenure, on_lost, facade))
+        self.tenure = tenure
+
+    def _warn_of_foreign(self, key: bytes) -> None:
+        """Log the key, because a caller without a timeout gets no exception that names it."""
+        if key != self._foreign_key:
+            self._foreign_key = key
+            log.warning("%s is blocked: %s", self.title, describe_foreign(key))
+
+    def _lost(self, lease: LeaseState, when: str) -> LeaseLostError:
+        key = quoted(key_of(self.spec.name, lease.id))
+        reason = f"its lease has expired or was revoked, or its key {key} was deleted"
+        if self.keeper.closed.is_set:
+            reason = "the client was closed"
+        elif lease.is_inherited:
+            reason = "it belongs to the parent process"
+        return LeaseLostError(f"{self.title} was lost {when}: {reason}")
+
+
+def _report_loss(tenure: Tenure, on_lost: Callable[[Any], object], facade: object) -> object:
+    tenure.was_lost = True  # `is_lost` must agree with the callback if the loss overtakes a release
+    return on_lost(facade)

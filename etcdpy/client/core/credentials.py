@@ -1,0 +1,59 @@
+"""The auth token of a client, and when the client has to log in again."""
+
+from typing import Final
+
+from etcdpy.client.core.responses import MessageFields
+from etcdpy.http.grpc.client_connection import CallResult, Status
+from etcdpy.http.http2.hpack import Field
+from etcdpy.pb import field_numbers, tags
+from etcdpy.pb.errors import AUTH_DISABLED, INVALID_TOKEN, OLD_AUTH_REVISION, USER_EMPTY
+from etcdpy.pb.snapshot_v2 import v2_metadata
+from etcdpy.pb.wire import bytes_field
+
+LOGIN_PATH: Final = "/etcdserverpb.Auth/Authenticate"
+#: How often in a row one call or stream logs in again before it fails.
+LOGINS_MAX: Final = 3
+
+#: A server rejects a request with these before it executes anything. The user name is empty when
+#: authentication was enabled after the client had tried to log in. The Maintenance service has
+#: texts of its own. Source: spec/v3/auth.md.
+_TOKEN_ERRORS: Final = (
+    INVALID_TOKEN.text,
+    OLD_AUTH_REVISION.text,
+    USER_EMPTY.text,
+    "auth: invalid auth token",
+    "auth: user name is empty",
+)
+
+
+class Credentials:
+    """A user and password, or a fixed token, or neither; `metadata` go with every call."""
+
+    def __init__(self, user: bytes = b"", password: bytes = b"", token: bytes = b"") -> None:
+        self.can_log_in = bool(user and password and not token)
+        self.needs_login = self.can_log_in
+        self.metadata: tuple[Field, ...] = ((b"token", token),) if token else ()
+        self.v2_metadata = v2_metadata(user, password)  # for a snapshot
+        self.login_request = bytes_field(tags.AUTHENTICATE_REQUEST_NAME, user)
+        self.login_request += bytes_field(tags.AUTHENTICATE_REQUEST_PASSWORD, password)
+
+    def on_login(self, response: CallResult) -> Status | None:
+        """Handle the response to `login_request`; return the error if the login failed."""
+        if not response.status.is_ok and response.status.text != AUTH_DISABLED.text:
+            return response.status
+        token = MessageFields(response.message).bytes(field_numbers.AUTHENTICATE_RESPONSE_TOKEN)
+        self.metadata = ((b"token", token),) if token else ()
+        self.needs_login = False  # last, because other threads read both without a lock
+        return None
+
+    def expire_on(self, error: str, sent: tuple[Field, ...] | None = None) -> bool:
+        """Discard the token if a new one would cure this error, and return whether it would.
+
+        `sent` is the `metadata` of the failed call. A token that is newer than that is kept, so
+        that concurrent calls cause only one login.
+        """
+        if not self.can_log_in or not error.endswith(_TOKEN_ERRORS):
+            return False
+        if sent is None or sent is self.metadata:
+            self.needs_login = True
+        return True

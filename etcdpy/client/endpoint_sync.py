@@ -1,0 +1,105 @@
+"""Replaces a client's endpoints with the client URLs in its cluster's member list."""
+
+import logging
+import math
+import os
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from ipaddress import ip_address
+
+from etcdpy.base.system.real_clock import monotonic
+from etcdpy.client.admin.member_calls import Member, list_members
+from etcdpy.client.runtime import Runtime
+from etcdpy.client.settings import Settings
+from etcdpy.exceptions import ClientClosedError, Error
+from etcdpy.http.grpc.endpoints import Endpoint
+
+log = logging.getLogger("etcdpy.client")
+
+
+class EndpointSync:
+    """Syncs once with `sync`, or repeatedly between `start` and `stop`."""
+
+    def __init__(
+        self, runtime: Runtime, settings: Settings, replace: Callable[[Sequence[str]], None]
+    ) -> None:
+        """`runtime` must have no other background work, because `close` ends all of it."""
+        self._runtime = runtime
+        self._settings = settings
+        self._replace = replace
+        self._is_stopped = False
+        self._wakeups: dict[int, Callable[[], None]] = {}  # by process, because threads do not fork
+
+    async def sync(self, timeout: float | None) -> tuple[str, ...]:
+        """Replace the endpoints, unless no member has a usable URL. Raises: Error."""
+        members = await self._runtime.run(list_members(serializable=False), timeout)
+        has_tls = self._settings.tls is not None
+        given = [Endpoint.parse(text, has_tls=has_tls) for text in self._settings.endpoints]
+        urls, balancer = usable_urls(members, given), self._runtime.balancer
+        if not urls:
+            log.warning("keeping the current endpoints: no member advertises a usable client URL")
+        elif set(urls) != set(balancer.listed):
+            log.info("the endpoints are now %s", ",".join(urls))
+            self._replace(urls)
+        return balancer.listed
+
+    def start(self, interval_s: float) -> None:
+        """Sync now and after each interval in the background, unless this process already does."""
+        if os.getpid() in self._wakeups:
+            return
+        signal = self._runtime.signal()
+        wake = signal.set
+        if self._wakeups.setdefault(os.getpid(), wake) is not wake:  # another thread was first
+            return
+
+        async def follow() -> None:
+            is_failing = False
+            while not self._is_stopped:
+                try:
+                    # A client without a timeout must not wait for one member list for ever.
+                    await self.sync(min(self._runtime.resolve_timeout_s(None), max(interval_s, 10)))
+                    is_failing = False
+                except ClientClosedError:
+                    return
+                except Error as error:
+                    if not is_failing and not self._is_stopped:
+                        log.warning("keeping the current endpoints: %s", error)
+                    is_failing = True
+                await signal.wait(monotonic() + interval_s)
+
+        self._runtime.start(follow, "etcdpy endpoints")
+
+    def stop(self) -> None:
+        """Tell the background work to end."""
+        self._is_stopped = True
+        if wake := self._wakeups.get(os.getpid()):
+            wake()
+
+    async def close(self) -> None:
+        """Cancel and await the background task of an asyncio client."""
+        self.stop()
+        await self._runtime.join(math.inf)
+
+
+def usable_urls(members: Iterable[Member], given: Sequence[Endpoint]) -> list[str]:
+    """Return the URLs of the voting members that can replace the endpoints `given` by the user.
+
+    A client that used only TLS never gets a URL without it, nor the other way round. A member with
+    the default of `localhost` is reachable only for a client on its own machine.
+    """
+    kinds, may_be_local = {one.is_tls for one in given}, any(map(_is_local, given))
+    urls = []
+    for url in (url for member in members if not member.is_learner for url in member.client_urls):
+        with suppress(ValueError):
+            endpoint = Endpoint.parse(url)
+            if endpoint.is_tls in kinds and (may_be_local or not _is_local(endpoint)):
+                urls.append(url)
+    return urls
+
+
+def _is_local(endpoint: Endpoint) -> bool:
+    try:
+        address = ip_address(endpoint.host)
+    except ValueError:
+        return endpoint.server_name == "localhost"
+    return address.is_loopback or address.is_unspecified

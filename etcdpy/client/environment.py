@@ -1,0 +1,74 @@
+"""Reads etcdctl's environment variables for `from_env`. The constructors never use them."""
+
+import os
+from collections.abc import Mapping
+from typing import Any, Final
+
+from etcdpy.base.go.durations import NS_PER_S, parse_duration_ns
+
+_FILES: Final = {"ca_file": "CACERT", "cert_file": "CERT", "key_file": "KEY"}
+#: Ignoring one of these would select another cluster or identity than etcdctl's. Each has the
+#: argument that replaces it.
+_UNSUPPORTED: Final = {
+    "DISCOVERY_SRV": "endpoints",
+    "CONTEXT": "endpoints",
+    "AUTH_JWT_TOKEN": "user",
+}
+#: As in Go's strconv.ParseBool.
+_TRUE: Final = ("1", "t", "T", "true", "TRUE", "True")
+_FALSE: Final = ("0", "f", "F", "false", "FALSE", "False")
+
+
+def arguments_from_env(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a constructor's arguments; `options` override the variables. Raises: ValueError."""
+    for name, argument in _UNSUPPORTED.items():
+        if _get(name) and argument not in options:
+            raise ValueError(f"ETCDCTL_{name} is not supported; unset it, or pass {argument}=")
+    found: dict[str, Any] = {}
+    if "endpoints" not in options:
+        found["endpoints"] = _endpoints()
+    if "ssl_context" not in options:
+        if _boolean("INSECURE_SKIP_TLS_VERIFY", default=False):
+            raise ValueError(
+                "ETCDCTL_INSECURE_SKIP_TLS_VERIFY is not supported; unset it, or pass ssl_context="
+            )
+        found |= {argument: _get(name) or None for argument, name in _FILES.items()}
+    if "user" not in options and (user := _get("USER")):
+        password = _get("PASSWORD")
+        if not password:
+            user, _, password = user.partition(":")
+        if not password and "password" not in options:
+            raise ValueError("ETCDCTL_USER has no password; set ETCDCTL_PASSWORD")
+        found |= {"user": user, "password": password}
+    elif options.get("user") is not None:
+        found["password"] = _get("PASSWORD") or None
+    if "timeout" not in options and (timeout := _get("COMMAND_TIMEOUT")):
+        found["timeout"] = _seconds(timeout)
+    return found | dict(options)
+
+
+def _get(name: str) -> str:
+    return os.environ.get(f"ETCDCTL_{name}", "")
+
+
+def _endpoints() -> list[str]:
+    endpoints = [one.strip() for one in (_get("ENDPOINTS") or "127.0.0.1:2379").split(",")]
+    if _boolean("INSECURE_TRANSPORT", default=True):
+        return endpoints
+    return [one if "://" in one else f"https://{one}" for one in endpoints if one]
+
+
+def _boolean(name: str, *, default: bool) -> bool:
+    text = _get(name)
+    if text and text not in _TRUE + _FALSE:
+        raise ValueError(f"ETCDCTL_{name} must be true or false, not {text!r}")
+    return text in _TRUE if text else default
+
+
+def _seconds(text: str) -> float:
+    try:
+        if (duration_ns := parse_duration_ns(text)) > 0:
+            return duration_ns / NS_PER_S
+    except ValueError:
+        pass
+    raise ValueError(f"ETCDCTL_COMMAND_TIMEOUT must be a positive duration like 5s, not {text!r}")

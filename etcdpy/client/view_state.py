@@ -1,0 +1,105 @@
+"""The local copy of a key range. One worker changes it, and any thread may read it."""
+
+import os
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, nullcontext
+from threading import RLock
+
+from etcdpy.client.arguments import to_bytes
+from etcdpy.client.results import Event, EventType, KeyValue
+
+
+class ViewSnapshot(Mapping[bytes, KeyValue]):
+    """The immutable contents of a view at one revision, in key order, from `View.snapshot`."""
+
+    __slots__ = ("_kvs", "_revision")
+
+    def __init__(self, kvs: dict[bytes, KeyValue], revision: int, /) -> None:
+        self._kvs = kvs
+        self._revision = revision
+
+    @property
+    def revision(self) -> int:
+        """The revision at which the store had exactly these pairs."""
+        return self._revision
+
+    def __getitem__(self, key: str | bytes) -> KeyValue:
+        return self._kvs[to_bytes(key, "key")]
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self._kvs)
+
+    def __len__(self) -> int:
+        return len(self._kvs)
+
+    def __repr__(self) -> str:
+        return f"<ViewSnapshot of {len(self)} keys at revision {self._revision}>"
+
+
+class ViewState:
+    """The pairs at `revision`, which is 0 until the first `replace`.
+
+    A change costs time in proportion to its own size. The pairs are copied only for a snapshot.
+    """
+
+    def __init__(self) -> None:
+        self.revision = 0
+        self._kvs: dict[bytes, KeyValue] = {}
+        self._snapshot: ViewSnapshot | None = None  # of the current revision, once requested
+        self._mutex = RLock()  # reentrant, because a signal handler may read the view
+        self._pid = os.getpid()
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this process is a forked child, in which the copy is not updated."""
+        return self._pid != os.getpid()
+
+    def get(self, key: bytes) -> KeyValue:
+        """Return one pair. Raises: KeyError."""
+        with self._locked():
+            return self._kvs[key]
+
+    def count(self) -> int:
+        """Return the number of keys."""
+        with self._locked():
+            return len(self._kvs)
+
+    def snapshot(self) -> ViewSnapshot:
+        """Return all pairs with their revision."""
+        with self._locked():
+            if self._snapshot is None:
+                kvs = {key: self._kvs[key] for key in sorted(self._kvs)}
+                self._snapshot = ViewSnapshot(kvs, self.revision)
+            return self._snapshot
+
+    def apply(self, events: Iterable[Event], revision: int) -> tuple[Event, ...]:
+        """Atomically apply all events of one revision, and return them with `prev_kv`."""
+        applied = []
+        with self._locked():
+            for event in events:
+                applied.append(Event(event.type, event.kv, self._kvs.pop(event.key, None)))
+                if event.type is EventType.PUT:
+                    self._kvs[event.key] = event.kv
+            self.revision, self._snapshot = revision, None
+        return tuple(applied)
+
+    def replace(self, kvs: dict[bytes, KeyValue], revision: int) -> tuple[Event, ...]:
+        """Atomically replace all pairs, and return the differences in key order.
+
+        Whole pairs are compared, because a restored cluster reuses revisions for other values.
+        """
+        old = self._kvs
+        with self._locked():
+            self._kvs, self.revision, self._snapshot = kvs, revision, None
+        events = [
+            Event(EventType.PUT, kv, old.get(key)) for key, kv in kvs.items() if kv != old.get(key)
+        ]
+        events += [
+            Event(EventType.DELETE, KeyValue(key, b"", 0, revision, 0, 0), old[key])
+            for key in old.keys() - kvs.keys()
+        ]
+        return tuple(sorted(events, key=lambda event: event.key))
+
+    def _locked(self) -> AbstractContextManager[object]:
+        """Return the mutex. A forked child has no writer, and may have inherited it locked."""
+        return nullcontext() if self.is_inherited else self._mutex

@@ -1,0 +1,69 @@
+"""The single entry point for proposing this member's commands.
+
+It connects the applier, which tracks pending proposals, with the consensus driver, which may reject
+an entry when its queue is full.
+"""
+
+from collections.abc import Callable
+from typing import Any, Protocol
+
+from etcdpy.base.errors import EtcdError
+from etcdpy.cluster.apply.applier import EntryApplier, Outcome
+
+
+class Log(Protocol):
+    """The part of the consensus driver that accepts proposals."""
+
+    def propose(self, data: bytes, *, is_internal: bool = False) -> None:
+        """Propose `data`. With `is_internal`, use the queue capacity reserved for such proposals.
+
+        Raises: EtcdError (TOO_MANY_REQUESTS if the queue is full, RAFT_INTERNAL if the member has
+            stopped).
+        """
+
+
+class Proposer:
+    """Proposes commands for one member. Use it only on the event loop."""
+
+    def __init__(
+        self, log: Log, applier: EntryApplier, timeout_s: float, now_s: Callable[[], float]
+    ) -> None:
+        """`timeout_s` is the timeout for each proposal, and `now_s` returns the loop's time."""
+        self._log = log
+        self._applier = applier
+        self._timeout_s = timeout_s
+        self._now_s = now_s
+
+    def propose(self, machine: int, command: Any, data: bytes, outcome: Outcome) -> None:
+        """Propose a command. Its result is delivered to `outcome` exactly once.
+
+        `machine` is the ID of the target state machine. `data` is the encoded command, which the
+        other members decode.
+
+        Raises: EtcdError. The code is TOO_MANY_REQUESTS if too many proposals are pending. It is
+            RAFT_INTERNAL if the member has stopped or the cluster's feature level is too low for
+            the state machine.
+        """
+        applier = self._applier
+        deadline_s = self._now_s() + self._timeout_s
+        entry = applier.register(machine, command, data, outcome, deadline_s)
+        try:
+            self._log.propose(entry)
+        except EtcdError:
+            applier.forget(entry)
+            raise
+
+    def propose_without_result(self, machine: int, data: bytes) -> None:
+        """Propose an encoded command whose result is not needed.
+
+        Raises: EtcdError, in the same cases as `propose`.
+        """
+        self._log.propose(self._applier.wrap(machine, data), is_internal=True)
+
+    def expire(self, now_s: float, timeout_cause: Callable[[float], bytes]) -> None:
+        """Fail the proposals that have timed out. They may still be applied later.
+
+        `timeout_cause` returns the error cause, given the time at which a proposal was made.
+        """
+        timeout_s = self._timeout_s
+        self._applier.expire(now_s, lambda due_s: timeout_cause(due_s - timeout_s))

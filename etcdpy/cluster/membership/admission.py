@@ -1,0 +1,130 @@
+"""Decides whether an empty store may take part in Raft under its member ID. No I/O and no clock.
+
+An empty store cannot tell a first start from a lost disk, so it *claims* its member ID from the
+other members, and neither votes nor acknowledges until their *reports* admit it. A member binds
+the ID to the first store that claims it, durably, and rejects all others. Silence proves nothing.
+There are two ways to be admitted:
+
+- A majority of the initial members found the cluster, if they are all *blank*: none has ever left
+  term 1. This is etcd's rule, so an empty majority can still found a second cluster, unless it
+  hears of the first.
+- Any other store needs the records of a majority of the other voters, which must themselves be
+  admitted. Two such majorities overlap, so at most one store gets each ID. As in an election, only
+  voters that have the same configuration, and no unapplied change, count together.
+
+Majorities overlap across one membership change, but not across several. An admitted store therefore
+publishes its ID at once, and `find_unbound` holds back further changes until it has.
+
+The only initial member has no member to ask, and admits itself. It can learn of an earlier store
+only from that store's peers, which keep dialling its address.
+"""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
+
+from etcdpy.cluster.peers.bindings import Bindings
+from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError, Report
+from etcdpy.consensus.messages import ConfChange, ConfChangeKind
+from etcdpy.consensus.quorum import majority
+from etcdpy.store.peer_records import Standing
+from etcdpy.tree.members import Member
+
+
+class View(NamedTuple):
+    """What a member knows when it responds to a claim."""
+
+    members: Sequence[Member]  # as applied, or else the initial members
+    is_blank: bool
+    may_be_stale: bool = False  # the member has an unapplied change, or has withdrawn
+
+
+def is_blank(term: int, standing: Standing) -> bool:
+    """Return whether a store has nothing but the entries that add the initial members, if that.
+
+    The first election is in term 2.
+    """
+    return term <= 1 and standing is not Standing.RESTORED
+
+
+def respond_to_claim(claim: Handshake, view: View, bindings: Bindings) -> Report:
+    """Bind the claimed ID if it is free, and report. Save `bindings` before sending the report.
+
+    Raises: PeerConnectionError if the ID belongs to another store.
+    """
+    own_id, urls = claim.to, peer_urls(view.members, claim.sender)
+    claimed = next((one for one in view.members if one.id == claim.sender), None)
+    if claimed is None:  # this member may not have applied the addition yet
+        return Report(own_id, view.is_blank, peer_urls=urls)
+    if not bindings.expected(claimed.id):
+        _reject_if_started(claimed)  # under a release that published no store ID
+    bindings.bind(claimed.id, claim.store_id)
+    may_vouch = bindings.records.standing is not Standing.WAITING and not view.may_be_stale
+    voters = _voter_ids(view.members) if may_vouch else ()
+    return Report(own_id, view.is_blank, True, voters, urls)
+
+
+def report_of_older_release(member_id: int, sender: int, members: Sequence[Member]) -> Report:
+    """Return the report that stands for the member list of a release that knows no claims.
+
+    Raises: PeerConnectionError if the list shows that `member_id` has run before.
+    """
+    claimed = next((one for one in members if one.id == member_id), None)
+    if claimed is not None:
+        _reject_if_started(claimed)
+    is_new = not any(one.name for one in members)
+    urls = peer_urls(members, member_id)
+    return Report(sender, is_new, claimed is not None, _voter_ids(members), urls)
+
+
+def is_admitted(member_id: int, founder_ids: Collection[int], reports: Iterable[Report]) -> bool:
+    """Return whether `reports`, the latest from each other member, admit a store.
+
+    `founder_ids` are the initial members, or none for a store that joins a running cluster.
+    """
+    others = [report for report in reports if report.sender != member_id]
+    granted = [report for report in others if report.is_recorded]
+    if founder_ids and all(report.is_blank for report in others):
+        founding_count = 1 + sum(report.sender in founder_ids for report in granted)
+        if founding_count >= majority(len(founder_ids)):
+            return True
+    counts = Counter(report.voters for report in granted if report.sender in report.voters)
+    return any(count >= majority(len({*voters} - {member_id})) for voters, count in counts.items())
+
+
+def is_former_peer(handshake: Handshake, view: View, bindings: Bindings) -> bool:
+    """Return whether a handshake shows that an earlier store ran under this member's ID.
+
+    An admitted store ignores that, except for a sole founder that is still alone. A restored store
+    in particular is expected to differ from the one that its former peers know.
+    """
+    standing, is_alone = bindings.records.standing, len(view.members) == 1
+    expects_another = handshake.expected not in (b"", bindings.store_id)
+    if standing is Standing.WAITING:
+        return expects_another or is_alone  # older releases expect no particular store
+    return standing is Standing.SOLE_FOUNDER and is_alone and expects_another
+
+
+def find_unbound(change: ConfChange, members: Iterable[Member], bindings: Bindings) -> int:
+    """Return a member that holds back `change`, or 0: it has a store that is not in the log yet.
+
+    A change of that member itself is allowed, so that it can be removed if it never finishes.
+    """
+    unbound = [one.id for one in members if not one.name and one.id in bindings.records.stores]
+    keeps_voters = change.kind in (ConfChangeKind.ADD_LEARNER, ConfChangeKind.UPDATE)
+    is_own = (change.replaces or change.member_id) in unbound
+    return 0 if (keeps_voters and not change.replaces) or not unbound or is_own else unbound[0]
+
+
+def peer_urls(members: Iterable[Member], but: int) -> tuple[str, ...]:
+    """Return the peer URLs of all members but one."""
+    return tuple(url for one in members if one.id != but for url in one.peer_urls)
+
+
+def _voter_ids(members: Iterable[Member]) -> tuple[int, ...]:
+    return tuple(sorted(one.id for one in members if not one.is_learner))
+
+
+def _reject_if_started(member: Member) -> None:
+    if member.name:
+        raise PeerConnectionError(Cause.STORE_ID, f"member {member.id:x} has run before")

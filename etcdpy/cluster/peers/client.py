@@ -1,0 +1,217 @@
+"""The HTTP client for peer requests, over TCP or Unix sockets, with or without TLS.
+
+It is used by the transport and by a member that has not joined yet. The peer URL `unix://NAME:PORT`
+refers to the socket file `NAME:PORT`. aiohttp's Unix connector supports only a single path and no
+TLS, so this module gives the TCP connector custom sockets that connect to the file named by the
+address.
+
+A URL from `pin_address`, such as `https://etcd[10.0.0.1]:2380`, refers to one address of a name.
+
+Source: spec/v2/tls.md section 4, spec/v2/config.md section 5.
+"""
+
+import asyncio
+import re
+import socket
+from collections.abc import Collection
+from contextvars import ContextVar
+from functools import partial
+from typing import Any, Final, Self
+
+from etcdpy.base.dialing import resolve
+from etcdpy.base.go.urls import TLS_SCHEMES
+from etcdpy.base.libraries import aiohttp, yarl
+from etcdpy.base.loops import MEMBER_SOCKETS, is_embedded
+from etcdpy.http.tls.contexts import ClientTls
+
+#: Peer URLs that the current member must not reach. `etcdpy.testing` partitions clusters with it.
+UNREACHABLE_URLS: Final[ContextVar[Collection[str]]] = ContextVar("etcdpy_unreachable", default=())
+
+_PINNED = re.compile(r"(\w+://)([^/@\[]+)\[([^/\]]+)\](.*)")
+
+
+class TooLongError(ValueError):
+    """A response body exceeds the size limit."""
+
+
+def pin_address(url: str, name: str) -> str:
+    """Return a URL that is dialled at the IP address in `url`, and verified against `name`."""
+    scheme, _, rest = url.partition("://")
+    ip, _, port = rest.rpartition(":")
+    ip = ip.strip("[]")
+    return url if ip == name else f"{scheme}://{name}[{ip}]:{port}"
+
+
+def open_session(
+    connect_timeout_s: float | None,
+    *,
+    is_unix: bool = False,
+    source_address: str = "",
+    is_kept_alive: bool = False,
+) -> "aiohttp.ClientSession":
+    """Return an aiohttp session with no cookies and no overall timeout.
+
+    `connect_timeout_s` is the connection timeout. TCP sockets are bound to `source_address`.
+    Connections are reused only with `is_kept_alive`.
+    """
+    options: dict[str, Any] = {"resolver": _Resolver()}
+    if is_unix:
+        options = {
+            "resolver": _UnixSocketResolver(),
+            "use_dns_cache": False,
+            "socket_factory": _UnixSocket,
+        }
+    elif source_address:
+        options["local_addr"] = (source_address, 0)
+    if is_embedded():
+        options["socket_factory"] = partial(_open_member_socket, is_unix=is_unix)
+    return aiohttp.ClientSession(
+        connector=aiohttp.TCPConnector(limit=0, force_close=not is_kept_alive, **options),
+        cookie_jar=aiohttp.DummyCookieJar(),
+        timeout=aiohttp.ClientTimeout(total=None, sock_connect=connect_timeout_s),
+        auto_decompress=False,
+    )
+
+
+def _open_member_socket(resolved: "aiohttp.AddrInfoType", *, is_unix: bool) -> socket.socket:
+    opened = _UnixSocket(resolved) if is_unix else socket.socket(*resolved[:3])
+    MEMBER_SOCKETS.get().add(opened)
+    return opened
+
+
+async def read_body(response: "aiohttp.ClientResponse", bytes_max: int) -> bytes:
+    """Read a whole response body of at most `bytes_max` bytes.
+
+    Raises: TooLongError; aiohttp.ClientError.
+    """
+    body = bytearray()
+    async for piece in response.content.iter_any():
+        body += piece
+        if len(body) > bytes_max:
+            raise TooLongError(f"the response is larger than {bytes_max} bytes")
+    return bytes(body)
+
+
+class PeerClient:
+    """Sends requests to peers, each on a new connection by default. Close the client after use."""
+
+    def __init__(
+        self,
+        tls: ClientTls | None,
+        connect_timeout_s: float | None = None,
+        *,
+        is_kept_alive: bool = False,
+    ) -> None:
+        self._is_kept_alive = is_kept_alive
+        self._tls = tls or ClientTls()
+        self._connect_timeout_s = connect_timeout_s
+        self._sessions: dict[bool, aiohttp.ClientSession] = {}  # keyed by `is_unix`
+
+    async def request(
+        self, method: str, url: str, server_name: str = "", **options: Any
+    ) -> "aiohttp.ClientResponse":
+        """Send a request and return the response, which the caller must close.
+
+        `server_name` replaces the URL's host for TLS. `options` are passed to aiohttp.
+
+        Raises: TlsError if the TLS files cannot be used; any aiohttp error.
+        """
+        if pinned := _PINNED.fullmatch(url):
+            scheme, server_name, ip, rest = pinned.groups()
+            url = f"{scheme}[{ip}]{rest}" if ":" in ip else f"{scheme}{ip}{rest}"
+        _check_reachable(url)
+        is_tls = url.partition("://")[0] in TLS_SCHEMES
+        options["server_hostname"] = self._tls.server_name or (is_tls and server_name) or None
+        response = await self._request(method, url, options)
+        try:
+            _check_reachable(url)
+        except OSError:
+            response.close()
+            raise
+        return response
+
+    async def _request(
+        self, method: str, url: str, options: dict[str, Any]
+    ) -> "aiohttp.ClientResponse":
+        scheme, _, rest = url.partition("://")
+        is_tls, is_unix = scheme in TLS_SCHEMES, scheme.startswith("unix")
+        if is_unix not in self._sessions:
+            self._sessions[is_unix] = open_session(
+                self._connect_timeout_s,
+                is_unix=is_unix,
+                source_address=self._tls.source_address,
+                is_kept_alive=self._is_kept_alive,
+            )
+        if is_unix:
+            url = f"{'https' if is_tls else 'http'}://{rest}"
+        return await self._sessions[is_unix].request(
+            method,
+            yarl.URL(url, encoded=is_unix),  # preserve the case of a socket's file name
+            allow_redirects=False,
+            ssl=self._tls.context() if is_tls else True,
+            **options,
+        )
+
+    async def find(self, url: str, timeout_s: float, bytes_max: int) -> bytes | None:
+        """GET `url` and return the body, or None on an error, a timeout or an oversized body."""
+        try:
+            async with asyncio.timeout(timeout_s), await self.request("GET", url) as response:
+                return await read_body(response, bytes_max)
+        except (aiohttp.ClientError, OSError, ValueError):
+            return None
+
+    async def close(self) -> None:
+        """Close all sessions."""
+        for session in self._sessions.values():
+            await session.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+def _check_reachable(url: str) -> None:
+    if any(url.startswith(f"{peer_url}/") for peer_url in UNREACHABLE_URLS.get()):
+        raise ConnectionError("the network is partitioned")
+
+
+class _Resolver:
+    """A duck-typed aiohttp `AbstractResolver` for which one hanging name delays no other."""
+
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
+    ) -> list[dict[str, Any]]:
+        """Return the host's addresses of both families. Raises: OSError."""
+        common = {"hostname": host, "port": port, "proto": 0, "flags": 0}
+        return [
+            common | {"host": ip, "family": socket.AF_INET6 if ":" in ip else socket.AF_INET}
+            for ip in await resolve(host)
+        ]
+
+    async def close(self) -> None:
+        """Do nothing, because the resolver holds no resources."""
+
+
+class _UnixSocketResolver(_Resolver):
+    """A duck-typed aiohttp `AbstractResolver` that passes socket file names through unchanged."""
+
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
+    ) -> list[dict[str, Any]]:
+        """Return the socket file's name as the only address."""
+        address = {"hostname": host, "host": host, "port": port, "family": family}
+        return [address | {"proto": 0, "flags": 0}]
+
+
+class _UnixSocket(socket.socket):
+    """A Unix socket that always connects to the file named by the resolved address."""
+
+    def __init__(self, resolved: "aiohttp.AddrInfoType") -> None:
+        super().__init__(socket.AF_UNIX, socket.SOCK_STREAM)
+        self._path = "{}:{}".format(*resolved[4])
+
+    def connect(self, address: Any) -> None:
+        """Connect to the socket file, ignoring `address`."""
+        super().connect(self._path)

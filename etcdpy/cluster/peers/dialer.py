@@ -1,0 +1,197 @@
+"""The client side of the peer protocol: opens streams, and sends snapshots and claims.
+
+Each attempt either succeeds or raises `PeerConnectionError` with a cause. The callers decide when
+to dial and what to send.
+"""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from etcdpy.base.go.gotext import go_value
+from etcdpy.base.go.urls import TLS_SCHEMES
+from etcdpy.base.libraries import aiohttp
+from etcdpy.cluster.peers.bindings import Bindings
+from etcdpy.cluster.peers.client import PeerClient, TooLongError, read_body
+from etcdpy.cluster.peers.failures import describe_request_error
+from etcdpy.cluster.peers.protocol import (
+    CLAIM_PATH,
+    CLUSTER_ID,
+    PEER_URLS_COUNT_MAX,
+    PROTOCOL,
+    SENDER,
+    SERVER_VERSION,
+    SNAPSHOT_PATH,
+    STATUSES,
+    STREAM_PATH,
+    UPGRADE,
+    Cause,
+    Identity,
+    PeerConnectionError,
+    Report,
+    handshake_headers,
+    read_handshake_response,
+    try_parse_id,
+)
+from etcdpy.cluster.peers.stream import OutgoingStream, StreamOwner
+
+#: How the message of a dial begins if the peer's certificate was rejected.
+REJECTED_CERTIFICATE = "tls: failed to verify certificate"
+# Limit for reading an error response. Those from etcdpy are a single line.
+_REFUSAL_BYTES_MAX = 4096
+_REPORT_BYTES_MAX = 1 << 20
+_PROBING_PATH = "/raft/probing"
+_CAUSES = {status: cause for cause, status in STATUSES.items() if cause is not Cause.STOPPED}
+
+
+@dataclass(eq=False, repr=False)
+class HttpDialer:
+    """Dials peers. There is no connection pool: each stream and snapshot has its own connection."""
+
+    identity: Callable[[], Identity]
+    client: PeerClient
+    bindings: Bindings
+    #: Where this member may be found if not at its registered URLs. Handshakes list them too.
+    own_urls: tuple[str, ...] = ()
+
+    async def open_stream(self, to: int, url: str, owner: StreamOwner) -> OutgoingStream:
+        """Open a new stream to member `to`. Raises: PeerConnectionError."""
+        identity, dial_timeout_s = self.identity(), owner.limits.dial_timeout_s
+        headers = self._headers(to) | {"Connection": "Upgrade", "Upgrade": UPGRADE}
+        try:
+            async with asyncio.timeout(dial_timeout_s):
+                target = f"{url}{STREAM_PATH}/{identity.member_id:x}"
+                response = await self.client.request("GET", target, headers=headers)
+                if response.status != 101:
+                    raise await read_rejection(response)
+        except TimeoutError as error:
+            raise PeerConnectionError(
+                Cause.TIMEOUT, f"no response within {dial_timeout_s:g} s"
+            ) from error
+        except (aiohttp.ClientError, OSError, ValueError) as error:
+            raise PeerConnectionError(Cause.UNREACHABLE, describe_request_error(error)) from error
+        connection = response.connection
+        try:
+            handshake, seed = read_handshake_response(response.headers, self.identity(), to)
+            self.bindings.accept(handshake)
+            await self.bindings.persist_for_peer()  # the peer sends nothing before our first ping
+            if connection is None or connection.transport is None:
+                raise PeerConnectionError(
+                    Cause.NOT_A_MEMBER, "the connection was closed after the handshake"
+                )
+        except BaseException:
+            response.close()
+            raise
+        stream = OutgoingStream(connection.transport, seed, handshake, owner)
+        # aiohttp releases the connection only when the response is closed.
+        stream.closed.add_done_callback(lambda _: response.close())
+        return stream
+
+    async def post_snapshot(self, to: int, url: str, body: AsyncIterator[bytes]) -> None:
+        """Upload `body` to a member, and return once it is durable there. There is no timeout.
+
+        Raises: PeerConnectionError, also if `body` raises an error.
+        """
+        headers = self._headers(to)
+        headers["Content-Type"] = "application/octet-stream"
+        try:
+            asked = self.client.request("POST", url + SNAPSHOT_PATH, headers=headers, data=body)
+            async with await asked as response:
+                if response.status != 204:
+                    raise await read_rejection(response)
+        except (aiohttp.ClientError, OSError, ValueError) as error:
+            raise PeerConnectionError(Cause.UNREACHABLE, describe_request_error(error)) from error
+
+    async def post_claim(self, url: str, timeout_s: float) -> Report:
+        """Claim this member's ID for its store, and return the report of the member at `url`.
+
+        Raises: PeerConnectionError.
+        """
+        try:
+            asked = self.client.request("POST", url + CLAIM_PATH, headers=self._headers(0))
+            async with asyncio.timeout(timeout_s), await asked as response:
+                if response.status != 200 or PROTOCOL not in response.headers:
+                    raise await read_rejection(response)
+                return Report.decode(await read_body(response, _REPORT_BYTES_MAX))
+        except TimeoutError as error:
+            raise PeerConnectionError(
+                Cause.TIMEOUT, f"no response within {timeout_s:g} s"
+            ) from error
+        except (aiohttp.ClientError, OSError, ValueError) as error:
+            raise PeerConnectionError(Cause.UNREACHABLE, describe_request_error(error)) from error
+
+    async def identify(self, url: str, timeout_s: float) -> int:
+        """Return the ID of the member of this cluster that responds at `url`, or 0.
+
+        No server logs or counts this request as a rejection, whichever release or cluster it is.
+        """
+        identity = self.identity()
+        headers = {SENDER: f"{identity.member_id:x}"}
+        try:
+            asked = self.client.request("GET", url + _PROBING_PATH, headers=headers)
+            async with asyncio.timeout(timeout_s), await asked as response:
+                is_ours = try_parse_id(response.headers.get(CLUSTER_ID, "")) == identity.cluster_id
+                return (is_ours and try_parse_id(response.headers.get(SENDER, ""))) or 0
+        except (aiohttp.ClientError, OSError, ValueError):
+            return 0
+
+    def _headers(self, to: int) -> dict[str, str]:
+        identity = self.identity()
+        urls = tuple(dict.fromkeys(identity.peer_urls + self.own_urls))[:PEER_URLS_COUNT_MAX]
+        return handshake_headers(replace(identity, peer_urls=urls), to, self.bindings.expected(to))
+
+
+def order_urls(
+    member_id: int,
+    registered: Sequence[str],
+    advertised: Sequence[str],
+    occupants: Mapping[str, int],
+) -> list[str]:
+    """Return the URLs at which to dial a member, best first.
+
+    `advertised` are those in its own handshake, and `occupants` says which member was found where.
+    """
+    hints = [*advertised, *(url for url in occupants if occupants[url] == member_id)]
+    urls = dict.fromkeys((*registered, *(url for url in hints if may_try(url, registered))))
+    return [url for url in urls if occupants.get(url, member_id) == member_id]
+
+
+def may_try(hint: str, registered: Sequence[str]) -> bool:
+    """Return whether a hint is usable. A flag that predates TLS must not switch it off."""
+    return _is_tls(hint) or not all(map(_is_tls, registered))
+
+
+def _is_tls(url: str) -> bool:
+    return url.partition("://")[0] in TLS_SCHEMES
+
+
+async def read_rejection(response: "aiohttp.ClientResponse") -> PeerConnectionError:
+    """Convert an unsuccessful response into an error, and close its connection."""
+    try:
+        body = await read_body(response, _REFUSAL_BYTES_MAX)
+    except (aiohttp.ClientError, TooLongError):
+        body = b""
+    response.close()
+    if PROTOCOL in response.headers:
+        return PeerConnectionError(
+            _CAUSES.get(response.status, Cause.PROTOCOL_ERROR), _message(body)
+        )
+    summary = f"responded {response.status} {go_value(body[:64].strip())}"
+    if SERVER_VERSION in response.headers or CLUSTER_ID in response.headers:
+        version = response.headers.get(SERVER_VERSION, "")[:32]
+        return PeerConnectionError(
+            Cause.REAL_ETCD,
+            f"the server is etcd {version}, which cannot form a cluster with etcdpy; it {summary}",
+        )
+    return PeerConnectionError(
+        Cause.NOT_A_MEMBER, f"the server is not an etcdpy member; it {summary}"
+    )
+
+
+def _message(body: bytes) -> str:
+    """Return the message in an etcdpy error response."""
+    try:
+        return str(json.loads(body)["message"])[:1024]
+    except (ValueError, KeyError, TypeError):
+        return "rejected without a reason"

@@ -1,0 +1,243 @@
+"""The server side of the peer protocol: the /raft routes for streams, snapshots and claims.
+
+A rejected etcdpy member gets a status code and a JSON message. Each rejection is counted, and
+logged once per peer and cause. A real etcd gets etcd's own error texts on etcd's routes, so that
+its log shows the problem. It never gets status 410, which would make it shut down permanently.
+
+Source: spec/v2/cluster.md section 2, spec/v2/members.md sections 5 and 6.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from functools import partial
+
+from etcdpy.base.errors import FatalError, PeerError
+from etcdpy.base.go.gojson import writer as gojson
+from etcdpy.base.logs import fields
+from etcdpy.cluster.peers.logged_once import LoggedOnce
+from etcdpy.cluster.peers.peer import Peer
+from etcdpy.cluster.peers.protocol import (
+    CLAIM_PATH,
+    CLUSTER_ID,
+    LEVEL,
+    PROTOCOL,
+    PROTOCOL_VERSION,
+    RECIPIENT,
+    SENDER,
+    SERVER_VERSION,
+    SNAPSHOT_PATH,
+    STATUSES,
+    STORE_ID,
+    STREAM_PATH,
+    STREAM_SEED,
+    SURVEY_PATH,
+    UPGRADE,
+    Cause,
+    Handshake,
+    MisaddressedError,
+    PeerConnectionError,
+    check_cluster,
+    check_versions,
+    read_handshake,
+    try_parse_id,
+)
+from etcdpy.cluster.peers.snapshot_pull import PULL_PATH
+from etcdpy.cluster.peers.snapshot_stream import IncomingSnapshot, SnapshotSink
+from etcdpy.cluster.peers.stream import IncomingStream
+from etcdpy.cluster.peers.transport import PeerTransport
+from etcdpy.http import wire
+from etcdpy.http.body_buffer import BodyError
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.wire import Response
+
+log = logging.getLogger("etcdpy.rafthttp")
+
+# Rejections that are part of a normal start or stop.
+_PASSING = frozenset({Cause.NOT_ADMITTED, Cause.STOPPED})
+
+
+@dataclass(eq=False, repr=False)
+class PeerPort:
+    """Handles all requests under /raft on a member's peer port."""
+
+    transport: PeerTransport
+    sink: SnapshotSink
+    on_fatal: Callable[[FatalError], None]  # called on a disk error; must stop the member
+    # Sends a snapshot that a peer asks for, or raises PeerConnectionError.
+    serve_pull: Callable[[Handshake, Exchange], Awaitable[None]] | None = None
+    serve_survey: Callable[[Exchange], None] | None = None  # for `etcdpy recover`
+    _logged_snapshots: LoggedOnce = field(default_factory=LoggedOnce)
+    _is_receiving: bool = False
+
+    async def serve(self, exchange: Exchange) -> None:
+        """Handle one request. For a stream, return only after it has closed."""
+        path, stream_path = exchange.path, STREAM_PATH.encode() + b"/"
+        if path == SURVEY_PATH.encode() and self.serve_survey is not None:
+            self.serve_survey(exchange)
+            return
+        is_claim = path == CLAIM_PATH.encode()
+        serve_pull = self.serve_pull if path == PULL_PATH.encode() else None
+        is_addressed = path == SNAPSHOT_PATH.encode() or path.startswith(stream_path)
+        if not (is_claim or serve_pull or is_addressed):
+            exchange.respond(self._reject_etcd(exchange))
+            return
+        headers, identity = exchange.head.fields.headers, self.transport.identity
+        try:
+            handshake = read_handshake(
+                headers, identity, self.transport.removed(), is_claim=not is_addressed
+            )
+            if is_claim:
+                exchange.respond(await self._serve_claim(handshake))
+                return
+            if serve_pull is not None:
+                await serve_pull(handshake, exchange)
+                return
+            peer = await self.transport.admit(handshake)
+        except PeerConnectionError as error:
+            sender, cause = _sender(exchange), error.cause
+            if isinstance(error, MisaddressedError):
+                self.transport.on_misaddressed(error.handshake)
+            if cause not in _PASSING and self.transport.logged_once.is_new(sender, cause):
+                log.error("rejected a peer request from %s: %s", sender, error)
+                if cause is Cause.MEMBER_ID and path.startswith(stream_path):
+                    self._log_id_mismatch(sender, exchange.header(RECIPIENT)[:16])
+            exchange.respond(self._rejection(cause, str(error)))
+            return
+        if not peer.is_unknown:
+            self.transport.logged_once.forget(f"{handshake.sender:x}")
+        try:
+            if path.startswith(stream_path):
+                await self._serve_stream(handshake, peer, exchange)
+            else:
+                exchange.respond(await self._serve_snapshot(exchange, peer))
+        finally:
+            self.transport.served(peer)
+
+    async def _serve_claim(self, claim: Handshake) -> Response:
+        """Raises: PeerConnectionError."""
+        report = self.transport.on_claim(claim)
+        await self.transport.bindings.persist_for_peer()
+        return Response(200, wire.JSON_TYPE + self._headers(), report.encode())
+
+    # Streams
+
+    def _log_id_mismatch(self, sender: str, addressee: str) -> None:
+        """Log etcd's message for a member ID mismatch, but only if the sender is a known member.
+
+        etcd has the same restriction. It matters because Bitnami's script takes the message to mean
+        that this member was replaced.
+        """
+        if any(
+            f"{one.member_id:x}" == sender and not one.is_unknown for one in self.transport.peers
+        ):
+            event = "ignored streaming request; ID mismatch"
+            extra = fields(
+                event,
+                local_member_id=f"{self.transport.identity.member_id:x}",
+                remote_peer_id_header=addressee,
+                remote_peer_id_from=sender,
+            )
+            log.warning("%s (from %s, for %s)", event, sender, addressee, extra=extra)
+
+    async def _serve_stream(self, handshake: Handshake, peer: Peer, exchange: Exchange) -> None:
+        """Upgrade the connection to a stream, and wait until the stream closes."""
+        socket = exchange.connection.transport
+        if socket is None or exchange.connection.is_half_closed:
+            exchange.abort()
+            return
+        seed = self.transport.random_source.randrange(2**32)
+        exchange.write(self._acceptance(seed, handshake.protocol))
+        stream = IncomingStream(socket, seed, handshake, peer)
+        peer.accepted(stream, handshake.peer_urls)
+        await stream.wait_closed()
+
+    def _acceptance(self, seed: int, protocol: int) -> bytes:
+        identity = self.transport.identity
+        return (
+            "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\n"
+            f"Upgrade: {UPGRADE}\r\n{PROTOCOL}: {protocol}\r\n{STREAM_SEED}: {seed:x}\r\n"
+            f"{SERVER_VERSION}: {identity.version}\r\n{CLUSTER_ID}: {identity.cluster_id:x}\r\n"
+            f"{LEVEL}: {identity.level}\r\n{STORE_ID}: {identity.store_id.hex()}\r\n\r\n"
+        ).encode()
+
+    # Snapshots
+
+    async def _serve_snapshot(self, exchange: Exchange, peer: Peer) -> Response:
+        """Store an incoming snapshot on disk, then deliver its SNAPSHOT message to Raft."""
+        if self._is_receiving:
+            busy = PeerConnectionError(Cause.BUSY, "another snapshot is being received")
+            return self._reject_snapshot(peer, busy)
+        self._is_receiving = True
+        transport = self.transport
+        incoming = IncomingSnapshot(
+            exchange.open_body(), self.sink, transport.limits.snapshot_stall_timeout_s
+        )
+        sender = f"{peer.member_id:x}"
+        if not self._logged_snapshots.has(sender):  # do not log retries of a rejected snapshot
+            log.info("receiving database snapshot from %s", sender)
+        try:
+            message = await incoming.receive(
+                peer.member_id, transport.identity.member_id, partial(transport.check, peer)
+            )
+            transport.deliver(peer, [message], incoming.size_bytes)
+        except BodyError as error:
+            broken = PeerError(f"failed to read the snapshot request: {error.cause.decode()}")
+            return self._reject_snapshot(peer, broken)
+        except PeerError as error:
+            return self._reject_snapshot(peer, error)
+        except FatalError as error:
+            self.on_fatal(error)
+            return wire.message(500, b'"Internal Server Error"')
+        finally:
+            self._is_receiving = False
+            self.sink.end()
+        peer.counters.snapshots_received += 1
+        self._logged_snapshots.forget(sender)
+        index = message.snapshot.index if message.snapshot else 0
+        log.info("received and saved database snapshot [index: %d, from: %s]", index, sender)
+        return Response(204, self._headers())
+
+    def _reject_snapshot(self, peer: Peer, error: PeerError) -> Response:
+        peer.counters.snapshots_rejected += 1
+        cause = error.cause if isinstance(error, PeerConnectionError) else Cause.PROTOCOL_ERROR
+        if self._logged_snapshots.is_new(f"{peer.member_id:x}", cause):
+            log.error("failed to save database snapshot from %x: %s", peer.member_id, error)
+        return self._rejection(cause, str(error))
+
+    # Rejections
+
+    def _rejection(self, cause: Cause, message: str) -> Response:
+        """Count a rejection and return its response, which closes the connection."""
+        if cause is not Cause.NOT_ADMITTED:  # no reason for an alert
+            self.transport.counters.rejected[cause] += 1
+        body = b'{"message":%b}' % gojson.quote(message.encode())
+        return Response(STATUSES[cause], wire.JSON_TYPE + self._headers(), body, is_closing=True)
+
+    def _reject_etcd(self, exchange: Exchange) -> Response:
+        """Return a response that tells a real etcd why it cannot be a peer."""
+        headers, identity = exchange.head.fields.headers, self.transport.identity
+        text = b"incompatible version\n"
+        cause, problem = Cause.REAL_ETCD, "etcd cannot form a cluster with etcdpy"
+        if mismatch := check_versions(headers, identity):
+            problem = f"request version incompatibility ({mismatch})"
+        elif mismatch := check_cluster(headers, identity):
+            text, problem = b"cluster ID mismatch\n", mismatch
+        self.transport.counters.rejected[cause] += 1
+        sender = _sender(exchange)
+        if self.transport.logged_once.is_new(sender, cause):
+            log.error("rejected a request from etcd member %s: %s", sender, problem)
+        return wire.text(412, text, self._headers())
+
+    def _headers(self) -> bytes:
+        identity = self.transport.identity
+        return (
+            f"{PROTOCOL}: {PROTOCOL_VERSION}\r\n{SERVER_VERSION}: {identity.version}\r\n"
+            f"X-Etcd-Cluster-Id: {identity.cluster_id:x}\r\n"
+        ).encode()
+
+
+def _sender(exchange: Exchange) -> str:
+    """Return the sender's member ID in canonical form, or its host if it sent no valid ID."""
+    member_id = try_parse_id(exchange.header(SENDER))
+    return exchange.connection.client_host if member_id is None else f"{member_id:x}"

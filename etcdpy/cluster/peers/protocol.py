@@ -1,0 +1,346 @@
+"""The peer handshake: its headers, version checks and rejection causes.
+
+This is a wire format shared by both ends, and the module does no I/O. `frames` and
+`snapshot_stream` define the data that follows the handshake. Any change must keep accepting what
+older releases send. If that is impossible, increment `PROTOCOL_VERSION` and support both versions
+for rolling upgrades.
+
+Every member dials every other member. It sends on its outgoing stream, or on the incoming one while
+it has no outgoing stream:
+
+    GET /raft/stream/etcdpy/<sender>     status 101, then frames in both directions
+    POST /raft/snapshot/etcdpy           one snapshot; status 204 once it is durable
+    POST /raft/claim/etcdpy              an empty store claims its member ID; status 200, a `Report`
+
+In protocol version 1 the accepting side sends only control frames. To send Raft messages to a
+version 1 member, we must therefore dial it.
+
+A real etcd responds to the stream path with its own headers, which lets us identify it instead of
+mistaking it for a broken member. The header names are etcd's wherever etcd has one.
+
+Source: spec/v2/cluster.md section 2, spec/v2/members.md section 5.
+"""
+
+import json
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import NamedTuple
+
+from etcdpy.base.errors import PeerError
+from etcdpy.base.go.urls import UrlError, parse_urls
+from etcdpy.base.levels import DISK_SAFETY, V2
+from etcdpy.base.releases import MIN_CLUSTER_VERSION, parse_release
+from etcdpy.consensus.codec import ENTRY_BYTES_MAX
+
+PROTOCOL_VERSION = 2
+#: All supported protocol versions, newest first.
+PROTOCOL_VERSIONS = (2, 1)
+#: The first version in which a stream carries messages in both directions.
+TWO_WAY_VERSION = 2
+
+STREAM_PATH = "/raft/stream/etcdpy"
+SNAPSHOT_PATH = "/raft/snapshot/etcdpy"
+CLAIM_PATH = "/raft/claim/etcdpy"
+SURVEY_PATH = "/raft/survey/etcdpy"
+UPGRADE = "etcdpy-peer"
+
+CLUSTER_ID = "X-Etcd-Cluster-ID"
+SERVER_VERSION = "X-Server-Version"
+MIN_VERSION = "X-Min-Cluster-Version"
+SENDER = "X-Server-From"
+RECIPIENT = "X-Raft-To"
+PEER_URLS = "X-PeerURLs"
+PROTOCOLS = "X-Etcdpy-Protocols"  # the versions that the dialler supports, comma-separated
+PROTOCOL = "X-Etcdpy-Protocol"  # the version that the accepting side chose
+LEVEL = "X-Etcdpy-Level"  # the highest feature level that the sender supports
+CLUSTER_LEVEL = "X-Etcdpy-Cluster-Level"  # the level in effect; sent with the member list
+# Sent with the member list if the cluster's default v2 quota is --quota-backend-bytes. A joining
+# member then adopts that default.
+V2_QUOTA = "X-Etcdpy-V2-Quota"
+STREAM_SEED = "X-Etcdpy-Stream"  # the seed for the stream's frame checksums
+STORE_ID = "X-Etcdpy-Store"  # the sender's store; required from feature level 6 on
+EXPECTED_STORE_ID = "X-Etcdpy-Expected-Store"  # the recipient's store, if the dialler knows it
+
+# A member has only a few URLs; this limits untrusted input from an unknown peer.
+PEER_URLS_COUNT_MAX = 16
+
+_ID = re.compile(r"[0-9a-fA-F]{1,16}")
+_STORE_ID = re.compile(r"(?:[0-9a-f]{2}){1,32}")
+_LEVEL = re.compile(r"[1-9]\d{0,5}")
+
+
+class Cause(StrEnum):
+    """Why a peer connection failed or was rejected.
+
+    The values are sent to peers and used as metric labels.
+    """
+
+    UNREACHABLE = "unreachable"
+    TIMEOUT = "silent"  # timed out, as on a half-open connection
+    REAL_ETCD = "real etcd"
+    NOT_A_MEMBER = "not a member"  # an HTTP server that is not a member
+    CLUSTER_ID = "cluster id"
+    MEMBER_ID = "member id"
+    STORE_ID = "store id"  # a member ID is used with another data directory than before
+    NOT_ADMITTED = "not admitted"  # the member's store is empty and waits for admission
+    UNKNOWN = "unknown member"
+    REMOVED = "removed member"
+    VERSION = "version"
+    PROTOCOL = "protocol version"
+    PROTOCOL_ERROR = "protocol broken"
+    BUSY = "busy"
+    STALE_TERM = "earlier term"  # a snapshot from a deposed leader
+    NO_SPACE = "no room"  # not enough disk space for a snapshot
+    STOPPED = "stopped"
+
+
+class PeerConnectionError(PeerError):
+    """A peer is unreachable, or one side rejected the other's connection or snapshot."""
+
+    def __init__(self, cause: Cause, message: str) -> None:
+        super().__init__(message)
+        self.cause = cause
+
+
+class MisaddressedError(PeerConnectionError):
+    """A peer of this cluster expects another member at this address."""
+
+    def __init__(self, message: str, handshake: "Handshake") -> None:
+        super().__init__(Cause.MEMBER_ID, message)
+        self.handshake = handshake
+
+
+#: The HTTP status for each rejection cause. The dialler uses the reverse mapping.
+STATUSES: Mapping[Cause, int] = {
+    Cause.PROTOCOL_ERROR: 400,
+    Cause.STORE_ID: 403,
+    Cause.UNKNOWN: 404,
+    Cause.STALE_TERM: 409,
+    Cause.REMOVED: 410,
+    Cause.CLUSTER_ID: 412,
+    Cause.MEMBER_ID: 421,
+    Cause.NOT_ADMITTED: 425,
+    Cause.VERSION: 426,
+    Cause.PROTOCOL: 505,
+    Cause.BUSY: 503,
+    Cause.STOPPED: 503,
+    Cause.NO_SPACE: 507,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Identity:
+    """This member's identity, as sent in handshakes."""
+
+    cluster_id: int
+    member_id: int
+    version: str  # the etcd release that this member emulates
+    peer_urls: tuple[str, ...] = ()
+    level: int = V2  # the highest feature level that this member announces
+    level_min: int = V2  # the cluster's feature level, which every peer must support
+    store_id: bytes = b""
+
+
+@dataclass(frozen=True, slots=True)
+class PeerLimits:
+    """Limits and timeouts of the peer transport. Only tests change them."""
+
+    queue_count_max: int = 4_096  # queued messages; more than Raft's in-flight limit
+    queue_bytes_max: int = 32 << 20  # twice Raft's in-flight limit
+    write_bytes_max: int = 1 << 20  # socket write buffer; further messages are queued
+    batch_bytes_max: int = 4 << 20  # messages in one frame; a single one may exceed it
+    # Limit for a received frame: an append with one entry of the maximum size, plus overhead.
+    frame_bytes_max: int = ENTRY_BYTES_MAX + (1 << 20)
+    dial_timeout_s: float = 3.0
+    ping_interval_s: float = 1.0
+    read_timeout_s: float = (
+        5.0  # read timeout, equal to etcd's read and write deadlines between members
+    )
+    backoff_min_s: float = 0.05
+    backoff_max_s: float = 1.0
+    shutdown_flush_timeout_s: float = 0.5  # time to flush written data when the member stops
+    snapshot_bytes_per_s: int = 512 << 20  # rate limit per peer, in bytes per second
+    snapshot_stall_timeout_s: float = 10.0  # timeout without progress
+    snapshot_finish_timeout_s: float = 120.0  # time for the receiver to sync after the last byte
+    snapshots_max: int = 2  # concurrent outgoing snapshots
+    unknown_peers_max: int = 8  # connected peers that are not in the local configuration
+
+    def __post_init__(self) -> None:
+        assert self.ping_interval_s < self.read_timeout_s
+        assert 0 < self.backoff_min_s <= self.backoff_max_s
+        assert self.batch_bytes_max <= self.frame_bytes_max
+
+
+class Handshake(NamedTuple):
+    """The other side's handshake, validated as far as possible without the member list."""
+
+    sender: int
+    to: int
+    version: str
+    peer_urls: tuple[str, ...]  # the URLs that the peer advertises; not verified
+    level: int  # the highest feature level that the peer supports
+    protocol: int  # the highest protocol version that both sides support
+    store_id: bytes = b""  # empty for a release below feature level 6
+    expected: bytes = b""  # the store that the peer expects here; empty if it knows none
+
+
+class Report(NamedTuple):
+    """A member's response to a claim. `cluster.membership.admission` explains how it counts."""
+
+    sender: int
+    is_blank: bool
+    is_recorded: bool = False  # the sender has bound the claimed ID to the claiming store
+    voters: tuple[int, ...] = ()  # the sender's configuration; empty if it cannot vouch for one
+    peer_urls: tuple[str, ...] = ()  # of the other members that the sender knows
+
+    def encode(self) -> bytes:
+        """Return the response body. Newer releases may only append fields."""
+        return json.dumps(self).encode()
+
+    @classmethod
+    def decode(cls, body: bytes) -> "Report":
+        """Parse a response body. Raises: PeerConnectionError."""
+        try:
+            sender, is_blank, is_recorded, voters, urls, *_ = json.loads(body)
+            ids, peer_urls = tuple(map(int, voters)), parse_urls(map(str, urls)) if urls else ()
+            return cls(int(sender), is_blank is True, is_recorded is True, ids, peer_urls)
+        except (ValueError, TypeError, OverflowError, RecursionError) as error:
+            raise PeerConnectionError(Cause.PROTOCOL_ERROR, f"invalid report: {error}") from error
+
+
+def handshake_headers(identity: Identity, to: int, expected: bytes = b"") -> dict[str, str]:
+    """Return the handshake request headers for dialling member `to`, on the store `expected`."""
+    return {
+        CLUSTER_ID: f"{identity.cluster_id:x}",
+        SENDER: f"{identity.member_id:x}",
+        RECIPIENT: f"{to:x}",
+        SERVER_VERSION: identity.version,
+        MIN_VERSION: MIN_CLUSTER_VERSION,
+        PEER_URLS: ",".join(identity.peer_urls),
+        PROTOCOLS: ",".join(map(str, PROTOCOL_VERSIONS)),
+        LEVEL: str(identity.level),
+        STORE_ID: identity.store_id.hex(),
+        EXPECTED_STORE_ID: expected.hex(),
+    }
+
+
+def read_handshake(
+    headers: Mapping[str, str],
+    identity: Identity,
+    removed: Collection[int],
+    *,
+    is_claim: bool = False,
+) -> Handshake:
+    """Validate a handshake request, with the checks in etcd's order.
+
+    A claim has no addressee, because a joining member may know only its peers' URLs.
+
+    Raises: PeerConnectionError.
+    """
+    supported = headers.get(PROTOCOLS, "").replace(" ", "").split(",")
+    protocol = next((v for v in PROTOCOL_VERSIONS if str(v) in supported), None)
+    if protocol is None:
+        got = headers.get(PROTOCOLS, "none")[:32]
+        problem = f"unsupported peer protocol version (got {got}, want {PROTOCOL_VERSION})"
+        raise PeerConnectionError(Cause.PROTOCOL, problem)
+    if problem := check_versions(headers, identity):
+        raise PeerConnectionError(Cause.VERSION, problem)
+    sender = try_parse_id(headers.get(SENDER, "")) or 0
+    handshake = _build_handshake(headers, identity, sender, protocol)
+    if problem := check_cluster(headers, identity):
+        raise PeerConnectionError(Cause.CLUSTER_ID, problem)
+    if not sender:
+        raise PeerConnectionError(Cause.UNKNOWN, "invalid from")
+    if sender in removed:
+        raise PeerConnectionError(Cause.REMOVED, f"removed member {sender:x}")
+    addressee = headers.get(RECIPIENT, "")
+    is_addressed = is_claim or try_parse_id(addressee) == identity.member_id
+    if not is_addressed or sender == identity.member_id:
+        problem = f"request member ID mismatch (got {addressee[:16]} want {identity.member_id:x})"
+        raise MisaddressedError(problem, handshake)
+    if is_claim and not handshake.store_id:
+        raise PeerConnectionError(Cause.PROTOCOL_ERROR, "the claim has no store ID")
+    return handshake
+
+
+def read_handshake_response(
+    headers: Mapping[str, str], identity: Identity, sender: int
+) -> tuple[Handshake, int]:
+    """Return the accepting side's handshake and the stream's checksum seed.
+
+    Raises: PeerConnectionError.
+    """
+    chosen = headers.get(PROTOCOL, "none")[:32]
+    if chosen not in map(str, PROTOCOL_VERSIONS):
+        raise PeerConnectionError(Cause.NOT_A_MEMBER, f"the peer chose protocol version {chosen}")
+    seed = try_parse_id(headers.get(STREAM_SEED, ""))
+    if seed is None or seed >= 2**32:
+        raise PeerConnectionError(Cause.NOT_A_MEMBER, "the handshake response has no stream seed")
+    return _build_handshake(headers, identity, sender, int(chosen)), seed
+
+
+def try_parse_id(text: str) -> int | None:
+    """Parse a hexadecimal ID, or return None if `text` is not one."""
+    return int(text, 16) if _ID.fullmatch(text) else None
+
+
+def parse_level(text: str) -> int:
+    """Parse a header with a feature level. Releases that do not send it count as level 1."""
+    return int(text) if _LEVEL.fullmatch(text) else V2
+
+
+def check_versions(headers: Mapping[str, str], identity: Identity) -> str:
+    """Return why the two releases are incompatible, or "" if they are compatible."""
+    sender = headers.get(SENDER, "")[:16]
+    remote_text, remote_min_text = headers.get(SERVER_VERSION, ""), headers.get(MIN_VERSION, "")
+    remote, remote_min = parse_release(remote_text), parse_release(remote_min_text)
+    local, local_min = parse_release(identity.version), parse_release(MIN_CLUSTER_VERSION)
+    assert local is not None
+    assert local_min is not None
+    pair = f"remote[{sender}]={remote_text[:32]}, local={identity.version}"
+    if remote is None or remote[:2] < local_min[:2]:
+        return f"remote version is too low: {pair}"
+    if remote_min is None or remote_min[:2] > local[:2]:
+        return f"local version is too low: {pair}"
+    return ""
+
+
+def check_cluster(headers: Mapping[str, str], identity: Identity) -> str:
+    """Return an error message if the request is for another cluster, or "" otherwise."""
+    got = headers.get(CLUSTER_ID, "")
+    if try_parse_id(got) == identity.cluster_id:
+        return ""
+    return f"request cluster ID mismatch (got {got[:16]} want {identity.cluster_id:x})"
+
+
+def _build_handshake(
+    headers: Mapping[str, str], own: Identity, sender: int, protocol: int
+) -> Handshake:
+    """Build a Handshake. Raises: PeerConnectionError if the peer's feature level is too low."""
+    level = parse_level(headers.get(LEVEL, ""))
+    if level < own.level_min:
+        problem = f"the cluster requires feature level {own.level_min}; level {level} is too old"
+        raise PeerConnectionError(Cause.VERSION, problem)
+    store_id, expected = _store_id(headers, STORE_ID), _store_id(headers, EXPECTED_STORE_ID)
+    if own.level_min >= DISK_SAFETY and not store_id:
+        raise PeerConnectionError(Cause.PROTOCOL_ERROR, "the handshake has no store ID")
+    version, urls = headers.get(SERVER_VERSION, "")[:32], read_peer_urls(headers)
+    return Handshake(sender, own.member_id, version, urls, level, protocol, store_id, expected)
+
+
+def _store_id(headers: Mapping[str, str], name: str) -> bytes:
+    text = headers.get(name, "")
+    return bytes.fromhex(text) if _STORE_ID.fullmatch(text) else b""
+
+
+def read_peer_urls(headers: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the URLs that a handshake advertises, or none if they are invalid."""
+    texts = headers.get(PEER_URLS, "").split(",")
+    if len(texts) > PEER_URLS_COUNT_MAX:
+        return ()
+    try:
+        return parse_urls(text for text in texts if text)
+    except UrlError:
+        return ()

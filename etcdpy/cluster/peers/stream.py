@@ -1,0 +1,387 @@
+"""The two ends of a peer stream, which takes over the connection after the HTTP upgrade.
+
+Each batch costs one `write` on the sender and one callback on the receiver, with no tasks, queues
+or HTTP. A WebSocket would need a relay task on each side, and would detect neither corruption nor
+replays. Its raw speed is similar. With both ends in one process (2 busy cores, uvloop, total CPU
+time), a 321-byte batch costs 16 µs as an aiohttp WebSocket message and 14 µs as a frame. A 20 kB
+batch costs 21 and 26 µs, including the frame's two checksums.
+
+Both ends can send batches, so a member can reach a peer that it cannot dial. The module
+`cluster.peers.peer` chooses which stream to send on.
+
+Rules for changing this file:
+
+- The accepting side sends nothing until it has received a complete frame. Earlier data could be
+  lost between the 101 response and the moment when the dialler installs its protocol.
+- Only the dialler sends pings.
+- A PeerError closes the stream and must have no other effect.
+"""
+
+import asyncio
+import struct
+import time
+from collections.abc import Sequence
+from typing import NamedTuple, Protocol
+
+from etcdpy.base.errors import PeerError
+from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.base.histograms import Histogram
+from etcdpy.base.levels import V3
+from etcdpy.base.loops import running_loop
+from etcdpy.cluster.peers.failures import describe_request_error
+from etcdpy.cluster.peers.frames import (
+    CONTROL_BYTES_MAX,
+    HEADER_BYTES,
+    MESSAGES,
+    FrameDecoder,
+    FrameEncoder,
+    FrameKind,
+)
+from etcdpy.cluster.peers.protocol import TWO_WAY_VERSION, Cause, Handshake, PeerLimits
+from etcdpy.consensus.codec import decode_messages
+from etcdpy.consensus.messages import SNAPSHOT, Message
+
+# A ping with this suffix requests the peer's time. The time is sent only on request, because older
+# releases reject a pong that differs from their ping. They echo the suffix unchanged.
+_TIME_REQUEST = b"time?"
+_TIME = struct.Struct("<q")
+# The time in a pong is ignored if the round trip took longer than this, because the ping or the
+# pong was probably queued behind batches.
+_TIMED_TRIP_MAX_NS = 1_000_000_000
+_ALL_ONES = 0xFFFFFFFF
+# Limit for control frames buffered during backpressure. A dialler that keeps pinging without
+# reading is disconnected.
+_UNREAD_CONTROL_BYTES_MAX = 16 * CONTROL_BYTES_MAX
+
+
+class CloseReason(NamedTuple):
+    """Why a stream was closed, as a cause and a message for the log."""
+
+    cause: Cause
+    message: str
+    is_ours: bool = False  # this member closed it deliberately
+
+
+class StreamOwner(Protocol):
+    """The owner of a stream, which receives its callbacks on the event loop."""
+
+    limits: PeerLimits
+    round_trips: Histogram  # ping round-trip times
+
+    def on_confirmed(self, stream: "PeerStream") -> None:
+        """Called when the first frame arrives, which shows that the connection is not half-open."""
+
+    def on_writable(self, stream: "PeerStream") -> None:
+        """Called when the stream accepts writes again after `is_full` was true."""
+
+    def received(self, messages: Sequence[Message], size_bytes: int) -> None:
+        """Called with each batch from the peer. Raises: PeerError to close the stream."""
+
+    def on_service_message(self, payload: bytes) -> None:
+        """Called with each service message from the peer. Raises: PeerError to close the stream."""
+
+    def ended(self, stream: "PeerStream", reason: CloseReason) -> None:
+        """Called when the socket has closed."""
+
+
+class PeerStream(asyncio.Protocol):
+    """The base class of both ends: takes over the transport, sends batches and reports closing."""
+
+    def __init__(
+        self,
+        transport: asyncio.Transport,
+        decoder: FrameDecoder,
+        encoder: FrameEncoder,
+        handshake: Handshake,
+        owner: StreamOwner,
+    ) -> None:
+        self._loop = running_loop()
+        self._transport = transport
+        self._decoder = decoder
+        self._encoder = encoder
+        self._sender, self._to = handshake.sender, handshake.to
+        self._owner = owner
+        self._close_reason: CloseReason | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._written_bytes = 0
+        self._sent_bytes = 0  # the written bytes that the kernel has accepted
+        self._was_backed_up = False
+        self.is_two_way = (
+            handshake.protocol >= TWO_WAY_VERSION
+        )  # the accepting side may also send batches
+        self.level, self.version = handshake.level, handshake.version
+        self.is_full = False
+        self.is_confirmed = False
+        # Completes when the socket is closed. Use `wait_closed`, because cancelling a task that
+        # awaits this future directly would cancel the future too.
+        self.closed: asyncio.Future[CloseReason] = self._loop.create_future()
+        self._http_protocol = transport.get_protocol()
+        unsent_bytes_max = owner.limits.write_bytes_max
+        transport.set_write_buffer_limits(unsent_bytes_max, unsent_bytes_max // 4)
+        transport.set_protocol(self)
+
+    @property
+    def is_closing(self) -> bool:
+        """Whether the stream is closing, so that nothing more is sent or received."""
+        return self._close_reason is not None
+
+    def write(self, payload: bytes) -> None:
+        """Send one encoded batch of messages."""
+        data = self._encoder.encode(MESSAGES, payload) + payload
+        self._written_bytes += len(data)
+        # A separate header would cost a TLS record of its own, which is more than this copy.
+        self._transport.write(data)
+
+    def write_service_message(self, payload: bytes) -> bool:
+        """Send a service message and return whether it was sent.
+
+        It is sent only if the peer supports service messages and the stream is writable.
+        """
+        if self.level < V3 or self.is_full or self._close_reason is not None:
+            return False
+        self._write_short(FrameKind.SERVICE_MESSAGE, payload)
+        return True
+
+    def end(self, reason: CloseReason, *, is_flushed: bool = False) -> None:
+        """Close the stream. Buffered data is discarded unless `is_flushed` is true."""
+        if self._close_reason is None:
+            self._close_reason = reason
+            if is_flushed:
+                self._transport.close()
+            else:
+                self._transport.abort()
+
+    async def wait_closed(self) -> CloseReason:
+        """Wait until the socket is closed, and return the reason."""
+        await asyncio.wait([self.closed])
+        return self.closed.result()
+
+    def abort(self) -> None:
+        """Close the socket immediately, discarding buffered data. Safe to call at any time."""
+        if not self.closed.done():  # asyncio's TLS transport fails once it has been closed twice
+            self._transport.abort()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """Notify the owner, and also the HTTP protocol, which still tracks this connection."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        self._http_protocol.connection_lost(exc)
+        if self._close_reason is None:
+            self._close_reason = CloseReason(
+                Cause.UNREACHABLE, describe_request_error(exc) if exc else "closed by the peer"
+            )
+        self.closed.set_result(self._close_reason)
+        self._owner.ended(self, self._close_reason)
+
+    def eof_received(self) -> bool:
+        """Close the stream on EOF, because a half-closed stream is of no use."""
+        if not self._decoder.is_between_frames:
+            self.end(CloseReason(Cause.PROTOCOL_ERROR, "the stream ended in the middle of a frame"))
+        return False
+
+    def pause_writing(self) -> None:
+        """Mark the stream as full, because the peer is reading too slowly."""
+        self.is_full = True
+
+    def resume_writing(self) -> None:
+        """Mark the stream as writable again, and notify the owner."""
+        self.is_full = False
+        if self._close_reason is None:
+            self._owner.on_writable(self)
+
+    def _write_short(self, kind: FrameKind, payload: bytes) -> None:
+        data = self._encoder.encode(kind, payload) + payload
+        self._written_bytes += len(data)
+        self._transport.write(data)
+
+    def _is_draining(self) -> bool:
+        """Return whether buffered data has been sent since the last call.
+
+        The kernel also accepts data for a dead peer, but only until its socket buffer is full.
+        """
+        unsent = self._transport.get_write_buffer_size()
+        sent_bytes = self._written_bytes - unsent
+        is_draining = self._was_backed_up and sent_bytes > self._sent_bytes
+        self._was_backed_up = unsent > 0
+        self._sent_bytes = sent_bytes
+        return is_draining
+
+    def _confirm(self) -> None:
+        if not self.is_confirmed:
+            self.is_confirmed = True
+            self._owner.on_confirmed(self)
+
+    def _take_messages(self, payload: bytes) -> None:
+        """Decode and deliver a batch. Raises: PeerError if it is misaddressed or rejected."""
+        messages = decode_messages(payload)
+        sender, to = self._sender, self._to
+        for message in messages:
+            if message.sender != sender or message.to != to:
+                raise PeerError(
+                    f"received a message from {message.sender:x} to {message.to:x}"
+                    f" on the stream from {sender:x} to {to:x}"
+                )
+            if message.kind is SNAPSHOT:
+                raise PeerError("received a SNAPSHOT message outside a snapshot request")
+        self._owner.received(messages, len(payload) + HEADER_BYTES)
+
+
+class OutgoingStream(PeerStream):
+    """The dialling end of a stream. It sends pings and receives pongs, and carries batches.
+
+    A ping is sent every `ping_interval_s`, but only after the previous pong has arrived. If no
+    pong arrives within `read_timeout_s`, the connection is considered half-open and is closed.
+    Receiving other data or draining the write buffer extends that time, so that a slow peer is not
+    mistaken for a dead one.
+    """
+
+    def __init__(
+        self, transport: asyncio.Transport, seed: int, handshake: Handshake, owner: StreamOwner
+    ) -> None:
+        """Take over the connection. The first pong confirms the stream."""
+        kinds = {FrameKind.PONG, FrameKind.GOODBYE}
+        bytes_max = CONTROL_BYTES_MAX
+        if handshake.protocol >= TWO_WAY_VERSION:
+            kinds |= {FrameKind.MESSAGES, FrameKind.SERVICE_MESSAGE}
+            bytes_max = owner.limits.frame_bytes_max
+        decoder = FrameDecoder(seed ^ _ALL_ONES, frozenset(kinds), bytes_max)
+        super().__init__(transport, decoder, FrameEncoder(seed), handshake, owner)
+        self._pings_count = 0
+        self._pinged_s = 0.0
+        self._alive_s = 0.0  # time of the peer's last sign of life
+        self._awaited = b""  # the token of the outstanding ping
+        self.clock_ahead_ns: int | None = None  # the peer's clock offset, within half a round trip
+        self._ping()
+
+    def data_received(self, data: bytes) -> None:
+        """Handle the batches, service messages and control frames from the accepting side."""
+        self._alive_s = time.monotonic()
+        try:
+            for kind, payload in self._decoder.feed(data):
+                if self._close_reason is not None:
+                    return
+                if kind is MESSAGES:
+                    self._take_messages(payload)
+                elif kind is FrameKind.SERVICE_MESSAGE:
+                    self._owner.on_service_message(payload)
+                elif kind is FrameKind.GOODBYE:
+                    self.end(_read_goodbye(payload))
+                else:
+                    self._take_pong(payload)
+        except PeerError as error:
+            self.end(CloseReason(Cause.PROTOCOL_ERROR, str(error)))
+
+    def _ping(self) -> None:
+        now = time.monotonic()  # uvloop's clock has only ms resolution
+        if self._is_draining():
+            self._alive_s = now
+        if not self._awaited:
+            self._pings_count += 1
+            self._pinged_s = self._alive_s = now
+            self._awaited = b"%d %b" % (self._pings_count, _TIME_REQUEST)
+            self._write_short(FrameKind.PING, self._awaited)
+        elif now - self._alive_s >= self._owner.limits.read_timeout_s:
+            self.end(
+                CloseReason(
+                    Cause.TIMEOUT, f"no response within {self._owner.limits.read_timeout_s:g} s"
+                )
+            )
+            return
+        self._timer = self._loop.call_later(self._owner.limits.ping_interval_s, self._ping)
+
+    def _take_pong(self, payload: bytes) -> None:
+        token, self._awaited = self._awaited, b""
+        peer_time = payload[len(token) :]
+        if not token or not payload.startswith(token) or len(peer_time) not in (0, _TIME.size):
+            raise PeerError("received a pong that matches no ping")
+        trip_ns = int((time.monotonic() - self._pinged_s) * NS_PER_S)
+        self._owner.round_trips.observe(trip_ns)
+        if peer_time and trip_ns <= _TIMED_TRIP_MAX_NS:
+            self.clock_ahead_ns = _TIME.unpack(peer_time)[0] - (time.time_ns() - trip_ns // 2)
+        self._confirm()
+
+
+class IncomingStream(PeerStream):
+    """The accepting end of a stream. It responds to pings, and carries batches."""
+
+    def __init__(
+        self, transport: asyncio.Transport, seed: int, handshake: Handshake, owner: StreamOwner
+    ) -> None:
+        """Take over the connection. The first complete frame confirms the stream.
+
+        The peer pings every `ping_interval_s`, so the stream is closed if nothing arrives for
+        `read_timeout_s`.
+        """
+        supported = frozenset({FrameKind.MESSAGES, FrameKind.PING, FrameKind.SERVICE_MESSAGE})
+        decoder = FrameDecoder(seed, supported, owner.limits.frame_bytes_max)
+        super().__init__(transport, decoder, FrameEncoder(seed ^ _ALL_ONES), handshake, owner)
+        self._unread_bytes = 0  # size of the control frames written while the stream was full
+        self.last_received_s = self._loop.time()
+        self._watch()
+
+    def data_received(self, data: bytes) -> None:
+        """Handle the dialler's batches, service messages and pings."""
+        self.last_received_s = self._loop.time()
+        try:
+            for kind, payload in self._decoder.feed(data):
+                if self._close_reason is not None:
+                    return
+                if not self.is_confirmed:
+                    self._confirm()
+                if kind is MESSAGES:
+                    self._take_messages(payload)
+                elif kind is FrameKind.PING:
+                    now = _TIME.pack(time.time_ns()) if payload.endswith(_TIME_REQUEST) else b""
+                    self._write_control(FrameKind.PONG, payload + now)
+                else:
+                    self._owner.on_service_message(payload)
+        except PeerError as error:
+            self.close_with_goodbye(Cause.PROTOCOL_ERROR, str(error))
+
+    def close_with_goodbye(self, cause: Cause, message: str, *, is_ours: bool = False) -> None:
+        """Send the peer the reason for closing, then close the stream."""
+        if self._close_reason is None:
+            self._write_control(
+                FrameKind.GOODBYE, f"{cause}\n{message}".encode()[:CONTROL_BYTES_MAX]
+            )
+            self.end(CloseReason(cause, message, is_ours=is_ours), is_flushed=True)
+
+    def resume_writing(self) -> None:
+        """Reset the count of unread control frames, because the peer is reading again."""
+        self._unread_bytes = 0
+        super().resume_writing()
+
+    def _write_control(self, kind: FrameKind, payload: bytes) -> None:
+        if len(payload) > CONTROL_BYTES_MAX:
+            raise PeerError(f"invalid ping size: {len(payload)} bytes")
+        if self.is_full:
+            self._unread_bytes += len(payload) + HEADER_BYTES
+            if self._unread_bytes > _UNREAD_CONTROL_BYTES_MAX:
+                self.end(
+                    CloseReason(Cause.PROTOCOL_ERROR, "the peer sends pings but reads no pongs")
+                )
+                return
+        self._write_short(kind, payload)
+
+    def _watch(self) -> None:
+        now = self._loop.time()
+        if self._is_draining():  # the peer is reading, and will ping again after our pong
+            self.last_received_s = now
+        if now - self.last_received_s >= self._owner.limits.read_timeout_s:
+            self.end(
+                CloseReason(
+                    Cause.TIMEOUT, f"nothing received for {self._owner.limits.read_timeout_s:g} s"
+                )
+            )
+            return
+        self._timer = self._loop.call_later(self._owner.limits.ping_interval_s, self._watch)
+
+
+def _read_goodbye(payload: bytes) -> CloseReason:
+    """Decode a GOODBYE frame. Raises: PeerError if it has no valid cause."""
+    word, _, message = payload.decode("utf-8", "replace").partition("\n")
+    try:
+        return CloseReason(Cause(word), message[:1024])
+    except ValueError as error:
+        raise PeerError("received a GOODBYE frame without a valid cause") from error

@@ -1,0 +1,75 @@
+"""Values that are built from files, and rebuilt when the files change."""
+
+import contextlib
+import glob
+import os
+import ssl
+import time
+from collections.abc import Callable, Sequence
+from typing import Generic, TypeVar
+
+from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.http.tls.settings import TlsError
+
+#: A file that is newer than this may change again without getting a new timestamp.
+_MTIME_RESOLUTION_S = 2.0
+
+_T = TypeVar("_T")
+
+
+class ReloadingValue(Generic[_T]):
+    """A value that is built on first use, and again after any of its files has changed."""
+
+    def __init__(self, paths: Sequence[str], make: Callable[[], _T]) -> None:
+        self._paths = tuple(path for path in paths if path)
+        self._make = make
+        # One field, so that concurrent threads cannot pair a new stamp with an old value.
+        self._built: tuple[object, _T] | None = None
+
+    def get(self) -> _T:
+        """Return the value. If `make` fails, its error is raised, and the next call tries again."""
+        stamp, built = self._stat(), self._built
+        if built is None or built[0] != stamp or not _is_mtime_reliable(stamp):
+            built = self._built = (stamp, self._make())
+        return built[1]
+
+    def _stat(self) -> tuple[tuple[int, int, int], ...]:
+        """Return the inode, size and modification time of each file, or zeros if it is missing."""
+        found = []
+        for path in self._paths:
+            try:
+                status = os.stat(path)
+            except OSError:
+                found.append((0, 0, 0))
+            else:
+                found.append((status.st_ino, status.st_size, status.st_mtime_ns))
+        return tuple(found)
+
+
+def _is_mtime_reliable(stamp: tuple[tuple[int, int, int], ...]) -> bool:
+    youngest_ns = max((changed_ns for _, _, changed_ns in stamp), default=0)
+    return time.time_ns() - youngest_ns > _MTIME_RESOLUTION_S * NS_PER_S
+
+
+def read_system_authorities() -> bytes:
+    """Return the concatenated PEM files of the CAs that the system's OpenSSL trusts."""
+    defaults = ssl.get_default_verify_paths()
+    paths = [defaults.cafile] if defaults.cafile else []
+    if defaults.capath:
+        # OpenSSL only looks at files that are named by the hash of their subject.
+        paths += glob.glob(os.path.join(glob.escape(defaults.capath), "[0-9a-f]" * 8 + ".[0-9]*"))
+    contents = []
+    for path in paths:
+        with contextlib.suppress(TlsError):
+            contents.append(read(path))
+    return b"\n".join(contents)
+
+
+def read(path: str) -> bytes:
+    """Return the content of a file. Raises: TlsError."""
+    try:
+        with open(path, "rb") as file:
+            return file.read()
+    except OSError as error:
+        raise TlsError(f"open {path}: {reason_of(error)}") from error

@@ -1,0 +1,96 @@
+"""Checks that a peer connects from an address that its certificate names.
+
+Source: spec/v2/tls.md section 4.
+"""
+
+import asyncio
+import socket
+from collections.abc import Sequence
+from contextlib import suppress
+
+from etcdpy.base.dialing import wait_for_lookup
+from etcdpy.base.go.addresses import is_ip
+from etcdpy.base.go.gotext import go_quote, go_strings
+from etcdpy.base.lookups import is_host_name, read_hosts, start_lookup, start_query
+from etcdpy.base.loops import running_loop
+from etcdpy.http.tls.certificates import CertificateNames, describe_host_mismatch, is_peer_name
+
+#: The timeout for the DNS lookups that match a peer's certificate with its address.
+DNS_TIMEOUT_S = 10.0
+#: How long a lookup runs alone before the next one starts. This limits the number of threads.
+_STAGGER_S = 0.25
+
+
+async def describe_source_mismatch(names: CertificateNames, source: str) -> str:
+    """Return etcd's error text if a peer at `source` may not use this certificate.
+
+    Certificates without alternative names may be used from anywhere.
+    """
+    if names.ips:
+        error_text = describe_host_mismatch(names, source)
+        if not error_text or not names.hosts:
+            return error_text
+    if not names.hosts or await _address_matches_hosts(source, names.hosts):
+        return ""
+    return f"tls: {go_quote(source)} does not match any of DNSNames {go_strings(names.hosts)}"
+
+
+async def _address_matches_hosts(source: str, hosts: Sequence[str]) -> bool:
+    """Return whether the address matches one of the host names, by reverse or forward lookup.
+
+    Slow lookups overlap, so one that hangs does not use up the time of the others.
+    """
+    loop, untried = running_loop(), list(hosts)
+    pending = {loop.create_task(_has_name(source, hosts))}
+    try:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DNS_TIMEOUT_S):
+                while pending:
+                    done, pending = await asyncio.wait(
+                        pending, timeout=_STAGGER_S, return_when=asyncio.FIRST_COMPLETED
+                    )
+                    if any(task.result() for task in done):
+                        return True
+                    if untried:
+                        pending.add(loop.create_task(_has_address(untried.pop(0), source)))
+        return False
+    finally:
+        for task in pending:
+            task.cancel()
+
+
+async def _has_address(host: str, source: str) -> bool:
+    # A host to dial may also be empty or abbreviated, but such a name certifies no address.
+    if is_host_name(host) or is_ip(host):
+        with suppress(OSError):
+            return source in await wait_for_lookup(start_lookup(host))
+    return False
+
+
+async def _has_name(source: str, hosts: Sequence[str]) -> bool:
+    with suppress(OSError):
+        for query in (_query_first_name, _query_all_names):
+            names = await wait_for_lookup(start_query(query, source))
+            if any(is_host_name(name) and is_peer_name(hosts, name) for name in names):
+                return True
+    return False
+
+
+def _query_first_name(ip: str) -> list[str]:
+    """Ask the system's resolver, which knows all sources of names but returns only one name."""
+    # `socket.getnameinfo` holds the GIL while it waits, which would stop the whole member.
+    return [socket.gethostbyaddr(ip)[0]]
+
+
+def _query_all_names(ip: str) -> list[str]:
+    """Return the names in the hosts file or, if it has none, all PTR records, as Go does."""
+    if listed := [name for each, name in read_hosts() if each == ip]:
+        return listed
+    # Few members get here, so dnspython is not preloaded. If it fails to load, the peer retries.
+    with suppress(ImportError):
+        from dns import exception, resolver  # noqa: PLC0415
+
+        with suppress(exception.DNSException):
+            records = resolver.Resolver().resolve_address(ip, lifetime=DNS_TIMEOUT_S)
+            return [record.target.to_text() for record in records]
+    return []

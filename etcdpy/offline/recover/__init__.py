@@ -1,5 +1,0 @@
-"""`etcdpy recover`: makes one survivor the only voter of a cluster that has lost its quorum.
-
-`command` only talks to the operator and to the running member, which decides in `healing.recovery`.
-That member's process then stops it, calls `rewriting` and starts it again.
-"""

@@ -1,0 +1,1 @@
+"""A member: its APIs, settings and background work. `member` connects them."""

@@ -1,0 +1,240 @@
+"""A backup target in a directory, which may be on a network file system.
+
+It needs only create, rename, list and remove: no links, locks, modes or owners, which many network
+file systems lack. An error must never look like a missing object or an empty folder.
+"""
+
+import errno
+import os
+import re
+import secrets
+import stat
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from heapq import heappop, heappush
+from typing import Final, TypeVar
+
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.base.system.durability import fsync
+from etcdpy.server.backup.target import BackupError, Listed, MissingObjectError
+
+_PARTIAL_SUFFIX: Final = ".partial"
+#: Other tools, such as rclone, use the suffix too.
+_PARTIAL_NAME: Final = re.compile(r"\.[0-9a-f]{16}\.partial")
+#: A partial file of this age was left by a writer that has crashed.
+ABANDONED_S: Final = 24 * 3600
+#: A stale handle is replaced when the path is looked up again, unless the whole mount is stale.
+STALE_ATTEMPTS_MAX: Final = 3
+#: What file systems without `fsync` return. Closing a file then sends it to the server.
+_NO_SYNC: Final = (errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS, errno.ENOTTY)
+#: SMB shares also return ENOENT for a directory, and some systems cannot sync a read-only handle.
+_NO_FOLDER_SYNC: Final = (*_NO_SYNC, errno.ENOENT, errno.EBADF)
+#: What SFTP, SMB and some FUSE mounts return if the new name of a rename exists.
+_NO_OVERWRITE: Final = (errno.EEXIST, errno.EPERM, errno.EACCES)
+_REMEDIES: Final = {
+    errno.ESTALE: "mount the file system again",
+    errno.ENOTCONN: "mount the file system again",  # the process of a FUSE mount has ended
+    errno.ENOSYS: "if this is a mounted bucket, use an s3:// URL instead",
+}
+
+_T = TypeVar("_T")
+
+
+class DirectoryTarget:
+    """Implements `Target`. Only the owner can read the files, because they hold all keys."""
+
+    def __init__(self, path: str) -> None:
+        self.url = os.path.abspath(path)
+        self._mount_point = ""  # of the file system that was used last
+
+    def put(self, name: str, data: bytes) -> None:
+        """Write a file under a temporary name, and rename it once it is durable."""
+        path = os.path.join(self.url, name)
+        with _translating_errors("write", path):
+            self._check_mounted()
+            _retrying(_write, path, data)
+
+    def get(self, name: str) -> bytes:
+        """Return a file's content. Raises: MissingObjectError."""
+        path = os.path.join(self.url, name)
+        with _translating_errors("read", path):
+            try:
+                return _retrying(_read, path)
+            except FileNotFoundError:
+                raise MissingObjectError(f"{path} is missing") from None
+
+    def list_objects(self, folder: str, after: str = "") -> Iterator[Listed]:
+        """Yield the files in `folder` whose full names sort after `after`, in order."""
+        path = os.path.join(self.url, folder)
+        with _translating_errors("list", path):
+            self._check_mounted()
+            # Sorting a week's segments at once would hold the GIL and so stall a member's clients.
+            heap: list[str] = []
+            for base in _names_in(path):
+                if f"{folder}/{base}" > after and not base.startswith("."):
+                    heappush(heap, base)
+            while heap:
+                base = heappop(heap)
+                if heap and heap[0] == base:  # NFS can repeat a name while the folder changes
+                    continue
+                with suppress(FileNotFoundError):  # retention has just removed it
+                    status = _retrying(os.stat, os.path.join(path, base))
+                    if not stat.S_ISDIR(status.st_mode):
+                        yield Listed(f"{folder}/{base}", status.st_size, status.st_mtime)
+
+    def list_folders(self) -> list[str]:
+        """Return the subdirectories in order."""
+        with _translating_errors("list", self.url):
+            names = sorted(set(_names_in(self.url)))
+        return [name for name in names if _may_be_folder(os.path.join(self.url, name))]
+
+    def delete(self, names: Sequence[str]) -> None:
+        """Remove files, and the abandoned partial files beside them."""
+        paths = [os.path.join(self.url, name) for name in names]
+        for path in paths:
+            with _translating_errors("remove", path), suppress(FileNotFoundError):
+                _retrying(os.unlink, path)
+        for folder in set(map(os.path.dirname, paths)):
+            with _translating_errors("clean", folder):
+                _remove_abandoned(folder)
+
+    def _check_mounted(self) -> None:
+        """Fail once the file system is gone, or the backup would continue on the local disk."""
+        os.path.exists(os.path.join(self.url, "."))  # makes an automounter mount it again
+        if self._mount_point and not os.path.ismount(self._mount_point):
+            raise BackupError(f"cannot use {self.url}: {self._mount_point} is not mounted any more")
+        path = os.path.realpath(self.url)
+        while not os.path.ismount(path):
+            path = os.path.dirname(path)
+        self._mount_point = path
+
+
+@contextmanager
+def _translating_errors(action: str, path: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        remedy = f": {_REMEDIES[error.errno]}" if error.errno in _REMEDIES else ""
+        raise BackupError(f"cannot {action} {path}: {reason_of(error)}{remedy}") from error
+
+
+@contextmanager
+def _ignoring(numbers: Sequence[int]) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in numbers:
+            raise
+
+
+def _retrying(operation: Callable[..., _T], *arguments: object) -> _T:
+    """Repeat an operation after ESTALE, which means that another client has replaced the file."""
+    for _ in range(STALE_ATTEMPTS_MAX - 1):
+        with _ignoring([errno.ESTALE]):
+            return operation(*arguments)
+    return operation(*arguments)
+
+
+def _names_in(folder: str) -> list[str]:
+    try:
+        return _retrying(os.listdir, folder)
+    except FileNotFoundError:
+        return []
+
+
+def _may_be_folder(path: str) -> bool:
+    """If that is unknown, return True, so that a caller who needs the folder gets the error."""
+    try:
+        return stat.S_ISDIR(os.stat(path).st_mode)
+    except OSError as error:
+        return error.errno != errno.ENOENT
+
+
+def _read(path: str) -> bytes:
+    with open(path, "rb") as file:
+        # The page cache would hide damage on the target.
+        if hasattr(os, "posix_fadvise") and hasattr(os, "POSIX_FADV_DONTNEED"):
+            with suppress(OSError):
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        return file.read()
+
+
+def _partial_beside(path: str) -> str:
+    return os.path.join(os.path.dirname(path), f".{secrets.token_hex(8)}{_PARTIAL_SUFFIX}")
+
+
+def _write(path: str, data: bytes) -> None:
+    folder, partial = os.path.dirname(path), _partial_beside(path)
+    _make_folder(folder)
+    try:
+        with open(partial, "xb", opener=_open_private) as file:
+            file.write(data)
+            file.flush()
+            with _ignoring(_NO_SYNC):
+                fsync(file.fileno())
+        _publish(partial, path, data)
+    except OSError:
+        with suppress(OSError):
+            os.unlink(partial)
+        raise
+    _sync_folder(folder)
+
+
+def _publish(partial: str, path: str, data: bytes) -> None:
+    """Give a partial file with the content `data` its final name."""
+    try:
+        os.rename(partial, path)
+    except FileNotFoundError:
+        # NFS sends a request again if the response is lost, and the second rename fails.
+        if _read(path) != data:
+            raise
+    except OSError as error:
+        if error.errno not in _NO_OVERWRITE or not os.path.isfile(path):
+            raise
+        _replace_in_steps(partial, path)
+
+
+def _replace_in_steps(partial: str, path: str) -> None:
+    """Replace a file without overwriting it. The old one is put back if that fails."""
+    aside = _partial_beside(path)
+    os.rename(path, aside)
+    try:
+        os.rename(partial, path)
+    except OSError:
+        os.rename(aside, path)
+        raise
+    with suppress(OSError):  # it is then removed as an abandoned file
+        os.unlink(aside)
+
+
+def _open_private(path: str, flags: int) -> int:
+    return os.open(path, flags, 0o600)
+
+
+def _make_folder(folder: str) -> None:
+    if not os.path.isdir(folder):
+        parent = os.path.dirname(folder)
+        if not os.path.exists(parent):
+            _make_folder(parent)
+        with suppress(FileExistsError):
+            os.mkdir(folder, 0o700)
+        _sync_folder(parent)
+
+
+def _sync_folder(folder: str) -> None:
+    handle = os.open(folder, os.O_RDONLY)
+    try:
+        with _ignoring(_NO_FOLDER_SYNC):
+            fsync(handle)
+    finally:
+        os.close(handle)
+
+
+def _remove_abandoned(folder: str) -> None:
+    for name in _names_in(folder):
+        if _PARTIAL_NAME.fullmatch(name):
+            path = os.path.join(folder, name)
+            with suppress(OSError):  # such as EBUSY while an SMB client has it open
+                if os.stat(path).st_mtime < time.time() - ABANDONED_S:
+                    os.unlink(path)

@@ -1,0 +1,218 @@
+"""A backup target in a bucket of Amazon S3 or of a compatible server.
+
+boto3 reads the endpoint and the credentials from the usual AWS variables and files. Importing it
+takes a third of a second, and finding credentials may use the network. Both therefore happen in
+the first request, on the caller's thread.
+"""
+
+import base64
+import hashlib
+import logging
+import os
+import threading
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from http import HTTPStatus
+from typing import Any, Final
+
+from etcdpy.server.backup import s3_errors
+from etcdpy.server.backup.target import BackupError, Listed, MissingObjectError
+
+#: With these, a request to an unresponsive server fails after about a minute.
+CONNECT_TIMEOUT_S: Final = 5.0
+READ_TIMEOUT_S: Final = 20.0
+ATTEMPTS_MAX: Final = 3
+#: The first wait after a response that asks for another attempt, but that boto3 does not retry.
+THROTTLED_DELAY_S: Final = 1.0
+#: The most keys that S3 accepts in one DeleteObjects request.
+DELETE_COUNT_MAX: Final = 1000
+
+
+class S3Target:
+    """Implements `Target`. `prefix` has no slash at either end, and may be empty."""
+
+    def __init__(self, bucket: str, prefix: str) -> None:
+        self.url = f"s3://{bucket}/{prefix}".rstrip("/")
+        self._bucket = bucket
+        self._prefix = f"{prefix}/" if prefix else ""
+        self._lock = threading.Lock()  # a client is thread-safe, but creating one is not
+        self._client: Any = None
+
+    def put(self, name: str, data: bytes) -> None:
+        """Upload an object in one request, which S3 applies atomically."""
+        key = self._prefix + name
+        with self._requesting("write", name) as client:
+            client.put_object(Bucket=self._bucket, Key=key, Body=data, ContentMD5=_md5(data))
+
+    def get(self, name: str) -> bytes:
+        """Download an object. Raises: MissingObjectError."""
+        with self._requesting("read", name) as client:
+            attempt = 1
+            while True:
+                body = client.get_object(Bucket=self._bucket, Key=self._prefix + name)["Body"]
+                try:
+                    data: bytes = body.read()
+                    return data
+                except Exception:  # boto3 retries only until the response headers have arrived
+                    if attempt == ATTEMPTS_MAX:
+                        raise
+                    attempt += 1
+                finally:
+                    body.close()
+
+    def list_objects(self, folder: str, after: str = "") -> Iterator[Listed]:
+        """Yield the objects in `folder` whose full names sort after `after`, a page at a time."""
+        # SeaweedFS returns nothing if the starting point is the folder itself.
+        is_inside = after.startswith(f"{folder}/") and after != f"{folder}/"
+        previous = ""
+        for page in self._pages(f"{folder}/", self._prefix + after if is_inside else ""):
+            for found in page.get("Contents", ()):
+                name = found["Key"].removeprefix(self._prefix)
+                if name <= previous:
+                    raise BackupError(f"cannot list {self.url}/{folder}: the listing is not sorted")
+                previous = name
+                # Web consoles create an empty object for each folder.
+                if name > after and not name.endswith("/"):
+                    yield Listed(name, found["Size"], found["LastModified"].timestamp())
+
+    def list_folders(self) -> list[str]:
+        """Return the top-level folders in order."""
+        prefixes = (one for page in self._pages("", "") for one in page.get("CommonPrefixes", ()))
+        return sorted({one["Prefix"].removeprefix(self._prefix).rstrip("/") for one in prefixes})
+
+    def delete(self, names: Sequence[str]) -> None:
+        """Remove objects in batches. A batch in which any object fails is the last one."""
+        for first in range(0, len(names), DELETE_COUNT_MAX):
+            batch = names[first : first + DELETE_COUNT_MAX]
+            if not self._try_batch_delete(batch):
+                for name in batch:
+                    self._delete_one(name)
+
+    def _try_batch_delete(self, names: Sequence[str]) -> bool:
+        """Return False if the server rejects the request. Servers without it differ in how."""
+        request = {"Objects": [{"Key": self._prefix + name} for name in names], "Quiet": True}
+        with self._requesting("remove", names[0]) as client:
+            try:
+                response = client.delete_objects(Bucket=self._bucket, Delete=request)
+            except Exception as error:
+                if s3_errors.may_be_unsupported(error):
+                    return False
+                raise
+        # S3 reports the errors of single objects in a successful response.
+        errors = [one for one in response.get("Errors", ()) if one.get("Code") != s3_errors.MISSING]
+        if errors:
+            self._client = None  # newer credentials may have the permission
+            others = f" and {len(errors) - 1} more objects" if len(errors) > 1 else ""
+            raise BackupError(
+                f"cannot remove s3://{self._bucket}/{errors[0].get('Key')}{others}:"
+                f" {s3_errors.describe_response(errors[0])}"
+            )
+        return True
+
+    def _delete_one(self, name: str) -> None:
+        with self._requesting("remove", name) as client:
+            try:
+                client.delete_object(Bucket=self._bucket, Key=self._prefix + name)
+            except Exception as error:
+                if s3_errors.code_of(error) != s3_errors.MISSING:
+                    raise
+
+    def _pages(self, folder: str, after_key: str) -> Iterator[dict[str, Any]]:
+        """Yield a listing's pages. Unlike boto3's paginator, never end early without an error."""
+        scope = {"Bucket": self._bucket, "Prefix": self._prefix + folder, "Delimiter": "/"}
+        with self._requesting("list", folder) as client:
+            page = _first_page(client, scope, after_key)
+        start: dict[str, str] = {}
+        while True:
+            previous, start = start, _start_after(page)
+            if "IsTruncated" not in page or (page["IsTruncated"] and start in ({}, previous)):
+                raise BackupError(f"cannot list {self.url}/{folder}: the listing is incomplete")
+            yield page
+            if not page["IsTruncated"]:
+                return
+            with self._requesting("list", folder) as client:
+                request = client.list_objects if "Marker" in start else client.list_objects_v2
+                page = request(**scope, **start)
+
+    @contextmanager
+    def _requesting(self, action: str, name: str) -> Iterator[Any]:
+        """Provide the client, and turn its errors into BackupError."""
+        client = None
+        try:
+            with self._lock:
+                client = self._client = self._client or _create_client()
+            yield client
+        except Exception as error:  # boto3 also raises errors of urllib3 and built-in ones
+            # The errors are not chained, because their texts can contain credentials.
+            if action == "read" and s3_errors.code_of(error) == s3_errors.MISSING:
+                raise MissingObjectError(f"{self.url}/{name} is missing") from None
+            if s3_errors.may_need_new_credentials(error):
+                self._client = None  # a client reads the credentials file only once
+            reason = s3_errors.describe(error, client.meta.endpoint_url if client else "")
+            raise BackupError(f"cannot {action} {self.url}/{name}: {reason}") from None
+
+
+def _first_page(client: Any, scope: dict[str, str], after_key: str) -> dict[str, Any]:
+    page: dict[str, Any]
+    try:
+        page = client.list_objects_v2(**scope, **({"StartAfter": after_key} if after_key else {}))
+    except Exception as error:
+        if s3_errors.status_of(error) == HTTPStatus.NOT_IMPLEMENTED:
+            page = client.list_objects(**scope, **({"Marker": after_key} if after_key else {}))
+        elif s3_errors.code_of(error) == s3_errors.MISSING:
+            # Some servers send this for an empty folder. Amazon sends it for every listing if the
+            # endpoint contains the bucket, and that must not look like an empty backup.
+            client.list_objects_v2(Bucket=scope["Bucket"], MaxKeys=1)
+            page = {"IsTruncated": False}
+        else:
+            raise
+    return page
+
+
+def _start_after(page: dict[str, Any]) -> dict[str, str]:
+    """Return the parameter that requests the next page, or nothing if the page gives none."""
+    if token := page.get("NextContinuationToken"):
+        return {"ContinuationToken": token}
+    # The server has only the first version of ListObjects, and may have ignored the difference.
+    names = [one["Key"] for one in page.get("Contents", ())]
+    names += [one["Prefix"] for one in page.get("CommonPrefixes", ())]
+    return {"Marker": max(names)} if names else {}
+
+
+def _create_client() -> Any:
+    import boto3  # noqa: PLC0415
+    from botocore.config import Config  # noqa: PLC0415
+
+    # Its debug messages include the session token and the uploaded data.
+    logging.getLogger("botocore").setLevel(logging.WARNING)
+    # boto3 addresses buckets by path if an endpoint is set, so no addressing style is forced here.
+    config = Config(
+        connect_timeout=CONNECT_TIMEOUT_S,
+        read_timeout=READ_TIMEOUT_S,
+        retries={"mode": "standard", "total_max_attempts": ATTEMPTS_MAX},
+        # Many compatible servers reject Amazon's newer checksums, or store them as object data.
+        request_checksum_calculation="when_required",
+        response_checksum_validation="when_required",
+    )
+    # boto3 reads only AWS_DEFAULT_REGION, while the other AWS tools prefer AWS_REGION.
+    session = boto3.Session(region_name=os.environ.get("AWS_REGION") or None)
+    client = session.client("s3", config=config)
+    client.meta.events.register("before-sign.s3.DeleteObjects", _add_md5)
+    client.meta.events.register("needs-retry.s3", _find_throttled_delay_s)
+    return client
+
+
+def _find_throttled_delay_s(response: Any, attempts: int, **_: object) -> float | None:
+    """Have boto3 retry the statuses 408 and 429, which Amazon S3 does not use."""
+    is_throttled = response is not None and response[0].status_code in s3_errors.THROTTLED
+    return THROTTLED_DELAY_S * attempts if is_throttled and attempts < ATTEMPTS_MAX else None
+
+
+def _add_md5(request: Any, **_: object) -> None:
+    """Add the checksum without which many compatible servers reject a batch delete."""
+    if "Content-MD5" not in request.headers:
+        request.headers["Content-MD5"] = _md5(request.body)
+
+
+def _md5(data: bytes) -> str:
+    return base64.b64encode(hashlib.md5(data, usedforsecurity=False).digest()).decode()

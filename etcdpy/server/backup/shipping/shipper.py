@@ -1,0 +1,184 @@
+"""`Shipper`: continuous backup as the rest of a member sees it."""
+
+import asyncio
+import logging
+from contextlib import suppress
+from typing import Final
+
+from etcdpy.base.loops import running_loop
+from etcdpy.base.timers import Timers
+from etcdpy.server.backup.access import AccessCheck
+from etcdpy.server.backup.archive import Archive
+from etcdpy.server.backup.shipping.checkpoints import take_snapshot
+from etcdpy.server.backup.shipping.context import Context, Policy, Source
+from etcdpy.server.backup.shipping.reporting import Reporter
+from etcdpy.server.backup.shipping.resuming import find_timeline_id, has_other_key
+from etcdpy.server.backup.shipping.session import Session
+from etcdpy.server.backup.shipping.status import Counters, ShippingStatus
+
+log = logging.getLogger("etcdpy.backup")
+
+#: The time between two marks, which is the precision of a restore to a time.
+MARK_INTERVAL_S: Final = 0.1
+#: A follower keeps the entries of this period in its log, for the case that it becomes the leader.
+FOLLOWER_HOLD_S: Final = 60.0
+#: The most log that is kept only for the backup. Beyond it, the backup gets a gap.
+HELD_BYTES_MAX: Final = 512 << 20
+#: How long a member ships its last entries when it stops or loses the leadership.
+FLUSH_S: Final = 2.0
+#: How long the start waits for the snapshot that the first timeline begins with.
+FIRST_SNAPSHOT_S: Final = 1.0
+
+
+class Shipper:
+    """Ships while its member leads. Use it on the event loop; call `start` and `stop` once each."""
+
+    def __init__(self, source: Source, archive: Archive, policy: Policy) -> None:
+        self._context = Context(source, archive, policy)
+        self.counters: Counters = self._context.counters  # mypyc cannot infer it in time
+        self._timers = Timers()
+        self._reporter = Reporter()
+        self._session: Session | None = None
+        self._previous: Session | None = None  # of an earlier term; it may still be ending
+        # Whether the cluster's timeline began with another key. No key counts as another one.
+        self.has_other_key: bool = False
+        prunes = policy.retention_s > 0
+        self.access = AccessCheck(archive, self._find_followed_timeline, prunes=prunes)
+
+    def _find_followed_timeline(self) -> str:
+        return find_timeline_id(self._context) if self._session is None else ""
+
+    async def start(self) -> None:
+        """Start after the log has been replayed. This never waits for the target."""
+        context = self._context
+        key = context.archive.key
+        encryption = "without encryption" if key is None else f"encrypted with key {key.id.hex()}"
+        log.info("continuous backup to %s, %s", context.archive.target.url, encryption)
+        if not find_timeline_id(context):
+            # A snapshot from before the first request makes every write restorable.
+            with suppress(TimeoutError):
+                async with asyncio.timeout(FIRST_SNAPSHOT_S):
+                    await take_snapshot(context, 1)
+        self.access.start()
+        self._timers.repeat(MARK_INTERVAL_S, self._tick)
+        self._tick()
+
+    async def stop(self, *, is_abrupt: bool) -> None:
+        """Ship the last entries for a short time, unless `is_abrupt`. Raft must still run."""
+        self._timers.stop()
+        self.access.stop()
+        session = self._session
+        for one in filter(None, (session, self._previous)):
+            one.end(0 if is_abrupt else FLUSH_S)
+        for one in filter(None, (session, self._previous)):
+            await one.wait()
+        status = self.status()
+        if session is not None and status.lag_entries and not is_abrupt:
+            log.warning(
+                "stopping with %d entries that are not backed up: %s",
+                status.lag_entries,
+                status.error or _explain_delay(session),
+            )
+        self._context.log_worker.stop()
+        self._context.checkpoint_worker.stop()
+        self._context.verify_worker.stop()
+
+    def note_capture(self) -> None:
+        """Record that the state as it is now becomes a snapshot."""
+        self._context.note_capture()
+        # A restart forgets the entries before the snapshot, so they should be shipped by then.
+        if self._session is not None:
+            self._session.hurry()
+
+    def limit_compaction(self, index: int) -> int:
+        """Return how far the log may be compacted, given that it could be up to `index`."""
+        context, session = self._context, self._session
+        storage = context.source.storage
+        if session is None:
+            needed = context.marks.index_at(context.now_ms() - int(FOLLOWER_HOLD_S * 1000))
+        else:
+            needed = 0 if session.progress is None else session.progress.log_end.log_index
+        compacted = storage.first_index() - 1
+        if needed >= index or index <= compacted:
+            return index
+        if session is not None and session.progress is not None and needed < compacted:
+            return index  # there is a gap already, and the entries after it are of no use
+        low, high = max(needed, compacted), index
+        bytes_max = storage.bytes_after(index) + HELD_BYTES_MAX
+        while low < high:  # find the first index after which the log is within the limit
+            middle = (low + high) // 2
+            if storage.bytes_after(middle) > bytes_max:
+                low = middle + 1
+            else:
+                high = middle
+        return low
+
+    def _tick(self) -> None:
+        context, raft = self._context, self._context.source.raft
+        context.mark()
+        self._check_key()
+        session = self._session
+        if session is not None and (_is_overtaken(session) or not self._is_current(session)):
+            session.end(0 if _is_overtaken(session) else FLUSH_S)
+            self._previous, session, self._session = session, None, None
+        if session is None and raft.has_applied_term_start:
+            session = self._session = Session(context)
+        needed = context.source.storage.first_index() - 1
+        if session is not None:
+            needed = min(needed, _restorable_index(session))
+            self._reporter.check(self.status(), _explain_delay(session), running_loop().time())
+        context.marks.drop_before(needed)
+
+    def _check_key(self) -> None:
+        """Warn of a missing or different key before this member leads."""
+        had_other_key, self.has_other_key = self.has_other_key, has_other_key(self._context)
+        if self.has_other_key and not had_other_key:
+            log.warning(
+                "backup timeline %s did not begin with this member's --backup-key-file setting;"
+                " all members need the same key",
+                find_timeline_id(self._context),
+            )
+
+    def _is_current(self, session: Session) -> bool:
+        raft, progress = self._context.source.raft, session.progress
+        # A deposed leader's proposal of a new timeline can arrive late.
+        is_replaced = progress is not None and progress.timeline != find_timeline_id(self._context)
+        return raft.term == session.term and raft.has_applied_term_start and not is_replaced
+
+    def status(self) -> ShippingStatus:
+        """Return the current state. This does no I/O."""
+        context, session = self._context, self._session
+        url, timeline = context.archive.target.url, find_timeline_id(context)
+        if session is None:
+            return ShippingStatus(url, timeline, is_shipping=False)
+        index = _restorable_index(session)
+        count = max(0, context.mark().log_index - index)
+        return ShippingStatus(
+            url,
+            timeline,
+            is_shipping=True,
+            shipped=None if session.progress is None else session.progress.restorable,
+            lag_s=context.age_s_after(index),
+            lag_entries=count,
+            is_uploading_checkpoint=session.is_uploading_checkpoint,
+            error="; ".join(dict.fromkeys(session.errors.values())),
+        )
+
+
+def _is_overtaken(session: Session) -> bool:
+    """Return whether the target has changed so that a new session must find its place again."""
+    return session.progress is not None and session.progress.is_overtaken
+
+
+def _restorable_index(session: Session) -> int:
+    """Return the last restorable index. If there is none or it is unknown, count from the term."""
+    mark = None if session.progress is None else session.progress.restorable
+    return session.first_index - 1 if mark is None else mark.log_index
+
+
+def _explain_delay(session: Session) -> str:
+    if session.progress is None:
+        return "the target has not responded yet"
+    if session.progress.needs_checkpoint:
+        return "a checkpoint is still being uploaded"
+    return "the target is slow or does not respond"

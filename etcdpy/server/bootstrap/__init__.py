@@ -1,0 +1,11 @@
+"""Start-up: prepares a member from its settings and data directory, before Raft starts.
+
+`member_or_proxy` determines the role of the process, `tls_setup` builds its TLS configuration, and
+`file_permissions` warns about files that other users can access.
+
+`bootstrap` decides whether the member creates a cluster, joins one or restarts. `initial_cluster`
+finds the initial members, through `discovery`, `v3_discovery` or `dns_discovery`. `joining` queries
+running members, and `url_comparison` compares peer URLs. On a restart, `loading` reads the data,
+`standing` finds out whether the store has been admitted, and `force_new_cluster` implements
+the flag of that name.
+"""

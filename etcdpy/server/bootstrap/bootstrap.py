@@ -1,0 +1,344 @@
+"""Decides whether a member creates a new cluster, joins a running one or restarts.
+
+As in etcd, a member with a WAL restarts and ignores all `initial-*` settings. A member without one
+creates or joins the cluster in `--initial-cluster`. A joining member uses the ID that the running
+cluster assigned to it. Either way, the new store takes part only once it has been admitted.
+
+Source: spec/v2/cluster.md sections 1 and 2, spec/v2/members.md section 1.
+"""
+
+import logging
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import Any, NamedTuple
+
+import msgpack
+
+from etcdpy.base.errors import (
+    AlreadyBootstrappedError,
+    ConfigError,
+    FatalError,
+    InterruptedFoundingError,
+)
+from etcdpy.base.levels import LATEST, V2
+from etcdpy.base.system.garbage_collector import gc_paused
+from etcdpy.cluster.membership.conf_changes import change_to_add
+from etcdpy.cluster.membership.journal import Action
+from etcdpy.cluster.peers.bindings import Bindings
+from etcdpy.cluster.snapshots.restoring import Restorers
+from etcdpy.consensus.membership import bootstrap_entries, bootstrap_hard_state
+from etcdpy.http.tls.contexts import ClientTls
+from etcdpy.mvcc import machine as keys_machine
+from etcdpy.mvcc.snapshot.restorer import Restorer as KeysRestorer
+from etcdpy.server.bootstrap.initial_cluster import (
+    NewCluster,
+    Placement,
+    discover,
+    list_for_joining,
+    plan_again,
+    plan_bootstrap,
+)
+from etcdpy.server.bootstrap.optional import (
+    force_new_cluster,
+    joining,
+    loading,
+)
+from etcdpy.server.bootstrap.standing import abandon, load_bindings, new_bindings
+from etcdpy.server.engine.legacy import limit_level, remove_scratch
+from etcdpy.server.engine.loading import StoreRestorer, hold_snapshots
+from etcdpy.server.engine.retention import HeldFiles
+from etcdpy.server.settings.config import Config
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.files import fatal_on_os_error
+from etcdpy.store.findings import RecoveryWarning
+from etcdpy.store.peer_records import Standing
+from etcdpy.store.rebuild_marker import remove_rebuild
+from etcdpy.store.snapshots import Snapshots
+from etcdpy.store.storage import Storage
+from etcdpy.store.wal import Limits
+from etcdpy.tree import machine as tree_machine
+from etcdpy.tree.members import Member
+from etcdpy.tree.tree import Tree
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: The classes that rebuild each state machine from a snapshot.
+RESTORERS: Restorers = {
+    tree_machine.NUMBER: tree_machine.ClusterRestorer,
+    keys_machine.NUMBER: KeysRestorer,
+}
+
+
+def restorers_of(data_dir: DataDir, make_room: Callable[[], None] | None = None) -> Restorers:
+    """Return `RESTORERS`, set up to use the version files of a data directory."""
+    restore_keys = partial(StoreRestorer, data_dir.versions, _snapshots_of(data_dir), make_room)
+    return {**RESTORERS, keys_machine.NUMBER: restore_keys}
+
+
+def _snapshots_of(data_dir: DataDir) -> Snapshots:
+    return Snapshots(data_dir.files, data_dir.snapshots_path, data_dir.store_id)
+
+
+class InitialState(NamedTuple):
+    """A member's initial state: its identity, its storage, and the newest snapshot's contents."""
+
+    member_id: int
+    cluster_id: int
+    data_dir: DataDir
+    storage: Storage
+    bindings: Bindings
+    tree: Tree
+    states: dict[int, Any]  # the state of each other state machine that has data, by its ID
+    held_files: list[HeldFiles]  # the version files that the newest snapshots name
+    level: int
+    is_new: bool  # the log is empty or holds only the entries that add the initial members
+    # The process was killed after creating the WAL but before writing its first entries. It has
+    # responded to no request yet, so the bootstrap can be repeated.
+    is_interrupted: bool = False
+    is_forced: bool = False  # `--force-new-cluster` has made this a one-member cluster
+    findings: tuple[RecoveryWarning, ...] = ()
+    # The other members as a peer reported them, for use until a joiner's own log lists them.
+    remotes: tuple[Member, ...] = ()
+    has_v2_quota: bool = True  # as in `Identity`
+    # The highest feature level that this member announces to its peers; at least `level`.
+    level_max: int = LATEST
+    actions: tuple[tuple[Action, str], ...] = ()  # that produced this state, for the journal
+
+
+async def start_up(
+    config: Config,
+    data_dir: DataDir,
+    tls: ClientTls | None = None,
+    placement: Placement | None = None,
+) -> InitialState:
+    """Create or join the cluster that `config` describes, or restart from `data_dir`.
+
+    `tls` is used for requests to peers, and `placement` overrides the `initial-*` settings. Disk
+    I/O blocks the event loop, on which nothing else runs yet. Nothing is written until all settings
+    and all responses from peers have been validated.
+
+    Raises: ConfigError if the settings do not allow creating or joining a cluster; FatalError if
+        the disk is unusable or holds data that this release cannot read.
+    """
+    limits = Limits(
+        wals_max=config.max_wals,
+        snapshots_max=config.max_snapshots,
+        keeps_covered_log=bool(config.backup_url),
+    )
+    data_dir.limit_format(config.max_feature_level)
+    if not data_dir.is_fresh:
+        start = await _restart(config, data_dir, limits)
+    elif placement is not None:
+        start = create_placed(placement, data_dir, limits)
+    elif config.initial_cluster_state == "existing":
+        start = await _join(config, data_dir, limits, tls)
+    else:
+        start = await _bootstrap(config, data_dir, limits, tls)
+    store, level_max = start.states.get(keys_machine.NUMBER), config.max_feature_level
+    if store is not None:
+        level_max = limit_level(level_max, start.level, store.engine)
+    return start._replace(level_max=level_max)
+
+
+async def _bootstrap(
+    config: Config, data_dir: DataDir, limits: Limits, tls: ClientTls | None
+) -> InitialState:
+    """Create this member of a new cluster."""
+    plan = await plan_bootstrap(config)
+    if config.discovery_token:
+        # Run discovery before the check below, because the discovery service also accepts a member
+        # that has lost its data.
+        plan = await discover(config, plan)
+    others = _other_peer_urls(config.name, plan.initial_members)
+    if others and await joining.is_bootstrapped(plan.local_id, others, tls):
+        raise AlreadyBootstrappedError(
+            f"member {plan.local_id:x} has already been bootstrapped; if its data is lost, remove"
+            " it from the cluster and add it again, or run all members with --auto-repair"
+        )
+    if config.discovery:
+        plan = await discover(config, plan)
+    data_dir.plan_creation(is_alone=len(plan.initial_members) == 1)
+    start = create(Identity(plan.local_id, plan.cluster_id), data_dir, limits)
+    write_initial_members(start.storage, plan)
+    return start
+
+
+async def _join(
+    config: Config, data_dir: DataDir, limits: Limits, tls: ClientTls | None
+) -> InitialState:
+    """Join a running cluster with an empty log, which the leader will fill."""
+    listed = await list_for_joining(config)
+    running = await joining.fetch_cluster_to_join(_other_peer_urls(config.name, listed), tls)
+    member_id = await joining.get_local_id(running, config.name, listed)
+    await joining.check_compatible(running, member_id, tls)
+    remotes = tuple(member for member in running.members if member.id != member_id)
+    if any(member.name for member in running.members if member.id == member_id):
+        # This member has run before and has lost the votes and entries that it acknowledged.
+        # Rejoining under the same ID would break the quorums that counted them.
+        raise AlreadyBootstrappedError(
+            f"member {member_id:x} has already been bootstrapped;"
+            " if its data is lost, remove it from the cluster and add it again, or run all"
+            " members with --auto-repair"
+        )
+    if running.level > config.max_feature_level:
+        raise ConfigError(
+            f"cannot join cluster {running.id:x}: it is at feature level {running.level}, above"
+            f" --max-feature-level={config.max_feature_level}"
+        )
+    data_dir.plan_creation(is_alone=False)
+    identity = Identity(member_id, running.id, is_joiner=True, has_v2_quota=running.has_v2_quota)
+    return create(identity, data_dir, limits)._replace(remotes=remotes)
+
+
+async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> InitialState:
+    if config.discovery or config.discovery_token:
+        log.warning(
+            "discovery token ignored since a cluster has already been initialized."
+            ' Valid log found at "%s"',
+            data_dir.wal_path,
+        )
+    if config.force_new_cluster:  # the operator has chosen this member's state
+        remove_rebuild(data_dir)
+    start = reopen(data_dir, limits)
+    if start.is_interrupted and config.join:
+        start.storage.close()
+        abandon(data_dir)
+        raise InterruptedFoundingError("the founding of the cluster was interrupted")
+    if start.is_interrupted:
+        write_initial_members(start.storage, await _plan_interrupted_bootstrap(config, start))
+    if config.force_new_cluster:
+        force_new_cluster.force_new_cluster(start.storage, start.tree, start.member_id)
+        with fatal_on_os_error("record the member's admission in", data_dir.path):
+            # The former peers' logs now fork from this one, so none may provide a snapshot.
+            records = start.bindings.records
+            start.bindings.records = records._replace(standing=Standing.ADMITTED, stores={})
+            start.bindings.save()
+    return start._replace(is_forced=config.force_new_cluster)
+
+
+async def _plan_interrupted_bootstrap(config: Config, found: InitialState) -> NewCluster:
+    """Return the cluster that an interrupted bootstrap was creating.
+
+    Raises: ConfigError if the settings now describe a different cluster.
+    """
+    plan = await plan_again(config, found.member_id)
+    if (plan.local_id, plan.cluster_id) != (found.member_id, found.cluster_id):
+        raise ConfigError(
+            f"{found.data_dir.path} was created for member {found.member_id:x} of cluster"
+            f" {found.cluster_id:x}, but the settings describe member {plan.local_id:x} of cluster"
+            f" {plan.cluster_id:x}; restore the original settings, or remove the directory"
+        )
+    return plan
+
+
+def _other_peer_urls(name: str, listed: Iterable[Member]) -> list[str]:
+    """Return the sorted peer URLs of all listed members except `name`."""
+    return sorted(url for member in listed if member.name != name for url in member.peer_urls)
+
+
+# The steps that need no settings, which the simulator runs too
+
+
+def create(identity: "Identity", data_dir: DataDir, limits: Limits) -> InitialState:
+    """Create an empty store, which then waits for its admission. Raises: FatalError."""
+    storage, tree = Storage.create(data_dir, identity.encode(), limits), Tree()
+    data_dir.versions.list_numbers()  # any files are left over from an earlier store
+    return InitialState(
+        identity.member_id,
+        identity.cluster_id,
+        data_dir,
+        storage,
+        new_bindings(data_dir, tree),
+        tree,
+        {},
+        [],
+        V2,
+        is_new=True,
+        has_v2_quota=identity.has_v2_quota,
+    )
+
+
+def create_placed(placement: Placement, data_dir: DataDir, limits: Limits) -> InitialState:
+    """Create the store of a founder or of a joiner. Raises: FatalError."""
+    store_id, member_id, cluster_id, members, has_v2_quota = placement
+    data_dir.plan_store_id(store_id)
+    data_dir.plan_creation(is_alone=len(members) == 1)
+    if cluster_id:
+        start = create(Identity(member_id, cluster_id, True, has_v2_quota), data_dir, limits)
+        return start._replace(remotes=tuple(one for one in members if one.id != member_id))
+    plan = NewCluster(member_id, tuple(sorted(members, key=lambda member: member.id)))
+    start = create(Identity(member_id, plan.cluster_id), data_dir, limits)
+    write_initial_members(start.storage, plan)
+    return start
+
+
+def reopen(data_dir: DataDir, limits: Limits, others: Restorers | None = None) -> InitialState:
+    """Load an existing store. `others` restores further state machines. Raises: FatalError."""
+    versions = data_dir.versions
+    versions.list_numbers()
+    make_room = partial(remove_scratch, versions, _snapshots_of(data_dir), data_dir.format_version)
+    restorers = {**restorers_of(data_dir, make_room), **(others or {})}
+    with gc_paused():
+        recovered, states = loading.load(data_dir, limits, restorers)
+    storage = recovered.storage
+    identity = Identity.decode(recovered.metadata, data_dir)
+    _, meta = storage.initial_state()
+    tree = states.pop(tree_machine.NUMBER) if meta.index else Tree()
+    store = states.get(keys_machine.NUMBER)
+    return InitialState(
+        identity.member_id,
+        identity.cluster_id,
+        data_dir,
+        storage,
+        load_bindings(data_dir, storage, tree),
+        tree,
+        states,
+        hold_snapshots(versions, storage.snapshots, meta.index, recovered.level, store),
+        recovered.level,
+        is_new=False,
+        is_interrupted=storage.last_index() == 0 and not identity.is_joiner,
+        has_v2_quota=identity.has_v2_quota,
+        findings=recovered.findings,
+    )
+
+
+def write_initial_members(storage: Storage, plan: NewCluster) -> None:
+    """Durably write the first log entries, which add the initial members in term 1."""
+    changes = [change_to_add(member) for member in plan.initial_members]
+    entries = bootstrap_entries(changes)
+    hard_state = bootstrap_hard_state(entries)
+    storage.write(hard_state, entries)
+    storage.mark_persisted(hard_state, entries)
+
+
+class Identity(NamedTuple):
+    """The member and cluster that own a WAL. It is stored in the header of every segment."""
+
+    member_id: int
+    cluster_id: int
+    # A joiner's log starts empty, so an empty log does not indicate an interrupted bootstrap.
+    is_joiner: bool = False
+    # Whether `--quota-backend-bytes` also applies to v2 data by default. It is true for a cluster
+    # that this release creates or restores. Joining members inherit it, and releases without this
+    # field ignore it.
+    has_v2_quota: bool = True
+
+    def encode(self) -> bytes:
+        """Return the encoded form for a segment header."""
+        packed: bytes = msgpack.packb(tuple(self))
+        return packed
+
+    @classmethod
+    def decode(cls, metadata: bytes, data_dir: DataDir) -> "Identity":
+        """Decode a segment header's metadata. Older releases wrote only the first two fields.
+
+        Raises: FatalError.
+        """
+        try:
+            member_id, cluster_id, *others = msgpack.unpackb(metadata)
+            is_joiner, has_v2_quota = [*map(bool, others), False, False][:2]
+            return cls(int(member_id), int(cluster_id), is_joiner, has_v2_quota)
+        except (ValueError, TypeError) as error:
+            raise FatalError(
+                f"{data_dir.wal_path} has an invalid member identity: {error}"
+            ) from error

@@ -1,0 +1,298 @@
+"""Fetches a running cluster's member list and this member's ID, when joining without any data.
+
+Every response is size-limited and validated before anything is written to disk. The requests use
+their own HTTP client, because the peer transport cannot start until the member knows its ID.
+
+Source: spec/v2/cluster.md section 2, spec/v2/members.md section 6.
+"""
+
+import asyncio
+import json
+import logging
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.go.os_errors import describe_error
+from etcdpy.base.go.strconv import UINT64_MAX
+from etcdpy.base.go.urls import parse_urls
+from etcdpy.base.levels import V2
+from etcdpy.base.libraries import aiohttp
+from etcdpy.base.releases import MIN_CLUSTER_VERSION, parse_release
+from etcdpy.base.versions import CLUSTER_VERSION
+from etcdpy.cluster.membership.conf_changes import format_member
+from etcdpy.cluster.peers.client import PeerClient, read_body
+from etcdpy.cluster.peers.failures import describe_request_error
+from etcdpy.cluster.peers.protocol import (
+    CLUSTER_ID,
+    CLUSTER_LEVEL,
+    PEER_URLS_COUNT_MAX,
+    PROTOCOL,
+    V2_QUOTA,
+    parse_level,
+    try_parse_id,
+)
+from etcdpy.http.tls.contexts import ClientTls
+from etcdpy.server.bootstrap.url_comparison import find_difference, resolve_deadline
+from etcdpy.tree.members import Member
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: Timeouts per URL when joining a cluster and when creating one, as in etcd.
+JOIN_TIMEOUT_S = 10.0
+BOOTSTRAP_TIMEOUT_S = 1.0
+#: Limits on responses from untrusted servers. In practice a cluster has at most nine members.
+MEMBERS_COUNT_MAX = 256
+RESPONSE_BYTES_MAX = 1 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class RunningCluster:
+    """A cluster as one of its members describes it."""
+
+    id: int
+    members: tuple[Member, ...]  # sorted by ID
+    is_etcdpy: bool = True  # False if the response came from etcd itself
+    url: str = field(default="", compare=False)  # the peer URL that responded
+    has_v2_quota: bool = field(default=False, compare=False)  # as in `bootstrap.Identity`
+    level: int = field(default=V2, compare=False)  # the feature level, if the member reports it
+
+    def __str__(self) -> str:
+        """Format the cluster as in etcd's error messages."""
+        members = " ".join(f"&{format_member(member)}" for member in self.members)
+        return f"{{ClusterID:{self.id:x} Members:[{members}] RemovedMemberIDs:[]}}"
+
+
+class _InvalidMemberListError(Exception):
+    """A peer URL did not return a valid member list. The message is etcd's, for the log."""
+
+
+async def fetch_cluster_to_join(
+    urls: Sequence[str], tls: ClientTls | None = None
+) -> RunningCluster:
+    """Return the cluster to join, as described by the first peer URL with a valid response.
+
+    Raises: ConfigError if there is no valid response, or if the cluster runs etcd instead of
+        etcdpy.
+    """
+    prefix = "cannot fetch cluster info from peer urls: "
+    try:
+        found = await describe_cluster(urls, tls)
+    except ConfigError as error:
+        raise ConfigError(f"{prefix}{error}") from None
+    if not found.is_etcdpy:
+        raise ConfigError(
+            f"{prefix}{found.url} belongs to a cluster that runs etcd, which etcdpy cannot join"
+        )
+    return found
+
+
+async def describe_cluster(urls: Sequence[str], tls: ClientTls | None = None) -> RunningCluster:
+    """Return the etcd or etcdpy cluster described by the first peer URL with a valid response.
+
+    Raises: ConfigError if there is no valid response.
+    """
+    reason = "could not retrieve cluster information from the given URLs"
+    async with PeerClient(tls) as client:
+        for url in urls:
+            try:
+                found = await _fetch_cluster(client, url, JOIN_TIMEOUT_S)
+            except _InvalidMemberListError as error:
+                log.warning("%s", error)
+                continue
+            if found.members:
+                return found
+            reason = "failed to get raft cluster member(s) from the given URLs"
+    raise ConfigError(reason)
+
+
+async def find_cluster(client: PeerClient, url: str) -> RunningCluster | None:
+    """Return the cluster of the peer at `url`, or None without a quick and valid response."""
+    try:
+        return await _fetch_cluster(client, url, BOOTSTRAP_TIMEOUT_S)
+    except _InvalidMemberListError:
+        return None
+
+
+async def is_bootstrapped(
+    member_id: int, urls: Sequence[str], tls: ClientTls | None = None
+) -> bool:
+    """Return whether a cluster at one of these peer URLs has seen this member start before."""
+    async with PeerClient(tls) as client:
+        found = await asyncio.gather(*(find_cluster(client, url) for url in urls))
+    members = [member for cluster in found if cluster for member in cluster.members]
+    return any(member.id == member_id and member.client_urls for member in members)
+
+
+async def get_local_id(
+    running: RunningCluster, name: str, initial_cluster: Sequence[Member]
+) -> int:
+    """Return the ID that the running cluster has assigned to the member called `name`.
+
+    Members are matched by their peer URLs, so the names of the other members do not matter.
+
+    Raises: ConfigError if `initial_cluster` does not match the running cluster.
+    """
+    prefix = f"error validating peerURLs {running}: "
+    if len(running.members) != len(initial_cluster):
+        raise ConfigError(prefix + "member count is unequal")
+    ids: dict[str, int] = {}
+    deadline_s = resolve_deadline()
+    for member in running.members:
+        difference = ""
+        for candidate in initial_cluster:
+            difference = await find_difference(member.peer_urls, candidate.peer_urls, deadline_s)
+            if not difference:
+                ids[candidate.name] = member.id
+                break
+        if difference:
+            raise ConfigError(
+                f"{prefix}PeerURLs: no match found for existing member ({member.id:x},"
+                f" [{' '.join(member.peer_urls)}]), last resolver error ({difference})"
+            )
+    if name not in ids:
+        raise ConfigError(f"{prefix}no existing member has the peer URLs of {name}")
+    return ids[name]
+
+
+async def check_compatible(
+    running: RunningCluster, local_id: int, tls: ClientTls | None = None
+) -> None:
+    """Check that this release supports the running cluster's version.
+
+    At least one member must report a compatible version, and none an incompatible one. Unreachable
+    members are ignored.
+
+    Raises: ConfigError.
+    """
+    others = [member for member in running.members if member.id != local_id]
+    async with PeerClient(tls) as client:
+        versions = await asyncio.gather(*(_fetch_version(client, other) for other in others))
+    compatible = [_is_compatible(*pair) for pair in zip(others, versions, strict=True)]
+    if False in compatible or True not in compatible:
+        raise ConfigError("incompatible with current running cluster")
+
+
+def _is_compatible(member: Member, version: str | None) -> bool | None:
+    """Return whether this release supports a cluster version, or None if the version is unknown."""
+    if version is None:
+        return None
+    found, lowest, highest = map(parse_release, (version, MIN_CLUSTER_VERSION, CLUSTER_VERSION))
+    assert lowest is not None
+    assert highest is not None
+    if found is None:
+        log.error("cannot understand the cluster version of member %x (%s)", member.id, version)
+        return None
+    if lowest <= found <= highest:
+        return True
+    is_low = found < lowest
+    log.warning(
+        "the running cluster version(%s) is %s cluster version(%s) supported",
+        version,
+        "lower than the minimal" if is_low else "higher than the maximum",
+        MIN_CLUSTER_VERSION if is_low else CLUSTER_VERSION,
+    )
+    return False
+
+
+# Requests to peers
+
+
+async def _get(client: PeerClient, url: str, timeout_s: float) -> tuple[Any, Mapping[str, str]]:
+    """GET `url` and return its JSON and headers.
+
+    Raises: OSError, aiohttp.ClientError, ValueError.
+    """
+    async with asyncio.timeout(timeout_s), await client.request("GET", url) as response:
+        if response.status != 200:
+            raise ValueError(f"unexpected HTTP status {response.status}")
+        return json.loads(await read_body(response, RESPONSE_BYTES_MAX)), response.headers
+
+
+async def _fetch_cluster(client: PeerClient, url: str, timeout_s: float) -> RunningCluster:
+    """Return the cluster of the peer at `url`. Its member list may be empty.
+
+    Raises: _InvalidMemberListError.
+    """
+    try:
+        content, headers = await _get(client, f"{url}/members", timeout_s)
+        members = _parse_members(content)
+    except (OSError, aiohttp.ClientError) as error:
+        raise _InvalidMemberListError(
+            f"could not get cluster response from {url}: {_describe_error(error, timeout_s)}"
+        ) from error
+    except (ValueError, TypeError, KeyError, RecursionError) as error:
+        raise _InvalidMemberListError(
+            f"could not unmarshal cluster response: {describe_error(error)}"
+        ) from error
+    cluster_id = try_parse_id(headers.get(CLUSTER_ID, ""))
+    if cluster_id is None:
+        raise _InvalidMemberListError("could not parse the cluster ID from cluster res")
+    level = parse_level(headers.get(CLUSTER_LEVEL, ""))
+    return RunningCluster(cluster_id, members, PROTOCOL in headers, url, V2_QUOTA in headers, level)
+
+
+def _parse_members(content: Any) -> tuple[Member, ...]:
+    """Parse a JSON member list. Raises: ValueError, TypeError or KeyError if it is invalid."""
+    if not isinstance(content, list) or len(content) > MEMBERS_COUNT_MAX:
+        raise ValueError("not a list of members")
+    members = [_parse_member(fields) for fields in content]
+    if len({member.id for member in members}) != len(members):
+        raise ValueError("two members have the same ID")
+    return tuple(sorted(members, key=lambda member: member.id))
+
+
+def _parse_member(fields: Any) -> Member:
+    member_id, name = fields["id"], fields.get("name", "")
+    if type(member_id) is not int or not 0 < member_id <= UINT64_MAX:
+        raise ValueError("a member has no valid ID")
+    if not isinstance(name, str):
+        raise ValueError("a member name is not a string")
+    peer_urls = _parse_urls(fields["peerURLs"])
+    if not peer_urls:
+        raise ValueError(f"member {member_id:x} has no peer URLs")
+    return Member(
+        member_id,
+        peer_urls,
+        name,
+        _parse_urls(fields.get("clientURLs", [])),
+        is_learner=fields.get("isLearner", False) is True,
+    )
+
+
+def _parse_urls(texts: Any) -> tuple[str, ...]:
+    if not isinstance(texts, list) or len(texts) > PEER_URLS_COUNT_MAX:
+        raise ValueError("not a list of URLs")
+    if not all(isinstance(text, str) for text in texts):
+        raise ValueError("a URL is not a string")
+    return parse_urls(texts)
+
+
+async def _fetch_version(client: PeerClient, member: Member) -> str | None:
+    """Return the cluster version that a member reports, or None if it does not respond."""
+    reason = ""
+    for url in member.peer_urls:
+        try:
+            content, _ = await _get(client, f"{url}/version", JOIN_TIMEOUT_S)
+            return str(content["etcdcluster"])[:64]
+        except (OSError, aiohttp.ClientError) as error:
+            reason = _describe_error(error, JOIN_TIMEOUT_S)
+            log.warning("failed to reach the peerURL(%s) of member %x (%s)", url, member.id, reason)
+        except (ValueError, TypeError, KeyError, RecursionError) as error:
+            reason = describe_error(error)
+            log.warning(
+                "failed to unmarshal the response body got from the peerURL(%s) of member %x (%s)",
+                url,
+                member.id,
+                reason,
+            )
+    log.warning("cannot get the version of member %x (%s)", member.id, reason)
+    return None
+
+
+def _describe_error(error: Exception, timeout_s: float) -> str:
+    """Return a one-line description of a failed request."""
+    if isinstance(error, TimeoutError):
+        return f"no response within {timeout_s:g} s"
+    return describe_request_error(error)

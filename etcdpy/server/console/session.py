@@ -1,0 +1,29 @@
+"""The document at `/ui/api/session`, which tells the page what to show before anyone logs in.
+
+It needs no credentials, so it holds nothing that an anonymous client could not find out otherwise.
+"""
+
+import json
+
+from etcdpy.base.versions import __version__
+from etcdpy.http import wire
+from etcdpy.http.wire import Response
+from etcdpy.server.settings.config import Config
+from etcdpy.server.v2.auth.access import Authorizer
+
+
+def describe_session(
+    config: Config, authorizer: Authorizer, certificate_names: tuple[str, ...]
+) -> Response:
+    """Return the session document for a client with these certificate names."""
+    v3 = authorizer.v3_root
+    document = {
+        "name": config.name,
+        "version": __version__,
+        "v2": {"is_served": config.enable_v2, "has_auth": authorizer.store.peek_enabled()},
+        "v3": {"has_auth": v3 is not None and v3.is_enabled()},
+        "certificate_name": certificate_names[0] if certificate_names else None,
+        "is_play": False,
+        "is_read_only": config.console_read_only,
+    }
+    return Response(200, wire.JSON_TYPE, json.dumps(document).encode())

@@ -1,0 +1,136 @@
+"""The routes under `/ui/api/v2/browse/`, which serve `v2_nodes` with the v2 API's permissions.
+
+`list`, `node` and `history` need permission to GET `path`, and `usage` to GET all that is below it.
+`roots` names only nodes that the caller may GET, `permissions` returns the caller's own, and
+`index` returns the store index, which every v2 response reveals.
+"""
+
+import binascii
+import json
+from base64 import b64encode
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from etcdpy.base.error_texts import ERROR_TEXTS, INSUFFICIENT_CREDENTIALS, UNAUTHORIZED
+from etcdpy.base.errors import EtcdError
+from etcdpy.http import form, wire
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.wire import JSON_TYPE, Caller, Response
+from etcdpy.server.console import v2_nodes
+from etcdpy.server.console.v2_nodes import Document
+from etcdpy.server.v2.auth.rules import GUEST, ROOT, ROOT_ROLE, Patterns, Role
+from etcdpy.server.v2.backend import Backend
+from etcdpy.server.v2.events import render_error
+from etcdpy.tree.paths import is_clean
+
+BROWSE_PATH: Final = b"/v2/browse/"
+_ROUTES: Final = (b"list", b"node", b"history", b"usage", b"roots", b"permissions", b"index")
+_NUMBER_DIGITS_MAX: Final = 18
+
+
+class _Query(NamedTuple):
+    """The parameters of a request. `path` and `start` are sent in base64."""
+
+    path: bytes
+    start: bytes
+    offset: int
+    limit: int
+    known_index: int
+
+
+async def serve_browsing(backend: Backend, exchange: Exchange) -> Response:
+    """Return the response to a request whose path begins with `BROWSE_PATH`."""
+    route = exchange.path[len(BROWSE_PATH) :]
+    if route not in _ROUTES:
+        return wire.NOT_FOUND
+    if exchange.head.method != "GET":
+        return wire.method_not_allowed(b"GET")
+    try:
+        query = _parse(exchange.query)
+    except ValueError:
+        return wire.message(400, b'"Invalid path or parameter"')
+    try:
+        document = await _read(backend, exchange.caller, route, query)
+    except EtcdError as error:
+        return Response(ERROR_TEXTS[error.code].status, JSON_TYPE, render_error(error))
+    return Response(200, JSON_TYPE, json.dumps(document).encode())
+
+
+def _parse(raw_query: bytes) -> _Query:
+    """Raises: ValueError."""
+    values: dict[bytes, bytes] = {}
+    if (error := form.parse(raw_query, values)) is not None:
+        raise error
+    path, start = (
+        binascii.a2b_base64(values.get(name, b""), strict_mode=True) for name in (b"path", b"start")
+    )
+    # A permission is matched against the path as text, so the path must not lead anywhere else.
+    if path not in (b"", b"/") and not is_clean(path.removesuffix(b"/")):
+        raise ValueError(path)
+    numbers = [values.get(name, b"0") for name in (b"offset", b"limit", b"known")]
+    if not all(text.isdigit() and len(text) <= _NUMBER_DIGITS_MAX for text in numbers):
+        raise ValueError(numbers)
+    return _Query(path or b"/", start, *map(int, numbers))
+
+
+async def _read(backend: Backend, caller: Caller, route: bytes, query: _Query) -> Document:
+    """Raises: EtcdError if the caller lacks the permission."""
+    if route == b"index":
+        return {"index": str(backend.tree.index)}
+    if route == b"roots":
+        patterns = await _read_patterns(backend, caller)
+        return v2_nodes.list_roots(backend.tree, patterns)
+    if route == b"permissions":
+        return _describe_permissions(await _find_roles(backend, caller))
+    return await _read_path(backend, caller, route, query)
+
+
+async def _read_path(backend: Backend, caller: Caller, route: bytes, query: _Query) -> Document:
+    """Raises: EtcdError if the caller may not read the path."""
+    authorizer = backend.authorizer
+    if authorizer.store.peek_enabled():
+        await authorizer.check_key(caller, query.path, is_write=False, is_recursive=False)
+    if route == b"list":
+        limit = query.limit or v2_nodes.PAGE_NAMES_MAX
+        readable = Patterns(await _read_patterns(backend, caller))
+        return v2_nodes.list_page(
+            backend.tree, query.path, query.start, query.offset, limit, readable=readable
+        )
+    if route == b"usage":
+        # Not `check_key`, which ignores the recursive flag for guests, as etcd does.
+        readable = Patterns(await _read_patterns(backend, caller))
+        if not readable.match(query.path.rstrip(b"/") + b"/", is_recursive=True):
+            raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
+        return await v2_nodes.measure(backend.tree, query.path)
+    if route == b"node":
+        return v2_nodes.read_node(backend.tree, query.path, query.known_index, backend.now_ns())
+    return v2_nodes.read_history(backend.tree, query.path, backend.now_ns())
+
+
+def _describe_permissions(roles: list[Role]) -> Document:
+    def encode(patterns: Iterable[str]) -> list[str]:
+        return [b64encode(pattern.encode()).decode() for pattern in patterns if pattern]
+
+    return {
+        "read": encode(text for role in roles for text in role.permissions.read or ()),
+        "write": encode(text for role in roles for text in role.permissions.write or ()),
+        "is_root": any(role.name == ROOT for role in roles),
+    }
+
+
+async def _read_patterns(backend: Backend, caller: Caller) -> list[str]:
+    """Return the patterns that the caller may read."""
+    roles = await _find_roles(backend, caller)
+    return [pattern for role in roles for pattern in role.permissions.read or ()]
+
+
+async def _find_roles(backend: Backend, caller: Caller) -> list[Role]:
+    """Return the caller's roles. Wrong credentials have none."""
+    store = backend.authorizer.store
+    if not store.peek_enabled():
+        return [ROOT_ROLE]
+    user = await backend.authorizer.find_user(caller)
+    if user is None and caller.authorization:
+        return []
+    names = (GUEST,) if user is None else user.roles or ()
+    return [role for name in names if (role := store.find_role(name))]

@@ -1,0 +1,208 @@
+"""Bounded reads of the v2 tree for the console's key browser.
+
+The v2 API lists a directory whole, with its values, and replaces bytes that are not UTF-8. These
+reads return pages of names, and exact bytes in base64. Each does a limited amount of work, however
+large the tree is, except that `measure` works in steps. The caller checks permissions.
+"""
+
+import heapq
+from base64 import b64encode
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import Any, Final
+
+from etcdpy.base.loops import sleep
+from etcdpy.server.v2.auth.rules import Patterns
+from etcdpy.tree.event import REMOVALS, NodeView
+from etcdpy.tree.node import Node, view, walk
+from etcdpy.tree.paths import KEYS_ROOT
+from etcdpy.tree.tree import Tree
+
+Document = dict[str, Any]
+
+PAGE_NAMES_MAX: Final = 1000
+#: Sorting this many names takes about 2 ms. A larger directory is listed in order of creation.
+SORTED_NAMES_MAX: Final = 10_000
+#: One request compares at most this many names with a prefix, which takes about 3 ms.
+SCANNED_NAMES_MAX: Final = 50_000
+#: One request counts the entries of directories up to this total, which takes about 3 ms.
+COUNTED_NAMES_MAX: Final = 100_000
+#: Beyond that total, this many entries of each directory are still counted.
+COUNTED_NAMES_MIN: Final = 100
+#: A history ends when its values exceed this size.
+HISTORY_BYTES_MAX: Final = 4 << 20
+HISTORY_VERSIONS_MAX: Final = 100
+#: `measure` lets other requests run after this many nodes.
+MEASURED_STEP_NODES: Final = 4000
+#: `measure` names only this many subdirectories, the largest.
+MEASURED_FOLDERS_MAX: Final = 100
+
+_NS_PER_MS: Final = 1_000_000
+
+
+def list_page(
+    tree: Tree, path: bytes, start: bytes, offset: int, limit: int, *, readable: Patterns
+) -> Document:
+    """Return up to `limit` children of a directory whose names begin with `start`.
+
+    `next` is the offset of the following page, or None. A page may be short although more follow.
+    As in the v2 API, names that begin with an underscore are hidden, and so are the entries of a
+    subdirectory that is not `readable`, whose count is 0.
+    """
+    directory = tree.find_node(_inside(path))
+    children = {} if directory is None else directory.children or {}
+    is_sorted = len(children) <= SORTED_NAMES_MAX
+    names: Iterable[bytes] = sorted(children) if is_sorted else children
+    nodes: list[Document] = []
+    counter = _EntryCounter()
+    for name in islice(names, offset, offset + SCANNED_NAMES_MAX):
+        if name.startswith(start) and name[:1] != b"_":
+            if len(nodes) == min(limit, PAGE_NAMES_MAX):
+                break
+            node = children[name]
+            if node.children and not _can_list(readable, path.rstrip(b"/") + b"/" + name):
+                nodes.append({**_row(name, node), "count": 0})
+            else:
+                nodes.append({**_row(name, node), **counter.count(node)})
+        offset += 1
+    following = offset if offset < len(children) else None
+    return {"nodes": nodes, "next": following, "is_sorted": is_sorted}
+
+
+def list_roots(tree: Tree, patterns: Sequence[str]) -> Document:
+    """Return the existing nodes that read permissions name, without those that another covers."""
+    requested = {pattern.encode().removesuffix(b"*") for pattern in patterns}
+    prefixes = {pattern.encode()[:-1] for pattern in patterns if pattern.endswith("/*")}
+    rows: dict[bytes, Document] = {}
+    counter = _EntryCounter()
+    for path in sorted(requested):
+        node = tree.find_node(_inside(path)) if path.startswith(b"/") else None
+        is_covered = any(path != prefix and path.startswith(prefix) for prefix in prefixes)
+        if node is not None and not is_covered:
+            name = path.rstrip(b"/")
+            rows[name] = {**_row(name, node), **counter.count(node), "readable_as": _text(path)}
+    return {"nodes": list(rows.values())}
+
+
+def read_node(tree: Tree, path: bytes, known_index: int, now_ns: int) -> Document:
+    """Return the file at `path`, unless it was last modified at `known_index`."""
+    node = tree.find_node(_inside(path))
+    if node is None or node.children is not None:
+        return {"node": None}
+    if node.modified_index == known_index:
+        return {"is_unchanged": True}
+    return {"node": _version(view(node, path, now_ns), now_ns)}
+
+
+def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
+    """Return the versions and removals of a file that the event history holds, newest first."""
+    inside = _inside(path)
+    found: dict[int, NodeView | None] = {}  # by index; None is a removal
+    exists = False
+    for event in tree.history:
+        node = event.node
+        is_removal = event.action in REMOVALS
+        if node.key == inside and not node.is_dir:
+            found[node.modified_index] = None if is_removal else node
+            if event.prev_node is not None:
+                found[event.prev_node.modified_index] = event.prev_node
+            exists = not is_removal
+        elif is_removal and exists and inside.startswith(node.key + b"/"):
+            found[event.index], exists = None, False
+    nodes: list[Document] = []
+    size = 0
+    for index in sorted(found, reverse=True)[:HISTORY_VERSIONS_MAX]:
+        version = found[index]
+        if version is None:
+            nodes.append({"index": str(index), "is_deleted": True})
+            continue
+        nodes.append(_version(version, now_ns))
+        size += len(version.value or b"")
+        if size > HISTORY_BYTES_MAX:
+            break
+    return {"nodes": nodes}
+
+
+async def measure(tree: Tree, path: bytes) -> Document:
+    """Return the number and size of the files below a directory, and of its largest subdirectories.
+
+    A file's size is that of its path and value. Hidden nodes count, because deleting the directory
+    deletes them, but they are not named.
+    """
+    directory = tree.find_node(_inside(path))
+    if directory is None or directory.children is None:
+        return {"exists": False, "keys": 0, "bytes": 0, "folders": []}
+    folders: list[_Usage] = []
+    total, current = _Usage(b""), None
+    path_sizes = [len(path.rstrip(b"/"))]  # of the current node's ancestors, by depth
+    for visited, (depth, name, node) in enumerate(walk(directory, list), 1):
+        if depth == 1:
+            current = _Usage(name) if node.children is not None and name[:1] != b"_" else None
+            if current is not None:
+                folders.append(current)
+        path_sizes[depth:] = [path_sizes[depth - 1] + 1 + len(name)]
+        if node.children is None:
+            for usage in (total,) if current is None else (total, current):
+                usage.keys += 1
+                usage.size += path_sizes[depth] + len(node.value)
+        if visited % MEASURED_STEP_NODES == 0:
+            folders[:-1] = _largest(folders[:-1])  # the last one may still grow
+            await sleep(0)
+    rows = [{"name": _text(f.name), "keys": f.keys, "bytes": f.size} for f in _largest(folders)]
+    return {"exists": True, "keys": total.keys, "bytes": total.size, "folders": rows}
+
+
+@dataclass(slots=True)
+class _Usage:
+    name: bytes
+    keys: int = 0
+    size: int = 0
+
+
+def _largest(folders: list[_Usage]) -> list[_Usage]:
+    return heapq.nlargest(MEASURED_FOLDERS_MAX, folders, key=lambda usage: usage.size)
+
+
+def _inside(path: bytes) -> bytes:
+    return KEYS_ROOT + path.rstrip(b"/")
+
+
+def _can_list(readable: Patterns, path: bytes) -> bool:
+    return any(readable.match(form, is_recursive=False) for form in (path + b"/", path))
+
+
+def _row(name: bytes, node: Node) -> Document:
+    return {"name": _text(name), "index": str(node.modified_index)}
+
+
+class _EntryCounter:
+    """Counts the visible entries of the directories in one response, with limited work."""
+
+    def __init__(self) -> None:
+        self._names_left = COUNTED_NAMES_MAX
+
+    def count(self, node: Node) -> Document:
+        """Return `count`, which is None for a file, and `has_more` if it is only a minimum."""
+        if node.children is None:
+            return {"count": None}
+        names = list(islice(node.children, max(self._names_left, COUNTED_NAMES_MIN)))
+        self._names_left -= len(names)
+        # No name contains a slash. This is several times as fast as testing each name.
+        count = len(names) - (b"/" + b"/".join(names)).count(b"/_")
+        has_more = len(names) < len(node.children)
+        return {"count": count, "has_more": True} if has_more else {"count": count}
+
+
+def _version(node: NodeView, now_ns: int) -> Document:
+    expiration_ns = node.expiration_ns
+    return {
+        "value": _text(node.value or b""),
+        "index": str(node.modified_index),
+        "created_index": str(node.created_index),
+        "ttl_ms": None if expiration_ns is None else (expiration_ns - now_ns) // _NS_PER_MS,
+    }
+
+
+def _text(data: bytes) -> str:
+    return b64encode(data).decode()

@@ -1,0 +1,404 @@
+"""`Instance`: one run of an embedded member, from locking its directory to unlocking it.
+
+Each instance has a thread, which owns its resources and does the steps that block: loading
+certificates, recovering from disk and cleaning up. In between, the member serves either on that
+thread's event loop or on the host's, while the thread waits.
+"""
+
+import asyncio
+import fcntl
+import logging
+import os
+import threading
+import time
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from contextvars import Context
+from enum import IntEnum
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+import uvloop
+
+from etcdpy.base import errors
+from etcdpy.base.idle_time import IdleTime
+from etcdpy.base.loops import to_thread
+from etcdpy.base.system.daemon_threads import DaemonThreads
+from etcdpy.base.system.process import EXTRA_THREADS, RESERVED_DESCRIPTORS, THREADS_MAX
+from etcdpy.base.system.steady_clock import steady_ns
+from etcdpy.base.tasks import spawn
+from etcdpy.cluster.membership.clocks import WallClock
+from etcdpy.cluster.peers.client import UNREACHABLE_URLS
+from etcdpy.exceptions import ConfigError, Error, ServerError
+from etcdpy.http.server import CONNECTIONS_MAX
+from etcdpy.server.bootstrap.bootstrap import InitialState
+from etcdpy.server.bootstrap.file_permissions import explaining_denied_access
+from etcdpy.server.bootstrap.tls_setup import MemberTls
+from etcdpy.server.embedded import forks
+from etcdpy.server.embedded.interference import REMEDY, find_interference
+from etcdpy.server.embedded.member_loop import MemberLoop
+from etcdpy.server.embedded.readiness import Joining, finish_joining, hurry_election
+from etcdpy.server.member import member_startup as startup
+from etcdpy.server.member import preload
+from etcdpy.server.member.member import Member
+from etcdpy.server.member.servers import Listeners
+from etcdpy.server.monitoring.disk import MeasuredFiles, MeasuredUnsyncedFiles
+from etcdpy.server.monitoring.process_stats import descriptors_max
+from etcdpy.server.settings.config import Config
+from etcdpy.store.datadir import DataDir, DataDirInUseError, lock_directory
+from etcdpy.store.layout import Layout
+from etcdpy.store.reserve import ReservingFiles
+
+if TYPE_CHECKING:
+    from etcdpy.server.audit.file import AuditFile
+    from etcdpy.server.backup.archive import Archive
+    from etcdpy.server.member.repair import Need
+
+log = logging.getLogger("etcdpy.embed")
+
+_T = TypeVar("_T")
+
+
+class Stage(IntEnum):
+    """The progress of an instance. A failure skips to `ENDED`, and a repair goes back a stage."""
+
+    LAUNCHED = 0
+    LOCKED = 1  # the data directory is locked
+    READY = 2  # clients are served
+    ENDED = 3  # all resources are released
+
+
+class Conditions:
+    """The simulated conditions of a member, which outlast a restart. `control` changes them."""
+
+    def __init__(self) -> None:
+        self.unreachable_urls: list[str] = []  # replaced in place, since the member holds it
+        self.ahead_ns = 0
+        self.promote_after_s: float | None = None  # set once disk faults are injected
+
+    def apply_to(self, member: Member) -> None:
+        """Let a member repair its peers sooner and more often than a real cluster would."""
+        if self.promote_after_s is not None:
+            planner = member.healer.planner
+            planner.promote_after_s, planner.limits_repairs = self.promote_after_s, False
+
+    def make_clock(self) -> WallClock:
+        """Return a clock that is ahead by `ahead_ns`."""
+        return WallClock(
+            lambda: time.time_ns() + self.ahead_ns, lambda: steady_ns() + self.ahead_ns
+        )
+
+
+class Plan(NamedTuple):
+    """What an instance runs. Without a `host_loop`, it serves in its own thread."""
+
+    config: Config
+    listeners: Listeners
+    joining: Joining
+    conditions: Conditions
+    host_loop: asyncio.AbstractEventLoop | None
+
+
+class _ThreadSyncedFiles(MeasuredFiles):
+    """Files that are synced by the writer thread instead of the kernel's asynchronous I/O.
+
+    Closing an AIO context holds the GIL for tens of milliseconds, which would stall the host.
+    """
+
+    def flusher(self) -> None:
+        return None
+
+
+def _client_connections_max() -> int:
+    """Return how many clients fit into the host's file descriptor limit, which is not raised."""
+    limit = descriptors_max()
+    return CONNECTIONS_MAX if limit < 0 else max(limit - RESERVED_DESCRIPTORS, limit // 4)
+
+
+class Instance:
+    """Runs a member once. `stop` and the attributes may be used from any thread."""
+
+    def __init__(self, plan: Plan, resources: ExitStack) -> None:
+        """The instance closes `resources` when it ends."""
+        self.plan = plan
+        self.stage = Stage.LAUNCHED
+        self.error: Error | None = None  # why it ended, unless it was stopped or removed
+        self.observers: set[Callable[[], None]] = set()  # called when `stage` changes
+        self.member: Member | None = None  # while it serves
+        self.loop: MemberLoop | None = None  # the loop of the current step
+        self.resumed = threading.Event()  # clear while `control` has paused the member
+        self.resumed.set()
+        self.thread = threading.Thread(
+            target=self._run, name=f"etcdpy-{plan.config.name}", daemon=True
+        )
+        self._resources = resources
+        self._locks: list[int] = []  # the data directory's own list, while it is open
+        self._executor: DaemonThreads  # of the current member
+        self._need: Need | None = None  # why the last member must be replaced
+        self._context = Context()  # not the caller's, whose variables are none of the member's
+        self._context.run(UNREACHABLE_URLS.set, plan.conditions.unreachable_urls)
+        self.is_stopping = False
+        self._is_abrupt = False
+        self._wants_handover = False
+        self._interrupted: asyncio.Future[None] | None = None  # ends the current step
+        self._electing: asyncio.Task[None] | None = None
+        self._archive: Archive | None = None  # with `backup_url`
+        self._audit_file: AuditFile | None = None  # with `audit_log`
+        self._served = threading.Event()
+        self._owner = threading.Lock()  # taken once, by the thread that will close `resources`
+        forks.INSTANCES.add(self)
+
+    def stop(self, *, is_abrupt: bool = False, wants_handover: bool = False) -> None:
+        """Ask the member to stop, and return at once.
+
+        `is_abrupt` drops pending requests, and `wants_handover` transfers leadership first.
+        """
+        if self.stage is Stage.ENDED:
+            return
+        self._is_abrupt |= is_abrupt
+        self._wants_handover = wants_handover
+        self.is_stopping = True
+        if self._owner.acquire(blocking=False):  # the thread has not started, and may never
+            self._resources.close()
+            self._reach(Stage.ENDED)
+        if (loop := self.loop) is not None:
+            loop.call_soon_threadsafe(self._interrupt)
+        self.resumed.set()
+        if self.plan.host_loop is not None and self.plan.host_loop.is_closed():
+            self._served.set()
+
+    def abandon(self) -> None:
+        """In a forked child, let go of the parent's locks and sockets, and count as ended."""
+        if self.stage is not Stage.ENDED:
+            self.stage = Stage.ENDED
+            sockets = [one.socket for kind in self.plan.listeners for one in kind]
+            sockets += self.loop.sockets if self.loop is not None else ()
+            forks.disconnect([*self._locks, *(one.fileno() for one in sockets)])
+
+    # The instance's thread
+
+    def _run(self) -> None:
+        if not self._owner.acquire(blocking=False):
+            return
+        try:
+            layout = Layout(self.plan.config.data_dir, self.plan.config.wal_dir)
+            with self._resources, explaining_denied_access(layout):
+                while True:  # a repair starts a new member
+                    with ExitStack() as stack:
+                        self._open_and_serve(stack)
+                    self.member = None
+                    self._served.clear()
+                    if self._need is None or self.is_stopping:
+                        break
+                    self._reach(Stage.LOCKED)
+        except BaseException as error:  # thread boundary
+            self._record(error)
+        finally:
+            self.loop = self.member = self._interrupted = self._electing = None
+            self._reach(Stage.ENDED)
+
+    def _open_and_serve(self, stack: ExitStack) -> None:
+        config, host_loop = self.plan.config, self.plan.host_loop
+        startup.log_settings(config)
+        tls, self._archive = startup.build_tls(config), startup.open_backup(config)
+        self._audit_file = startup.open_audit_file(config, stack)
+        files = MeasuredUnsyncedFiles() if config.unsafe_no_fsync else _ThreadSyncedFiles()
+        open_data_dir = partial(self._open_data_dir, files, stack)
+        data_dir = None if config.repairs_itself else open_data_dir()
+        own_loop = uvloop.new_event_loop()
+        stack.callback(own_loop.close)
+        threads_max = min((os.cpu_count() or 1) + EXTRA_THREADS, THREADS_MAX)
+        self._executor = DaemonThreads("etcdpy-worker", threads_max)
+        stack.callback(self._executor.shutdown)
+        own_loop.set_exception_handler(self._on_own_loop_error)
+        if data_dir is None:
+            from etcdpy.server.member import repair  # noqa: PLC0415 - optional
+
+            locking = partial(self._holding_lock, files)
+            directory = repair.Directory(files, open_data_dir, self._close, locking)
+            need, self._need = self._need, None
+            recovering = repair.load(config, directory, self.plan.listeners, tls, need)
+        else:
+            recovering = startup.recover(config, data_dir, self.plan.listeners, tls)
+        start = own_loop.run_until_complete(self._begin(own_loop, self._recover(recovering)))
+        if start is None:
+            return
+        stack.callback(start.storage.close)
+        if host_loop is None:
+            own_loop.run_until_complete(self._begin(own_loop, self._serve(start, tls, files)))
+            return
+
+        own_loop.close()
+
+        def serve() -> None:
+            if not self._served.is_set():
+                serving = self._begin(host_loop, self._serve(start, tls, files))
+                serving.add_done_callback(self._end_serving)
+
+        if "," in config.initial_cluster or config.join:
+            preload.load()  # importing aiohttp to dial a peer would block the host's loop
+        if not self.is_stopping:
+            host_loop.call_soon_threadsafe(serve, context=self._context)
+            self._served.wait()
+
+    def _open_data_dir(self, files: ReservingFiles, stack: ExitStack) -> DataDir:
+        startup.check_directories(self.plan.config)
+        data_dir = startup.open_data_dir(self.plan.config, files)
+        self._locks = data_dir.locks
+        stack.callback(self._close, data_dir)
+        self._reach(Stage.LOCKED)
+        return data_dir
+
+    @contextmanager
+    def _holding_lock(self, files: ReservingFiles) -> Iterator[None]:
+        config = self.plan.config
+        files.reserves.locate(Layout(config.data_dir, config.wal_dir))
+        lock = lock_directory(files, config.data_dir)
+        self._locks = [lock]
+        self._reach(Stage.LOCKED)
+        try:
+            yield
+        finally:
+            self._unlock([lock])
+            files.close(lock)
+
+    def _close(self, data_dir: DataDir) -> None:
+        self._unlock(data_dir.locks)
+        data_dir.close()
+
+    def _unlock(self, locks: list[int]) -> None:
+        """Unlock explicitly, because a child that was just forked may still share the locks."""
+        self._locks = []
+        for lock in locks:
+            with suppress(OSError):
+                fcntl.flock(lock, fcntl.LOCK_UN)
+
+    def _on_own_loop_error(self, _: object, context: dict[str, Any]) -> None:
+        if (loop := self.loop) is not None:  # a future may report its error when it is collected
+            loop.call_exception_handler(context)
+
+    def _reach(self, stage: Stage) -> None:
+        self.stage = stage
+        for observer in tuple(self.observers):
+            observer()
+
+    def _record(self, error: BaseException) -> None:
+        """Keep the first error, as the public exception that the owner will receive."""
+        if self.error is not None or isinstance(error, errors.RemovedError):
+            return
+        config = self.plan.config
+        if isinstance(error, DataDirInUseError):
+            self.error = ConfigError(f"{error}; stop that server, or use another data_dir")
+        elif isinstance(error, errors.ConfigError):
+            self.error = ConfigError(str(error))
+        else:
+            reason = str(error) if isinstance(error, errors.FatalError) else repr(error)
+            if interference := find_interference(has_peers=False):
+                reason += f". Since {interference}, {REMEDY}"
+            self.error = ServerError(f"member {config.name!r} failed: {reason}")
+            self.error.__cause__ = error
+            log.critical("%s", self.error, exc_info=error)
+
+    # The loop of the current step
+
+    def _begin(
+        self, loop: asyncio.AbstractEventLoop, step: Coroutine[Any, Any, _T]
+    ) -> "asyncio.Task[_T]":
+        self._interrupted = loop.create_future()
+        self.loop = MemberLoop(loop, self._executor, self._context, self._fail)
+        if self.is_stopping:  # checked after setting `loop`, so that no request is missed
+            self._interrupt()
+        return self.loop.create_task(step, name=self.thread.name)
+
+    def _interrupt(self) -> None:
+        if self._interrupted is not None and not self._interrupted.done():
+            self._interrupted.set_result(None)
+
+    def _fail(self, error: errors.FatalError) -> None:
+        self._record(error)
+        self.is_stopping = self._is_abrupt = True
+        self._interrupt()
+
+    def _end_serving(self, serving: "asyncio.Task[None]") -> None:
+        if serving.cancelled():
+            self._record(errors.FatalError("its task was cancelled; call astop() to stop it"))
+        elif (error := serving.exception()) is not None:
+            self._record(error)
+        self._served.set()
+
+    async def _recover(self, work: Coroutine[Any, Any, InitialState]) -> InitialState | None:
+        """Return the result of `work`, or None if the member is stopped while that waits."""
+        assert self.loop is not None
+        assert self._interrupted is not None
+        recovering = self.loop.create_task(work)
+        ends: list[asyncio.Future[Any]] = [recovering, self._interrupted]
+        await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+        await self.loop.finish()
+        return None if recovering.cancelled() else recovering.result()
+
+    async def _serve(self, start: InitialState, tls: MemberTls, files: MeasuredFiles) -> None:
+        assert self.loop is not None
+        plan = self.plan
+        # Busy-waiting would take the loop or the GIL from the host.
+        may_block = plan.host_loop is None or plan.config.unsafe_no_fsync
+        try:
+            member = self.member = Member(
+                plan.config,
+                start,
+                _client_connections_max(),
+                tls,
+                files.stats,
+                clock=plan.conditions.make_clock(),
+                idle_time=IdleTime(may_spin=False, may_block=may_block),
+                archive=self._archive,
+                audit_file=self._audit_file,
+            )
+            plan.conditions.apply_to(member)
+            failure = None
+            try:
+                await self._serve_until_stopped(member)
+            except errors.FatalError as error:
+                failure = error
+            finally:
+                await member.stop(is_abrupt=self._is_abrupt or failure is not None)
+            if failure is None and member.failed.done():  # the last writes failed
+                failure = member.failed.result()
+            if plan.config.repairs_itself and not self.is_stopping:
+                from etcdpy.server.member.repair import find_need_of  # noqa: PLC0415 - optional
+
+                self._need = find_need_of(plan.config, files, start, member, failure)
+            if failure is not None and self._need is None:
+                self._fail(failure)
+        finally:
+            await self.loop.finish()
+
+    async def _serve_until_stopped(self, member: Member) -> None:
+        assert self._interrupted is not None
+        starting = spawn(self._become_ready(member), "start-up")
+        try:
+            is_removed = await startup.wait_unless_removed(member, self._interrupted)
+        finally:
+            starting.cancel()
+            await asyncio.gather(starting, return_exceptions=True)
+        if self._wants_handover and self.stage is Stage.READY and not (is_removed or self.error):
+            await startup.hand_over(member)
+
+    async def _become_ready(self, member: Member) -> None:
+        plan = self.plan
+        if plan.joining.is_first:
+            self._electing = spawn(hurry_election(member), "first election")
+        listeners = plan.listeners
+        if plan.config.repairs_itself:  # they stay open for the member that may replace this one
+            borrowed = ([one._replace(is_borrowed=True) for one in kind] for kind in listeners)
+            listeners = Listeners(*borrowed)
+        try:
+            is_serving = await startup.start_serving(member, listeners)
+        except errors.FatalError as error:  # `_serve` decides whether a repair can help
+            if not member.failed.done():
+                member.failed.set_result(error)
+            return
+        if is_serving:
+            await finish_joining(member, plan.joining, plan.config)
+            self._reach(Stage.READY)
+            if member.replica.transport.peers:  # an import on the loop could cause an election
+                await to_thread(preload.load)

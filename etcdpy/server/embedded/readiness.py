@@ -1,0 +1,58 @@
+"""The steps between a member's ordinary start and the moment when its owner can use it.
+
+An operator does not notice a second's wait for the first election or for the v3 API. A program that
+sends its first request as soon as `start` returns does.
+"""
+
+import logging
+from typing import Final, NamedTuple
+
+from etcdpy.base.errors import EtcdError, ReconfigurationError
+from etcdpy.base.levels import LATEST
+from etcdpy.base.loops import sleep
+from etcdpy.server.member.member import Member
+from etcdpy.server.settings.config import Config
+
+log = logging.getLogger("etcdpy.embed")
+
+#: How often a starting member checks its peers. This lasts for a few round trips.
+POLL_S: Final = 0.002
+#: The polls before a campaign is repeated, in case a peer was not ready for it.
+_CAMPAIGN_POLLS: Final = 50
+
+
+class Joining(NamedTuple):
+    """What the owner knows about the cluster that a member starts in."""
+
+    is_together: bool = False  # all members are starting at once
+    is_first: bool = False  # and this one should campaign
+    has_free_peer_port: bool = False  # the peer URL differs from that of the last run
+
+
+async def hurry_election(member: Member) -> None:
+    """Campaign as soon as all peers are connected, instead of waiting for an election timeout."""
+    driver = member.replica.driver
+    polls = 0
+    while not driver.status.leader_id:
+        if all(member.cluster.members.levels()):
+            if polls % _CAMPAIGN_POLLS == 0:
+                driver.campaign()
+            polls += 1
+        await sleep(POLL_S)
+
+
+async def finish_joining(member: Member, joining: Joining, config: Config) -> None:
+    """Wait for the v3 API if it is about to be enabled, and publish a changed peer URL."""
+    level, cluster = member.replica.level, member.cluster.members
+    while level.current < LATEST:
+        levels = cluster.levels()
+        if min(levels) <= level.current and (all(levels) or not joining.is_together):
+            break  # a member is missing or announces no higher level, so the level cannot rise yet
+        await sleep(POLL_S)
+    urls = config.initial_advertise_peer_urls
+    is_stale = any(m.id == member.member_id and m.peer_urls != urls for m in cluster.members)
+    if joining.has_free_peer_port and is_stale:
+        try:
+            await member.cluster.reconfiguration.update(member.member_id, urls)
+        except (EtcdError, ReconfigurationError) as error:
+            log.warning("failed to update this member's peer URLs to %s: %s", ",".join(urls), error)

@@ -1,0 +1,148 @@
+"""Converts the keyword arguments of `Server` and `Cluster` to settings.
+
+Each value is written as it would be on the command line and then parsed by the flag's own parser,
+so both accept the same values. The environment is never read.
+"""
+
+import os
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Any, Final
+
+from etcdpy.base import errors
+from etcdpy.exceptions import ConfigError
+from etcdpy.server.settings.config import FIELDS, Config
+from etcdpy.server.settings.definitions import BOOLEAN, DURATION_TYPES, MEMBERS, PROXY, Setting
+from etcdpy.server.settings.flags.gates import GATE_LIST
+from etcdpy.server.settings.flags.ignored import NO_EFFECT_FLAGS, removed_flag_hint
+from etcdpy.server.settings.renamed import NEW_NAMES
+from etcdpy.server.settings.sources import CommandLine, settings_by_name
+
+#: Parsed settings, by the name of their field in `Config`.
+Values = dict[str, Any]
+
+_SETTINGS: Final[Mapping[str, Setting[object]]] = {
+    flag.replace("-", "_"): row
+    for flag, row in ({row.flag: row for row in FIELDS} | NO_EFFECT_FLAGS | NEW_NAMES).items()
+}
+_USE_LOGGING: Final = 'configure the "etcdpy" logger with the logging module instead'
+_USE_COMMAND: Final = "run a proxy with the etcdpy command instead"
+#: The settings that belong to a whole process, and what to do instead.
+_UNSUPPORTED: Final = {
+    "config_file": "pass the settings as keyword arguments instead",
+    "debug": _USE_LOGGING,
+    "enable_log_rotation": _USE_LOGGING,
+    "logger": _USE_LOGGING,
+    **{name: _USE_LOGGING for name in _SETTINGS if name.startswith("log_")},
+    **{
+        name: _USE_COMMAND
+        for name, row in _SETTINGS.items()
+        if getattr(row, "section", "") == PROXY
+    },
+    "discovery_fallback": _USE_COMMAND,
+}
+_PATH_SUFFIXES: Final = ("_file", "_dir", "discovery_cert", "discovery_key", "discovery_cacert")
+_MS_PER_S: Final = 1000
+_RETENTION: Final = "auto-compaction-retention"  # a number or a duration
+#: Keywords that other libraries' servers take.
+_ADDRESS_NAMES: Final = ("host", "port", "url", "client_url")
+
+
+def parse_settings(keywords: Mapping[str, object]) -> Values:
+    """Return the settings that `keywords` give. A value of None selects the default.
+
+    Raises: ConfigError.
+    """
+    line = CommandLine()
+    for name, value in keywords.items():
+        setting = _get_setting(name)
+        if value is None:
+            continue
+        try:
+            is_directory = name == "backup_url" and ":/" not in str(value)
+            is_path = is_directory or name == "audit_log" or name.endswith(_PATH_SUFFIXES)
+            text = _to_path(name, value) if is_path else _to_text(setting, value)
+            if text or isinstance(value, str):
+                line.put(name.replace("_", "-"), text)
+        except ValueError as error:
+            kind = ", ".join(filter(None, (setting.value_type.name, setting.unit, setting.allowed)))
+            raise ConfigError(f"invalid value {value!r} for {name} ({kind}): {error}") from None
+    try:
+        return settings_by_name(line.values)
+    except errors.ConfigError as error:
+        raise ConfigError(str(error)) from None
+
+
+def make_config(values: Values) -> Config:
+    """Return the configuration for `values`. Raises: ConfigError if they contradict each other."""
+    try:
+        return Config(**values)
+    except errors.ConfigError as error:
+        raise ConfigError(str(error)) from None
+
+
+def _get_setting(name: str) -> Setting[object]:
+    if name in _UNSUPPORTED:
+        raise ConfigError(f"{name} does not apply to an embedded server; {_UNSUPPORTED[name]}")
+    if name in _SETTINGS:
+        return _SETTINGS[name]
+    from difflib import get_close_matches  # noqa: PLC0415 - needed only for this error
+
+    hint = removed_flag_hint(name.replace("_", "-"))
+    if name in _ADDRESS_NAMES:
+        hint = 'choose the address with listen_client_urls="http://HOST:PORT"'
+    if not hint and (close := get_close_matches(name, _SETTINGS.keys() - _UNSUPPORTED.keys(), 1)):
+        hint = f"did you mean {close[0]!r}?"
+    hint = hint or "use the flag names of `etcdpy --help`, with underscores"
+    raise ConfigError(f"unknown setting {name!r}; {hint}")
+
+
+def _to_text(setting: Setting[object], value: object) -> str:
+    """Return `value` as it would be written on the command line. Raises: ValueError."""
+    if isinstance(value, str):
+        return value
+    kind = setting.value_type
+    if isinstance(value, bool) != (kind is BOOLEAN):
+        raise ValueError("wrong type")
+    if isinstance(value, timedelta):
+        return _duration_to_text(setting, value.total_seconds())
+    if isinstance(value, (int, float)) and kind in DURATION_TYPES:
+        return f"{value:.9f}s"
+    takes_number = kind is BOOLEAN or kind.name == "number" or setting.flag == _RETENTION
+    if isinstance(value, (int, float)) and takes_number:
+        return str(value).lower().removesuffix(".0")
+    if isinstance(value, Mapping) and kind in (MEMBERS, GATE_LIST):
+        return ",".join(f"{key}={one}" for key, some in value.items() for one in _items(some))
+    is_list = "list" in kind.name or kind is MEMBERS or "-allowed-" in setting.flag
+    if isinstance(value, (list, tuple, set, frozenset)) and is_list:
+        return ",".join(_items(value))
+    raise ValueError("wrong type")
+
+
+def _to_path(name: str, value: object) -> str:
+    """Return an absolute path, because the host may change its directory. Raises: ValueError."""
+    if not isinstance(value, (str, os.PathLike)):
+        raise ValueError("wrong type")
+    text = os.fsdecode(value)
+    if "\0" in text:
+        raise ValueError("a path cannot contain a null character")
+    if not text and name == "data_dir":  # probably an unset variable, and the data would be lost
+        raise ValueError("data_dir is empty; pass None for a temporary directory")
+    return text and os.path.abspath(text)
+
+
+def _duration_to_text(setting: Setting[object], time_s: float) -> str:
+    if setting.unit in ("ms", "s"):
+        return f"{time_s * (_MS_PER_S if setting.unit == 'ms' else 1):.3f}".removesuffix(".000")
+    if setting.value_type in DURATION_TYPES or setting.flag == _RETENTION:
+        return f"{time_s:.6f}s"
+    raise ValueError("wrong type")
+
+
+def _items(value: object) -> list[str]:
+    if isinstance(value, bool):
+        return [str(value).lower()]
+    items = list(value) if isinstance(value, (list, tuple, set, frozenset)) else [value]
+    if not all(isinstance(item, str) for item in items):
+        raise ValueError("the items must be strings")
+    return list(map(str, items))

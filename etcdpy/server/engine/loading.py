@@ -1,0 +1,105 @@
+"""Builds the v3 store from a snapshot and its version files. Everything here blocks."""
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from etcdpy.base.errors import ContentError
+from etcdpy.base.levels import V3_ENGINE
+from etcdpy.mvcc.engine.core import Engine
+from etcdpy.mvcc.engine.version_file import FileState
+from etcdpy.mvcc.machine import NUMBER
+from etcdpy.mvcc.snapshot.restorer import Restorer
+from etcdpy.mvcc.snapshot.rows import FILE, read_file_row
+from etcdpy.mvcc.store import Store
+from etcdpy.server.engine.legacy import Importer
+from etcdpy.server.engine.rebuilding import rebuild_damaged, save_rebuilt
+from etcdpy.server.engine.retention import HeldFiles, hold_files, hold_numbers
+from etcdpy.store.engine.directory import DamagedFileError, VersionDirectory
+from etcdpy.store.snapshot_file import CorruptSnapshotError
+from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots import Snapshots
+
+
+def new_engine(directory: VersionDirectory) -> Engine:
+    """Return an empty engine with a blocking reader. It has no cache until a member uses it."""
+    engine = Engine(directory)
+    engine.cache.max_bytes = 0
+    return engine
+
+
+class StoreRestorer:
+    """Implements `base.machine.Restorer` for the v3 store of a data directory."""
+
+    def __init__(
+        self,
+        directory: VersionDirectory,
+        snapshots: Snapshots,
+        make_room: Callable[[], None] | None = None,
+    ) -> None:
+        """`make_room` is called before the versions of a snapshot in the old format are written."""
+        self._directory = directory
+        importer = Importer(directory, snapshots, make_room)
+        prepare = partial(rebuild_damaged, directory)
+        self._restorer = Restorer(partial(new_engine, directory), importer.write, prepare)
+
+    def feed(self, row: Sequence[Any], /) -> None:
+        """Take the next row. Raises: ContentError, also for a damaged file; FatalError."""
+        try:
+            self._restorer.feed(row)
+        except DamagedFileError as error:
+            raise ContentError(str(error)) from error
+
+    def finish(self) -> Store:
+        """Return the store, which holds its files. Raises: ContentError if rows are missing."""
+        store = self._restorer.finish()
+        for file in store.engine.files:
+            file.hold = self._directory.hold(file.number)
+        return store
+
+
+def read_manifest(reader: SnapshotReader) -> list[FileState]:
+    """Return the version files that a snapshot names. Raises: the reader's errors."""
+    if reader.level < V3_ENGINE:
+        return []
+    return [
+        read_file_row(row)
+        for machine, rows in reader.rows()
+        if machine == NUMBER
+        for row in rows
+        if row[0] == FILE
+    ]
+
+
+def hold_snapshots(
+    directory: VersionDirectory, snapshots: Snapshots, index: int, level: int, store: Store | None
+) -> list[HeldFiles]:
+    """Hold the files of the snapshot at `index`, which `store` came from, and of the one before.
+
+    Remove all that was written after that snapshot, because the replay writes it again, and save
+    the repairs. Call this only once the log has been accepted: until then the files may hold the
+    only copy of that data.
+
+    Raises: FatalError.
+    """
+    held = []
+    if level >= V3_ENGINE and store is not None:
+        held.append(hold_files(directory, index, store.engine.files))
+        # A snapshot that Raft ignored may still be here, but its files are not.
+        own = [found for found in snapshots.listing().snapshots if not found.is_received]
+        older = [found for found in own if found.index < index]
+        for found in older[:1] if directory.find_unused() else ():
+            with (
+                suppress(CorruptSnapshotError),
+                SnapshotReader(snapshots.files, found.path, snapshots.store_id) as reader,
+            ):
+                named = {state.number for state in read_manifest(reader)}
+                numbers = named.intersection(directory.find_unused())
+                held.insert(0, hold_numbers(directory, found.index, numbers))
+    directory.remove_unused()
+    files = store.engine.files if store is not None and level >= V3_ENGINE else []
+    for file in files:
+        directory.trim(file)
+    save_rebuilt(directory, files)
+    return held

@@ -1,0 +1,89 @@
+"""Computes checksums of what applying the log does to both APIs, in windows of log indexes.
+
+A window ends at each multiple of WINDOW_ENTRIES, so all members use the same windows without any
+entry that marks them. Only what the log determines may go into a checksum: nothing that depends on
+when a member has restarted, taken a snapshot or removed compacted versions. No clock or I/O.
+"""
+
+from collections import deque
+from typing import Final
+
+from zlib_ng.zlib_ng import crc32
+
+from etcdpy.consensus.messages import EntryKind
+from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.server.healing.divergence import Sample
+from etcdpy.tree.paths import BACKUP_ROOT, CLUSTER_ROOT
+from etcdpy.tree.tree import Tree
+
+#: Changing it needs a new feature level. v2's history of 1,000 events holds a whole window, unless
+#: many keys expire at once.
+WINDOW_ENTRIES: Final = 512
+#: Several seconds of the highest write rate.
+WINDOWS_KEPT: Final = 256
+#: Only this much of a v2 value counts, so that the end of a window cannot block the event loop.
+VALUE_BYTES_MAX: Final = 64 * 1024
+
+_NORMAL: Final = int(EntryKind.NORMAL)
+#: Founders and restores write these rows without the log, so equal states may spell them otherwise.
+_BOOKKEEPING: Final = (CLUSTER_ROOT, BACKUP_ROOT)
+
+
+class ChangeChecksums:
+    """One member's samples. Call `note` after each applied entry."""
+
+    def __init__(self, tree: Tree, kv_machine: KVStateMachine, applied: int) -> None:
+        self._tree = tree
+        self._kv_machine = kv_machine
+        self._windows: deque[Sample] = deque(maxlen=WINDOWS_KEPT)
+        self._index = applied
+        self._is_whole = False  # all entries of the open window have been noted
+        self._log = 0
+        self._tree_index = 0  # when the open window began
+        if applied % WINDOW_ENTRIES == 0:
+            self._begin_window()
+
+    def note(self, index: int, kind: int, data: bytes) -> None:
+        """Add an entry that has just been applied."""
+        if index != self._index + 1:
+            self._is_whole = False
+        self._index = index
+        if kind == _NORMAL:  # founders may spell the same configuration change differently
+            self._log = crc32(data, self._log)
+        if not index % WINDOW_ENTRIES:
+            self._windows.append(self._sample(index))
+            self._begin_window()
+
+    def samples(self, applied: int | None) -> list[Sample]:
+        """Return those of the recent windows and of `applied`, which is None during an entry."""
+        if applied is None or applied % WINDOW_ENTRIES == 0:
+            return list(self._windows)
+        return [*self._windows, self._sample(applied)]
+
+    def _begin_window(self) -> None:
+        self._is_whole, self._log, self._tree_index = True, 0, self._tree.index
+        self._kv_machine.store.checksum = 0
+
+    def _sample(self, index: int) -> Sample:
+        store = self._kv_machine.store
+        counts = (len(store.live), len(store.leases), len(store.alarms.active))
+        totals = (self._tree.index, store.revision, store.compacted, store.users.revision, *counts)
+        state = crc32(b"%d " * len(totals) % totals)
+        if not self._is_whole or index != self._index or store.checksum is None:
+            return Sample(index, state)
+        return Sample(index, state, store.checksum << 32 | self._sum_events(), self._log)
+
+    def _sum_events(self) -> int:
+        """Return the checksum of the nodes that the open window's v2 events have written.
+
+        A replaced value does not count: a difference in it has just ended, and reading it would
+        double the cost (`python -m benchmarks --activity checks`).
+        """
+        count = self._tree.index - self._tree_index
+        checksum = total = 0
+        for event in list(self._tree.history)[-count:] if count else ():
+            node = event.node
+            if not node.key.startswith(_BOOKKEEPING):
+                checksum = crc32(node.key + (node.value or b"")[:VALUE_BYTES_MAX], checksum)
+                total += node.expiration_ns or 0
+        return int(crc32(b"%d" % total, checksum))

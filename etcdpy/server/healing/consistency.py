@@ -1,0 +1,263 @@
+"""Checks that the members' states agree, and has a diverged member rebuilt.
+
+The leader collects everyone's checksums of the recent changes, outside the log. With a corruption
+check flag, it also collects hashes of all v3 data. `divergence` decides on both together. A member
+that is told to rebuild stops, and its next start fetches a snapshot (`state_fetching`).
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from etcdpy.base.errors import DivergedError, EtcdError, FatalError
+from etcdpy.base.levels import SELF_HEALING
+from etcdpy.base.loops import running_loop, sleep, to_thread
+from etcdpy.base.tasks import spawn, spawn_restarting
+from etcdpy.base.versions import __version__
+from etcdpy.cluster.membership.journal import Action, Journal
+from etcdpy.mvcc.alarms import CORRUPT, AlarmRequest
+from etcdpy.mvcc.command import ALARM, Command
+from etcdpy.server.healing import consistency_protocol as protocol
+from etcdpy.server.healing import divergence
+from etcdpy.server.healing.change_checksums import ChangeChecksums
+from etcdpy.server.healing.components import StateComponents
+from etcdpy.server.healing.consistency_protocol import Order, Query, Report
+from etcdpy.server.healing.divergence import Circumstances, Finding, Mismatch, Response
+from etcdpy.server.settings.config import Config
+from etcdpy.server.v3.backend import Backend
+from etcdpy.server.v3.maintenance.corruption import fetch_hashes
+from etcdpy.store.rebuild_marker import Rebuild, write_rebuild
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: The pause between comparisons. Benchmarks set it to 0, which turns the checksums off.
+INTERVAL_S = 1.0
+#: How long the leader waits for the members' reports.
+REPORT_TIMEOUT_S = 1.0
+#: How long members may differ without a majority, while a slow or restarting one could decide.
+UNDECIDED_S = 10.0
+#: An unchanged finding is logged and counted again after this long.
+REPORT_INTERVAL_S = 600.0
+#: A leader raises the alarm instead of rebuilding one member more often than this in a day.
+REBUILDS_MAX: Final = 3
+_DAY_S: Final = 24 * 3600
+
+
+class ConsistencyChecker:
+    """Create it after the v3 services and before Raft starts. Call `start` and `stop` once each."""
+
+    def __init__(
+        self,
+        config: Config,
+        parts: StateComponents,
+        backend: Backend,
+        journal: Journal,
+        *,
+        suspend: Callable[[str], None],
+        fail: Callable[[FatalError], None],
+    ) -> None:
+        self._config = config
+        self._parts = parts
+        self._backend = backend
+        self._journal = journal
+        self._suspend = suspend
+        self._fail = fail
+        self._own_id = parts.start.member_id
+        self._checksums = ChangeChecksums(parts.start.tree, parts.kv_machine, parts.applier.applied)
+        self._keep_checksums(is_wanted=True)  # the peers may only be known after the replay
+        transport = parts.transport
+        transport.on_service_message = partial(self._on_message, transport.on_service_message)
+        self._reports: dict[int, Report] = {}  # of the current round, by member
+        self._awaited: set[int] = set()
+        self._has_reports = asyncio.Event()
+        self._agreed_index = 0  # all members have been compared at this index
+        self._differing_since_s: float | None = None
+        self._reported = ("", 0.0)  # the last finding's description and time
+        self._rebuilds: list[tuple[int, float]] = []  # the member and the time of each order
+        self._task: asyncio.Task[None] | None = None
+        self._stopping: asyncio.Task[None] | None = None
+
+    async def start(self) -> None:
+        """Run the initial corruption check, and start the others. Raises: FatalError."""
+        self._keep_checksums(is_wanted=bool(self._parts.transport.peers))
+        for action, detail in self._parts.start.actions:  # only now is the audit log attached
+            self._journal.record(action, self._own_id, detail)
+        if self._config.experimental_initial_corrupt_check and await self.compare_hashes():
+            raise FatalError(f"{self._own_id:x} found data inconsistency with peers")
+        if INTERVAL_S or self._config.corruption_check_s:
+            self._task = spawn_restarting(self._run, "consistency check")
+
+    async def stop(self) -> None:
+        """Stop checking. It is safe to call this without `start`."""
+        if self._task is not None:
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
+        if self._stopping is not None:
+            await self._stopping  # it must not outlast the directory's lock
+
+    def is_diverged(self) -> bool:
+        """Return whether this member is about to be rebuilt, or the CORRUPT alarm may mean it."""
+        named = {member_id for _, member_id in self._parts.kv_machine.store.alarms.find(CORRUPT)}
+        return self._stopping is not None or bool(named & {0, self._own_id})
+
+    async def compare_hashes(self) -> list[Mismatch]:
+        """Compare all v3 data with that of the peers that respond."""
+        groups = divergence.group_equal(await fetch_hashes(self._backend, self._parts.transport))
+        return [Mismatch(groups)] if len(groups) > 1 else []
+
+    def _keep_checksums(self, *, is_wanted: bool) -> None:
+        """Turn the checksums on or off. A window that they cover only in part is not compared."""
+        if is_wanted and INTERVAL_S:
+            self._parts.applier.on_applied = self._checksums.note
+        else:
+            self._parts.applier.on_applied = self._parts.kv_machine.store.checksum = None
+
+    # The leader
+
+    async def _run(self) -> None:
+        loop, hash_interval_s = running_loop(), self._config.corruption_check_s
+        hashed_s = loop.time()
+        while True:
+            await sleep(min(filter(None, (INTERVAL_S, hash_interval_s))))
+            self._keep_checksums(is_wanted=bool(self._parts.transport.peers))
+            if not self._is_leader:
+                self._differing_since_s = None
+                continue
+            hashes: list[Mismatch] = []
+            if 0 < hash_interval_s <= loop.time() - hashed_s and self._backend.supports_v3_alarms:
+                hashes = await self.compare_hashes()
+                hashed_s = loop.time()
+            if hashes or self._parts.applier.applied != self._agreed_index:
+                await self._check(hashes)
+
+    @property
+    def _is_leader(self) -> bool:
+        return self._parts.status.leader_id == self._own_id and self._stopping is None
+
+    async def _check(self, hashes: list[Mismatch]) -> None:
+        reports = await self._collect_reports()
+        samples = {member_id: report.samples for member_id, report in reports.items()}
+        mismatches = divergence.find_mismatches(samples) + hashes
+        if mismatches and self._is_leader:
+            finding = divergence.judge(mismatches, self._parts.status.conf.voters)
+            self._respond(finding, reports, is_from_hashes=bool(hashes))
+            return
+        self._differing_since_s = None
+        last = {own[-1].index if own else 0 for own in samples.values()}
+        if len(last) == 1 and len(reports) > len(self._parts.transport.peers):
+            self._agreed_index = last.pop()
+
+    async def _collect_reports(self) -> dict[int, Report]:
+        transport, query = self._parts.transport, protocol.encode(Query())
+        if not (INTERVAL_S and transport.peers and self._parts.level.has(SELF_HEALING)):
+            return {}
+        self._reports = {self._own_id: self._make_report()}
+        members = [peer.member_id for peer in transport.peers if not peer.is_unknown]
+        self._awaited = {one for one in members if transport.send_service_message(one, query)}
+        self._has_reports.clear()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(REPORT_TIMEOUT_S if self._awaited else 0):
+                await self._has_reports.wait()
+        self._awaited = set()
+        return self._reports
+
+    def _respond(self, finding: Finding, reports: dict[int, Report], is_from_hashes: bool) -> None:
+        now_s = running_loop().time()
+        if self._differing_since_s is None:
+            self._differing_since_s = now_s
+        self._rebuilds = [one for one in self._rebuilds if now_s - one[1] < _DAY_S]
+        rebuilt = [member_id for member_id, _ in self._rebuilds]
+        # Among different releases, the minority may be the one without the bug.
+        can_rebuild = all(report.release == __version__ for report in reports.values()) and all(
+            one in reports and reports[one].repairs_itself and rebuilt.count(one) < REBUILDS_MAX
+            for one in finding.suspects
+        )
+        given = Circumstances(
+            self._config.repairs_itself,
+            is_from_hashes,
+            can_rebuild,
+            has_alarm=bool(self._parts.kv_machine.store.alarms.find(CORRUPT)),
+            is_overdue=now_s - self._differing_since_s >= UNDECIDED_S,
+        )
+        description, reported_s = self._reported
+        if description != finding.description or now_s - reported_s >= REPORT_INTERVAL_S:
+            self._reported = finding.description, now_s
+            self._report(finding)
+        response = divergence.choose_response(finding, given)
+        if response is Response.REBUILD:
+            self._order_rebuild(finding, now_s)
+        elif response is Response.RAISE_ALARM:
+            self._raise_alarm(finding)
+
+    def _report(self, finding: Finding) -> None:
+        if self._config.repairs_itself:
+            log.error("divergence: %s", finding.description)
+            return
+        action = Action.REBUILD if finding.suspects and finding.logs_agree else Action.RAISE_ALARM
+        remedy = "compare 'etcdctl endpoint hashkv --cluster' and replace the member that is wrong"
+        self._journal.withhold(action, f"divergence: {finding.description}; {remedy}")
+
+    def _order_rebuild(self, finding: Finding, now_s: float) -> None:
+        order = Order(self._parts.applier.applied, sorted(finding.trusted))
+        for member_id in sorted(finding.suspects):
+            self._rebuilds.append((member_id, now_s))
+            detail = f"rebuilding member {member_id:x} from the majority's state"
+            self._journal.record(Action.REBUILD, member_id, detail)
+            if member_id == self._own_id:
+                self._obey(order)
+            else:  # if the order is lost, the next round repeats it
+                self._parts.transport.send_service_message(member_id, protocol.encode(order))
+
+    def _raise_alarm(self, finding: Finding) -> None:
+        for member_id in sorted(finding.suspects) or [0]:  # as in etcd, 0 is an unknown member
+            with suppress(EtcdError):  # the next round tries again
+                alarm = AlarmRequest(member_id, CORRUPT, is_on=True)
+                self._backend.propose_internal(Command(ALARM, alarm))
+                detail = f"raising the CORRUPT alarm: {finding.description}"
+                self._journal.record(Action.RAISE_ALARM, member_id, detail)
+
+    # Every member
+
+    def _make_report(self) -> Report:
+        applier = self._parts.applier
+        applied = None if applier.is_entry_in_progress else applier.applied
+        return Report(self._config.repairs_itself, __version__, self._checksums.samples(applied))
+
+    def _on_message(self, other: Callable[[int, bytes], None], sender: int, payload: bytes) -> None:
+        """Raises: PeerError if the message is malformed."""
+        if not payload.startswith(protocol.PREFIX):
+            other(sender, payload)
+            return
+        message = protocol.decode(payload)
+        if isinstance(message, Report):
+            if sender in self._awaited:
+                self._awaited.remove(sender)
+                self._reports[sender] = message
+                if not self._awaited:
+                    self._has_reports.set()
+        elif sender != self._parts.status.leader_id or self._stopping is not None:
+            return
+        elif isinstance(message, Query):
+            self._parts.transport.send_service_message(sender, protocol.encode(self._make_report()))
+        elif self._config.repairs_itself:
+            self._obey(message)
+
+    def _obey(self, order: Order) -> None:
+        reason = "its state differs from the majority's, so it restarts and fetches theirs"
+        self._suspend(reason)
+        donors = [peer for peer in self._parts.transport.peers if peer.member_id in order.donors]
+        urls = tuple(peer.current_url for peer in donors)
+        rebuild = Rebuild(order.index_min, tuple(order.donors), urls)
+        self._stopping = spawn(self._stop_member(rebuild, reason), "stopping for a rebuild")
+
+    async def _stop_member(self, rebuild: Rebuild, reason: str) -> None:
+        try:
+            await to_thread(write_rebuild, self._parts.start.data_dir, rebuild)
+        except FatalError as error:
+            # The next start would serve the same state, so staying suspended is safer.
+            log.error("%s; replace this member instead of restarting it", error)
+        else:
+            self._fail(DivergedError(f"member {self._own_id:x} has stopped: {reason}"))

@@ -1,0 +1,62 @@
+"""The service messages of the divergence check, from feature level 7 on. This is a wire format.
+
+message = "checksums" msgpack([kind, fields ...])
+"""
+
+from typing import Any, Final, NamedTuple
+
+import msgpack
+
+from etcdpy.base.errors import PeerError
+from etcdpy.server.healing.divergence import Sample
+
+PREFIX: Final = b"checksums"
+
+
+class Query(NamedTuple):
+    """The leader asks for a `Report`."""
+
+
+class Report(NamedTuple):
+    """A member's recent samples, and whether it would obey an `Order`."""
+
+    repairs_itself: bool
+    release: str
+    samples: list[Sample]
+
+
+class Order(NamedTuple):
+    """The leader tells a member to rebuild from a snapshot of one of `donors`."""
+
+    index_min: int
+    donors: list[int]
+
+
+_KINDS: Final = (Query, Report, Order)
+
+
+def encode(message: Query | Report | Order) -> bytes:
+    """Return the payload of a service message."""
+    return PREFIX + bytes(msgpack.packb([_KINDS.index(type(message)), *message]))
+
+
+def decode(payload: bytes) -> Query | Report | Order:
+    """Parse a payload that starts with PREFIX. Raises: PeerError."""
+    try:
+        match msgpack.unpackb(payload[len(PREFIX) :]):
+            case [0]:
+                return Query()
+            case [1, bool(repairs_itself), str(release), list(rows)]:
+                return Report(repairs_itself, release, [_read_sample(row) for row in rows])
+            case [2, int(index_min), list(donors)] if all(type(one) is int for one in donors):
+                return Order(index_min, donors)
+    except (ValueError, msgpack.UnpackException) as error:
+        raise PeerError(f"malformed checksum message: {error}") from error
+    raise PeerError("malformed checksum message")
+
+
+def _read_sample(row: Any) -> Sample:
+    match row:
+        case [int(), int(), int(), int()] | [int(), int(), None, None]:
+            return Sample(*row)
+    raise ValueError("invalid sample")

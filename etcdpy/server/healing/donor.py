@@ -1,0 +1,99 @@
+"""Serves this member's snapshot to a peer that has lost its own; see `state_fetching`."""
+
+import logging
+from collections.abc import Callable
+from functools import partial
+
+from etcdpy.base.errors import FatalError
+from etcdpy.base.levels import DISK_SAFETY, SELF_HEALING
+from etcdpy.cluster.peers.bindings import mismatch
+from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError, try_parse_id
+from etcdpy.cluster.peers.snapshot_pull import INDEX_MIN, later, send_pulled
+from etcdpy.cluster.peers.snapshot_stream import SnapshotOrigin
+from etcdpy.consensus import terms
+from etcdpy.consensus.messages import Message, MessageKind
+from etcdpy.http.exchange import Exchange
+from etcdpy.mvcc.alarms import CORRUPT
+from etcdpy.server.engine.transfer import outgoing_versions
+from etcdpy.server.healing.components import StateComponents
+from etcdpy.store.snapshot_reader import SnapshotReader
+
+log = logging.getLogger("etcdpy.rafthttp")
+
+
+class Donor:
+    """Handles the pull route. It needs neither a leader nor a quorum."""
+
+    def __init__(self, parts: StateComponents, fail: Callable[[FatalError], None]) -> None:
+        self._parts = parts
+        self._fail = fail
+        self._transfer_count = 0
+        self._outdated_index = 0  # of a snapshot from before feature level 6, which lacks the terms
+
+    async def serve(self, handshake: Handshake, exchange: Exchange) -> None:
+        """Send the newest snapshot. Raises: PeerConnectionError before the response has begun."""
+        parts, transport = self._parts, self._parts.transport
+        self._check_sender(handshake)
+        index_min = try_parse_id(exchange.header(INDEX_MIN))
+        if index_min is None:
+            raise PeerConnectionError(Cause.PROTOCOL_ERROR, "the request has no valid index")
+        message = self._make_message(handshake.sender, max(index_min, self._outdated_index + 1))
+        versions = partial(outgoing_versions, parts.start.data_dir.versions, parts.start.storage)
+        origin = SnapshotOrigin(self._open_snapshot, versions)
+        self._transfer_count += 1
+        try:
+            await send_pulled(exchange, origin, message, transport.identity, transport.limits)
+        except (PeerConnectionError, TimeoutError) as error:
+            if not exchange.is_begun:
+                raise later(str(error)) from error
+            problem = str(error) or "it has stopped reading"
+            log.warning("database snapshot failed to be sent to %x (%s)", message.to, problem)
+            exchange.abort()
+        except FatalError as error:  # this member's next start repairs it or fetches one too
+            self._fail(error)
+            exchange.abort()
+        else:
+            log.info("sent the snapshot that member %x asked for", message.to)
+        finally:
+            self._transfer_count -= 1
+
+    def _check_sender(self, handshake: Handshake) -> None:
+        """Unlike a stream, this route reveals data, so it accepts no unknown peer or store."""
+        transport, sender = self._parts.transport, handshake.sender
+        expected = transport.bindings.expected(sender)
+        if expected not in (b"", handshake.store_id):
+            raise mismatch(sender, handshake.store_id, expected)
+        is_member = any(one.member_id == sender and not one.is_unknown for one in transport.peers)
+        if not (expected and is_member):
+            raise later(f"it does not know member {sender:x} yet")
+
+    def _make_message(self, to: int, index_min: int) -> Message:
+        """Describe the newest snapshot, or start a newer one. Raises: PeerConnectionError."""
+        parts, status = self._parts, self._parts.status
+        is_corrupt = bool(parts.kv_machine.store.alarms.find(CORRUPT))
+        if is_corrupt or status.withdrawal is not None or parts.is_suspended():
+            raise later("its own data is in doubt")
+        if self._transfer_count >= parts.transport.limits.snapshots_max:
+            raise later("it is sending other snapshots")
+        if parts.applier.applied < index_min or not parts.level.has(SELF_HEALING):
+            raise later(f"it has not applied entry {index_min} yet")
+        meta = parts.start.storage.snapshot_meta()
+        if meta.index < index_min:
+            parts.snapshotter.start()  # a restarted member without a quorum has not done so yet
+            parts.snapshotter.request()
+            parts.snapshotter.note_applied(parts.applier.applied)
+            raise later("it is taking a snapshot")
+        history = terms.to_entries(one for one in status.applied_terms() if one.index <= meta.index)
+        own_id = parts.start.member_id
+        return Message(
+            MessageKind.SNAPSHOT, to, own_id, status.term, entries=history, snapshot=meta
+        )
+
+    def _open_snapshot(self) -> SnapshotReader | None:
+        """Blocking. Raises: FatalError."""
+        reader = self._parts.start.storage.open_snapshot()
+        if reader is not None and reader.level < DISK_SAFETY:
+            self._outdated_index = reader.meta.index
+            reader.close()
+            return None
+        return reader

@@ -1,0 +1,85 @@
+"""Finds the peers whose addresses have changed, which needs no quorum.
+
+While a peer cannot be dialled, this member asks each URL in its current flags which member responds
+there. The result is only a hint: the stream that follows has the usual handshake. Asking first,
+instead of dialling every peer at every URL, keeps rejections out of the logs and the metrics.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.loops import sleep
+from etcdpy.cluster.peers.client import pin_address
+from etcdpy.cluster.peers.dialer import may_try
+from etcdpy.cluster.peers.transport import PeerTransport
+from etcdpy.server.settings.config import Config
+
+
+def listed_urls(config: Config) -> set[str]:
+    """Return the URLs that the flags give for other members."""
+    urls = set(config.join)
+    with suppress(ConfigError):  # a member that has data ignores an invalid flag
+        # An unset --initial-cluster lists only this member, possibly at the default URL.
+        listed = config.initial_cluster_urls()
+        urls.update(url for name in listed if name != config.name for url in listed[name])
+    return urls.difference(config.initial_advertise_peer_urls)
+
+
+class Finder:
+    """Tells the transport's peers which member is at which URL. It idles while all are reached."""
+
+    def __init__(self, config: Config, transport: PeerTransport) -> None:
+        self._transport = transport
+        self._urls = listed_urls(config)
+        self._name_url = ""  # the only URL in --join, whose name may have several addresses
+        self._expand: Callable[[str], Awaitable[dict[str, str]]] | None = None
+        if len(config.join) == 1 and not config.join[0].startswith("unix"):
+            from etcdpy.server.healing.join_loop import expand  # noqa: PLC0415 - optional
+
+            self._name_url, self._expand = config.join[0], expand
+            self._urls.discard(self._name_url)
+        self._occupants: dict[str, int] = {}  # member IDs by URL
+        self._has_failed = asyncio.Event()
+        transport.on_dial_failed = self._has_failed.set
+
+    async def run(self) -> None:
+        """Search whenever a dial has failed, until cancelled."""
+        while True:
+            await self._has_failed.wait()
+            self._has_failed.clear()
+            await self._search()
+            await sleep(self._transport.limits.backoff_max_s)
+
+    async def _search(self) -> None:
+        lost = [peer for peer in self._transport.peers if peer.is_lost and not peer.is_unknown]
+        if not lost:
+            return
+        # Their own URLs are dialled anyway, and need a question only if another member is there.
+        urls = {url for url in self._urls if any(may_try(url, peer.urls) for peer in lost)}
+        urls.difference_update(url for peer in lost for url in peer.urls)
+        urls.update(url for peer in lost for url in peer.mismatched_urls)
+        # What was found earlier may have changed since.
+        urls.update(self._occupants)
+        await asyncio.gather(self._identify_name(urls), *map(self._identify, urls))
+
+    async def _identify_name(self, asked: set[str]) -> None:
+        if self._expand is not None:
+            with suppress(OSError):  # the name may not resolve yet
+                names = await self._expand(self._name_url)
+                urls = {pin_address(url, name) for url, name in names.items()}
+                await asyncio.gather(*map(self._identify, urls - asked))
+
+    async def _identify(self, url: str) -> None:
+        """Pass on each result at once, because another URL may take until its timeout."""
+        transport = self._transport
+        found = next((peer.member_id for peer in transport.peers if peer.connected_url == url), 0)
+        found = found or await transport.dialer.identify(url, transport.limits.dial_timeout_s)
+        occupants = {other: one for other, one in self._occupants.items() if other != url}
+        # A member that this one has not heard of may have replaced a peer. Dial it, as etcd would.
+        if found in (transport.identity.member_id, *(peer.member_id for peer in transport.peers)):
+            occupants[url] = found
+        self._occupants = occupants
+        for peer in transport.peers:
+            peer.set_occupants(occupants)

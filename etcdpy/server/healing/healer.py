@@ -1,0 +1,288 @@
+"""A running member's part in self-healing: it responds to joiners, and runs the planner."""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from etcdpy.base.errors import EtcdError, FatalError, PeerError, ReconfigurationError
+from etcdpy.base.loops import running_loop, to_thread
+from etcdpy.base.tasks import spawn
+from etcdpy.cluster.apply.level import Level
+from etcdpy.cluster.membership.clocks import WallClock
+from etcdpy.cluster.membership.conf_changes import peer_urls_of
+from etcdpy.cluster.membership.journal import Action, Journal
+from etcdpy.cluster.membership.reconfiguration import Reconfiguration
+from etcdpy.cluster.peers.transport import PeerTransport
+from etcdpy.consensus.status import Status
+from etcdpy.http.exchange import Exchange
+from etcdpy.server.bootstrap.bootstrap import InitialState
+from etcdpy.server.healing import join_rules
+from etcdpy.server.healing.join_client import (
+    Credentials,
+    fetch_response,
+    read_incoming,
+    send_response,
+)
+from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Verdict
+from etcdpy.server.healing.planner import Decision, Planner, View, may_delete_old_data
+from etcdpy.server.settings.config import Config
+from etcdpy.store import set_aside
+from etcdpy.store.peer_records import Standing
+from etcdpy.tree import members
+from etcdpy.tree.command import Command
+from etcdpy.tree.lost_stores import is_any_lost
+from etcdpy.tree.members import Member
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: How often `Healer.tick` is to be called.
+INTERVAL_S = 0.5
+#: A joiner counts as waiting for this long after its last request.
+JOINER_EXPIRY_S = 10.0
+#: How long a response waits for its change. A joiner whose request times out learns nothing, so
+#: this and `join_client.CONFIRM_TIMEOUT_S` must add up to less than `join_client.TIMEOUT_S`.
+COMMIT_WAIT_S = 1.0
+
+_KEPT = "%s may have writes that this cluster lacks; salvage or remove it by hand"
+
+
+class HealerComponents(NamedTuple):
+    """The parts of a member that the healer uses."""
+
+    start: InitialState
+    status: Status
+    level: Level
+    transport: PeerTransport
+    reconfiguration: Reconfiguration
+    clock: WallClock
+    journal: Journal
+    propose: Callable[[Command], Awaitable[object]]
+    founders: Callable[[], Sequence[Member]]  # as for `join_rules.respond`
+
+
+class WaitingJoiner(NamedTuple):
+    """A joiner whose request this member could not grant."""
+
+    request: JoinRequest
+    reason: str
+    asked_s: float  # on the loop's clock
+
+
+class Healer:
+    """Create it on the loop. Once the member is ready, call `tick` every `INTERVAL_S`."""
+
+    def __init__(self, config: Config, parts: HealerComponents) -> None:
+        """Raises: ConfigError if the join token cannot be read; FatalError on a disk error."""
+        self._is_stopped = False
+        self._config = config
+        self._parts = parts
+        self._credentials = Credentials.of(config)
+        self._planner = Planner()
+        self._changing: asyncio.Task[None] | None = None
+        self._problem = ""  # why the last change failed
+        self._joiners: dict[str, WaitingJoiner] = {}  # by first peer URL
+        self._has_compared_size = False
+        self._has_old_data = self._has_disposable_data()
+        self._deleting: asyncio.Task[None] | None = None
+
+    def _has_disposable_data(self) -> bool:
+        start = self._parts.start
+        files, layout = start.data_dir.files, start.data_dir.layout
+        if start.is_forced or self._standing is Standing.RESTORED:
+            set_aside.keep_set_aside(files, layout)
+        if not (self.is_enabled and set_aside.has_set_aside(files, layout)):
+            return False
+        if is_kept := set_aside.is_kept(files, layout):
+            log.warning(_KEPT, set_aside.root_of(layout))
+        return not is_kept
+
+    @property
+    def is_enabled(self) -> bool:
+        """Whether this member repairs. A test cluster turns that on while the member runs."""
+        return self._config.repairs_itself
+
+    @property
+    def _standing(self) -> Standing:
+        return self._parts.transport.bindings.records.standing
+
+    @property
+    def joiners(self) -> list[WaitingJoiner]:
+        """The joiners that have asked this member recently and still wait."""
+        oldest_s = running_loop().time() - JOINER_EXPIRY_S
+        return [joiner for joiner in self._joiners.values() if joiner.asked_s > oldest_s]
+
+    @property
+    def planner(self) -> Planner:
+        """The planner, whose waits a test cluster shortens."""
+        return self._planner
+
+    def explain(self) -> dict[int, str]:
+        """Return, on the leader, what each member that is not a working voter waits for."""
+        view = self._observe()
+        waits = self._planner.explain(view)
+        if not self.is_enabled:
+            idle = [one.id for one in view.members if one.is_learner and one.id in waits]
+            waits |= dict.fromkeys(idle, "the leader runs without --auto-repair")
+        return waits
+
+    def tick(self) -> None:
+        """Start the change that is due, if any."""
+        if not self.is_enabled or self._standing is Standing.CONTESTED:
+            return
+        view, size = self._observe(), self._config.cluster_size
+        if self._has_old_data and may_delete_old_data(view):
+            self._has_old_data = False
+            self._deleting = spawn(self._delete_old_data(view.own_id), "deleting old data")
+        if self._is_changing:
+            return
+        if size and not view.size and not self._planner.find_obstacle(view):
+            self._changing = spawn(self._set_size(size), "setting the cluster size")
+        elif decision := self._planner.plan(view):
+            self._changing = spawn(self._commit(decision), "automatic membership change")
+        if size and view.size and view.leader_id and not self._has_compared_size:
+            self._has_compared_size = True
+            if size != view.size:
+                message = "ignoring --cluster-size=%d: the size is %d; see 'etcdctl cluster resize'"
+                log.warning(message, size, view.size)
+
+    async def stop(self) -> None:
+        """Stop waiting for a change. It may still be committed."""
+        self._is_stopped = True  # the peer port is still served
+        if self._changing is not None:
+            self._changing.cancel()
+            await asyncio.gather(self._changing, return_exceptions=True)
+        if self._deleting is not None:
+            await self._deleting  # it must not outlast the directory's lock
+
+    async def serve(self, exchange: Exchange) -> None:
+        """Handle a request on the join route."""
+        incoming = await read_incoming(exchange, self._credentials)
+        if incoming is None:
+            return
+        response = JoinResponse(Verdict.WAIT, "a member runs here")
+        if incoming.request is not None:
+            config = self._config
+            consent = join_rules.Consent(
+                config.repairs_itself, bool(config.join), incoming.is_trusted
+            )
+            response = await self._respond(incoming.request, consent)
+            self._remember(incoming.request, response)
+        response = response._replace(has_v2_quota=self._parts.start.has_v2_quota)
+        send_response(exchange, incoming, response, self._credentials)
+
+    async def _respond(self, request: JoinRequest, consent: join_rules.Consent) -> JoinResponse:
+        def decide() -> JoinResponse | Decision:
+            view, founders = self._observe(), self._parts.founders()
+            if self._standing is Standing.CONTESTED or (
+                self._standing is Standing.WAITING and not founders
+            ):
+                return JoinResponse(Verdict.WAIT, f"member {view.own_id:x} is not admitted itself")
+            outcome = join_rules.respond(request, view, self._planner, consent, founders)
+            evidence = self._parts.status.find_missing(*request.committed)
+            return join_rules.unless_conflicting(outcome, evidence)
+
+        def wait(reason: str) -> JoinResponse:
+            """The cluster ID keeps the joiner from founding a cluster if this one falls silent."""
+            cluster_id = self._parts.transport.identity.cluster_id
+            return JoinResponse(Verdict.WAIT, reason, is_final=True, cluster_id=cluster_id)
+
+        outcome, problem = decide(), "the leader is committing a membership change"
+        if isinstance(outcome, Decision) and not self._is_changing:
+            dialled = outcome
+            if error := await self._confirm(request, peer_urls_of(dialled.change)):
+                return wait(error)
+            outcome = decide()  # the cluster may have changed meanwhile
+            if (
+                isinstance(outcome, Decision)
+                and join_rules.is_confirmed(dialled, outcome)
+                and not self._is_changing
+            ):
+                self._changing = spawn(self._commit(outcome), "automatic membership change")
+                await asyncio.wait([self._changing], timeout=COMMIT_WAIT_S)
+                outcome, problem = decide(), self._problem or problem
+        return wait(problem) if isinstance(outcome, Decision) else outcome
+
+    async def _confirm(self, request: JoinRequest, urls: Sequence[str]) -> str:
+        """Dial the new member's URLs; return why the joiner is at none of them, or ""."""
+        problems = await asyncio.gather(*(self._confirm_at(request, url) for url in urls))
+        return problems[0] if all(problems) else ""
+
+    async def _confirm_at(self, request: JoinRequest, url: str) -> str:
+        client = self._parts.transport.dialer.client
+        try:
+            found = await fetch_response(client, url, self._credentials, None)
+        except PeerError as error:
+            return f"the leader cannot reach it at {url}: {error}"
+        is_there = join_rules.is_joiner(request, found)
+        return "" if is_there else f"the leader finds another process at {url}"
+
+    def _remember(self, request: JoinRequest, response: JoinResponse) -> None:
+        url = request.peer_urls[0]
+        self._joiners = {one.request.peer_urls[0]: one for one in self.joiners}
+        self._joiners.pop(url, None)
+        if response.verdict is Verdict.WAIT and len(self._joiners) < join_rules.MEMBERS_MAX:
+            self._joiners[url] = WaitingJoiner(request, response.reason, running_loop().time())
+
+    @property
+    def _is_changing(self) -> bool:
+        return self._is_stopped or (self._changing is not None and not self._changing.done())
+
+    async def _commit(self, decision: Decision) -> None:
+        try:
+            await self._parts.reconfiguration.propose(decision.change)
+        except ReconfigurationError as error:
+            problem = f"the membership change failed: {error}"
+            if problem != self._problem:  # it is repeated twice a second
+                log.warning("%s (%s, member %x)", problem, decision.action, error.member_id)
+            self._problem = problem
+        else:
+            self._problem = ""
+            self._parts.journal.record(decision.action, decision.change.member_id, decision.detail)
+
+    async def _delete_old_data(self, own_id: int) -> None:
+        data_dir = self._parts.start.data_dir
+        files, layout = data_dir.files, data_dir.layout
+        try:
+            store_ids = await to_thread(set_aside.read_store_ids, files, layout)
+            if is_any_lost(self._parts.start.tree, store_ids):
+                await to_thread(set_aside.keep_set_aside, files, layout)
+                log.warning(_KEPT, set_aside.root_of(layout))
+                return
+            await to_thread(set_aside.delete_set_aside, files, layout)
+        except FatalError as error:
+            log.warning("%s; remove it by hand, or restart the member to try again", error)
+        else:
+            detail = "deleted the data that was set aside before the repair"
+            self._parts.journal.record(Action.DELETE_SET_ASIDE, own_id, detail)
+
+    async def _set_size(self, size: int) -> None:
+        parts = self._parts
+        with suppress(EtcdError):  # the next tick tries again
+            await parts.propose(members.set_cluster_size(size, parts.clock.now_ns(), is_first=True))
+            own_id = parts.transport.identity.member_id
+            parts.journal.record(Action.SET_SIZE, own_id, f"set the cluster size to {size}")
+
+    def _observe(self) -> View:
+        tree, status, transport = self._parts.start.tree, self._parts.status, self._parts.transport
+        identity, listed = transport.identity, members.list_members(tree)
+        view = View(
+            own_id=identity.member_id,
+            cluster_id=identity.cluster_id,
+            leader_id=status.leader_id,
+            term=status.term,
+            commit=status.commit,
+            is_current=status.has_applied_term_start and not status.has_unapplied_change,
+            level=self._parts.level.current,
+            members=listed,
+            removals=members.removals(tree),
+            size=members.cluster_size(tree),
+            stores={one.id: transport.bindings.expected(one.id) for one in listed},
+            connected={identity.member_id, *(m.id for m in listed if transport.is_active(m.id))},
+            match={member_id: each.match for member_id, each in status.progress.items()},
+            now_s=running_loop().time(),
+            unix_s=self._parts.clock.now_ns() // 1_000_000_000,
+        )
+        self._planner.observe(view)
+        return view

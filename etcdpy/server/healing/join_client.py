@@ -1,0 +1,154 @@
+"""Sends join requests, and checks and signs the ones that arrive."""
+
+import asyncio
+import codecs
+import ipaddress
+from contextlib import suppress
+from typing import NamedTuple
+
+from etcdpy.base.errors import ConfigError, PeerError
+from etcdpy.base.go.addresses import canonical_ip
+from etcdpy.base.go.gotext import go_value
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.base.libraries import aiohttp
+from etcdpy.cluster.peers.client import PeerClient, read_body
+from etcdpy.cluster.peers.failures import describe_request_error
+from etcdpy.http import wire
+from etcdpy.http.body_buffer import BodyError
+from etcdpy.http.exchange import Exchange
+from etcdpy.server.healing.join_protocol import (
+    BODY_BYTES_MAX,
+    JOIN_PATH,
+    PROOF,
+    JoinRequest,
+    JoinResponse,
+    is_proven,
+    prove,
+)
+from etcdpy.server.settings.config import Config
+
+#: A shorter token could be guessed from a recorded proof.
+TOKEN_BYTES_MIN = 16
+TOKEN_FILE_BYTES_MAX = 4096
+#: The leader dials the joiner, and waits briefly for its change, before it responds.
+TIMEOUT_S = 5.0
+#: The leader's own request must time out first, so that the joiner learns why.
+CONFIRM_TIMEOUT_S = 3.0
+
+
+class NoJoinRouteError(PeerError):
+    """The server does not know join requests. It may be a member of an older release."""
+
+
+class Credentials(NamedTuple):
+    """How this process and its peers prove that they belong to the same cluster."""
+
+    token: bytes  # empty without --join-token-file
+    verifies_certificates: bool
+
+    @classmethod
+    def of(cls, config: Config) -> "Credentials":
+        """Read the join token, if there is one. Raises: ConfigError."""
+        path, token = config.join_token_file, b""
+        if path:
+            try:
+                with open(path, "rb") as file:
+                    token = file.read(TOKEN_FILE_BYTES_MAX + 1)
+            except OSError as error:
+                raise ConfigError(
+                    f"cannot read --join-token-file {path}: {reason_of(error)}"
+                ) from None
+            is_too_long = len(token) > TOKEN_FILE_BYTES_MAX
+            if token.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # from PowerShell
+                with suppress(UnicodeError):
+                    token = token.decode("utf-16").encode()
+            token = token.removeprefix(codecs.BOM_UTF8).strip()
+            if is_too_long or len(token) < TOKEN_BYTES_MIN:
+                raise ConfigError(
+                    f"--join-token-file {path} must hold a secret of {TOKEN_BYTES_MIN} to"
+                    f" {TOKEN_FILE_BYTES_MAX} bytes; create one with: openssl rand -hex 32"
+                )
+        return cls(token, config.peer_client_cert_auth)
+
+
+class Incoming(NamedTuple):
+    """A request on the join route that has passed the token's check."""
+
+    body: bytes
+    request: JoinRequest | None  # None for a GET
+    is_trusted: bool  # the sender may become a new member
+
+
+async def read_incoming(exchange: Exchange, credentials: Credentials) -> Incoming | None:
+    """Return the request, or None after rejecting it. Raises: ConnectionError."""
+    try:
+        body = await exchange.read_whole(BODY_BYTES_MAX)
+        if credentials.token and not is_proven(exchange.header(PROOF), credentials.token, body):
+            exchange.respond(wire.text(403, b"the join token is missing or wrong\n"))
+            return None
+        request = JoinRequest.decode(body) if exchange.head.method == "POST" else None
+    except (BodyError, PeerError) as error:
+        text = (
+            error.cause if isinstance(error, BodyError) else str(error).encode("ascii", "replace")
+        )
+        exchange.respond(wire.text(400, text + b"\n"))
+        return None
+    connection = exchange.connection
+    address = connection.transport and connection.transport.get_extra_info("peername")
+    is_verified = credentials.verifies_certificates and connection.info.is_tls
+    is_trusted = bool(credentials.token) or is_verified or is_local(address)
+    return Incoming(body, request, is_trusted)
+
+
+def send_response(
+    exchange: Exchange, incoming: Incoming, response: JoinResponse, credentials: Credentials
+) -> None:
+    """Respond to a request from `read_incoming`."""
+    body, headers = response.encode(), wire.JSON_TYPE
+    if credentials.token:
+        headers += f"{PROOF}: {prove(credentials.token, body, incoming.body)}\r\n".encode()
+    exchange.respond(wire.Response(200, headers, body))
+
+
+async def fetch_response(
+    client: PeerClient,
+    url: str,
+    credentials: Credentials,
+    request: JoinRequest | None,
+    server_name: str = "",
+) -> JoinResponse:
+    """Send `request` to a peer URL, or with None ask what runs there.
+
+    `server_name` replaces the URL's host when the server's certificate is verified.
+
+    Raises: PeerError.
+    """
+    token, sent = credentials.token, b"" if request is None else request.encode()
+    headers = {PROOF: prove(token, sent)} if token else {}
+    method, timeout_s = ("GET", CONFIRM_TIMEOUT_S) if request is None else ("POST", TIMEOUT_S)
+    target = url + JOIN_PATH
+    try:
+        asked = client.request(method, target, server_name, headers=headers, data=sent or None)
+        async with asyncio.timeout(timeout_s), await asked as response:
+            body = await read_body(response, BODY_BYTES_MAX)
+    except TimeoutError as error:
+        raise PeerError(f"no response within {timeout_s:g} s") from error
+    except (aiohttp.ClientError, OSError, ValueError) as error:
+        raise PeerError(describe_request_error(error)) from error
+    if response.status != 200:
+        text = body[:200].decode("ascii", "replace").strip()
+        kind = NoJoinRouteError if response.status == 404 else PeerError
+        raise kind(f"it responded {response.status} {go_value(text)}")
+    if token and not is_proven(response.headers.get(PROOF, ""), token, body, sent):
+        raise PeerError("it runs without --join-token-file")
+    return JoinResponse.decode(body)
+
+
+def is_local(address: object) -> bool:
+    """Return whether a socket's remote address is on loopback or is that of a Unix socket.
+
+    It is None if the client has already disconnected, which proves nothing.
+    """
+    if isinstance(address, tuple):
+        return ipaddress.ip_address(canonical_ip(address[0])).is_loopback
+    return isinstance(address, (str, bytes))

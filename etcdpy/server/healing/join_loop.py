@@ -1,0 +1,154 @@
+"""Runs a joiner: sends its request in rounds until a cluster takes it or it may found one."""
+
+import asyncio
+import logging
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from etcdpy.base.dialing import resolve
+from etcdpy.base.errors import PeerError
+from etcdpy.base.go.addresses import join_host_port
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.base.loops import running_loop
+from etcdpy.cluster.peers.client import PeerClient
+from etcdpy.http.exchange import Exchange
+from etcdpy.server.bootstrap.optional import joining
+from etcdpy.server.healing.join_client import (
+    Credentials,
+    NoJoinRouteError,
+    fetch_response,
+    read_incoming,
+    send_response,
+)
+from etcdpy.server.healing.join_protocol import UNTRUSTED, JoinResponse, Loss, Verdict
+from etcdpy.server.healing.joiner import Joiner
+from etcdpy.server.healing.waiting_server import Waiting
+from etcdpy.server.settings.config import host_port
+
+if TYPE_CHECKING:
+    from etcdpy.server.bootstrap.joining import RunningCluster
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: The pause between rounds grows from the first value to the second.
+RETRY_MIN_S = 0.05
+RETRY_MAX_S = 1.0
+#: An unchanged reason for waiting is logged again after this long.
+LOG_INTERVAL_S = 60.0
+
+_OLDER_RELEASE = (
+    "its peers run an older release, which cannot add or replace members automatically; use"
+    " 'etcdctl member remove' and 'etcdctl member add'"
+)
+
+
+class JoinLoop:
+    """One joiner's requests. Serve `waiting` on its ports while `run` runs."""
+
+    def __init__(
+        self, joiner: Joiner, client: PeerClient, credentials: Credentials, *, is_sole: bool = False
+    ) -> None:
+        """`is_sole` means that the flags describe a new cluster of only this member."""
+        self._joiner = joiner
+        self._is_sole = is_sole
+        self._client = client
+        self._credentials = credentials
+        self._has_news = asyncio.Event()
+        self._logged_s: dict[str, float] = {}  # by reason
+        self.waiting = Waiting("the member looks for its cluster", self._on_peer, self._serve_join)
+
+    async def run(self, listen_s: float) -> JoinResponse | None:
+        """Return the first decision other than to wait; see `Joiner.decide`.
+
+        No cluster is founded before the peers of an earlier store have had `listen_s` to dial.
+        """
+        loop, delay_s = running_loop(), RETRY_MIN_S
+        listened_s = loop.time() + listen_s
+        while True:
+            self._has_news.clear()
+            has_listened = loop.time() >= listened_s
+            decision = self._joiner.decide(await self._ask_all(), loop.time())
+            if decision is None or decision.verdict is Verdict.FOUND:
+                if has_listened and not self._has_news.is_set():
+                    return decision
+            elif decision.verdict is Verdict.WAIT:
+                self.explain(decision.reason, is_quiet=delay_s < RETRY_MAX_S)
+            else:
+                return decision
+            with suppress(TimeoutError):
+                async with asyncio.timeout(delay_s):
+                    await self._has_news.wait()
+            delay_s = min(2 * delay_s, RETRY_MAX_S)
+
+    def explain(self, reason: str, *, is_quiet: bool = False) -> None:
+        """Show on `/readyz` what the member waits for, and log it unless `is_quiet`."""
+        self.waiting.reason = f"the member waits to join its cluster: {reason}"
+        now_s = running_loop().time()
+        self._logged_s = {k: at for k, at in self._logged_s.items() if now_s - at < LOG_INTERVAL_S}
+        if not is_quiet and reason not in self._logged_s:
+            self._logged_s[reason] = now_s
+            log.warning("%s", self.waiting.reason)
+
+    async def _ask_all(self) -> dict[str, JoinResponse | str]:
+        seeds = self._joiner.request.seeds
+        names = dict.fromkeys((*seeds, *self._joiner.urls), "")
+        errors: dict[str, JoinResponse | str] = {}
+        if len(seeds) == 1 and not seeds[0].startswith("unix"):
+            del names[seeds[0]]
+            try:
+                names |= await expand(seeds[0])
+            except OSError as error:
+                errors[seeds[0]] = reason_of(error)
+        responses = await asyncio.gather(*(self._ask(url, name) for url, name in names.items()))
+        return errors | dict(zip(names, responses, strict=True))
+
+    async def _ask(self, url: str, server_name: str) -> JoinResponse | str:
+        request = self._joiner.request
+        try:
+            return await fetch_response(self._client, url, self._credentials, request, server_name)
+        except NoJoinRouteError as error:
+            cluster = await joining.find_cluster(self._client, url)
+            if cluster is None or not cluster.is_etcdpy:
+                return str(error)
+            return self._read_older_release(cluster)
+        except PeerError as error:
+            return str(error)
+
+    def _read_older_release(self, cluster: "RunningCluster") -> JoinResponse | str:
+        """Turn the member list of a release that knows no join requests into a response."""
+        request, members = self._joiner.request, cluster.members
+        if not request.seeds and not any(one.name for one in members):
+            return _OLDER_RELEASE  # it is being founded, which this member takes part in as usual
+        if request.loss is Loss.REMOVED and request.cluster_id == cluster.id:
+            return JoinResponse(Verdict.REJECTED, "only an operator can have removed this member")
+        own = next((one for one in members if {*one.peer_urls} & {*request.peer_urls}), None)
+        is_empty = request.loss in (Loss.NEW, Loss.EMPTY)
+        if own is None or own.name or own.id == request.former_id or not is_empty:
+            return JoinResponse(Verdict.WAIT, _OLDER_RELEASE, members=members)
+        # An operator has added this member. Admission rejects it if the list was stale.
+        return JoinResponse(
+            Verdict.ACCEPTED, "", False, own.id, cluster.id, members, cluster.has_v2_quota
+        )
+
+    def _on_peer(self, urls: tuple[str, ...]) -> None:
+        if self._joiner.on_dial(urls, is_sole=self._is_sole):
+            self._has_news.set()
+
+    async def _serve_join(self, exchange: Exchange) -> None:
+        incoming = await read_incoming(exchange, self._credentials)
+        if incoming is None:
+            return
+        response = JoinResponse(Verdict.JOINER, request=self._joiner.request)
+        if self._joiner.request.seeds and incoming.request and not incoming.is_trusted:
+            response = JoinResponse(Verdict.WAIT, UNTRUSTED, is_final=True)
+        send_response(exchange, incoming, response, self._credentials)
+
+
+async def expand(url: str) -> dict[str, str]:
+    """Return a URL for each address of a URL's host, with the name to verify. Raises: OSError."""
+    host, port = host_port(url)
+    addresses = await resolve(host)
+    # A host with both kinds of address often listens on IPv4 only.
+    addresses = [ip for ip in addresses if ":" not in ip] or addresses
+    scheme = url.partition("://")[0]
+    return {f"{scheme}://{join_host_port(ip, port)}": host for ip in addresses}

@@ -1,0 +1,214 @@
+"""Decides a running member's response to a join request. No I/O and no clock.
+
+A joiner at the peer URL of a member has lost that member's votes and entries, so it gets a new
+member ID. To Raft, the old ID has simply crashed, and the other voters must commit its replacement.
+The same change binds the new ID to the joiner's store. A repeated request therefore changes
+nothing, and a joiner that restarts with another store is replaced again.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from etcdpy.base.go.strconv import UINT64_MAX
+from etcdpy.cluster.membership.conf_changes import change_to_join, peer_urls_of
+from etcdpy.cluster.membership.journal import Action
+from etcdpy.consensus.quorum import majority
+from etcdpy.server.healing.join_protocol import UNTRUSTED, JoinRequest, JoinResponse, Loss, Verdict
+from etcdpy.server.healing.planner import Decision, Planner, View, describe, find_level_obstacle
+from etcdpy.tree.members import Member
+
+#: A member that needs more repairs than this in `REPAIRS_PERIOD_S` has a lasting fault.
+REPAIRS_MAX = 3
+REPAIRS_PERIOD_S = 24 * 3600
+#: The leader sends every entry to every member, so the number of standbys needs a limit.
+MEMBERS_MAX = 16
+
+_NO_QUORUM_REMEDY = (
+    "start the other members, or if a majority is lost, run 'etcdpy recover' on a survivor"
+)
+
+
+class Consent(NamedTuple):
+    """What the responding member's settings allow for this request."""
+
+    may_replace: bool  # --auto-repair
+    may_add: bool  # --join
+    is_trusted: bool  # the joiner has a peer certificate or the token, or is on loopback
+
+
+def respond(
+    request: JoinRequest,
+    view: View,
+    planner: Planner,
+    consent: Consent,
+    founders: Sequence[Member] = (),
+) -> JoinResponse | Decision:
+    """Return the response, or a change that the leader must confirm and commit first.
+
+    To confirm a change, dial its peer URLs, check `is_joiner`, respond again, and check
+    `is_confirmed`.
+    `founders` are the initial members, as long as this member's cluster has had no election.
+    """
+    members = tuple(founders or view.members)
+
+    def response(verdict: Verdict, reason: str = "", member_id: int = 0) -> JoinResponse:
+        # The feature level holds for the leader too, which cannot respond if it is older. A member
+        # that has applied nothing yet does not know the level.
+        is_older = bool(view.members and find_level_obstacle(view))
+        is_final = view.leader_id == view.own_id or is_older
+        cluster_id = 0 if founders else view.cluster_id  # an ID proves that the cluster has run
+        return JoinResponse(verdict, reason, is_final, member_id, cluster_id, members)
+
+    if request.cluster_id not in (0, view.cluster_id):
+        reason = f"the peer belongs to cluster {view.cluster_id:x}, not {request.cluster_id:x}"
+        return JoinResponse(Verdict.WAIT, reason)
+    for member_id in (request.former_id, _new_id(request, view)):
+        if view.removals.get(member_id) == "":
+            return response(Verdict.REJECTED, f"an operator has removed member {member_id:x}")
+    for member in view.members:
+        if member.is_managed and view.stores[member.id] == request.store_id:
+            return response(Verdict.ACCEPTED, member_id=member.id)
+    old = next((one for one in members if {*one.peer_urls} & {*request.peer_urls}), None)
+    if founders:
+        is_founder = old is not None and request.loss is Loss.NEW
+        verdict = Verdict.FOUND if is_founder else Verdict.WAIT
+        return response(verdict, "the cluster is being founded", old.id if old else 0)
+    if old is not None and request.level >= view.level and _is_unclaimed(old, request, view):
+        return response(Verdict.ACCEPTED, member_id=old.id)
+    outcome = _find_obstacle(request, view, planner) or (
+        _add(request, view, consent)
+        if old is None
+        else _replace(request, old, view, consent, planner.limits_repairs)
+    )
+    return outcome if isinstance(outcome, Decision) else response(Verdict.WAIT, outcome)
+
+
+def unless_conflicting(outcome: JoinResponse | Decision, evidence: str) -> JoinResponse | Decision:
+    """Return `outcome`, unless it takes a joiner whose `committed` entry this member lacks.
+
+    A removed member is turned away before Raft can compare its log.
+    """
+    if not (evidence and (isinstance(outcome, Decision) or outcome.verdict is Verdict.ACCEPTED)):
+        return outcome
+    reason = (
+        f"the leader has compared this member's log with its own: {evidence}; the member may"
+        " hold the only copy of acknowledged writes, so stop it, save its data with 'etcdpy"
+        " salvage', and only then remove its data directory"
+    )
+    return JoinResponse(Verdict.WAIT, reason, is_final=True)
+
+
+def is_joiner(request: JoinRequest, found: JoinResponse) -> bool:
+    """Return whether the process that has sent `found` is the one that made `request`."""
+    return found.request is not None and found.request.store_id == request.store_id
+
+
+def is_confirmed(dialled: Decision, current: Decision) -> bool:
+    """Return whether dialling for an earlier decision has confirmed the `current` one too.
+
+    Otherwise a slow dial could make a joiner that has died replace the one that came after it.
+    """
+    one, other = dialled.change, current.change
+    return (one.replaces, peer_urls_of(one)) == (other.replaces, peer_urls_of(other))
+
+
+def _is_unclaimed(member: Member, request: JoinRequest, view: View) -> bool:
+    """Return whether `member` is an initial or added member that waits for its first store.
+
+    The joiner then goes through admission, which rejects it if this view was stale. Without a
+    leader, any member may say so, because the cluster may need the newcomer's vote.
+    """
+    if member.name or view.stores[member.id] or member.id == request.former_id:
+        return False
+    has_no_say = not view.leader_id or bool(find_level_obstacle(view))  # it may be an older one
+    return view.is_current or (has_no_say and request.loss in (Loss.NEW, Loss.EMPTY))
+
+
+def _find_obstacle(request: JoinRequest, view: View, planner: Planner) -> str:
+    """Return why this member cannot make the joiner a learner now, or ""."""
+    if request.level < view.level:
+        return f"the cluster is at feature level {view.level}, above this member's {request.level}"
+    if obstacle := find_level_obstacle(view) or _find_quorum_obstacle(view):
+        return obstacle
+    if request.loss is Loss.REMOVED and request.former_id not in view.removals:
+        return f"the leader has not removed member {request.former_id:x}"
+    return planner.find_obstacle(view)
+
+
+def _find_quorum_obstacle(view: View) -> str:
+    """Return why this member could not commit a change, or ""."""
+    if not view.leader_id:
+        return f"the cluster has no leader; {_NO_QUORUM_REMEDY}"
+    if view.leader_id != view.own_id:
+        return f"the leader, member {view.leader_id:x}, has not responded"
+    # The change would stay in the log. If the old disk came back, it could commit its own removal
+    # and leave the cluster without a quorum.
+    connected_count = sum(voter.id in view.connected for voter in view.voters)
+    if connected_count < majority(len(view.voters)):
+        counts = f"{connected_count} of the {len(view.voters)}"
+        return f"only {counts} voters are connected; {_NO_QUORUM_REMEDY}"
+    return ""
+
+
+def _add(request: JoinRequest, view: View, consent: Consent) -> Decision | str:
+    if not (request.size and consent.may_add):
+        return (
+            f"no member has the peer URL {request.peer_urls[0]}; add it with 'etcdctl member add',"
+            " or run this member and the leader with --join"
+        )
+    if not consent.is_trusted:
+        return UNTRUSTED
+    if not view.size:
+        return "the cluster has no size yet"
+    if len(view.members) >= MEMBERS_MAX:
+        return f"the cluster already has {MEMBERS_MAX} members and standbys"
+    new = _learner(request, view, request.peer_urls)
+    change = change_to_join(new, request.store_id)
+    return view.decide(Action.ADD, change, f"added {describe(new)} as a learner")
+
+
+def _replace(
+    request: JoinRequest, old: Member, view: View, consent: Consent, is_limited: bool
+) -> Decision | str:
+    if not consent.may_replace:
+        return "the leader runs without --auto-repair"
+    if old.id in view.connected:
+        return f"{describe(old)} has this peer URL and is still connected"
+    if any(one.id == request.former_id != old.id for one in view.members):
+        return (
+            f"{describe(old)} has this peer URL, but the data directory belongs to member"
+            f" {request.former_id:x}; correct the URL, or remove one of the two members"
+        )
+    if old.is_learner and not old.is_managed:
+        # The tool that added it decides about its promotion, and knows it by its ID.
+        return f"{describe(old)} is a learner that was added by hand; remove it and add it again"
+    repairs = tuple(at_s for at_s in old.repairs if abs(view.unix_s - at_s) < REPAIRS_PERIOD_S)
+    # A learner that has stored nothing stands for a repair that was interrupted and is counted.
+    if not old.is_learner or view.match.get(old.id, 0):
+        if is_limited and len(repairs) >= REPAIRS_MAX:
+            return (
+                f"{describe(old)} has been repaired {REPAIRS_MAX} times within a day; check its"
+                " disk, then replace it with 'etcdctl member remove'"
+            )
+        repairs = (*repairs, view.unix_s)[-REPAIRS_MAX:]
+    new = _learner(request, view, old.peer_urls, repairs)
+    change = change_to_join(new, request.store_id)._replace(replaces=old.id)
+    loss = Loss.EMPTY if request.loss is Loss.NEW else request.loss
+    detail = f"replaced {describe(old)} by learner {new.id:x}, because its store is {loss}"
+    return view.decide(Action.REPLACE, change, detail)
+
+
+def _learner(
+    request: JoinRequest, view: View, peer_urls: tuple[str, ...], repairs: tuple[int, ...] = ()
+) -> Member:
+    member_id = _new_id(request, view)
+    return Member(member_id, peer_urls, request.name, request.client_urls, True, True, repairs)
+
+
+def _new_id(request: JoinRequest, view: View) -> int:
+    """Return the joiner's member ID. It may have lost an earlier one before it learned of it."""
+    member_id = int.from_bytes(request.store_id[:8], "big") or 1
+    taken = {member.id for member in view.members}  # no member can be replaced by itself
+    while view.removals.get(member_id) or member_id in taken:
+        member_id = member_id % UINT64_MAX + 1
+    return member_id

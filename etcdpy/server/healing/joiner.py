@@ -1,0 +1,132 @@
+"""Decides what a process without a usable store does next. No I/O and no clock.
+
+Any running cluster takes precedence over founding one, and silence proves nothing. With `--join`,
+a cluster is founded only if every address responds as a new joiner with the same flags and the same
+list of the others. Only the first of them decides, and tells the others once it is a member, so two
+lists that overlap cannot become two clusters. They follow only while all founders respond, because
+the one that tells them may have missed everything that the cluster has done since.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+
+from etcdpy.cluster.membership.identity import derive_member_id
+from etcdpy.server.healing.join_protocol import URLS_MAX, JoinRequest, JoinResponse, Loss, Verdict
+from etcdpy.tree.members import Member
+
+#: How long a new joiner that no longer responds still counts. DNS may omit it for a moment.
+REMEMBER_S = 60
+
+#: By URL: the response, or why there is none.
+Responses = Mapping[str, JoinResponse | str]
+
+
+class Joiner:
+    """One attempt to join. Send `request` to `urls` and to the seeds, then call `decide`."""
+
+    def __init__(self, request: JoinRequest, cluster_token: str) -> None:
+        """`cluster_token` is `--initial-cluster-token`, from which founders derive their IDs."""
+        self.request = request
+        self.urls: dict[str, None] = {}  # of peers, as an ordered set
+        self._cluster_token = cluster_token
+        self._seen_s: dict[str, float] = {}  # by candidate
+
+    def learn(self, urls: Iterable[str]) -> bool:
+        """Ask these peers too from now on, and return whether any of them is new."""
+        count = len(self.urls)
+        for url in urls:
+            if len(self.urls) < URLS_MAX and url not in self.request.peer_urls:
+                self.urls[url] = None
+        return len(self.urls) > count
+
+    def on_dial(self, urls: Collection[str], *, is_sole: bool) -> bool:
+        """Learn the URLs of a member that has dialled this address; return whether that is news.
+
+        `is_sole` means that the flags list only this member, so the other is a former peer.
+        """
+        loss = self.request.loss
+        if urls and is_sole:
+            self._rule_out_founding()
+        return self.learn(urls) or self.request.loss is not loss
+
+    def decide(self, responses: Responses, now_s: float) -> JoinResponse | None:
+        """Return what to do after a round of requests. None means to bootstrap as without a repair.
+
+        Act on None and on `Verdict.FOUND` only after listening for the peers of an earlier store.
+        """
+        found = [one for one in responses.values() if isinstance(one, JoinResponse)]
+        for verdict in (Verdict.REJECTED, Verdict.ACCEPTED):
+            if chosen := next((one for one in found if one.verdict is verdict), None):
+                return chosen
+        if waits := [one for one in found if one.verdict is Verdict.WAIT]:
+            self.learn(url for one in waits for member in one.members for url in member.peer_urls)
+            if any(one.cluster_id for one in waits):
+                self._rule_out_founding()
+            return max(waits, key=lambda one: one.is_final)
+        joiners = {one.request.store_id: one.request for one in found if one.request is not None}
+        for one in (self.request, *joiners.values()):
+            if one.loss is not Loss.NEW:
+                reason = f"{one.name} has belonged to a cluster, none of whose members responds"
+                return _wait(f"{reason} ({_summary(responses)})")
+        if not self.request.seeds:
+            return None
+        if founding := next((one for one in found if one.verdict is Verdict.FOUND), None):
+            return self._follow(founding, responses)
+        return self._found(responses, list(joiners.values()), now_s)
+
+    def _rule_out_founding(self) -> None:
+        """Remember that a cluster exists, in case its members fall silent."""
+        if self.request.loss is Loss.NEW:
+            self.request = self.request._replace(loss=Loss.EMPTY)
+
+    def _follow(self, founding: JoinResponse, responses: Responses) -> JoinResponse:
+        """Return `founding` if no other founder can have been part of a running cluster."""
+        others = [one.peer_urls[0] for one in founding.members if one.id != founding.member_id]
+        self.learn(others)  # DNS may omit them
+        if any(isinstance(responses.get(url, ""), str) for url in others):
+            silent = {url: responses.get(url, "not asked yet") for url in others}
+            return _wait(f"founding a cluster needs all listed members ({_summary(silent)})")
+        return founding
+
+    def _found(
+        self, responses: Responses, joiners: list[JoinRequest], now_s: float
+    ) -> JoinResponse:
+        self._seen_s = {url: at for url, at in self._seen_s.items() if now_s - at < REMEMBER_S}
+        self._seen_s |= {one.peer_urls[0]: now_s for one in joiners}
+        self.request = self.request._replace(candidates=tuple(sorted(self._seen_s)[:URLS_MAX]))
+        if any(isinstance(one, str) for one in responses.values()):
+            return _wait(f"founding a cluster needs all listed members ({_summary(responses)})")
+        joiners.sort(key=lambda one: one.peer_urls)
+        if obstacle := _find_obstacle(self.request, joiners):
+            return _wait(obstacle)
+        founders = [
+            Member(derive_member_id(one.peer_urls, self._cluster_token), one.peer_urls)
+            for one in joiners[: self.request.size]
+        ]
+        return JoinResponse(Verdict.FOUND, member_id=founders[0].id, members=tuple(founders))
+
+
+def _find_obstacle(own: JoinRequest, joiners: list[JoinRequest]) -> str:
+    """Return why `own` must not found a cluster with the sorted `joiners`, or ""."""
+    for other in joiners:
+        if (other.seeds, other.size) != (own.seeds, own.size):
+            return f"{other.name} has another --join or --cluster-size"
+    urls = [url for one in joiners for url in one.peer_urls]
+    if len(urls) != len({*urls}):
+        return "two members have the same --initial-advertise-peer-urls"
+    # A single URL that no member advertises is a DNS name, which may not list them all yet.
+    is_listed = len(own.seeds) > 1 or {*own.seeds} <= {*urls}
+    if len(joiners) < (1 if is_listed else own.size):
+        return f"founding a cluster needs {own.size} members, and {len(joiners)} were found"
+    candidates = tuple(one.peer_urls[0] for one in joiners)
+    if any(one.candidates != candidates for one in (*joiners, own)):
+        return "the members have not all found each other yet"
+    return "" if joiners[0].store_id == own.store_id else f"{joiners[0].name} founds the cluster"
+
+
+def _wait(reason: str) -> JoinResponse:
+    return JoinResponse(Verdict.WAIT, reason)
+
+
+def _summary(responses: Responses) -> str:
+    errors = [f"{url}: {one}" for url, one in responses.items() if isinstance(one, str)]
+    return "; ".join(errors[:3]) or "it knows of no other member"

@@ -1,0 +1,210 @@
+"""Decides the leader's automatic membership changes. No I/O and no clock.
+
+There is one change at a time, and only after every connected voter has the previous one. Each
+change names the leader's term and the member list, so it has no effect if another leader is elected
+or another change is made first. A new leader restarts all timers.
+
+The cluster never shrinks by itself: a silent voter is evicted only if a standby can take its place.
+Only *managed* learners, which `join_rules` has added, are promoted.
+"""
+
+from collections import deque
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from etcdpy.base.levels import SELF_HEALING
+from etcdpy.cluster.membership.conf_changes import change_to_add, change_to_remove, decided_on
+from etcdpy.cluster.membership.journal import Action
+from etcdpy.consensus.messages import ConfChange
+from etcdpy.consensus.quorum import majority
+from etcdpy.tree.members import Member, Removal
+
+#: How long a learner must keep up before it is promoted.
+PROMOTE_AFTER_S = 10
+#: A learner keeps up while it has all entries that were committed this long ago.
+LAG_S = 1
+#: How long a voter must be disconnected before a standby takes its place.
+EVICT_AFTER_S = 300
+#: How long a spare learner must be disconnected before it is removed. It would block upgrades.
+EVICT_STANDBY_AFTER_S = 3600
+
+
+class View(NamedTuple):
+    """What one member knows about its cluster at one moment."""
+
+    own_id: int
+    cluster_id: int
+    leader_id: int  # 0 if unknown
+    term: int
+    commit: int
+    is_current: bool  # it leads, and has applied the start of its term and every committed change
+    level: int
+    members: Sequence[Member]  # as applied
+    removals: Mapping[int, str]  # by member ID: a `Removal`, or "" if an operator has removed it
+    size: int  # the number of voters that the cluster keeps; 0 if it has none
+    stores: Mapping[int, bytes]  # the store that each member ID is bound to, or b""
+    connected: Collection[int]  # including this member
+    match: Mapping[int, int]  # on the leader: the last index that each member has stored
+    now_s: float  # monotonic
+    unix_s: int
+
+    @property
+    def voters(self) -> list[Member]:
+        """The voting members."""
+        return [member for member in self.members if not member.is_learner]
+
+    def decide(self, action: Action, change: ConfChange, detail: str) -> "Decision":
+        """Return the decision for a change that must take effect only in this situation."""
+        return Decision(action, decided_on(change, self.term, self.members), detail)
+
+
+class Decision(NamedTuple):
+    """A change to propose."""
+
+    action: Action
+    change: ConfChange
+    detail: str  # what it does and why, for the log
+
+
+class Planner:
+    """The timers of one member. Call `observe` regularly, and before each other method."""
+
+    def __init__(self) -> None:
+        # Clusters for tests and demonstrations relax these two.
+        self.promote_after_s: float = PROMOTE_AFTER_S
+        self.limits_repairs = True
+        self._term = 0  # the term that the timers belong to; 0 while this member does not lead
+        self._conf: list[tuple[int, bool]] = []
+        self._changed_index = 0  # at or after the last membership change
+        self._commits: deque[tuple[float, int]] = deque()  # by time; the first is `LAG_S` old
+        self._keeps_up_since_s: dict[int, float] = {}
+        self._silent_since_s: dict[int, float] = {}
+
+    def observe(self, view: View) -> None:
+        """Advance the timers."""
+        term = view.term if view.leader_id == view.own_id else 0
+        if term != self._term:
+            self._term, self._conf = term, []
+            self._commits.clear()
+            self._keeps_up_since_s, self._silent_since_s = {}, {}
+        if not term:
+            return
+        conf = [(member.id, member.is_learner) for member in view.members]
+        if conf != self._conf:
+            self._conf, self._changed_index = conf, view.commit
+        commits, now_s = self._commits, view.now_s
+        commits.append((now_s, view.commit))
+        while len(commits) > 1 and commits[1][0] <= now_s - LAG_S:
+            commits.popleft()
+        ids = [member.id for member in view.members]
+        self._silent_since_s = {
+            one: self._silent_since_s.get(one, now_s) for one in ids if one not in view.connected
+        }
+        self._keeps_up_since_s = {
+            one: self._keeps_up_since_s.get(one, now_s)
+            for one in ids
+            if one in view.connected and view.match.get(one, 0) >= commits[0][1]
+        }
+
+    def find_obstacle(self, view: View) -> str:
+        """Return why this member cannot change the membership now, or ""."""
+        if obstacle := find_level_obstacle(view):
+            return obstacle
+        if not view.is_current:
+            return "the leader has not finished its previous change"
+        for voter in view.voters:
+            if voter.id in view.connected and view.match.get(voter.id, 0) < self._changed_index:
+                return f"{describe(voter)} has not stored the previous membership change yet"
+        return ""
+
+    def plan(self, view: View) -> Decision | None:
+        """Return the promotion or eviction that is due, if any."""
+        if not self._term or self.find_obstacle(view):
+            return None
+        voters, learners = view.voters, _managed_learners(view)
+        ready = [one for one in learners if self._kept_up_s(one, view) >= self.promote_after_s]
+        if ready and (not view.size or len(voters) < view.size):
+            # The learner that has kept up longest comes first, so that the choice is stable.
+            best = max(ready, key=lambda one: self._kept_up_s(one, view))
+            connected_count = sum(voter.id in view.connected for voter in voters)
+            if connected_count + 1 < majority(len(voters) + 1):
+                return None
+            change = change_to_add(replace(best, is_learner=False))
+            return view.decide(Action.PROMOTE, change, f"promoted {describe(best)} to a voter")
+        for voter in voters if ready and len(voters) == view.size else ():
+            if self._silent_s(voter, view) >= EVICT_AFTER_S:
+                return self._evict(voter, view, f"standby {describe(ready[0])} can take over")
+        for standby in learners if 0 < view.size < len(voters) + len(learners) else ():
+            if self._silent_s(standby, view) >= EVICT_STANDBY_AFTER_S:
+                return self._evict(standby, view, "it is only a standby")
+        return None
+
+    def explain(self, view: View) -> dict[int, str]:
+        """Return, on the leader, what each member that is not a working voter waits for."""
+        if not self._term:
+            return {}
+        learners, is_full = _managed_learners(view), 0 < view.size <= len(view.voters)
+        waits = {}
+        for learner in learners:
+            if learner.id not in self._keeps_up_since_s:
+                is_connected = learner.id in view.connected
+                waits[learner.id] = "catching up" if is_connected else "not connected"
+            elif is_full:
+                waits[learner.id] = "standby"
+            else:
+                due = f"will be promoted after keeping up for {self.promote_after_s:g} s"
+                waits[learner.id] = self.find_obstacle(view) or due
+        has_standby = len(view.voters) == view.size and any(
+            one.id in self._keeps_up_since_s for one in learners
+        )
+        for voter in view.voters:
+            if voter.id in self._silent_since_s:
+                left_s = max(0, EVICT_AFTER_S - self._silent_s(voter, view))
+                takeover = f"; a standby takes over in {left_s:.0f} s" if has_standby else ""
+                waits[voter.id] = f"not connected{takeover}"
+        return waits
+
+    def _kept_up_s(self, member: Member, view: View) -> float:
+        since_s = self._keeps_up_since_s.get(member.id)
+        return -1 if since_s is None else view.now_s - since_s
+
+    def _silent_s(self, member: Member, view: View) -> float:
+        since_s = self._silent_since_s.get(member.id)
+        return -1 if since_s is None else view.now_s - since_s
+
+    def _evict(self, member: Member, view: View, reason: str) -> Decision:
+        change = change_to_remove(member.id, reason=Removal.EVICTED)
+        silence = f"it has been silent for {self._silent_s(member, view):.0f} s"
+        return view.decide(
+            Action.EVICT, change, f"evicted {describe(member)}: {silence}, and {reason}"
+        )
+
+
+def may_delete_old_data(view: View) -> bool:
+    """Return whether the cluster has as many copies as before this member's repair.
+
+    The member must have applied all that was committed when it started.
+    """
+    is_voter = any(voter.id == view.own_id for voter in view.voters)
+    return is_voter or 0 < view.size <= len(view.voters)
+
+
+def find_level_obstacle(view: View) -> str:
+    """Return why an older release rules out automatic changes, or ""."""
+    if view.level >= SELF_HEALING:
+        return ""
+    return (
+        f"the cluster is at feature level {view.level}, and automatic changes need level"
+        f" {SELF_HEALING}, which it reaches once all members run this release; until then, use"
+        " 'etcdctl member remove' and 'etcdctl member add'"
+    )
+
+
+def describe(member: Member) -> str:
+    """Return a member's name and ID for a message."""
+    return f"member {member.name} ({member.id:x})" if member.name else f"member {member.id:x}"
+
+
+def _managed_learners(view: View) -> list[Member]:
+    return [member for member in view.members if member.is_learner and member.is_managed]

@@ -1,0 +1,185 @@
+"""A running member's part in `etcdpy recover`: it surveys the others, and responds to theirs.
+
+    GET /raft/survey/etcdpy    status 200, a `Survivor`
+
+`store.recover_files` describes how the command reaches the member, and `recovery_rules` decides.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from etcdpy.base.errors import FatalError, PeerError
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.base.libraries import aiohttp
+from etcdpy.base.loops import sleep, to_thread
+from etcdpy.cluster.peers.client import read_body
+from etcdpy.cluster.peers.failures import describe_request_error
+from etcdpy.cluster.peers.protocol import STATUSES, SURVEY_PATH, Cause
+from etcdpy.consensus.messages import EntryKind
+from etcdpy.consensus.quorum import majority
+from etcdpy.http import wire
+from etcdpy.http.exchange import Exchange
+from etcdpy.server.healing import recovery_rules
+from etcdpy.server.healing.components import StateComponents
+from etcdpy.server.healing.recovery_rules import Plan, Survey, Survivor
+from etcdpy.store import recover_files
+from etcdpy.store.files import OsFiles
+from etcdpy.store.peer_records import Standing
+from etcdpy.store.recover_files import Reply, Request, Step
+from etcdpy.tree.lost_stores import label_of
+from etcdpy.tree.members import Member, list_members
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: How often a member checks its data directory for a request.
+POLL_S = 1.0
+#: A member that does not respond within this time counts as lost.
+TIMEOUT_S = 3.0
+_RESPONSE_BYTES_MAX: Final = 64 << 10
+
+
+class Order(NamedTuple):
+    """A confirmed recovery. The command still waits for the reply to `request`."""
+
+    request: Request
+    plan: Plan
+    own: Survivor
+
+
+class RecoveryConfirmedError(FatalError):
+    """Stops a member, so that its process can rewrite the store and start it again."""
+
+    def __init__(self, order: Order) -> None:
+        super().__init__("an operator has confirmed a recovery")
+        self.order = order
+
+
+class Surveyor:
+    """One member's part in recoveries. Use it on the loop."""
+
+    def __init__(self, name: str, parts: StateComponents, is_diverged: Callable[[], bool]) -> None:
+        self._name = name
+        self._start = parts.start
+        self._status = parts.status
+        self._transport = parts.transport
+        self._is_diverged = is_diverged
+        self._offer: tuple[str, Plan] | None = None  # the last survey's token and plan
+        self._is_recovering = False
+
+    def serve(self, exchange: Exchange) -> None:
+        """Handle another member's survey."""
+        send_survivor(exchange, self._describe_self())
+
+    async def watch(self, failed: "asyncio.Future[FatalError]") -> None:
+        """Reply to the command's requests, until one confirms a recovery and stops the member."""
+        while True:
+            await sleep(POLL_S)
+            for request in await to_thread(_find_requests, self._start.data_dir.path):
+                outcome = await self._handle(request)
+                if isinstance(outcome, Order):
+                    if not failed.done():
+                        failed.set_result(RecoveryConfirmedError(outcome))
+                    return
+                await to_thread(send_reply, request, outcome)
+
+    async def _handle(self, request: Request) -> Reply | Order:
+        offer, self._offer = self._offer, None
+        # Set before the survey, so that of two survivors at least one sees the other's recovery.
+        self._is_recovering = request.step is Step.CONFIRM
+        survey = await self._survey()
+        plan = recovery_rules.decide(survey)
+        if isinstance(plan, Plan) and self._is_recovering and offer == (request.token, plan):
+            return Order(request, plan, survey.own)
+        self._is_recovering, lines = False, recovery_rules.describe(survey)
+        if isinstance(plan, str):
+            return Reply(lines, plan)
+        if request.step is Step.CONFIRM:
+            problem = "the cluster has changed or the member has restarted; run the command again"
+            return Reply(lines, problem)
+        self._offer = (request.token, plan)
+        return Reply(lines, "", plan.lost, plan.may_lose_writes)
+
+    def _describe_self(self) -> Survivor:
+        start, status = self._start, self._status
+        members = list_members(start.tree)
+        connected = tuple(one.id for one in members if self._transport.is_active(one.id))
+        voters = {one.id for one in members if not one.is_learner}
+        has_quorum = len(voters & {start.member_id, *connected}) >= majority(len(voters))
+        is_admitted = start.bindings.records.standing is not Standing.WAITING
+        last_index = start.storage.last_index()  # only stored entries were acknowledged
+        return Survivor(
+            member_id=start.member_id,
+            cluster_id=start.cluster_id,
+            store_id=label_of(start.data_dir.store_id),
+            name=self._name,
+            last_term=start.storage.term(last_index),
+            last_index=last_index,
+            has_data=is_admitted and any(one.id == start.member_id for one in members),
+            is_withdrawn=status.withdrawal is not None,
+            is_diverged=self._is_diverged(),
+            leads_quorum=status.leader_id == start.member_id and has_quorum,
+            is_recovering=self._is_recovering,
+            connected=connected,
+        )
+
+    async def _survey(self) -> Survey:
+        start, status = self._start, self._status
+        others = [one for one in list_members(start.tree) if one.id != start.member_id]
+        found = await asyncio.gather(*map(self._ask, others))
+        responses = {one.id: response for one, response in zip(others, found, strict=True)}
+        members, count = list_members(start.tree), status.last_index - status.applied
+        for one in members:
+            if one.id != start.member_id:
+                responses.setdefault(one.id, "it has only just been added")
+        unapplied = status.newest_entries(count)
+        has_change = len(unapplied) < count or any(
+            entry.kind == EntryKind.CONF_CHANGE for entry in unapplied
+        )
+        stores = {one.id: label_of(start.bindings.expected(one.id)) for one in members}
+        return Survey(self._describe_self(), members, stores, responses, has_change)
+
+    async def _ask(self, member: Member) -> Survivor | str:
+        # Without a quorum, a member cannot register its new address.
+        reached = [one.connected_url for one in self._transport.peers if one.member_id == member.id]
+        urls = dict.fromkeys((*filter(None, reached), *member.peer_urls))
+        found = await asyncio.gather(*map(self._fetch, urls))
+        return next((one for one in found if isinstance(one, Survivor)), found[0])
+
+    async def _fetch(self, url: str) -> Survivor | str:
+        try:
+            asked = self._transport.dialer.client.request("GET", url + SURVEY_PATH)
+            async with asyncio.timeout(TIMEOUT_S), await asked as response:
+                body = await read_body(response, _RESPONSE_BYTES_MAX)
+            if response.status == 200:
+                return Survivor.decode(body)
+        except TimeoutError:
+            return f"no response from {url} within {TIMEOUT_S:g} s"
+        except PeerError as error:
+            return f"{url}: {error}"
+        except (aiohttp.ClientError, OSError, ValueError) as error:
+            return f"{url}: {describe_request_error(error)}"
+        if response.status == STATUSES[Cause.NOT_ADMITTED]:
+            return "it has no usable data, and waits to join"
+        return f"{url} responded with status {response.status}"
+
+
+def send_survivor(exchange: Exchange, own: Survivor) -> None:
+    """Respond to a survey."""
+    exchange.respond(wire.Response(200, wire.JSON_TYPE, own.encode()))
+
+
+def _find_requests(path: str) -> list[Request]:
+    try:
+        return recover_files.find_requests(OsFiles(), path)
+    except OSError:  # such as a lack of descriptors; the store reports a failed disk
+        return []
+
+
+def send_reply(request: Request, reply: Reply) -> None:
+    """Reply to the command. This blocks."""
+    try:
+        recover_files.respond(OsFiles(), request, reply)
+    except OSError as error:
+        log.warning("cannot reply to 'etcdpy recover' in %s: %s", request.path, reason_of(error))

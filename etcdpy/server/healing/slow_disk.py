@@ -1,0 +1,97 @@
+"""Samples the WAL's sync latency, and moves leadership off a slow disk as `slow_disk_rule` decides.
+
+The samples come from the histogram that the metrics keep anyway, so a request costs nothing more.
+A follower sends its samples to the leader in service messages, outside the log.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from etcdpy.base.histograms import Histogram
+from etcdpy.base.levels import SELF_HEALING
+from etcdpy.base.loops import running_loop
+from etcdpy.cluster.apply.level import Level
+from etcdpy.cluster.membership.journal import Action, Journal
+from etcdpy.cluster.peers.transport import PeerTransport
+from etcdpy.consensus.driver import Driver
+from etcdpy.server.healing.slow_disk_rule import SLOW_FOR_S, SlowDiskRule, Transfer, View
+
+#: How often `SlowDiskMonitor.tick` is to be called.
+INTERVAL_MS = 1000
+
+#: Begins a follower's sample, from feature level 7 on. Big-endian nanoseconds follow.
+_PREFIX: Final = b"sync latency "
+
+
+class SlowDiskMonitor:
+    """One member's part in the rule. Create it on the loop, after other service handlers."""
+
+    def __init__(
+        self,
+        driver: Driver,
+        transport: PeerTransport,
+        level: Level,
+        syncs: Histogram,
+        journal: Journal,
+        *,
+        may_transfer: bool,
+    ) -> None:
+        self._driver = driver
+        self._transport = transport
+        self._level = level
+        self._syncs = syncs
+        self._journal = journal
+        self._may_transfer = may_transfer
+        self._own_id = transport.identity.member_id
+        self._loop = running_loop()
+        self._rule = SlowDiskRule()
+        # As of the previous tick:
+        self._sync_count, self._sync_ns, self._commit = sum(syncs.counts), syncs.total, 0
+        transport.on_service_message = partial(self._on_message, transport.on_service_message)
+
+    def tick(self) -> None:
+        """Take a sample, and start a transfer if one is due."""
+        status, own_id, now_s = self._driver.status, self._own_id, self._loop.time()
+        is_leader, voters = status.leader_id == own_id, status.conf.voters
+        if (latency_ns := self._sample()) is not None:
+            self._rule.add_sample(own_id, latency_ns, now_s)
+            if not is_leader and self._level.has(SELF_HEALING):
+                message = _PREFIX + latency_ns.to_bytes(8)
+                self._transport.send_service_message(status.leader_id, message)
+        connected = [i for i in voters if is_leader and self._transport.is_active(i)]
+        # A transfer holds back all proposals until its target has caught up.
+        followers = [i for i in connected if status.progress[i].match >= self._commit]
+        self._commit, transfer_count = status.commit, status.counters.transfers_seen
+        term = status.term if is_leader else 0
+        view = View(own_id, term, len(voters), followers, transfer_count, now_s)
+        if transfer := self._rule.decide(view):
+            self._act(transfer)
+
+    def _sample(self) -> int | None:
+        """Return the mean latency of the syncs since the last call, or None if there was none."""
+        count, total_ns = sum(self._syncs.counts), self._syncs.total
+        if count == self._sync_count:
+            return None
+        latency_ns = (total_ns - self._sync_ns) // (count - self._sync_count)
+        self._sync_count, self._sync_ns = count, total_ns
+        return latency_ns
+
+    def _act(self, transfer: Transfer) -> None:
+        to, own_ns, their_ns = transfer
+        reason = (
+            f"the leader's disk has been slow for {SLOW_FOR_S} s: a sync takes"
+            f" {own_ns / 1e6:.1f} ms here and {their_ns / 1e6:.1f} ms on member {to:x}"
+        )
+        if self._may_transfer:
+            self._driver.transfer_leadership(to)
+            self._journal.record(Action.TRANSFER, to, f"transferring leadership, because {reason}")
+        else:
+            self._journal.withhold(Action.TRANSFER, f"{reason}; run 'etcdctl move-leader {to:x}'")
+
+    def _on_message(self, other: Callable[[int, bytes], None], sender: int, message: bytes) -> None:
+        if message.startswith(_PREFIX):
+            latency_ns = int.from_bytes(message[len(_PREFIX) :][:8])
+            self._rule.add_sample(sender, latency_ns, self._loop.time())
+        else:
+            other(sender, message)

@@ -1,0 +1,210 @@
+"""Fetches a snapshot from a peer for a member whose log is intact but has no usable snapshot.
+
+This happens before Raft starts, so Raft needs no state without a snapshot. The member keeps its ID,
+term, vote and log. Any peer will do whose applied state reaches the start of that log.
+
+The order makes a crash harmless: compare the logs, write the marker (`store.rebuild_marker`), store
+the snapshot and its versions, set the old snapshots aside, join the log, and remove the marker.
+The recovery that follows removes the old version files.
+"""
+
+import logging
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from etcdpy.base.errors import ConfigError, PeerError
+from etcdpy.base.levels import SELF_HEALING
+from etcdpy.base.loops import running_loop, sleep, to_thread
+from etcdpy.base.versions import PEER_VERSION
+from etcdpy.cluster.apply.withdrawal import describe
+from etcdpy.cluster.peers.client import PeerClient
+from etcdpy.cluster.peers.protocol import Cause, Identity, PeerConnectionError, PeerLimits
+from etcdpy.cluster.peers.snapshot_pull import pulling
+from etcdpy.cluster.peers.snapshot_stream import IncomingSnapshot
+from etcdpy.cluster.snapshots.receiving import ReceivedFile
+from etcdpy.cluster.snapshots.restoring import restore
+from etcdpy.consensus import terms
+from etcdpy.consensus.messages import Message, SnapshotMeta, Withdrawal
+from etcdpy.http.tls.contexts import ClientTls
+from etcdpy.server.bootstrap import bootstrap
+from etcdpy.server.engine.transfer import IncomingVersions
+from etcdpy.server.healing.waiting_server import Waiting
+from etcdpy.server.settings.config import Config
+from etcdpy.store.damage import DamagedStoreError, RepairKind
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.kept_log import KeptLog
+from etcdpy.store.peer_records import read_records
+from etcdpy.store.rebuild_marker import Rebuild, find_rebuild, remove_rebuild, write_rebuild
+from etcdpy.store.snapshot_file import FORMAT_VERSION
+from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.withdrawal_file import find_withdrawal, write_withdrawal
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: The pause between rounds grows from the first value to the second.
+RETRY_MIN_S = 0.05
+RETRY_MAX_S = 1.0
+#: Peers redial at least once a second, so after this time all that run have made themselves known.
+LISTEN_S = 3.0
+#: Without --auto-repair, the member exits after this time. It may have no peers any more.
+PATIENCE_S = 60.0
+#: An unchanged reason for waiting is logged again after this long.
+LOG_INTERVAL_S = 60.0
+#: Limit for the peer URLs that are learned from handshakes.
+URLS_MAX: Final = 64
+
+_LIMITS: Final = PeerLimits()
+#: Asking the same peer again will not help.
+_LASTING: Final = frozenset({Cause.REMOVED, Cause.STORE_ID, Cause.NO_SPACE})
+
+
+class NoDonorError(Exception):
+    """No peer can provide the state. The message says why."""
+
+
+class _ConflictError(PeerConnectionError):
+    def __init__(self, evidence: str) -> None:
+        super().__init__(Cause.STORE_ID, evidence)
+
+
+class StateFetcher:
+    """Fetches one snapshot. Serve `waiting` on the member's ports while `run` runs."""
+
+    def __init__(self, config: Config, data_dir: DataDir) -> None:
+        """Read the log. Blocking. Raises: NoDonorError; FatalError on a disk error."""
+        records = read_records(data_dir.files, data_dir.path, data_dir.store_id).records
+        if data_dir.format_version < SELF_HEALING:
+            raise NoDonorError(f"that needs feature level {SELF_HEALING} on all members")
+        if records is None or not records.stores:
+            raise NoDonorError("this member knows no peer")
+        if withdrawal := find_withdrawal(data_dir):
+            raise NoDonorError(describe(withdrawal))
+        try:
+            self._log = KeptLog(data_dir)
+        except DamagedStoreError as error:
+            raise NoDonorError(f"the log is damaged too: {error}") from None
+        self._data_dir = data_dir
+        self._stores = records.stores
+        self._is_patient = config.repairs_itself
+        self._rebuild = find_rebuild(data_dir) or Rebuild()
+        self._index_min = max(self._log.index_min, self._rebuild.index_min)
+        owner = bootstrap.Identity.decode(self._log.metadata, data_dir)
+        self._identity = Identity(
+            owner.cluster_id,
+            owner.member_id,
+            PEER_VERSION,
+            config.initial_advertise_peer_urls,
+            config.max_feature_level,
+            store_id=data_dir.store_id,
+        )
+        self._urls = dict.fromkeys(self._rebuild.peer_urls)  # an ordered set
+        with suppress(ConfigError):  # a member that has data ignores an invalid flag
+            self._learn(url for urls in config.initial_cluster_urls().values() for url in urls)
+        self._learn(config.join)
+        # The failed load has left nothing that holds the old files, and may have cached repairs.
+        versions = data_dir.versions
+        self._old_files = [versions.hold(number) for number in versions.list_numbers()]
+        versions.rebuilt.clear()
+        self._incoming: IncomingVersions | None = None
+        self.waiting = Waiting("the member looks for a peer's snapshot", self._learn)
+
+    async def run(self, tls: ClientTls | None) -> str:
+        """Make the store loadable, and return what was done. Raises: NoDonorError, FatalError."""
+        loop, delay_s = running_loop(), RETRY_MIN_S
+        began_s = loop.time()
+        log_at_s = began_s + LISTEN_S
+        async with PeerClient(tls, _LIMITS.dial_timeout_s) as client:
+            while True:
+                errors: dict[str, PeerError] = {}
+                for url in list(self._urls):
+                    try:
+                        message = await self._fetch(client, url)
+                    except PeerError as error:
+                        errors[url] = error
+                        await to_thread(self._data_dir.versions.remove_unused)
+                    else:
+                        return self._install(message)
+                reasons = "; ".join(f"{url}: {error}" for url, error in errors.items())
+                reasons = reasons or "no peer has connected"
+                self._check_hope(list(errors.values()), reasons, loop.time() - began_s)
+                self.waiting.reason = f"the member waits for a peer's snapshot ({reasons})"
+                if loop.time() >= log_at_s:
+                    log_at_s += LOG_INTERVAL_S
+                    log.warning("%s", self.waiting.reason)
+                await sleep(delay_s)
+                delay_s = min(2 * delay_s, RETRY_MAX_S)
+
+    def _learn(self, urls: Iterable[str]) -> None:
+        for url in urls:
+            if len(self._urls) < URLS_MAX and url not in self._identity.peer_urls:
+                self._urls[url] = None
+
+    def _check_hope(self, errors: Sequence[PeerError], reasons: str, waited_s: float) -> None:
+        """Raise NoDonorError if a round's `errors` leave no reason to try again."""
+        causes = {error.cause for error in errors if isinstance(error, PeerConnectionError)}
+        is_refused = bool(causes & _LASTING) and Cause.NOT_ADMITTED not in causes
+        if not (is_refused and waited_s >= LISTEN_S) and (
+            self._is_patient or waited_s < PATIENCE_S
+        ):
+            return
+        for error in errors:
+            if isinstance(error, _ConflictError):  # this also rules out an automatic replacement
+                withdrawal = Withdrawal(False, str(error))
+                write_withdrawal(self._data_dir, withdrawal)
+                raise NoDonorError(describe(withdrawal))
+        raise NoDonorError(reasons)
+
+    async def _fetch(self, client: PeerClient, url: str) -> Message:
+        """Store a peer's snapshot as a received one. Raises: PeerError, FatalError."""
+        timeout_s, donors = _LIMITS.snapshot_stall_timeout_s, self._rebuild.donors
+        async with pulling(client, url, self._identity, self._index_min, timeout_s) as offer:
+            sender = offer.sender
+            if sender not in self._stores or self._stores[sender].hex() != offer.store_id:
+                problem = f"member {sender:x} runs on a store that this member has never met"
+                raise PeerConnectionError(Cause.STORE_ID, problem)
+            if donors and sender not in donors:
+                problem = f"member {sender:x} was not part of the majority that agreed"
+                raise PeerConnectionError(Cause.STORE_ID, problem)
+            incoming = IncomingSnapshot(offer.body, self, timeout_s)
+            return await incoming.receive(sender, self._identity.member_id, self._check)
+
+    def _check(self, messages: Sequence[Message]) -> None:
+        """Accept a snapshot's header, before anything is written. Raises: PeerError."""
+        (message,) = messages
+        meta = message.snapshot
+        if meta is None or meta.index < self._index_min:
+            raise PeerError(f"its snapshot is from before entry {self._index_min}")
+        if evidence := self._log.find_conflict(meta, terms.from_entries(message.entries)):
+            raise _ConflictError(evidence)
+        self.waiting.reason = f"the member receives a snapshot from member {message.sender:x}"
+
+    def begin(self, meta: SnapshotMeta, version: int) -> ReceivedFile:
+        """Implements `SnapshotSink`. Blocking. Raises: PeerError, FatalError."""
+        if version != FORMAT_VERSION:
+            raise PeerError(f"the snapshot has unknown format version {version}")
+        # New version files may get the numbers of missing ones, so no old snapshot may load now.
+        write_rebuild(self._data_dir, self._rebuild._replace(peer_urls=tuple(self._urls)))
+        self._incoming = IncomingVersions(self._data_dir.versions)
+        writer = self._log.snapshots.begin_received()
+        return ReceivedFile(writer, self._incoming, meta, partial(_verify, self._data_dir))
+
+    def end(self) -> None:
+        """Implements `SnapshotSink`."""
+
+    def _install(self, message: Message) -> str:
+        meta, data_dir = message.snapshot, self._data_dir
+        assert meta is not None
+        for finding in self._log.join(meta):
+            log.warning("%s", finding)
+        remove_rebuild(data_dir)
+        self._old_files.clear()
+        data_dir.repairs[RepairKind.SNAPSHOT] += 1
+        return f"fetched the snapshot at index {meta.index} from member {message.sender:x}"
+
+
+def _verify(data_dir: DataDir, reader: SnapshotReader) -> None:
+    """Check that a snapshot loads. Raises: ContentError, FatalError."""
+    restore(reader.rows(), bootstrap.restorers_of(data_dir))
+    data_dir.upgrade_format(reader.level)

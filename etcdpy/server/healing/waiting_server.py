@@ -1,0 +1,98 @@
+"""Serves a process's ports while it has no store: probes, and the requests of peers.
+
+`/livez` passes, so that no supervisor kills the process, and `/readyz` says what it waits for.
+"""
+
+import logging
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
+
+from etcdpy.base.go.gojson import writer as gojson
+from etcdpy.cluster.peers.protocol import (
+    PROTOCOL,
+    PROTOCOL_VERSION,
+    STATUSES,
+    SURVEY_PATH,
+    Cause,
+    read_peer_urls,
+)
+from etcdpy.http import wire
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.limit_tracking import DEFAULT_LIMITS, LimitCounts
+from etcdpy.http.protocol_detection import ProtocolDetector
+from etcdpy.http.server import Server
+from etcdpy.server.healing.join_protocol import JOIN_PATH
+from etcdpy.server.monitoring.metrics.exposition import CONTENT_TYPE, render
+from etcdpy.server.monitoring.metrics.healing import WAITING
+
+log: Final = logging.getLogger("etcdpy.etcdserver")
+
+#: Only probes and a few peers are served.
+CONNECTIONS_MAX: Final = 256
+
+_PEER_HEADERS: Final = wire.JSON_TYPE + f"{PROTOCOL}: {PROTOCOL_VERSION}\r\n".encode()
+
+
+class Waiting:
+    """What a process without a store waits for, and how it handles its peers."""
+
+    def __init__(
+        self,
+        reason: str,
+        on_peer: Callable[[tuple[str, ...]], None],
+        serve_join: Callable[[Exchange], Coroutine[Any, Any, None]] | None = None,
+        serve_survey: Callable[[Exchange], None] | None = None,
+    ) -> None:
+        """`on_peer` gets the URLs of each member that dials, expecting a member here."""
+        self.reason = reason
+        self.on_peer = on_peer
+        self.serve_join = serve_join
+        self.serve_survey = serve_survey
+
+
+class WaitingServer(Server):
+    """It never becomes ready, so gRPC clients choose another member."""
+
+    def __init__(self, waiting: Waiting, is_for_peers: bool) -> None:
+        super().__init__(
+            limits=DEFAULT_LIMITS, reached=LimitCounts(), connections_max=CONNECTIONS_MAX
+        )
+        self._waiting = waiting
+        self._is_for_peers = is_for_peers
+
+    def serve(self, exchange: Exchange) -> None:
+        """Handle a request."""
+        path, waiting = exchange.head.target.partition(b"?")[0], self._waiting
+        if not self._is_for_peers:
+            exchange.respond(_respond_to_client(path, waiting.reason)._replace(is_closing=True))
+        elif path == JOIN_PATH.encode() and waiting.serve_join is not None:
+            self.spawn(exchange, waiting.serve_join(exchange))
+        elif path == SURVEY_PATH.encode() and waiting.serve_survey is not None:
+            waiting.serve_survey(exchange)
+        else:
+            waiting.on_peer(read_peer_urls(exchange.head.fields.headers))
+            body = gojson.dumps({"message": waiting.reason})
+            status = STATUSES[Cause.NOT_ADMITTED]
+            exchange.respond(wire.Response(status, _PEER_HEADERS, body, is_closing=True))
+
+    def hand_over(self, connection: ProtocolDetector, data: bytes, *, is_http2: bool) -> None:
+        """Close HTTP/2 connections. Held open, they would use up the limit and block the probes."""
+        if is_http2:
+            connection.abort()
+        else:
+            super().hand_over(connection, data, is_http2=False)
+
+    def log_failure(self, error: BaseException) -> None:
+        """Log an unexpected exception from a handler."""
+        log.error("unexpected error while handling a request", exc_info=error)
+
+
+def _respond_to_client(path: bytes, reason: str) -> wire.Response:
+    if path.startswith(b"/livez"):
+        return wire.text(200, b"ok\n")
+    if path == b"/metrics":
+        return wire.Response(200, CONTENT_TYPE, render([WAITING], None))
+    if path == b"/health":
+        return wire.text(503, gojson.dumps({"health": "false", "reason": reason}) + b"\n")
+    prefix = "[-]linearizable_read failed: " if path.startswith(b"/readyz") else ""
+    return wire.text(503, f"{prefix}{reason}\n".encode())

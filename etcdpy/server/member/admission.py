@@ -1,0 +1,234 @@
+"""Runs the admission of an empty store: sends its claims, and responds to those of other members.
+
+`cluster.membership.admission` makes the decisions.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from etcdpy.base.errors import RejectedStoreError
+from etcdpy.base.loops import is_embedded, running_loop, to_thread
+from etcdpy.base.tasks import spawn
+from etcdpy.cluster.membership import admission
+from etcdpy.cluster.membership.members import Cluster
+from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError, Report
+from etcdpy.server.bootstrap.bootstrap import InitialState
+from etcdpy.server.bootstrap.optional import joining
+from etcdpy.server.bootstrap.standing import abandon, read_founders
+from etcdpy.server.member.replica import Replica
+from etcdpy.server.monitoring.metrics.sources import Probes
+from etcdpy.server.settings.config import Config
+from etcdpy.store.files import fatal_on_os_error
+from etcdpy.store.peer_records import Standing
+from etcdpy.tree.members import Member
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: How long a sole founder listens for former peers, which redial at least once a second.
+LISTEN_MS = 1_200
+#: Limit for the peer URLs that a waiting member learns from other members and sends claims to.
+URLS_MAX: Final = 256
+
+_DEFAULT_PEER_URLS: Final = ("http://localhost:2380",)
+_WAITING: Final = "the data directory is new, and too few other members have admitted it yet"
+_CONTESTED: Final = (
+    "it founded a new cluster in an empty data directory, but members of an earlier cluster know"
+    " its ID from another directory; to return to that cluster, correct --data-dir or replace this"
+    " member (with --auto-repair, remove its data directory); to keep the new cluster, restart once"
+    " with --force-new-cluster"
+)
+
+
+def listening_s(config: Config) -> float:
+    """Return how long the peers of an earlier store get to dial. One for development has none."""
+    is_local = is_embedded() or config.initial_advertise_peer_urls == _DEFAULT_PEER_URLS
+    return 0.0 if is_local else LISTEN_MS / 1000
+
+
+class Admitter:
+    """One member's part in admissions. Create it on the loop, before the peer port is served."""
+
+    def __init__(
+        self,
+        config: Config,
+        start: InitialState,
+        replica: Replica,
+        cluster: Cluster,
+        suspend: Callable[[str], None],
+    ) -> None:
+        """`suspend` stops the member from serving clients, with a reason."""
+        self._config = config
+        self._replica = replica
+        self._cluster = cluster
+        self._suspend = suspend
+        self._member_id = start.member_id
+        self._data_dir = start.data_dir
+        # A member that repairs itself listens before it creates the store.
+        self._has_listened = config.repairs_itself and start.is_new
+        self._founders = read_founders(start.storage, start.bindings)
+        self._bindings = replica.transport.bindings
+        # Where to send claims, as an ordered set.
+        self._urls = dict.fromkeys(
+            admission.peer_urls(start.remotes or self._founders, start.member_id)
+        )
+        self._reports: dict[int, Report] = {}  # the latest, by sender
+        self._rejection = ""  # the evidence that this member's ID belongs to another store
+        self._has_news = asyncio.Event()
+        self._logged: set[tuple[str, Cause]] = set()
+        self._saving: asyncio.Task[None] | None = None
+        replica.transport.on_handshake = self._on_handshake
+        replica.transport.on_misaddressed = self._on_misaddressed
+        replica.transport.on_claim = self._on_claim
+
+    @property
+    def peer_urls(self) -> tuple[str, ...]:
+        """The URLs of the peers that this store has learned of while it waited."""
+        return tuple(self._urls)
+
+    def blank_founders(self) -> tuple[Member, ...]:
+        """Return the initial members until this member's first election, and none afterwards."""
+        return self._founders if self._view().is_blank else ()
+
+    async def wait(self, probes: Probes) -> None:
+        """Return once this store may take part in Raft. Meanwhile, `probes` shows why it waits.
+
+        Raises: FatalError if the member ID belongs to another store, or on a disk error.
+        """
+        standing = self._bindings.records.standing
+        if standing is Standing.CONTESTED:
+            self._suspend(_CONTESTED)
+            await running_loop().create_future()  # until the start is cancelled
+        if standing is not Standing.WAITING:
+            return
+        is_sole_founder = len(self._founders) == 1
+        if is_sole_founder:
+            if not self._has_listened and (listen_s := listening_s(self._config)):
+                await self._wait_for_news(listen_s)
+        else:
+            reason, probes.waiting_reason = probes.waiting_reason, _WAITING
+            await self._claim()
+            probes.waiting_reason = reason
+        if self._rejection:
+            # Leave the directory fresh, so that the member can be added again with the same flags.
+            await to_thread(abandon, self._data_dir)
+            raise RejectedStoreError(
+                f"member {self._member_id:x} has already been bootstrapped ({self._rejection});"
+                " if its data is lost, remove it from the cluster and add it again, or run all"
+                " members with --auto-repair"
+            )
+        self._bindings.set_standing(Standing.SOLE_FOUNDER if is_sole_founder else Standing.ADMITTED)
+        await self._save()
+
+    async def _save(self) -> None:
+        with fatal_on_os_error("record the member's admission in", self._data_dir.path):
+            if self._config.unsafe_no_fsync:  # a test's server starts sooner without a thread
+                self._bindings.save()
+            await self._bindings.persist()
+
+    async def _claim(self) -> None:
+        """Send claims to all known peers, in rounds, until this store is admitted or rejected."""
+        limits, founder_ids = self._replica.transport.limits, [one.id for one in self._founders]
+        delay_s = limits.backoff_min_s
+        if not self._urls:  # a joining member that has restarted
+            listed = self._config.initial_cluster_urls()
+            urls = [url for name in listed if name != self._config.name for url in listed[name]]
+            own = self._config.initial_advertise_peer_urls
+            self._learn((*urls, *(url for url in self._config.join if url not in own)))
+        while not self._rejection:
+            self._has_news.clear()
+            # Hear every peer before deciding, because a single one may know of an earlier store.
+            await asyncio.gather(*map(self._send_claim, list(self._urls)))
+            if self._rejection:
+                return
+            if admission.is_admitted(self._member_id, founder_ids, self._reports.values()):
+                log.info("member %x was admitted to the cluster", self._member_id)
+                return
+            if delay_s < limits.backoff_max_s <= 2 * delay_s:
+                senders = " ".join(f"{sender:x}" for sender in sorted(self._reports))
+                log.warning("waiting for admission: %s (responded: [%s])", _WAITING, senders)
+            await self._wait_for_news(min(delay_s, limits.backoff_max_s))
+            delay_s = min(2 * delay_s, limits.backoff_max_s)
+
+    async def _wait_for_news(self, timeout_s: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                await self._has_news.wait()
+
+    async def _send_claim(self, url: str) -> None:
+        try:
+            report = await self._fetch_report(url)
+        except PeerConnectionError as error:
+            self._replica.transport.counters.failed[error.cause] += 1
+            if error.cause is Cause.STORE_ID:
+                self._rejection = f"{url}: {error}"
+            elif error.cause is Cause.REMOVED:
+                self._cluster.leave(is_reported_by_peer=True)
+            if (url, error.cause) not in self._logged:
+                self._logged.add((url, error.cause))
+                log.warning("no admission from %s: %s", url, error)
+        else:
+            self._reports[report.sender] = report
+            self._learn(report.peer_urls)
+
+    async def _fetch_report(self, url: str) -> Report:
+        """Raises: PeerConnectionError."""
+        transport = self._replica.transport
+        try:
+            return await transport.dialer.post_claim(url, transport.limits.dial_timeout_s)
+        except PeerConnectionError as error:
+            if error.cause is not Cause.NOT_A_MEMBER:
+                raise
+            found = await joining.find_cluster(transport.dialer.client, url)
+            if found is None or not found.is_etcdpy or found.id != transport.identity.cluster_id:
+                raise
+        sender = next((one.id for one in found.members if url in one.peer_urls), 0)
+        return admission.report_of_older_release(self._member_id, sender, found.members)
+
+    def _learn(self, urls: tuple[str, ...]) -> bool:
+        """Send claims to `urls` too from now on, and return whether any of them is new."""
+        count = len(self._urls)
+        if count + len(urls) <= URLS_MAX:
+            self._urls |= dict.fromkeys(urls)
+        return len(self._urls) > count
+
+    # Requests from peers
+
+    def _view(self) -> admission.View:
+        status = self._replica.driver.status
+        return admission.View(
+            self._cluster.members or self._founders,
+            admission.is_blank(status.term, self._bindings.records.standing),
+            status.has_unapplied_change or status.withdrawal is not None,
+        )
+
+    def _on_claim(self, claim: Handshake) -> Report:
+        if claim.sender not in self._reports:  # it has just started, and can report too
+            self._has_news.set()
+        return admission.respond_to_claim(claim, self._view(), self._bindings)
+
+    def _on_misaddressed(self, handshake: Handshake) -> None:
+        """Recognize the former peers of a sole founder that has been replaced before.
+
+        They have its cluster ID, which comes from its flags, but know it by a later member ID.
+        """
+        view = self._view()
+        has_had_peers = view.may_be_stale or self._bindings.records.stores
+        if len(view.members) == 1 and not has_had_peers and handshake.sender != self._member_id:
+            self._on_handshake(handshake)
+
+    def _on_handshake(self, handshake: Handshake) -> None:
+        is_waiting = self._bindings.records.standing is Standing.WAITING
+        if not admission.is_former_peer(handshake, self._view(), self._bindings):
+            if is_waiting and self._learn(handshake.peer_urls):
+                self._has_news.set()
+        elif is_waiting:
+            self._rejection = f"member {handshake.sender:x} knows it from an earlier data directory"
+            self._learn(handshake.peer_urls)
+            self._has_news.set()
+        else:
+            self._bindings.set_standing(Standing.CONTESTED)
+            self._suspend(_CONTESTED)
+            self._saving = spawn(self._save(), "recording a former peer")

@@ -1,0 +1,172 @@
+"""Opens the audit log, and connects it to a member's servers and state machines."""
+
+import os
+from functools import partial
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.cluster.membership.journal import Action, Journal
+from etcdpy.consensus.messages import Role
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.wire import Caller
+from etcdpy.mvcc.lease.requests import LeaseRevoke
+from etcdpy.mvcc.results import Result
+from etcdpy.server.audit import fields
+from etcdpy.server.audit.file import AuditFile, open_private
+from etcdpy.server.audit.log import AuditLog
+from etcdpy.server.member.cross_api_auth import v2_caller
+from etcdpy.server.member.log_rotation import Rotator
+from etcdpy.server.member.replica import Replica
+from etcdpy.server.member.servers import Servers
+from etcdpy.server.settings.config import Config
+from etcdpy.server.settings.flags.rotation import LogRotation
+from etcdpy.server.v2.audit.keys import KeysAudit
+from etcdpy.server.v2.audit.routes import Identities, RouteAudit
+from etcdpy.server.v2.auth.access import read_basic
+from etcdpy.server.v2.auth.store import USERS, path_of
+from etcdpy.server.v2.own_member import OwnMember
+from etcdpy.server.v3.audit.calls import CallAudit
+from etcdpy.server.v3.audit.proposals import ProposalAudit
+from etcdpy.server.v3.lease.lessor import Lessor
+from etcdpy.server.v3.own_member import V3Backend
+from etcdpy.tree.event import Event
+
+#: How often the queued lines are handed to the writer.
+FLUSH_INTERVAL_S = 0.05
+
+
+def open_file(config: Config) -> AuditFile:
+    """Open the file of `--audit-log`, and start its writer. Raises: ConfigError."""
+    try:
+        handle = open_private(config.audit_log)
+    except OSError as error:
+        raise ConfigError(
+            f"cannot open --audit-log {config.audit_log}: {reason_of(error)}"
+        ) from None
+    # Rotation must rename the file itself, not a link to it such as /dev/stdout.
+    is_file = os.path.isfile(config.audit_log)
+    path = os.path.realpath(config.audit_log) if is_file else config.audit_log
+    if not config.audit_log_max_bytes:
+        return AuditFile(path, handle, lambda _size_bytes: None)
+    rotation = LogRotation(config.audit_log_max_bytes, backups_max=config.audit_log_max_backups)
+    rotator = Rotator(path, handle, rotation, partial(open_private, path))
+    return AuditFile(path, handle, rotator.rotate_if_needed)
+
+
+def attach_audit(
+    log: AuditLog,
+    servers: Servers,
+    replica: Replica,
+    *,
+    v2: OwnMember,
+    v3: V3Backend,
+    lessor: Lessor,
+    journal: Journal,
+) -> None:
+    """Record a member's requests and expiries in `log`. Call this before the member starts."""
+    users = _Users(v2, v3)
+    keys = servers.clients.keys_audit = KeysAudit(log, users.of_keys_request)
+    routes = RouteAudit(log, Identities(users.of_exchange, users.is_v2_user, users.has_auth))
+    servers.clients.on_response = log.guard(routes.record)
+    v2.authorizer.on_wrong_password = log.guard(routes.record_wrong_password)
+    proposals = v3.audit = ProposalAudit(log, replica.kv_machine, users.of_call)
+    calls = CallAudit(log, v3, users.of_call)
+    assert servers.clients.grpc is not None
+    calls.attach(servers.clients.grpc)
+    calls.attach(servers.local)
+    expiries = _Expiries(replica, lessor, keys, proposals)
+    replica.tree_machine.on_expired = log.guard(expiries.on_keys)
+    record_deletion, audit = replica.kv_machine.on_lease_expired, log.guard(expiries.on_lease)
+
+    def on_lease_expired(request: LeaseRevoke, result: Result) -> None:
+        if record_deletion is not None:
+            record_deletion(request, result)
+        audit(request, result)
+
+    replica.kv_machine.on_lease_expired = on_lease_expired
+    journal.on_action = log.guard(partial(_record_action, log))
+
+
+def _record_action(log: AuditLog, action: Action, member_id: int, detail: str) -> None:
+    body = fields.operation(b"repair", action.encode()) + fields.hex_id(b"member_id", member_id)
+    log.add_change(body + fields.text(b"detail", detail.encode()) + fields.OK)
+
+
+class _Users:
+    """Finds the user whose credentials a request carries, without checking a password."""
+
+    def __init__(self, v2: OwnMember, v3: V3Backend) -> None:
+        self._v2 = v2
+        self._v3 = v3
+
+    def has_auth(self) -> bool:
+        return self._v2.authorizer.store.peek_enabled() or self._has_v3_auth()
+
+    def is_v2_user(self, name: bytes) -> bool:
+        path = path_of(USERS, name.decode("utf-8", "surrogateescape"))
+        return path is not None and self._v2.tree.find_node(path) is not None
+
+    def of_keys_request(self, exchange: Exchange) -> bytes:
+        is_enabled = self._v2.authorizer.store.peek_enabled()
+        return self._find_v2(exchange.caller) if is_enabled else b""
+
+    def of_exchange(self, exchange: Exchange, is_admitted: bool) -> bytes:
+        """Return the v2 user, or else the v3 user, who may administer v2 while it has no auth."""
+        caller = exchange.caller
+        credentials = read_basic(caller.authorization)
+        if credentials is not None and is_admitted and not self._find_v2(caller):
+            name = credentials.name.encode("utf-8", "surrogateescape")
+            if self._has_v3_auth() and name in self._v3.kv_machine.store.users.by_name:
+                return name  # the route has checked the password, and v3 does not cache that
+        token = caller.authorization.removeprefix(b"Bearer ") or None
+        return self._find_v2(caller) or self._find_v3(token, caller.certificate_names)
+
+    def of_call(self, call: Call) -> bytes:
+        """Return the v3 user, or else the v2 user, who may administer v3 while it has no auth."""
+        if self._has_v3_auth():
+            return self._find_v3(call.head.token, call.certificate_names)
+        return self._find_v2(v2_caller(call)) if self.has_auth() else b""
+
+    def _has_v3_auth(self) -> bool:
+        return self._v3.kv_machine.store.users.is_enabled
+
+    def _find_v2(self, caller: Caller) -> bytes:
+        if caller.authorization:
+            known = self._v2.authorizer.credential_cache.peek(caller.authorization)
+            return b"" if known is None else known.name.encode("utf-8", "surrogateescape")
+        return next(filter(self.is_v2_user, map(str.encode, caller.certificate_names)), b"")
+
+    def _find_v3(self, token: bytes | None, certificate_names: tuple[str, ...]) -> bytes:
+        if not self._has_v3_auth():
+            return b""
+        if token is not None:
+            return self._v3.tokens.peek(token)
+        name = certificate_names[0].encode() if certificate_names else b""
+        return name if name in self._v3.kv_machine.store.users.by_name else b""
+
+
+class _Expiries:
+    """Records expiries on the leader only, and not again when the log is replayed."""
+
+    def __init__(
+        self, replica: Replica, lessor: Lessor, keys: KeysAudit, proposals: ProposalAudit
+    ) -> None:
+        self._replica = replica
+        self._lessor = lessor
+        self._keys = keys
+        self._proposals = proposals
+        self._replayed_index = replica.storage.last_index()
+
+    def on_keys(self, events: list[Event]) -> None:
+        if self._is_leading():
+            self._keys.record_expiries(events)
+
+    def on_lease(self, request: LeaseRevoke, result: Result) -> None:
+        # A leader that has stepped down since its proposal may be the only one to know of it.
+        if self._is_leading() or request.term == self._lessor.proposed_term:
+            self._proposals.record_expiry(request, result)
+
+    def _is_leading(self) -> bool:
+        is_new = self._replica.applier.applied >= self._replayed_index
+        return is_new and self._replica.driver.status.role is Role.LEADER

@@ -1,0 +1,167 @@
+"""`--if-empty=wait|restore`: a backup proves that a cluster has existed, so none is founded empty.
+
+The backup matters only when no running cluster responds. The member that would found the cluster
+restores it instead, as its only member, and the others then join as they join any cluster.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
+from math import inf
+
+from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.loops import running_loop, to_thread
+from etcdpy.base.tasks import spawn
+from etcdpy.cluster.membership.journal import Action
+from etcdpy.server.bootstrap.initial_cluster import NewCluster, Placement, derive_members
+from etcdpy.server.bootstrap.standing import abandon
+from etcdpy.server.bootstrap.tls_setup import MemberTls
+from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Loss, Verdict
+from etcdpy.server.healing.joiner import Joiner, Responses
+from etcdpy.server.healing.listening import serving
+from etcdpy.server.healing.waiting_server import Waiting
+from etcdpy.server.member.continuous_backup import open_archive
+from etcdpy.server.member.servers import Listeners
+from etcdpy.server.settings.config import Config
+from etcdpy.server.settings.flags.healing import IfEmpty
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.files import OsFiles
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: How long a listing of the backup counts.
+CHECK_INTERVAL_S = 5.0
+#: The pause after a failed restore, which may have downloaded the whole backup.
+RETRY_S = 60.0
+
+
+class BackupGuard:
+    """Reviews a joiner's decisions to found a cluster. Use it on one loop."""
+
+    def __init__(self, config: Config) -> None:
+        """Raises: ConfigError."""
+        self._config = config
+        self._archive = open_archive(config)
+        self._listing: asyncio.Task[None] | None = None
+        self._expiry_s = -inf  # of the next two
+        self._obstacle = ""
+        self._has_timeline = False
+        self._must_restore = False  # instead of acting on the last decision
+        #: For the journal, after a restore.
+        self.actions: tuple[tuple[Action, str], ...] = ()
+
+    def new_joiner(self, request: JoinRequest, cluster_token: str) -> Joiner:
+        """Return a joiner whose decisions pass through `review`."""
+        return _GuardedJoiner(request, cluster_token, self)
+
+    def review(self, decision: JoinResponse | None, responses: Responses) -> JoinResponse | None:
+        """Return a decision of `Joiner.decide`, or a reason to wait in its place."""
+        found = [one for one in responses.values() if isinstance(one, JoinResponse)]
+        if decision is None:
+            is_founding = self._config.initial_cluster_state == "new"
+        else:  # once the first founder has decided, the others must follow it
+            is_founding = decision.verdict is Verdict.FOUND and all(one.request for one in found)
+        # The members that leave the founding to another say what to do too.
+        new_count = sum(one.request is not None and one.request.loss is Loss.NEW for one in found)
+        self._must_restore = False
+        if is_founding or (decision is not None and 0 < new_count == len(responses)):
+            if obstacle := self._find_obstacle():
+                return JoinResponse(Verdict.WAIT, obstacle)
+            self._must_restore = is_founding and self._has_timeline
+        return decision
+
+    def _find_obstacle(self) -> str:
+        if running_loop().time() < self._expiry_s:
+            return self._obstacle
+        # In the background, because a cluster may appear while the target does not respond.
+        if self._listing is None or self._listing.done():
+            self._listing = spawn(self._list(), "listing the backup")
+        return self._obstacle or f"checking whether {self._archive.target.url} has a backup"
+
+    async def _list(self) -> None:
+        url = self._archive.target.url
+        try:
+            self._has_timeline = bool(await to_thread(self._archive.list_timelines))
+        except FatalError as error:
+            self._obstacle = (
+                f"cannot check whether {url} has the backup of an earlier cluster ({error}); make"
+                " it reachable, or restart all members with --if-empty=new"
+            )
+        else:
+            self._obstacle = ""
+            if self._has_timeline and self._config.when_empty is IfEmpty.WAIT:
+                self._obstacle = (
+                    f"no member has data, but {url} has the backup of an earlier cluster; give the"
+                    " members their disks back, or restart all of them with --if-empty=restore,"
+                    " which loses the writes that were not shipped, or with --if-empty=new"
+                )
+        self._expiry_s = running_loop().time() + CHECK_INTERVAL_S
+
+    async def join_or_restore(
+        self, join: Callable[[], Awaitable[Placement | None]], listeners: Listeners, tls: MemberTls
+    ) -> Placement | None:
+        """Return the result of `join`, which uses `new_joiner`, or None after a restore."""
+        while True:
+            placement = await join()
+            if not self._must_restore:
+                return placement
+            if await self._try_restore(listeners, tls):
+                return None
+
+    async def _try_restore(self, listeners: Listeners, tls: MemberTls) -> bool:
+        """Fill the unlocked data directory. After a failure it is fresh, and `review` says why."""
+        url = self._archive.target.url
+        waiting = Waiting(f"the member is restoring its cluster from {url}", lambda _urls: None)
+        log.warning("%s", waiting.reason)
+        async with serving(waiting, [*listeners.clients, *listeners.metrics], listeners.peers, tls):
+            try:
+                self.actions = ((Action.RESTORE, await to_thread(self._restore)),)
+            except (ConfigError, FatalError) as error:
+                await to_thread(self.discard_interrupted_restore)
+                self._expiry_s = running_loop().time() + RETRY_S
+                self._obstacle = (
+                    f"cannot restore {url}; stop this member and run 'etcdpy restore' for it, or"
+                    f" remove the cause: {' '.join(str(error).split())}"
+                )
+                return False
+        return True
+
+    def _restore(self) -> str:
+        from etcdpy.server.restore.continuous import restoring  # noqa: PLC0415 - rarely needed
+        from etcdpy.server.restore.new_member import NewMember  # noqa: PLC0415 - rarely needed
+
+        config = self._config
+        urls = config.initial_advertise_peer_urls
+        (own,) = derive_members({config.name: urls}, config.initial_cluster_token)
+        with closing(self._open()) as data_dir:
+            member = asyncio.run(NewMember.begin(config, data_dir, NewCluster(own.id, (own,))))
+            restored = restoring.restore_member(member, self._archive, restoring.Request())
+        return (
+            f"restored {restored.moment} of backup timeline {restored.timeline}, because no member"
+            f" had data; the new revision is {restored.new_revision}"
+        )
+
+    def discard_interrupted_restore(self) -> None:
+        """Make the directory fresh if a restore into it did not finish. This blocks."""
+        if self._config.when_empty is not IfEmpty.RESTORE:
+            return
+        # The start reports any other problem with the directory.
+        with suppress(ConfigError, FatalError), closing(self._open()) as data_dir:
+            if data_dir.is_incomplete:
+                data_dir.begin_restore(self._config.max_feature_level)
+                data_dir.begin_creation()  # these two remove the files
+                abandon(data_dir)
+
+    def _open(self) -> DataDir:
+        config = self._config
+        return DataDir.open(OsFiles(), config.data_dir, config.wal_dir, is_for_restore=True)
+
+
+class _GuardedJoiner(Joiner):
+    def __init__(self, request: JoinRequest, cluster_token: str, guard: BackupGuard) -> None:
+        super().__init__(request, cluster_token)
+        self._guard = guard
+
+    def decide(self, responses: Responses, now_s: float) -> JoinResponse | None:
+        return self._guard.review(super().decide(responses, now_s), responses)

@@ -1,0 +1,442 @@
+"""`Member`: builds, starts and stops the components of one cluster member.
+
+It builds the replica first, then the clustering components, and then the client APIs and
+monitoring. Keep logic and state in those components; this module only connects them.
+
+Source: spec/v2/cluster.md sections 6 and 8.
+"""
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack, suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+from etcdpy.base.api_warnings import ACTIVITY_PATH, API_STATUS_PATH, RESIZE_PATH
+from etcdpy.base.errors import FatalError
+from etcdpy.base.idle_time import IdleTime
+from etcdpy.base.loops import running_loop
+from etcdpy.base.reported_version import ReportedVersion
+from etcdpy.base.timers import Timers
+from etcdpy.cluster.membership.clocks import WallClock
+from etcdpy.cluster.membership.handover import move_leader
+from etcdpy.cluster.membership.versions import VersionMonitor
+from etcdpy.consensus.messages import Role
+from etcdpy.http.grpc.methods import Method
+from etcdpy.http.server import CONNECTIONS_MAX
+from etcdpy.http.usage.usage import TICK_S, Usage
+from etcdpy.server.bootstrap.bootstrap import InitialState
+from etcdpy.server.bootstrap.tls_setup import NO_TLS, MemberTls
+from etcdpy.server.credentials.password_service import PasswordService
+from etcdpy.server.credentials.tokens import open_tokens
+from etcdpy.server.engine.descriptors import descriptors_for_clients, descriptors_for_listener
+from etcdpy.server.engine.runner import TICK_INTERVAL_S
+from etcdpy.server.healing import healer, resize
+from etcdpy.server.member import usage as usage_wiring
+from etcdpy.server.member.admission import Admitter
+from etcdpy.server.member.api_status import ApiStatus
+from etcdpy.server.member.cluster import ClusterManager
+from etcdpy.server.member.consistency import make_peer_services
+from etcdpy.server.member.cross_api_auth import guard_both_apis
+from etcdpy.server.member.replica import Replica
+from etcdpy.server.member.servers import Listeners, Servers
+from etcdpy.server.member.space_guard import SpaceGuard
+from etcdpy.server.monitoring.disk import DiskStats
+from etcdpy.server.monitoring.metrics.sources import MetricSources
+from etcdpy.server.monitoring.report.grpc_method import Activity
+from etcdpy.server.monitoring.report.reporter import Reporter
+from etcdpy.server.monitoring.telemetry import Telemetry
+from etcdpy.server.settings.config import Config
+from etcdpy.server.settings.flags.gates import GATES
+from etcdpy.server.v2 import own_member as v2
+from etcdpy.server.v2.expirer import SYNC_INTERVAL_S
+from etcdpy.server.v2.publishing import publish
+from etcdpy.server.v2.quota import Quota, choose_bytes_max
+from etcdpy.server.v2.stats import ServerStats
+from etcdpy.server.v3 import own_member as v3
+from etcdpy.server.v3.auth.root_check import RootCheck
+from etcdpy.server.v3.backend import RequestLimits, Retention, TimeSettings
+from etcdpy.server.v3.compaction_runner import RESUME_INTERVAL_S
+from etcdpy.server.v3.lease.lessor import Lessor
+from etcdpy.server.v3.services import methods_of
+from etcdpy.tree import members
+
+if TYPE_CHECKING:
+    from etcdpy.server.audit.file import AuditFile
+    from etcdpy.server.audit.log import AuditLog
+    from etcdpy.server.backup.archive import Archive
+    from etcdpy.server.backup.shipping.shipper import Shipper
+
+log = logging.getLogger("etcdpy.embed")
+
+#: How often pending proposals are checked for timeouts.
+EXPIRY_INTERVAL_S = 0.1
+#: How often the quota is checked in the absence of writes.
+QUOTA_INTERVAL_S = 0.5
+#: How often the member checks whether only one API has authentication enabled.
+OPEN_API_INTERVAL_S = 0.5
+#: How often the peers' clocks are compared with ours.
+CLOCKS_INTERVAL_S = 3.0
+#: How long an abrupt stop waits for each group of connections. A failure may have broken one.
+ABRUPT_CLOSE_TIMEOUT_S = 5.0
+
+
+class Member:
+    """One cluster member. Create and use it on one loop, and call `start` and `stop` once each.
+
+    The future `failed` completes with a `FatalError` when it is unsafe for the member to continue.
+    The future `removed` completes when the member has been removed from the cluster and can exit.
+    """
+
+    def __init__(
+        self,
+        config: Config,
+        start: InitialState,
+        client_connections_max: int = CONNECTIONS_MAX,
+        tls: MemberTls = NO_TLS,
+        disk: DiskStats | None = None,
+        *,
+        clock: WallClock | None = None,
+        idle_time: IdleTime | None = None,
+        archive: "Archive | None" = None,
+        audit_file: "AuditFile | None" = None,
+    ) -> None:
+        """`client_connections_max` limits concurrent clients; `disk` holds the disk metrics.
+
+        With an `archive`, the member takes part in continuous backup. The caller closes
+        `audit_file` after `stop`.
+        """
+        self._config, self._tls, self._data_dir = config, tls, start.data_dir
+        self._reported = ReportedVersion(config.reported_version)
+        self.member_id = start.member_id
+        self.failed: asyncio.Future[FatalError] = running_loop().create_future()
+        self._clock = clock or WallClock()
+        self._timers = Timers()
+        others_max, self._client_descriptors = descriptors_for_listener(
+            client_connections_max, config.peer_connections_max
+        )
+        self._stats = ServerStats(config.name, start.member_id, self._clock.now_ns())
+        idle_time, disk = idle_time or IdleTime(), disk or DiskStats()
+        self.replica = Replica(
+            config,
+            start,
+            tls.dialing,
+            self._clock,
+            idle_time,
+            fail=self._fail,
+            suspend=self.suspend,
+        )
+        self.cluster = ClusterManager(config, start, self.replica, self._clock, self._stats)
+        self.admitter = Admitter(config, start, self.replica, self.cluster.members, self.suspend)
+        self.removed = self.cluster.members.removed
+        self.shipper = None if archive is None else self._make_shipper(archive)
+        self._v2_bytes_max = choose_bytes_max(config, has_default=start.has_v2_quota)
+        self._quota = Quota(
+            start.tree, config.quota_keys, self._v2_bytes_max, is_default=config.quota_bytes < 0
+        )
+        self._space = self._make_space_guard(disk)
+        self._audit_log = None if audit_file is None else self._make_audit_log(audit_file)
+        self.usage = Usage()
+        self._limiter = usage_wiring.make_limiter(config)
+        self.v2 = self._make_v2(start)
+        self.healer = self._make_healer(start)
+        self.v2.monitor = self.monitor = self._make_telemetry(disk)
+        self._versions = self._make_version_monitor()
+        services = self._make_v3(start.cluster_id)
+        sources = self.monitor.sources
+        port, self._checker, self.surveyor = make_peer_services(
+            config, start, self.replica, self._v3, sources, suspend=self.suspend, fail=self._fail
+        )
+        self._servers = Servers(
+            config,
+            self.v2,
+            port,
+            tls,
+            services=services,
+            reporter=self.reporter,
+            joins=self.healer,
+            others_max=others_max,
+            idle_time=idle_time,
+        )
+
+    def _limit_clients(self) -> None:
+        """Limit the client connections to the descriptors that the version files leave."""
+        config, file_count = self._config, self.replica.engine_runner.directory.file_count
+        left = descriptors_for_clients(
+            self._client_descriptors, file_count, config.keys_quota_bytes
+        )
+        self._servers.clients.set_connections_max(min(config.connections_max or left, left))
+
+    def _make_space_guard(self, disk: DiskStats) -> SpaceGuard:
+        return SpaceGuard(
+            self._config,
+            self._data_dir,
+            disk.reserves,
+            self.replica,
+            cluster=self.cluster,
+            v2_quota=self._quota,
+            fail=self._fail,
+        )
+
+    def _make_healer(self, start: InitialState) -> healer.Healer:
+        replica = self.replica
+        parts = healer.HealerComponents(
+            start,
+            replica.driver.status,
+            replica.level,
+            replica.transport,
+            self.cluster.reconfiguration,
+            self._clock,
+            self.replica.journal,
+            self.v2.propose,
+            self.admitter.blank_founders,
+        )
+        return healer.Healer(self._config, parts)
+
+    def _make_shipper(self, archive: "Archive") -> "Shipper":
+        from etcdpy.server.member.continuous_backup import attach_shipper  # noqa: PLC0415 - optional
+
+        return attach_shipper(self._config, archive, self.replica, self._clock)
+
+    def _make_audit_log(self, file: "AuditFile") -> "AuditLog":
+        from etcdpy.server.audit.log import AuditLog  # noqa: PLC0415 - optional
+
+        return AuditLog(file, self.member_id, self._config.audit_log_rejection_rate)
+
+    def _start_audit(self, audit_log: "AuditLog") -> None:
+        from etcdpy.server.member.audit_log import FLUSH_INTERVAL_S, attach_audit  # noqa: PLC0415 - optional
+
+        attach_audit(
+            audit_log,
+            self._servers,
+            self.replica,
+            v2=self.v2,
+            v3=self._v3,
+            lessor=self.lessor,
+            journal=self.replica.journal,
+        )
+        self._timers.repeat(FLUSH_INTERVAL_S, audit_log.tick)
+
+    def _make_v2(self, start: InitialState) -> v2.OwnMember:
+        replica, cluster = self.replica, self.cluster
+        parts = v2.MemberComponents(
+            replica.tree,
+            self._clock,
+            replica.driver.status,
+            replica.proposer,
+            replica.linearizer,
+            self._quota,
+            cluster.members,
+            cluster.reconfiguration,
+            replica.transport,
+            self._stats,
+            self._config.watchers_max,
+            start.has_v2_quota,
+            self._reported,
+        )
+        return v2.OwnMember(start.cluster_id, parts)
+
+    def _make_v3(self, cluster_id: int) -> dict[bytes, Method]:
+        replica, config = self.replica, self._config
+        last_index = replica.storage.last_index()
+        parts = v3.V3Components(
+            replica.kv_machine,
+            replica.keys_sweeper,
+            replica.driver.status,
+            replica.proposer,
+            replica.linearizer,
+            self.cluster.members,
+            replica.level,
+            replica.transport,
+            self._timers,
+            self.cluster.reconfiguration,
+            partial(move_leader, replica.driver, self.member_id, config.request_timeout_s),
+            open_tokens(
+                config.token_options,
+                replica.kv_machine,
+                config.auth_token_ttl_s,
+                running_loop().time,
+                since=last_index,
+                since_term=replica.storage.term(last_index),
+            ),
+            PasswordService(config.password_cost),
+            is_serving=lambda: self._servers.clients.is_ready,
+        )
+        own = v3.V3Backend(
+            cluster_id,
+            self.member_id,
+            parts,
+            RequestLimits(
+                config.max_txn_ops,
+                config.max_request_bytes,
+                config.message_bytes_max,
+                config.keys_quota_bytes,
+                config.auto_disarm_nospace,
+            ),
+            TimeSettings(
+                config.election_timeout_ms / 1000,
+                config.request_timeout_s,
+                config.watch_progress_s,
+                config.lease_checkpoint_s,
+            ),
+            retention=Retention(config.retained_ns, config.retained_revisions),
+            reported=self._reported,
+        )
+        self._v3 = own
+        is_fast = config.is_enabled("FastLeaseKeepAlive")
+        confirm_leader = replica.linearizer.confirm_leader if is_fast else None
+        self.lessor = Lessor(own, running_loop())
+        methods = methods_of(own, running_loop(), confirm_leader=confirm_leader, lessor=self.lessor)
+        methods[RESIZE_PATH.encode()] = resize.Resize(own, self.v2, replica.level)
+        v3_root = RootCheck(own)
+        guard_both_apis(self.v2, v3_root, methods)
+        self._api_status = ApiStatus(self.v2, v3_root, serves_v2=config.enable_v2)
+        self.reporter = Reporter(self.monitor.sources, self.usage, own, self._tls.dialing)
+        methods[ACTIVITY_PATH.encode()] = Activity(self.reporter)
+        return methods | {API_STATUS_PATH.encode(): self._api_status}
+
+    def _make_telemetry(self, disk: DiskStats) -> Telemetry:
+        replica, config = self.replica, self._config
+        parts = MetricSources(
+            member_id=self.member_id,
+            reported=self._reported,
+            driver=replica.driver,
+            storage=replica.storage,
+            transport=replica.transport,
+            tree=replica.tree,
+            kv_machine=replica.kv_machine,
+            keys_size=replica.keys_sweeper.size,
+            keys_quota_bytes=config.keys_quota_bytes,
+            rewriter=replica.engine_runner.rewriter,
+            scrub=replica.scrubber.stats,
+            applier=replica.applier,
+            linearizer=replica.linearizer,
+            snapshotter=replica.snapshotter,
+            stats=self._stats,
+            disk=disk,
+            repairs=self._data_dir.repairs,
+            unreadable=self._data_dir.versions.unreadable,
+            disk_space=self._space.disk,
+            journal=self.replica.journal,
+            healer=self.healer,
+            clocks=self.cluster.clocks,
+            quota=self._quota,
+            authorizer=self.v2.authorizer,
+            limits=config.limits(self._v2_bytes_max),
+            shipper=self.shipper,
+            audit_log=self._audit_log,
+            limiter=self._limiter,
+            features=frozenset(filter(config.is_enabled, GATES)),
+        )
+        heartbeat_s = config.heartbeat_interval_ms / 1000
+        return Telemetry(parts, heartbeat_s=heartbeat_s, is_extensive=config.metrics == "extensive")
+
+    def _make_version_monitor(self) -> VersionMonitor:
+        status = self.replica.driver.status
+        return VersionMonitor(
+            current=partial(members.cluster_version, self.replica.tree),
+            is_leader=lambda: status.role is Role.LEADER,
+            releases=self.cluster.members.releases,
+            agree=self.v2.set_cluster_version,
+            on_fatal=self._fail,
+        )
+
+    def _fail(self, error: FatalError) -> None:
+        if not self.failed.done():
+            error.args = (self._data_dir.with_current_paths(str(error)),)
+            self.failed.set_result(error)
+
+    async def start(self, listeners: Listeners) -> None:
+        """Start serving, and return once the member is ready for clients.
+
+        Peers are served once the store is admitted, and clients once the member has published
+        itself to the cluster.
+        """
+        self._limit_clients()
+        usage_wiring.attach_usage(
+            self.usage, self._limiter, self._servers, self.v2.authorizer, self._v3
+        )
+        if self._audit_log is not None:
+            self._start_audit(self._audit_log)
+        self._space.start(self._v3)
+        await self._servers.start(listeners)
+        self.monitor.start(self._servers.local, **self._servers.by_name)
+        await self.admitter.wait(self.monitor.sources.probes)
+        self.cluster.start(self.monitor.sources)
+        self._timers.repeat(EXPIRY_INTERVAL_S, self.cluster.expire_requests)
+        self._timers.repeat(TICK_S, lambda: self.usage.tick(self._clock.now_ns() // 1_000_000))
+        self._timers.repeat(QUOTA_INTERVAL_S, self._quota.check)
+        self._timers.repeat(RESUME_INTERVAL_S, self.replica.keys_sweeper.resume)
+        self._timers.repeat(TICK_INTERVAL_S, self.replica.tick)
+        self._timers.repeat(TICK_INTERVAL_S, self.cluster.check_apply)
+        self._timers.repeat(TICK_INTERVAL_S, self._limit_clients)
+        self._timers.repeat(TICK_INTERVAL_S, self._space.tick)
+        self._timers.repeat(CLOCKS_INTERVAL_S, self.cluster.clocks.check)
+        self._timers.repeat(SYNC_INTERVAL_S, self.replica.expirer.sync)
+        name, urls = self._config.name, self._config.advertise_client_urls
+        await publish(self.v2, self.member_id, name, urls, self._data_dir.store_id)
+        await self.cluster.level_upgrader.start()
+        await self._checker.start()
+        self.replica.snapshotter.start()
+        if self.shipper is not None:
+            await self.shipper.start()
+        await self._serve_clients()
+        log.info("ready to serve client requests")
+        self._versions.start()
+        self._timers.repeat(healer.INTERVAL_S, self.healer.tick)
+        # Started only now, because replaying the log passes through outdated auth states.
+        self._timers.repeat(OPEN_API_INTERVAL_S, self._api_status.log_changes)
+
+    def suspend(self, reason: str) -> None:
+        """Stop serving clients until a restart, because only an operator can decide what is safe.
+
+        `reason` gives the cause and the remedy. It is logged, and `/readyz` and `/health` show it.
+        """
+        probes = self.monitor.sources.probes
+        if not probes.is_suspended:
+            log.error("this member does not serve clients: %s", reason)
+            probes.waiting_reason, probes.is_suspended = reason, True
+            self._servers.suspend_clients()
+
+    async def _serve_clients(self) -> None:
+        probes = self.monitor.sources.probes
+        if probes.is_suspended:
+            await running_loop().create_future()  # until the start is cancelled
+        probes.waiting_reason = ""
+        self._servers.clients.set_ready()
+
+    async def stop(self, *, is_abrupt: bool = False) -> None:
+        """Disconnect the clients, finish pending disk writes and close the files.
+
+        Pending requests get time to finish, unless `is_abrupt` is true or the member has failed.
+        """
+        is_abrupt = is_abrupt or self.failed.done()
+        drain_s = 0.0 if is_abrupt else self._config.request_timeout_s
+
+        async def close(stop: Callable[[], Awaitable[None]]) -> None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(ABRUPT_CLOSE_TIMEOUT_S if is_abrupt else None):
+                    await stop()
+
+        async with AsyncExitStack() as steps:  # run in reverse order, even if one of them fails
+            if self._audit_log is not None:
+                steps.callback(self._audit_log.finish)
+            steps.push_async_callback(self._space.disk.stop)
+            steps.push_async_callback(self.replica.stop)
+            steps.push_async_callback(close, self._servers.peers.stop)
+            steps.push_async_callback(close, self.replica.transport.stop)
+            if self.shipper is not None:
+                steps.push_async_callback(self.shipper.stop, is_abrupt=is_abrupt)
+            steps.push_async_callback(close, partial(self._servers.stop_clients, drain_s))
+            await self._stop_background_work()
+
+    async def _stop_background_work(self) -> None:
+        self._timers.stop()
+        self._versions.stop()
+        self.replica.stop_sweeping()
+        await self._checker.stop()
+        await self.reporter.stop()
+        await self.healer.stop()
+        self.monitor.stop()
+        self.cluster.stop()

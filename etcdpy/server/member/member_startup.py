@@ -1,0 +1,251 @@
+"""The start-up steps that the `etcdpy` command and an embedded member share.
+
+They follow etcd's order: peer listeners, client listeners, the data directory's lock, the WAL.
+Nothing here may change the state of the process, such as its signals, limits or logging.
+
+Source: spec/v2/cluster.md sections 1 and 6; spec/v2/config.md section 5.
+"""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from contextlib import ExitStack, nullcontext
+from typing import TYPE_CHECKING, Any
+
+from etcdpy.base.logs import NOTICE
+from etcdpy.base.loops import running_loop
+from etcdpy.base.tasks import spawn
+from etcdpy.http.acceptor import Listener
+from etcdpy.http.listeners import (
+    close_listeners,
+    listening_address,
+    open_listeners,
+    rejecting_connections,
+)
+from etcdpy.server.bootstrap.bootstrap import InitialState, start_up
+from etcdpy.server.bootstrap.file_permissions import (
+    warn_if_directory_is_shared,
+    warn_if_not_writable,
+)
+from etcdpy.server.bootstrap.initial_cluster import Placement
+from etcdpy.server.bootstrap.nesting import check_nesting
+from etcdpy.server.bootstrap.tls_setup import MemberTls, build_client_tls, build_peer_tls
+from etcdpy.server.member.member import Member
+from etcdpy.server.member.servers import Listeners
+from etcdpy.server.settings.config import Config
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.layout import Layout
+from etcdpy.store.recovery import NoSnapshotError
+from etcdpy.store.reserve import ReservingFiles
+
+if TYPE_CHECKING:
+    from etcdpy.server.audit.file import AuditFile
+    from etcdpy.server.backup.archive import Archive
+
+main_log = logging.getLogger("etcdpy.etcdmain")
+embed_log = logging.getLogger("etcdpy.embed")
+server_log = logging.getLogger("etcdpy.etcdserver")
+store_log = logging.getLogger("etcdpy.wal")
+
+
+def build_tls(config: Config) -> MemberTls:
+    """Load or generate the member's certificates. Raises: ConfigError."""
+    peers, dialing = build_peer_tls(config)
+    return MemberTls(build_client_tls(config), peers, dialing)
+
+
+def open_backup(config: Config) -> "Archive | None":
+    """Return the target of continuous backup, if there is one. Raises: ConfigError."""
+    if not config.backup_url:
+        return None
+    from etcdpy.server.member.continuous_backup import open_archive  # noqa: PLC0415 - optional
+
+    return open_archive(config)
+
+
+def open_audit_file(config: Config, stack: ExitStack) -> "AuditFile | None":
+    """Open the audit log, if there is one. `stack` flushes and closes it. Raises: ConfigError."""
+    if not config.audit_log:
+        return None
+    from etcdpy.server.member.audit_log import open_file  # noqa: PLC0415 - optional
+
+    file = open_file(config)
+    stack.callback(file.close)
+    return file
+
+
+def listen(config: Config, stack: ExitStack) -> Listeners:
+    """Open the member's listening sockets, which `stack` closes. Raises: ConfigError."""
+
+    def open_all(urls: Sequence[str], *, is_shared: bool = True) -> list[Listener]:
+        is_reused = config.socket_reuse_port
+        opened = open_listeners(
+            urls, is_unix_replaced=True, is_shared=is_shared, is_port_reused=is_reused
+        )
+        stack.callback(close_listeners, opened)
+        return opened
+
+    peers = open_all(config.listen_peer_urls, is_shared=False)
+    return Listeners(open_all(config.client_urls), peers, open_all(config.listen_metrics_urls))
+
+
+def check_directories(config: Config) -> None:
+    """Check the place and the permissions of the data and WAL directories. Raises: ConfigError."""
+    check_nesting(config)
+    warn_if_not_writable(Layout(config.data_dir, config.wal_dir))
+    for directory in (config.data_dir, config.wal_dir):
+        warn_if_directory_is_shared(directory)
+
+
+def open_data_dir(config: Config, files: ReservingFiles) -> DataDir:
+    """Lock the data directory. Raises: ConfigError, DataDirInUseError or FatalError."""
+    files.reserves.locate(Layout(config.data_dir, config.wal_dir))
+    data_dir = DataDir.open(files, config.data_dir, config.wal_dir)
+    for name in data_dir.unknown_files:
+        main_log.warning(
+            "found invalid file/dir %s under data dir %s (Ignore this if you are upgrading etcd)",
+            name,
+            data_dir.path,
+        )
+    for name in data_dir.description.outside:
+        main_log.warning(
+            "%s/%s is a link, another mount or the WAL directory, so it stays outside %s/member:"
+            " copy, remove or replace them together",
+            data_dir.path,
+            name,
+            data_dir.path,
+        )
+    if not data_dir.is_fresh:
+        main_log.log(
+            NOTICE,
+            "the server is already initialized as member before, starting as etcd member...",
+        )
+    return data_dir
+
+
+async def recover(
+    config: Config,
+    data_dir: DataDir,
+    listeners: Listeners,
+    tls: MemberTls,
+    placement: Placement | None = None,
+) -> InitialState:
+    """Create or load the member's state, blocking the loop. Raises: ConfigError or FatalError."""
+    # New members ask each other whether the cluster already exists. Reject those requests while
+    # starting, so that they do not wait for each other.
+    start, problem = None, ""
+    try:
+        with rejecting_connections(listeners.peers) if data_dir.is_fresh else nullcontext():
+            start = await start_up(config, data_dir, tls.dialing, placement)
+    except NoSnapshotError as error:
+        if config.force_new_cluster:
+            raise
+        problem = str(error)
+    if start is None:
+        from etcdpy.server.member.rebuilding import rebuild  # noqa: PLC0415 - rarely needed
+
+        start = await rebuild(config, data_dir, listeners, tls, problem)
+    for note in start.findings:
+        store_log.warning("%s", note)
+    hard_state, meta = start.storage.initial_state()
+    if start.is_new:
+        server_log.info("starting member %x in cluster %x", start.member_id, start.cluster_id)
+    else:
+        if meta.index:
+            server_log.info("recovered store from snapshot at index %d", meta.index)
+        server_log.info(
+            "%s member %x in cluster %x at commit index %d",
+            "forcing restart of" if start.is_forced else "restarting",
+            start.member_id,
+            start.cluster_id,
+            hard_state.commit,
+        )
+        last_index = start.storage.last_index()
+        last_term = start.storage.term(last_index)
+        server_log.info("the log ends at index %d of term %d", last_index, last_term)
+    server_log.info(
+        "starting server... [version: %s, cluster version: to_be_decided]", config.reported_version
+    )
+    return start
+
+
+async def start_serving(member: Member, listeners: Listeners) -> bool:
+    """Start the member. Return True once it is ready, or False if it was removed from the cluster.
+
+    Raises: FatalError if the member fails first.
+    """
+    for listener in listeners.peers:
+        embed_log.info("listening for peers on %s", listening_address(listener))
+    for listener in listeners.metrics:
+        embed_log.info("listening for metrics on %s", listening_address(listener))
+    starting = running_loop().create_task(member.start(listeners))
+    try:
+        if await wait_unless_removed(member, starting):
+            return False
+    finally:
+        if starting.cancel():  # it must not start anything after the member has stopped
+            await asyncio.gather(starting, return_exceptions=True)
+    starting.result()
+    for listener in listeners.clients:
+        _log_service(listener)
+    return True
+
+
+async def hand_over(member: Member) -> None:
+    """Transfer leadership before stopping. Raises: FatalError if the member fails meanwhile."""
+    handing_over = spawn(member.cluster.hand_over(), "leadership transfer")
+    await wait_unless_removed(member, handing_over)
+    handing_over.cancel()
+
+
+def _log_service(listener: Listener) -> None:
+    """Log the address of a client listener and whether it uses TLS."""
+    address = listening_address(listener)
+    if listener.is_plain:
+        embed_log.log(
+            NOTICE,
+            "serving insecure client requests on %s, this is strongly discouraged!",
+            address,
+        )
+    if listener.is_tls:
+        embed_log.info("serving client requests on %s", address)
+
+
+async def wait_unless_removed(member: Member, event: "asyncio.Future[Any]") -> bool:
+    """Wait for `event` or for the member's removal, and return whether it was removed.
+
+    Raises: FatalError if the member fails first.
+    """
+    ends = (event, member.failed, member.removed)
+    await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+    if member.failed.done():
+        event.cancel()
+        await asyncio.gather(event, return_exceptions=True)
+        raise member.failed.result()
+    if not member.removed.done():
+        return False
+    if not member.healer.is_enabled:  # otherwise it may return, which `repair` finds out
+        log_removal()
+    return True
+
+
+def log_removal() -> None:
+    """Log etcd's lines for a member that must not return."""
+    server_log.error("the member has been permanently removed from the cluster")
+    server_log.info("the data-dir used by this member must be removed.")
+
+
+def log_settings(config: Config) -> None:
+    """Log the main settings, in the same lines as etcd."""
+    embed_log.info("name = %s", config.name)
+    embed_log.info("data dir = %s", config.data_dir)
+    if config.wal_dir:
+        embed_log.info("dedicated WAL dir = %s", config.wal_dir)
+    embed_log.info("heartbeat = %dms", config.heartbeat_interval_ms)
+    embed_log.info("election = %dms", config.election_timeout_ms)
+    embed_log.info("snapshot count = %d", config.snapshot_count)
+    if config.discovery:
+        embed_log.info("discovery URL= %s", config.discovery)
+        if config.discovery_proxy:
+            embed_log.info("discovery proxy = %s", config.discovery_proxy)
+    embed_log.info("advertise client URLs = %s", ",".join(config.advertise_client_urls))

@@ -1,0 +1,41 @@
+"""Starts a member that has no usable snapshot, by fetching one from a peer."""
+
+import logging
+
+from etcdpy.cluster.membership.journal import Action
+from etcdpy.server.bootstrap.bootstrap import InitialState, start_up
+from etcdpy.server.bootstrap.tls_setup import MemberTls
+from etcdpy.server.healing.listening import serving
+from etcdpy.server.healing.state_fetching import NoDonorError, StateFetcher
+from etcdpy.server.member.servers import Listeners
+from etcdpy.server.settings.config import Config
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.recovery import NoSnapshotError
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+
+async def rebuild(
+    config: Config, data_dir: DataDir, listeners: Listeners, tls: MemberTls, problem: str
+) -> InitialState:
+    """Return the member's state. `problem` is why its own could not be loaded, with the remedy.
+
+    Raises: NoSnapshotError with `problem` if no peer can help; ConfigError; FatalError.
+    """
+    try:
+        detail = await _fetch(config, data_dir, listeners, tls, problem)
+    except NoDonorError as error:
+        log.warning("cannot fetch a snapshot from a peer: %s", error)
+        raise NoSnapshotError(problem) from None
+    start = await start_up(config, data_dir, tls.dialing)
+    return start._replace(actions=((Action.FETCH_SNAPSHOT, detail),))
+
+
+async def _fetch(
+    config: Config, data_dir: DataDir, listeners: Listeners, tls: MemberTls, problem: str
+) -> str:
+    fetcher = StateFetcher(config, data_dir)
+    log.warning("asking the peers for a snapshot; unless one of them provides it: %s", problem)
+    clients = [*listeners.clients, *listeners.metrics]
+    async with serving(fetcher.waiting, clients, listeners.peers, tls):
+        return await fetcher.run(tls.dialing)

@@ -1,0 +1,336 @@
+"""Opens a member's store with `--auto-repair`, and joins the cluster anew if it is unusable.
+
+Damaged files are set aside only after the cluster has accepted the replacement, so a member whose
+cluster has no quorum changes nothing.
+"""
+
+import logging
+from collections.abc import Callable
+from contextlib import AbstractContextManager, suppress
+from functools import partial
+from os.path import join, normpath
+from typing import TYPE_CHECKING, NamedTuple
+
+from etcdpy.base.errors import (
+    AlreadyBootstrappedError,
+    ConfigError,
+    DivergedError,
+    FatalError,
+    InterruptedFoundingError,
+    RejectedStoreError,
+    RemovedError,
+    RolledBackError,
+    UnreadableVersionError,
+)
+from etcdpy.base.levels import SELF_HEALING
+from etcdpy.base.loops import running_loop, sleep
+from etcdpy.cluster.peers.client import PeerClient
+from etcdpy.server.bootstrap.bootstrap import InitialState
+from etcdpy.server.bootstrap.initial_cluster import Placement
+from etcdpy.server.bootstrap.tls_setup import MemberTls
+from etcdpy.server.healing.join_client import Credentials
+from etcdpy.server.healing.join_loop import RETRY_MAX_S, JoinLoop
+from etcdpy.server.healing.join_protocol import (
+    STORE_ID_BYTES,
+    JoinRequest,
+    JoinResponse,
+    Loss,
+    Verdict,
+)
+from etcdpy.server.healing.joiner import Joiner
+from etcdpy.server.healing.listening import serving
+from etcdpy.server.healing.waiting_server import Waiting
+from etcdpy.server.member import admission
+from etcdpy.server.member.member import Member
+from etcdpy.server.member.member_startup import log_removal, recover
+from etcdpy.server.member.servers import Listeners
+from etcdpy.server.settings.config import Config
+from etcdpy.server.settings.flags.healing import IfEmpty
+from etcdpy.store import set_aside
+from etcdpy.store.damage import DamagedStoreError, describe_remedy
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.files import ROOM_BYTES_MIN, Files
+from etcdpy.store.layout import MEMBER_NAME, Layout, has_store
+from etcdpy.store.peer_records import Standing
+from etcdpy.store.rebuild_marker import Rebuild, write_rebuild
+from etcdpy.store.withdrawal_file import find_withdrawal, has_conflict
+from etcdpy.tree.members import list_members, removals
+
+if TYPE_CHECKING:
+    from etcdpy.server.member.if_empty import BackupGuard
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+_LOSSES: dict[type[Exception], Loss] = {
+    DamagedStoreError: Loss.DAMAGED,
+    RolledBackError: Loss.ROLLED_BACK,
+    AlreadyBootstrappedError: Loss.EMPTY,
+    RejectedStoreError: Loss.EMPTY,
+    InterruptedFoundingError: Loss.NEW,
+    RemovedError: Loss.REMOVED,
+}
+_CONFLICT = (
+    "this member was removed while its log conflicted with the leader's; it may hold the only copy"
+    " of acknowledged writes, so stop it, save its data with 'etcdpy salvage', and only then remove"
+    " its data directory"
+)
+
+
+class Need(NamedTuple):
+    """Why a process needs a new store, and what it still knows about its cluster."""
+
+    loss: Loss
+    former_id: int = 0
+    cluster_id: int = 0
+    peer_urls: tuple[str, ...] = ()
+    committed: tuple[int, int, int] = (0, 0, 0)  # as in `JoinRequest`
+    obstacle: str = ""  # why it must wait for an operator instead
+    keeps_store: bool = False  # it only restarts, and fetches a peer's snapshot
+
+
+class Directory(NamedTuple):
+    """A member's data directory, which a repair opens more than once."""
+
+    files: Files
+    open: Callable[[], DataDir]  # locks it
+    close: Callable[[DataDir], None]  # may be called twice
+    lock: Callable[[], AbstractContextManager[object]]  # even if it is too damaged to open
+
+
+def find_need_of(
+    config: Config, files: Files, start: InitialState, member: Member, error: FatalError | None
+) -> Need | None:
+    """Return the repair for a member that has failed or, without `error`, has been removed."""
+    if not config.force_new_cluster and (
+        isinstance(error, DivergedError) or _request_rebuild(start, member, error)
+    ):
+        return Need(Loss.DAMAGED, keeps_store=True)
+    if error is not None:
+        return find_need(config, files, error, start, member.admitter.peer_urls)
+    if config.force_new_cluster or removals(start.tree).get(start.member_id) == "":
+        log_removal()
+        return None
+    if has_conflict(files, config.data_dir):
+        return Need(Loss.REMOVED, obstacle=_CONFLICT)
+    removal = RemovedError(f"member {start.member_id:x} was removed")
+    need = find_need(config, files, removal, start, member.admitter.peer_urls)
+    if need is None or need.loss is not Loss.REMOVED:
+        return need
+    return need._replace(committed=member.replica.driver.status.last_committed())
+
+
+def _request_rebuild(start: InitialState, member: Member, error: FatalError | None) -> bool:
+    """Write the rebuild marker if an entry needs a lost value that a peer has compacted.
+
+    Every restart would stop at that entry, and the peer's state is past it. Raises: FatalError.
+    """
+    cause = error and error.__cause__
+    if not (isinstance(cause, UnreadableVersionError) and cause.is_compacted):
+        return False
+    if start.data_dir.format_version < SELF_HEALING:
+        return False
+    index = member.replica.applier.applied + 1
+    log.error("auto-repair: fetching a snapshot, because entry %d needs a value: %s", index, cause)
+    peers = [peer for peer in list_members(start.tree) if peer.id != start.member_id]
+    urls = tuple(url for peer in peers for url in peer.peer_urls)
+    write_rebuild(start.data_dir, Rebuild(index, peer_urls=urls))
+    return True
+
+
+def find_need(
+    config: Config,
+    files: Files,
+    error: Exception,
+    start: InitialState | None = None,
+    peer_urls: tuple[str, ...] = (),
+) -> Need | None:
+    """Return the repair for the error that has stopped a member, or None if it needs an operator.
+
+    `start` is the member's state if it was loaded, and `peer_urls` are those of further peers.
+    """
+    loss = next((loss for kind, loss in _LOSSES.items() if isinstance(error, kind)), None)
+    # A member whose log conflicts with the leader's may hold the only copy of acknowledged writes.
+    if loss is None or config.force_new_cluster or has_conflict(files, config.data_dir):
+        return None
+    if start is not None and removals(start.tree).get(start.member_id) == "":
+        return None
+    log.error("auto-repair: this member must join its cluster again: %s", _cause(config, error))
+    if start is None:
+        return Need(loss)
+    known = (*list_members(start.tree), *start.remotes)
+    peer_urls += tuple(url for member in known for url in member.peer_urls)
+    if start.bindings.records.standing is not Standing.WAITING:
+        return Need(loss, start.member_id, start.cluster_id, peer_urls)
+    # Its IDs came from the flags, and may be those of a member that was removed long ago.
+    former_id = 0 if loss is Loss.REMOVED else start.member_id
+    return Need(Loss.EMPTY, former_id, 0, peer_urls)
+
+
+def _cause(config: Config, error: Exception) -> str:
+    """Return an error's message without its manual remedy, which would interfere with a repair."""
+    if isinstance(error, (AlreadyBootstrappedError, RejectedStoreError)):
+        return "its data directory is new, but its member ID has run before"
+    if isinstance(error, DamagedStoreError):
+        cause = str(error).removesuffix(f"; {describe_remedy(*layout_of(config))}")
+        return f"{cause}; if no quorum is left to replace it, stop it and run 'etcdpy salvage'"
+    return str(error).partition("; ")[0]
+
+
+async def load(
+    config: Config,
+    directory: Directory,
+    listeners: Listeners,
+    tls: MemberTls,
+    need: Need | None = None,
+) -> InitialState:
+    """Return the state of a usable store. `need` is why the existing one must not be used.
+
+    Raises: RemovedError, which is logged, if an operator has removed the member; ConfigError;
+        FatalError.
+    """
+    files, layout, guard = directory.files, layout_of(config), _make_guard(config)
+    if need is not None and need.keeps_store:
+        need = None
+    while True:
+        data_dir, placement, start = None, None, None
+        try:
+            if need is None and set_aside.is_unfinished(files, layout):
+                need = Need(Loss.DAMAGED)
+            if need is None and (data_dir := directory.open()).is_fresh:
+                directory.close(data_dir)
+                need = Need(Loss.EMPTY if set_aside.has_set_aside(files, layout) else Loss.NEW)
+            if need is not None:
+                ask = partial(_join, config, directory, listeners, tls, need, guard=guard)
+                placement = await (guard.join_or_restore(ask, listeners, tls) if guard else ask())
+                data_dir = directory.open()
+            assert data_dir is not None
+            start = await recover(config, data_dir, listeners, tls, placement)
+            _check_not_rolled_back(config, start)
+        except RemovedError:
+            if need is None or need.cluster_id or not need.former_id:
+                log_removal()
+                raise
+            need = need._replace(former_id=0)  # no store of this machine has had that ID
+        except (ConfigError, FatalError) as error:
+            if start is not None:
+                start.storage.close()
+            if data_dir is not None:
+                directory.close(data_dir)
+            need = find_need(config, files, error, start)
+            if need is None:
+                raise
+        else:
+            return start._replace(actions=guard.actions) if guard and guard.actions else start
+
+
+def _make_guard(config: Config) -> "BackupGuard | None":
+    """Return what keeps empty members from founding a cluster over a backup, if anything does."""
+    if not config.backup_url or config.when_empty is IfEmpty.NEW:
+        return None
+    from etcdpy.server.member.if_empty import BackupGuard  # noqa: PLC0415 - optional
+
+    guard = BackupGuard(config)
+    guard.discard_interrupted_restore()
+    return guard
+
+
+def _check_not_rolled_back(config: Config, start: InitialState) -> None:
+    withdrawal = find_withdrawal(start.data_dir)
+    if withdrawal is not None and withdrawal.is_rolled_back and not config.force_new_cluster:
+        raise RolledBackError(withdrawal.evidence)
+
+
+def layout_of(config: Config) -> Layout:
+    """Return the configured directories."""
+    return Layout(normpath(config.data_dir), config.wal_dir and normpath(config.wal_dir))
+
+
+async def _join(
+    config: Config,
+    directory: Directory,
+    listeners: Listeners,
+    tls: MemberTls,
+    need: Need,
+    *,
+    guard: "BackupGuard | None",
+) -> Placement | None:
+    """Wait for a place in a cluster, and leave the directory fresh. None means to use the flags."""
+    files, layout, listed = directory.files, layout_of(config), _listed(config)
+    # An initial member is registered under its listed URLs, which may be spelled differently.
+    spellings = () if config.join else listed.get(config.name, ())
+    request = JoinRequest(
+        files.random_bytes(STORE_ID_BYTES),
+        config.name,
+        tuple(sorted({*config.initial_advertise_peer_urls, *spellings})),
+        config.advertise_client_urls,
+        config.max_feature_level,
+        need.loss,
+        need.former_id,
+        need.cluster_id,
+        config.cluster_size,
+        config.join,
+        committed=need.committed,
+    )
+    joiner = (Joiner if guard is None else guard.new_joiner)(request, config.initial_cluster_token)
+    joiner.learn(need.peer_urls)
+    joiner.learn(url for urls in listed.values() for url in urls)
+    with directory.lock():
+        if need.obstacle:
+            await _wait_for_operator(need.obstacle, listeners, tls)
+        decision = await _ask(config, files, joiner, listeners, tls)
+        if decision is None:
+            return None
+        if decision.verdict is Verdict.REJECTED:
+            raise RemovedError(decision.reason)
+        has_files = has_store(layout.path) or set_aside.is_unfinished(files, layout)
+        if has_files and need.loss is not Loss.NEW:
+            place = set_aside.set_aside(files, layout)
+            log.warning("auto-repair: keeping the old data in %s until it is not needed", place)
+    is_founder = decision.verdict is Verdict.FOUND
+    return Placement(
+        request.store_id,
+        decision.member_id,
+        0 if is_founder else decision.cluster_id,
+        decision.members,
+        decision.has_v2_quota,
+    )
+
+
+async def _ask(
+    config: Config, files: Files, joiner: Joiner, listeners: Listeners, tls: MemberTls
+) -> JoinResponse | None:
+    # Admission protects a member that has other initial members.
+    listen_s = admission.listening_s(config) if config.join or not joiner.urls else 0.0
+    is_sole = not config.join and [*_listed(config)] == [config.name]
+    async with PeerClient(tls.dialing) as client:
+        loop = JoinLoop(joiner, client, Credentials.of(config), is_sole=is_sole)
+        clients = [*listeners.clients, *listeners.metrics]
+        async with serving(loop.waiting, clients, listeners.peers, tls):
+            # Otherwise each restart would be given a new member ID, and fail to store it.
+            while path := _find_full_disk(files, layout_of(config)):
+                loop.explain(f"the disk of {path} is full; free some space")
+                await sleep(RETRY_MAX_S)
+            return await loop.run(listen_s)
+
+
+async def _wait_for_operator(reason: str, listeners: Listeners, tls: MemberTls) -> None:
+    """Serve only probes, until the process or the embedded member is stopped."""
+    log.error("%s", reason)
+    clients = [*listeners.clients, *listeners.metrics]
+    async with serving(Waiting(reason, lambda _: None), clients, listeners.peers, tls):
+        await running_loop().create_future()
+
+
+def _listed(config: Config) -> dict[str, tuple[str, ...]]:
+    with suppress(ConfigError):  # a member that has had data ignores an invalid flag
+        return config.initial_cluster_urls()
+    return {}
+
+
+def _find_full_disk(files: Files, layout: Layout) -> str:
+    """Return a directory that has no room for a new store, or ""."""
+    for path in filter(None, (join(layout.path, MEMBER_NAME), layout.wal_dir, layout.path)):
+        with suppress(OSError):  # it may not exist yet
+            if files.available_bytes(path) < ROOM_BYTES_MIN:
+                return path
+    return ""

@@ -1,0 +1,356 @@
+"""`Replica`: one member's copy of the replicated state: its log, state machines and snapshots.
+
+The Raft driver passes committed entries to it. It has no knowledge of clients, and notifies other
+components through the `ReplicaCallbacks` that are passed to `start`.
+
+Source: spec/v2/cluster.md sections 5 and 8.
+"""
+
+import random
+import secrets
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any, NamedTuple
+
+from etcdpy.base.error_texts import STOPPED
+from etcdpy.base.errors import EtcdError, FatalError
+from etcdpy.base.go.durations import parse_duration_s
+from etcdpy.base.idle_time import IdleTime
+from etcdpy.base.levels import V3_ENGINE
+from etcdpy.base.loops import is_embedded, running_loop
+from etcdpy.base.machine import Machine
+from etcdpy.base.versions import PEER_VERSION
+from etcdpy.cluster.apply.applier import EntryApplier
+from etcdpy.cluster.apply.data_format import DataFormat
+from etcdpy.cluster.apply.level import NUMBER as LEVEL_MACHINE
+from etcdpy.cluster.apply.level import Level, encode_no_op
+from etcdpy.cluster.apply.linearizer import Linearizer
+from etcdpy.cluster.apply.proposer import Proposer
+from etcdpy.cluster.apply.withdrawal import WithdrawalHandler
+from etcdpy.cluster.membership import conf_changes
+from etcdpy.cluster.membership.clocks import WallClock
+from etcdpy.cluster.membership.journal import Journal
+from etcdpy.cluster.peers.protocol import Identity, PeerLimits
+from etcdpy.cluster.peers.transport import PeerTransport
+from etcdpy.cluster.snapshots import term_rows
+from etcdpy.cluster.snapshots.receiving import ReceivedSnapshots, RestoredSnapshot
+from etcdpy.cluster.snapshots.taking import SnapshotPolicy, SnapshotSource, Snapshotter
+from etcdpy.consensus.driver import Driver
+from etcdpy.consensus.interfaces import Applied
+from etcdpy.consensus.messages import ConfChange, Entry, SoftState
+from etcdpy.consensus.state import RaftConfig
+from etcdpy.consensus.writer import INLINE_S_MAX, WriteTiming
+from etcdpy.http.tls.contexts import ClientTls
+from etcdpy.mvcc.command import LEASE_REVOKE, Command
+from etcdpy.mvcc.machine import NUMBER as KEYS_MACHINE
+from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.server.bootstrap.bootstrap import InitialState, restorers_of
+from etcdpy.server.engine.end_recorder import EndRecorder
+from etcdpy.server.engine.runner import EngineCallbacks, EngineRunner
+from etcdpy.server.engine.transfer import IncomingVersions, outgoing_versions
+from etcdpy.server.healing.scrubber import Scrubber, ScrubberComponents
+from etcdpy.server.healing.value_exchange import ValueExchange
+from etcdpy.server.settings.config import Config
+from etcdpy.server.v2.expirer import Expirer
+from etcdpy.server.v2.notifier import Notifier
+from etcdpy.server.v2.sweeper import Sweeper
+from etcdpy.server.v3.compaction_runner import CompactionRunner
+from etcdpy.tree import members
+from etcdpy.tree.machine import TreeMachine
+
+#: How often an entry that waits for the disk is retried, unless Raft has input sooner.
+BLOCKED_RETRY_S = 0.001
+
+
+class ReplicaCallbacks(NamedTuple):
+    """Callbacks for changes of the cluster's state. They are called on the event loop."""
+
+    apply_conf_change: Callable[[ConfChange], bool]  # returns whether it took effect
+    snapshot_installed: Callable[[], None]
+    soft_state_changed: Callable[[SoftState], None]
+
+
+def _is_lease_revoke(command: object) -> bool:
+    return isinstance(command, Command) and command.kind == LEASE_REVOKE
+
+
+class Replica:
+    """Owns the replication components. Create it on the loop; call `start` and `stop` once each."""
+
+    def __init__(
+        self,
+        config: Config,
+        start: InitialState,
+        tls: ClientTls | None,
+        clock: WallClock,
+        idle_time: IdleTime,
+        *,
+        fail: Callable[[FatalError], None],
+        suspend: Callable[[str], None],
+    ) -> None:
+        """`tls` is used to connect to peers. `fail` stops the member, and `suspend` its clients."""
+        loop = running_loop()
+        self._callbacks: ReplicaCallbacks | None = None
+        self._is_retry_due = False  # a timer will retry the blocked entry
+        self._written_serial = 0  # the start of the write queue when apply last waited
+        self.tree = start.tree
+        self.kv_machine = KVStateMachine()
+        self.storage = start.storage
+        # A test's server starts sooner if its first writes are not handed to threads.
+        self._is_disk_quick = config.unsafe_no_fsync and is_embedded()
+        self._format = DataFormat(start.data_dir, is_inline=self._is_disk_quick)
+        self.level = Level(start.level, self._format.prepare)
+        tree_machine = self.tree_machine = TreeMachine(start.tree, Notifier(start.tree.hub).notify)
+        machines: list[Machine[Any]] = [tree_machine, self.kv_machine]
+        self.applier = self._make_applier(config, start, machines)
+        self.received = ReceivedSnapshots(
+            start.storage,
+            start.data_dir.upgrade_format,
+            restorers_of(start.data_dir),
+            self._snapshot_installed,
+            new_versions=partial(IncomingVersions, start.data_dir.versions),
+            on_discarded=self._discard_states,
+        )
+        self.transport = self._make_transport(config, start, tls)
+        self.transport.on_fatal = fail
+        self.level.on_upgraded = self.transport.require_level
+        self._withdrawal = WithdrawalHandler(
+            start.data_dir, is_forced=start.is_forced, suspend=suspend, fail=fail
+        )
+        self.driver = self._make_driver(config, start, idle_time, fail)
+        start.states.clear()  # or they would stay in memory after a snapshot has replaced them
+        timeout_s = config.request_timeout_s
+        self.proposer = Proposer(self.driver, self.applier, timeout_s, loop.time)
+        self.linearizer = Linearizer(self.driver, timeout_s)
+        self.expirer = Expirer(self.driver.status, self.proposer, start.tree, clock)
+        tree_machine.on_sync = self.expirer.synced
+        self.engine_runner = EngineRunner(
+            self.kv_machine,
+            start.data_dir.versions,
+            start.storage,
+            EngineCallbacks(self._current_level, self.request_snapshot, fail),
+            held=start.held_files,
+            cache_bytes=config.effective_value_cache_bytes(),
+        )
+        self.snapshotter = Snapshotter(
+            start.storage,
+            self.driver,
+            SnapshotSource(
+                machines, self._current_level, self._is_entry_in_progress, self.engine_runner
+            ),
+            SnapshotPolicy(config.snapshot_count, config.catch_up_count),
+            fail=fail,
+        )
+        self.keys_sweeper = self._make_keys_sweeper(config)
+        self._sweeper = Sweeper(start.tree)
+        self._end_recorder = EndRecorder(start.storage, fail, is_synced=not config.unsafe_no_fsync)
+        self.journal = Journal()
+        self.scrubber, self._value_exchange = self._make_repairs(start, clock, fail)
+
+    def _make_repairs(
+        self, start: InitialState, clock: WallClock, fail: Callable[[FatalError], None]
+    ) -> tuple[Scrubber, ValueExchange]:
+        keys, runner, journal = self.kv_machine, self.engine_runner, self.journal
+        parts = ScrubberComponents(start, keys, runner, self.snapshotter, journal, clock.now_ns)
+        return Scrubber(parts, fail), ValueExchange(keys, runner, self.transport, journal, fail)
+
+    def _make_keys_sweeper(self, config: Config) -> CompactionRunner:
+        sweeper = CompactionRunner(
+            self.kv_machine,
+            running_loop().call_later,
+            config.experimental_compaction_batch_limit,
+            parse_duration_s(config.experimental_compaction_sleep_interval),
+        )
+        sweeper.is_delayed = self._is_sweep_delayed
+        return sweeper
+
+    def _make_applier(
+        self, config: Config, start: InitialState, machines: Sequence[Machine[Any]]
+    ) -> EntryApplier:
+        applied = start.storage.snapshot_meta().index
+        applier = EntryApplier(
+            machines,
+            self.level,
+            member_id=start.member_id,
+            boot=secrets.randbits(64),
+            applied=applied,
+            on_conf_change=self._apply_conf_change,
+            pending_max=config.proposals_max,
+            slow_ns=config.slow_ns,
+            has_priority=_is_lease_revoke if config.is_enabled("PriorityRequest") else None,
+        )
+        applier.replace(start.states, applied, start.level)
+        return applier
+
+    def _make_transport(
+        self, config: Config, start: InitialState, tls: ClientTls | None
+    ) -> PeerTransport:
+        urls, level = config.initial_advertise_peer_urls, self.level.current
+        return PeerTransport(
+            Identity(start.cluster_id, start.member_id, PEER_VERSION, urls, start.level_max, level),
+            start.storage.open_snapshot,
+            bindings=start.bindings,
+            checks=self.applier.entry_checks(conf_changes.check_data),
+            removed=partial(members.removed_ids, start.tree),
+            random_source=random.Random(secrets.randbits(64)),
+            tls=tls,
+            limits=PeerLimits(read_timeout_s=config.peer_idle_timeout_s),
+            open_versions=partial(outgoing_versions, start.data_dir.versions, start.storage),
+        )
+
+    def _make_driver(
+        self,
+        config: Config,
+        start: InitialState,
+        idle_time: IdleTime,
+        fail: Callable[[FatalError], None],
+    ) -> Driver:
+        tick_s = config.heartbeat_interval_ms / 1000
+        return Driver(
+            RaftConfig(
+                member_id=start.member_id,
+                election_ticks=config.election_ticks,
+                queued_ticks_max=int(config.request_timeout_s / tick_s),
+                transfer_bytes=lambda: self.kv_machine.store.size_bytes,
+                removed=frozenset(members.removed_ids(start.tree)),
+                term_starts=start.states.get(term_rows.NUMBER, ()),
+                withdrawal=self._withdrawal.stored,
+                first_entry=self.applier.first_entry,
+            ),
+            start.storage,
+            self,
+            self.transport,
+            tick_s=tick_s,
+            random_source=random.Random(secrets.randbits(64)),
+            on_soft_state=self._soft_state_changed,
+            on_fatal=fail,
+            installer=self.received,
+            # A sync must never run on the event loop, because the disk may stall.
+            timing=WriteTiming(
+                INLINE_S_MAX if config.unsafe_no_fsync else 0.0, is_quick=self._is_disk_quick
+            ),
+            idle_time=idle_time,
+        )
+
+    # Lifecycle
+
+    def start(self, callbacks: ReplicaCallbacks) -> None:
+        """Start communicating with peers and applying committed entries."""
+        self._callbacks = callbacks
+        self._value_exchange.start()
+        self.transport.start(self.driver)
+        self.driver.start()
+
+    def tick(self) -> None:
+        """Start the storage work that is due. Call this every `TICK_INTERVAL_S`."""
+        driver = self.driver
+        # Raft has seen every message and is installing nothing, so it has ignored what is left.
+        if not (driver.backlog.messages or driver.is_entry_in_progress) and driver.applied_meta():
+            self.received.release_ignored()
+        self.engine_runner.tick()
+        self._value_exchange.tick()
+        self.scrubber.tick()
+        self._end_recorder.tick()
+        self._withdrawal.check(driver.status)
+
+    def stop_sweeping(self) -> None:
+        """Stop background cleanup. The remaining work is resumed after the next start."""
+        self._sweeper.stop()
+        self.keys_sweeper.stop()
+
+    async def stop(self) -> None:
+        """Finish pending disk writes and close the files. Stop the transport first."""
+        await self._value_exchange.stop()
+        await self.scrubber.stop()
+        await self.driver.stop()
+        await self._end_recorder.stop()
+        await self.snapshotter.stop()
+        await self.engine_runner.stop()
+        await self._format.stop()
+        await self._withdrawal.stop()
+        self.applier.fail_all(STOPPED)
+        self.storage.close()
+
+    # Callbacks from the snapshotter and the storage engine
+
+    def _current_level(self) -> int:
+        return self.level.current
+
+    def _is_entry_in_progress(self) -> bool:
+        return self.applier.is_entry_in_progress
+
+    def _is_sweep_delayed(self) -> bool:
+        # A snapshot in the old format can take minutes, which is too long for a client to wait.
+        is_capturing = self.snapshotter.is_running and self.level.has(V3_ENGINE)
+        return is_capturing or self.engine_runner.rewriter.job.is_running
+
+    def request_snapshot(self) -> None:
+        """Take a snapshot soon. It needs a log index of its own, so an idle member adds one."""
+        self.snapshotter.request()
+        self.snapshotter.note_applied(self.applier.applied)
+        if self.snapshotter.is_requested and self.driver.status.leader_id:
+            with suppress(EtcdError):  # the engine asks again
+                self.proposer.propose_without_result(LEVEL_MACHINE, encode_no_op())
+
+    # Callbacks from the Raft driver
+
+    def apply(self, entries: Sequence[Entry]) -> Applied:
+        """Apply as many committed entries as fit into one event loop iteration."""
+        applier, reader = self.applier, self.engine_runner.reader
+        if self.snapshotter.is_waiting or not self.engine_runner.has_room():
+            entries = entries[:1] if applier.is_entry_in_progress else ()
+        miss_count, collected_count = reader.miss_count, reader.collected_count
+        applied = applier.apply(entries) if entries else Applied(applier.applied, is_blocked=True)
+        if reader.miss_count != miss_count and reader.is_waiting:
+            applied = applied._replace(is_blocked=applied.index < entries[-1].index)
+        if applied.is_blocked and (
+            self._has_writer_advanced() or reader.collected_count != collected_count
+        ):
+            # The disk is slow but responds. Raft takes an unbroken wait to mean that it is stuck.
+            applied = applied._replace(is_blocked=False)
+        if applied.is_blocked and not self._is_retry_due:
+            self._is_retry_due = True
+            running_loop().call_later(BLOCKED_RETRY_S, self._retry_apply)
+        self.snapshotter.note_applied(applied.index)
+        self.received.note_applied(applied.index)
+        self._sweeper.check()
+        self.keys_sweeper.on_applied()
+        self.engine_runner.writer.check()
+        return applied
+
+    def _has_writer_advanced(self) -> bool:
+        """Return whether any of the write queue has been written since the last call."""
+        before, self._written_serial = (
+            self._written_serial,
+            self.kv_machine.store.engine.queue.first,
+        )
+        return self._written_serial != before
+
+    def _retry_apply(self) -> None:
+        self._is_retry_due = False
+        self.driver.schedule()
+
+    def _apply_conf_change(self, change: ConfChange) -> bool:
+        assert self._callbacks is not None
+        return self._callbacks.apply_conf_change(change)
+
+    def _snapshot_installed(self, installed: RestoredSnapshot) -> None:
+        assert self._callbacks is not None
+        meta, level, states = installed
+        if KEYS_MACHINE in states:
+            self.engine_runner.disposal.add(self.kv_machine.store)
+        self.applier.replace(states, meta.index, level)
+        self.engine_runner.on_installed(meta.index, level)
+        self._callbacks.snapshot_installed()
+        self._sweeper.check()
+
+    def _discard_states(self, states: dict[int, Any]) -> None:
+        if KEYS_MACHINE in states:
+            self.engine_runner.disposal.add(states[KEYS_MACHINE])
+
+    def _soft_state_changed(self, state: SoftState) -> None:
+        assert self._callbacks is not None
+        if state.withdrawal is not None:
+            self._withdrawal.handle(state.withdrawal)
+        self._callbacks.soft_state_changed(state)

@@ -1,0 +1,68 @@
+"""The HTTP routes of each kind of listener.
+
+This module lists every path that a member serves, and contains no logic.
+
+Source: spec/v2/keys.md section 1, spec/v2/observability.md section 0, spec/v2/cluster.md section 2.
+"""
+
+from etcdpy.server.monitoring import handlers as ops
+from etcdpy.server.monitoring.report.peer_route import SAMPLE_PATH
+from etcdpy.server.v2 import discovery_service, keys, member_requests, members, stats
+from etcdpy.server.v2.auth import handlers as auth
+from etcdpy.server.v2.routes import ExchangeRoute, Route, Routes
+from etcdpy.server.v3.gateway.entry import PREFIXES as GATEWAY_PREFIXES
+from etcdpy.server.v3.maintenance.corruption import HASH_PATH
+
+_FOR_METRICS = {
+    b"/health": Route(ops.get_health, b"GET"),
+    b"/metrics": Route(ops.get_metrics, b""),
+    **{path: Route(ops.get_checks, b"GET") for path in ops.CHECK_PATHS},
+}
+_FOR_CLIENTS = {
+    **_FOR_METRICS,
+    b"/version": Route(ops.get_version, b"GET"),
+    b"/debug/vars": Route(ops.get_vars, b"GET"),
+    ops.LOG_LEVEL_PATH: Route(ops.put_log_level, b"PUT", is_metered=True),
+    b"/v2/machines": Route(members.get_machines, b"GET,HEAD"),
+    b"/v2/stats/self": Route(stats.get_self, b"GET"),
+    b"/v2/stats/leader": Route(stats.get_leader, b"GET"),
+    b"/v2/stats/store": Route(stats.get_store, b"GET"),
+    auth.ENABLE_PATH: Route(auth.serve_enable, auth.ENABLE_ALLOWED),
+    auth.V3_STATUS_PATH: Route(auth.get_v3_status, b"GET"),
+}
+_CLIENT_SUBTREES = {
+    keys.PREFIX: Route(ExchangeRoute.KEYS_API, keys.ALLOWED),
+    member_requests.PREFIX: Route(members.serve_members, members.ALLOWED),
+    auth.USERS_PATH: Route(auth.serve_users, b""),
+    auth.ROLES_PATH: Route(auth.serve_roles, b""),
+}
+_GATEWAY = {prefix: Route(ExchangeRoute.GATEWAY, b"") for prefix in GATEWAY_PREFIXES}
+_DISCOVERY = {discovery_service.PATH: Route(discovery_service.make_token, b"GET", is_metered=True)}
+_FOR_PEERS = {
+    b"/version": Route(ops.get_peer_version, b"GET"),
+    b"/members": Route(members.get_peer_members, b"GET"),
+    HASH_PATH.encode(): Route(ops.get_checksum, b"GET"),
+    SAMPLE_PATH.encode(): Route(ExchangeRoute.ACTIVITY, b"GET"),
+    b"/raft": Route(ExchangeRoute.PEERS, b"POST"),
+    b"/raft/claim/etcdpy": Route(ExchangeRoute.PEERS, b"POST"),
+    b"/raft/join/etcdpy": Route(ExchangeRoute.JOIN, b"GET,POST"),
+    b"/raft/probing": Route(ops.get_probing, b"GET,POST,PUT,DELETE,HEAD,PATCH,OPTIONS"),
+    b"/raft/pull/etcdpy": Route(ExchangeRoute.PEERS, b"GET"),
+    b"/raft/snapshot": Route(ExchangeRoute.PEERS, b"POST"),
+    b"/raft/snapshot/etcdpy": Route(ExchangeRoute.PEERS, b"POST"),
+    b"/raft/survey/etcdpy": Route(ExchangeRoute.PEERS, b"GET"),
+}
+
+CLIENT_ROUTES = Routes(_FOR_CLIENTS, {**_CLIENT_SUBTREES, **_GATEWAY})
+CLIENT_ROUTES_WITHOUT_V2 = Routes(
+    {path: route for path, route in _FOR_CLIENTS.items() if not path.startswith(b"/v2/")}, _GATEWAY
+)
+#: The client routes with `--discovery-service`.
+CLIENT_ROUTES_WITH_DISCOVERY = Routes(
+    {**_FOR_CLIENTS, **_DISCOVERY}, {**_CLIENT_SUBTREES, **_GATEWAY}
+)
+#: The routes of `--listen-metrics-urls`.
+METRICS_ROUTES = Routes(_FOR_METRICS, {}, has_cors=False)
+PEER_ROUTES = Routes(
+    _FOR_PEERS, {b"/raft/stream": Route(ExchangeRoute.PEERS, b"GET")}, has_cors=False
+)

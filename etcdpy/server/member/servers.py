@@ -1,0 +1,162 @@
+"""The HTTP servers of one member: for clients, for peers and for metrics.
+
+The settings determine each server's routes, TLS configuration and accepted host names.
+
+Source: spec/v2/cluster.md section 6, spec/v2/config.md sections 5 to 7.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
+
+from etcdpy.base.idle_time import IdleTime
+from etcdpy.base.loops import running_loop
+from etcdpy.cluster.peers.port import PeerPort
+from etcdpy.http.acceptor import Listener
+from etcdpy.http.cors_and_hosts import make_access
+from etcdpy.http.grpc.health import health_methods
+from etcdpy.http.grpc.local import InProcessServer
+from etcdpy.http.grpc.methods import Method
+from etcdpy.http.grpc.server import STREAMS_MAX, GrpcConfig, GrpcLimits
+from etcdpy.server.bootstrap.tls_setup import MemberTls
+from etcdpy.server.member.http_limits import limits_of
+from etcdpy.server.member.route_tables import (
+    CLIENT_ROUTES,
+    CLIENT_ROUTES_WITH_DISCOVERY,
+    CLIENT_ROUTES_WITHOUT_V2,
+    METRICS_ROUTES,
+    PEER_ROUTES,
+)
+from etcdpy.server.monitoring.report.reporter import Reporter
+from etcdpy.server.settings.config import Config
+from etcdpy.server.v2.backend import Backend
+from etcdpy.server.v2.routes import ExchangeRoute, Routes
+from etcdpy.server.v2.server import ExchangeHandler, HttpServer
+from etcdpy.server.v3.concurrency.election import election_methods
+from etcdpy.server.v3.concurrency.lock import lock_methods
+from etcdpy.server.v3.gateway.entry import LazyGateway
+
+if TYPE_CHECKING:
+    from etcdpy.server.console.member import Console
+
+#: What the client port serves before the member is ready. `/health` waits instead, as in etcd,
+#: because scripts use it to wait for the start.
+_PROBES = (b"/livez", b"/readyz", b"/metrics")
+
+
+class Listeners(NamedTuple):
+    """A member's listening sockets. The servers take ownership of them when they start."""
+
+    clients: Sequence[Listener]
+    peers: Sequence[Listener]
+    metrics: Sequence[Listener] = ()
+
+
+class Servers:
+    """A member's servers. Call `start`, `clients.set_ready`, `stop_clients`, then `peers.stop`."""
+
+    def __init__(
+        self,
+        config: Config,
+        backend: Backend,
+        raft: PeerPort,
+        tls: MemberTls,
+        *,
+        services: dict[bytes, Method],
+        reporter: Reporter,
+        joins: ExchangeHandler,
+        others_max: int,
+        idle_time: IdleTime,
+    ) -> None:
+        """`services` maps the path of each gRPC method to its implementation.
+
+        `others_max` limits the connections of peers and, separately, those for metrics.
+        """
+        self._tls = tls
+        limits = limits_of(config)
+        grpc, port = complete_services(services, _grpc_limits_of(config))
+        self.local = port.server
+        make_gateway = partial(
+            LazyGateway, port, calls_max=grpc.limits.streams_max, operations_max=config.max_txn_ops
+        )
+        gateway = make_gateway()
+        self.clients = HttpServer(
+            backend,
+            _client_routes(config),
+            limits=limits,
+            access=make_access(config.cors, config.host_whitelist),
+            idle_time=idle_time,
+            grpc=grpc,
+            others={ExchangeRoute.GATEWAY: gateway} if config.enable_grpc_gateway else None,
+        )
+        self.clients.early_targets = _PROBES
+        self.peers = HttpServer(
+            backend,
+            PEER_ROUTES,
+            cors=b"",
+            limits=limits,
+            connections_max=others_max,
+            others={
+                ExchangeRoute.PEERS: raft,
+                ExchangeRoute.ACTIVITY: reporter.peer_route,
+                ExchangeRoute.JOIN: joins,
+            },
+        )
+        self._metrics = HttpServer(
+            backend, METRICS_ROUTES, cors=b"", limits=limits, connections_max=others_max
+        )
+        self.by_name = {"client": self.clients, "metrics": self._metrics, "peer": self.peers}
+        self._console: Console | None = None
+        if config.enable_console:
+            from etcdpy.server.console import member  # noqa: PLC0415 - optional
+
+            mounted = make_gateway(uses_certificates=True)
+            self._console = member.Console(config, backend, self.clients, mounted, reporter)
+
+    async def start(self, listeners: Listeners) -> None:
+        """Serve peers and metrics. Clients can connect, but only probes are served yet."""
+        await self.peers.start(listeners.peers, self._tls.peers)
+        self.peers.set_ready()
+        await self._metrics.start(listeners.metrics, self._tls.clients)
+        self._metrics.set_ready()
+        if self._console is not None:
+            await self._console.install()
+        await self.clients.start(listeners.clients, self._tls.clients)
+
+    def suspend_clients(self) -> None:
+        """Disconnect the clients, and serve only probes from now on."""
+        self.clients.early_targets = (*_PROBES, b"/health")
+        self.clients.suspend()
+
+    async def stop_clients(self, drain_s: float) -> None:
+        """Stop the client and metrics servers. Requests over TLS get `drain_s` to finish."""
+        await self.clients.stop(drain_s)
+        await self._metrics.stop()
+
+
+def complete_services(
+    services: dict[bytes, Method], limits: GrpcLimits
+) -> tuple[GrpcConfig, InProcessServer]:
+    """Add the health, lock and election services; also return a port for in-process calls."""
+    methods = health_methods() | services
+    port = InProcessServer(methods, limits, running_loop())
+    port.server.add_methods(lock_methods(port) | election_methods(port))
+    return GrpcConfig(port.server.methods, limits), port
+
+
+def _client_routes(config: Config) -> Routes:
+    if not config.enable_v2:
+        return CLIENT_ROUTES_WITHOUT_V2
+    return CLIENT_ROUTES_WITH_DISCOVERY if config.discovery_service else CLIENT_ROUTES
+
+
+def _grpc_limits_of(config: Config) -> GrpcLimits:
+    """Return the limits of a gRPC connection."""
+    return GrpcLimits(
+        message_bytes_max=config.message_bytes_max,
+        streams_max=min(config.max_concurrent_streams or STREAMS_MAX, STREAMS_MAX),
+        ping_min_s=config.ping_min_s,
+        ping_interval_s=config.client_idle_timeout_s,
+        ping_timeout_s=config.ping_timeout_s,
+        slow_ns=config.slow_request_ns,
+    )

@@ -1,0 +1,47 @@
+"""Connects a member's usage accounting and rate limits to the servers that clients use."""
+
+from functools import partial
+
+from etcdpy.base.loops import running_loop
+from etcdpy.http.usage.clients import USER, make_client
+from etcdpy.http.usage.limits import RateLimiter
+from etcdpy.http.usage.prefixes import V2, V3
+from etcdpy.http.usage.usage import Usage
+from etcdpy.server.member.servers import Servers
+from etcdpy.server.settings.config import Config
+from etcdpy.server.v2.auth.access import Authorizer
+from etcdpy.server.v3.deletions import record_expiry
+from etcdpy.server.v3.metering import peek_user, policies_of
+from etcdpy.server.v3.own_member import V3Backend
+
+
+def make_limiter(config: Config) -> RateLimiter | None:
+    """Return the rate limiter, or None if no client has a limit."""
+    overrides = {
+        make_client(each.kind, each.name, api): each.rate
+        for each in config.client_rate_overrides
+        for api in ((V2, V3) if each.kind == USER else ("",))
+    }
+    if not config.client_rate_limit and not any(overrides.values()):
+        return None
+    return RateLimiter(
+        config.client_rate_limit, config.client_rate_burst, overrides, running_loop()
+    )
+
+
+def attach_usage(
+    usage: Usage, limiter: RateLimiter | None, servers: Servers, v2: Authorizer, v3: V3Backend
+) -> None:
+    """Count and limit the requests of clients. Call this before the servers start.
+
+    Benchmarks replace this function to measure a member without accounting.
+    """
+    usage.deletions = v3.deletions
+    v3.kv_machine.on_lease_expired = partial(record_expiry, v3)
+    usage.v2_users.lookup = v2.peek_user
+    usage.v3_users.lookup = partial(peek_user, v3)
+    servers.clients.set_usage(usage, limiter)
+    assert servers.clients.grpc is not None
+    policies = policies_of(servers.local.methods)
+    for server in (servers.clients.grpc, servers.local):  # the gateway calls the second
+        server.set_usage(usage, limiter, policies)

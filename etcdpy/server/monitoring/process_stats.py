@@ -1,0 +1,78 @@
+"""Resource usage of this process, read from the operating system on demand.
+
+Most values come from Linux's /proc, and are None on a system without it.
+"""
+
+import os
+import resource
+import time
+from functools import cache
+from pathlib import Path
+
+from etcdpy.base.system.process import OPEN_FILES, get_limits
+
+_PROC = Path("/proc/self")
+_DESCRIPTORS = "/proc/self/fd"
+_INFINITE = 2**64 - 1  # the value reported for an unlimited address space
+# positions in /proc/self/stat, after the process name
+_START_FIELD, _VIRTUAL_FIELD, _RESIDENT_FIELD = 19, 20, 21
+
+
+def cpu_s() -> float:
+    """Return the CPU time used so far, in seconds."""
+    return time.process_time()
+
+
+def find_resident_bytes() -> int | None:
+    """Return the resident memory size, or None if there is no /proc."""
+    fields = _read_stat()
+    return None if fields is None else int(fields[_RESIDENT_FIELD]) * resource.getpagesize()
+
+
+def find_virtual_bytes() -> int | None:
+    """Return the virtual memory size, or None if there is no /proc."""
+    fields = _read_stat()
+    return None if fields is None else int(fields[_VIRTUAL_FIELD])
+
+
+@cache
+def find_start_s() -> float | None:
+    """Return the start time of the process in Unix seconds, or None if it is unavailable.
+
+    The result is cached, because monitoring treats any change as a restart. It does not use
+    /proc/uptime, which some containers replace with the container's uptime.
+    """
+    fields = _read_stat()
+    if fields is None or not hasattr(time, "CLOCK_BOOTTIME"):
+        return None
+    booted_s = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
+    return round(booted_s + int(fields[_START_FIELD]) / os.sysconf("SC_CLK_TCK"), 2)
+
+
+def _read_stat() -> list[bytes] | None:
+    """Return the fields of /proc/self/stat after the process name, which may contain brackets."""
+    try:
+        stat = (_PROC / "stat").read_bytes()
+    except OSError:
+        return None
+    return stat[stat.rindex(b")") + 2 :].split()
+
+
+def find_descriptor_count() -> int | None:
+    """Return the number of open file descriptors, or None if it is unavailable."""
+    try:
+        # Newer kernels report the count as the size. Listing 50,000 names would block the loop.
+        return os.stat(_DESCRIPTORS).st_size or len(os.listdir(_DESCRIPTORS))
+    except OSError:
+        return None
+
+
+def descriptors_max() -> int:
+    """Return the limit on open file descriptors."""
+    return get_limits(resource.RLIMIT_NOFILE, OPEN_FILES)[0]
+
+
+def virtual_bytes_max() -> int:
+    """Return the limit on the virtual memory size."""
+    limit = get_limits(resource.RLIMIT_AS, "Max address space")[0]
+    return _INFINITE if limit == resource.RLIM_INFINITY else limit

@@ -1,0 +1,136 @@
+"""Merges the members' samples into the report's JSON document. `docs/top.md` lists its fields."""
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from etcdpy.mvcc.alarms import ALARM_NAMES, NOSPACE
+from etcdpy.server.monitoring.report.access import Viewer
+from etcdpy.server.monitoring.report.display import display_text
+from etcdpy.server.monitoring.report.load import Load
+from etcdpy.server.monitoring.report.query import Query
+from etcdpy.server.monitoring.report.rankings import rank_clients, rank_prefixes
+from etcdpy.server.monitoring.report.sample import Alarm, Sample
+from etcdpy.server.monitoring.report.situation import Part, describe_situation
+from etcdpy.server.monitoring.report.totals import describe_history, describe_totals
+
+#: Replaces the backup's error, which may name its target, for a caller who may not see that.
+HIDDEN_BACKUP_ERROR: Final = "the backup is failing; only a root user can see why"
+
+_STATE_NUMBERS: Final = (
+    *("term", "last_index", "commit", "applied", "revision"),
+    *("db_bytes", "quota_bytes", "keys", "v2_keys", "leases", "watchers"),
+)
+
+
+def describe_cluster(
+    parts: Sequence[Part], own: Load, viewer: Viewer, query: Query, size: int = 0
+) -> dict[str, Any]:
+    """Return the fields of the report that come from the samples.
+
+    `own` is this member's load, and `size` the number of voters that the cluster keeps, if any.
+    """
+    samples = {member.id: outcome for member, outcome, _ in parts if isinstance(outcome, Sample)}
+    leaders = [sample for sample in samples.values() if sample.state.role == "leader"]
+    leader = max(leaders, key=lambda sample: sample.state.term, default=None)
+    alarms = _merge_alarms(samples)
+    loads = [sample.load for sample in samples.values()]
+    clients, prefixes = rank_clients(loads, viewer, query), rank_prefixes(loads, viewer, query)
+    situation = describe_situation(parts, leader, size, is_operator=viewer.is_operator)
+    return {
+        "window_s": round(own.window_s, 3),
+        "is_complete": clients.is_complete and prefixes.is_complete,
+        "v2_user": display_text(viewer.v2.user) if viewer.v2.has_auth else None,
+        "v3_user": display_text(viewer.v3.user) if viewer.v3.has_auth else None,
+        "members": [
+            _describe_member(part, leader, has_alarm=bool(alarms))
+            | situation.members[part.member.id]
+            for part in parts
+        ],
+        "size": size,
+        "joiners": situation.joiners,
+        "advice": situation.advice,
+        "totals": describe_totals((load.window_s, load.totals) for load in loads)
+        | {"watchers": sum(sample.state.watchers for sample in samples.values())},
+        "history": describe_history(loads, own, query.history_count),
+        "clients": clients.rows,
+        "prefixes": prefixes.rows,
+        "alarms": [
+            {"member_id": f"{member_id:x}", "alarm": ALARM_NAMES.get(kind, "UNKNOWN")}
+            for kind, member_id in alarms
+        ],
+        "backup": _describe_backup(list(samples.values()), viewer),
+    }
+
+
+def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> dict[str, Any]:
+    member, outcome, _ = part
+    row: dict[str, Any] = {
+        "id": f"{member.id:x}",
+        "name": display_text(member.name),
+        "client_urls": [display_text(url) for url in member.client_urls],
+        "lag": _find_lag(part, leader),
+    }
+    if isinstance(outcome, str):
+        unknown = dict.fromkeys(("leader", *_STATE_NUMBERS, "version", "requests_per_s", "p99_ms"))
+        return row | {"role": "unknown", "is_healthy": False, "error": outcome} | unknown
+    state, totals = outcome.state, describe_totals([(outcome.load.window_s, outcome.load.totals)])
+    is_impaired = state.is_apply_stuck or has_alarm or outcome.readiness.is_suspended
+    return row | {
+        "role": state.role,
+        "is_healthy": bool(state.leader_id) and not is_impaired,
+        "error": "",
+        "leader": f"{state.leader_id:x}" if state.leader_id else "",
+        **{name: getattr(state, name) for name in _STATE_NUMBERS},
+        "version": display_text(state.version),
+        "requests_per_s": totals["requests_per_s"],
+        "p99_ms": totals["p99_ms"],
+    }
+
+
+def _find_lag(part: Part, leader: Sample | None) -> int | None:
+    """Return how many committed entries a member lacks, or None if that is unknown.
+
+    The leader's view is preferred, because two samples are never from the same instant.
+    """
+    if leader is None:
+        return None
+    if part.outcome is leader:
+        return 0
+    log_index = dict(leader.matches).get(part.member.id, 0)
+    if not log_index:  # the member has not responded to this leader yet
+        if isinstance(part.outcome, str):
+            return None
+        log_index = part.outcome.state.commit
+    return max(0, leader.state.commit - log_index)
+
+
+def _merge_alarms(samples: dict[int, Sample]) -> list[Alarm]:
+    """Return the v3 alarms of the most current member, and one for each exceeded v2 quota."""
+    newest = max(samples.values(), key=lambda sample: sample.state.applied, default=None)
+    alarms = set(() if newest is None else newest.alarms)
+    for member_id, sample in samples.items():
+        if sample.state.is_over_v2_quota:
+            alarms.add(Alarm(NOSPACE, member_id))
+    return sorted(alarms)
+
+
+def _describe_backup(samples: Sequence[Sample], viewer: Viewer) -> dict[str, Any] | None:
+    newest_first = sorted(samples, key=lambda sample: -sample.state.term)
+    backups = [sample.backup for sample in newest_first if sample.backup is not None]
+    if not backups:
+        return None
+    backup = max(backups, key=lambda backup: backup.is_shipping)
+    if not backup.is_shipping:
+        error = "no member that responded is shipping the backup"
+    else:
+        error = backup.error and (
+            display_text(backup.error) if viewer.is_operator else HIDDEN_BACKUP_ERROR
+        )
+    return {
+        "url": display_text(backup.url) if viewer.is_operator else "",
+        "timeline": display_text(backup.timeline),
+        "revision": backup.revision if backup.time_ms else None,
+        "time_ms": backup.time_ms or None,
+        "lag_s": backup.lag_s if backup.is_shipping else None,
+        "error": error,
+    }

@@ -1,0 +1,97 @@
+"""The part of the report that is about a past period: its extent, its steps and its deletions."""
+
+from base64 import b64encode
+from collections.abc import Sequence
+from typing import Any
+
+from etcdpy.http.usage.clients import ADDRESS
+from etcdpy.http.usage.deletions import Deletion, importance_of
+from etcdpy.http.usage.prefixes import V2
+from etcdpy.http.usage.summary import Snapshot, Totals, add_totals
+from etcdpy.pb.interval import KeyInterval, prefix_end
+from etcdpy.server.monitoring.report.access import Viewer
+from etcdpy.server.monitoring.report.collector import Outcome
+from etcdpy.server.monitoring.report.display import display_text
+from etcdpy.server.monitoring.report.load import load_of
+from etcdpy.server.monitoring.report.query import Query
+from etcdpy.server.monitoring.report.sample import Sample
+from etcdpy.server.monitoring.report.situation import Part
+from etcdpy.server.monitoring.report.totals import describe_totals
+
+
+def align(outcomes: dict[int, Outcome]) -> dict[int, Outcome]:
+    """Give all samples the same window, so that a member's restart does not inflate its rates.
+
+    An older release ignores the period and sends its current load, which is dropped.
+    """
+    samples = {key: each for key, each in outcomes.items() if isinstance(each, Sample)}
+    window_s = max(each.load.window_s for each in samples.values() if each.recorded_since_ms)
+    empty = load_of(Snapshot(window_s, add_totals([]), 0, [], [], []))
+    return outcomes | {
+        key: each._replace(
+            load=each.load._replace(window_s=window_s) if each.recorded_since_ms else empty
+        )
+        for key, each in samples.items()
+    }
+
+
+def describe_period(
+    parts: Sequence[Part], viewer: Viewer, query: Query, now_ms: int
+) -> dict[str, Any]:
+    """Return the fields that a report has only for a period, or that differ for one."""
+    steps: dict[int, list[tuple[float, Totals]]] = {}
+    deletions: list[tuple[Deletion, int]] = []
+    gaps = []
+    for member, outcome, _ in parts:
+        since_ms = outcome.recorded_since_ms if isinstance(outcome, Sample) else 0
+        if not 0 < since_ms <= query.since_ms:
+            gaps.append({"member_id": f"{member.id:x}", "until_ms": since_ms or None})
+        if isinstance(outcome, Sample):
+            deletions += [(deletion, member.id) for deletion in outcome.deletions]
+            for time_ms, duration_s, totals in outcome.load.history:
+                steps.setdefault(time_ms, []).append((duration_s, totals))
+    visible = [each for each in deletions if _can_see(viewer, each[0])]
+    listed = sorted(visible, key=lambda each: importance_of(each[0]))[-query.rows_max :]
+    listed.sort(key=lambda each: (each[0].time_ms, each[0].revision), reverse=True)
+    return {
+        "period": {
+            "since_ms": query.since_ms,
+            "until_ms": min(query.until_ms, now_ms),
+            "step_s": query.step_s,
+            "gaps": gaps,
+        },
+        "history": [{"time_ms": each, **describe_totals(steps[each])} for each in sorted(steps)],
+        "deletions": [_describe(deletion, member_id, viewer) for deletion, member_id in listed],
+        "deletions_count": len(visible),
+    } | ({} if len(visible) == len(deletions) else {"is_complete": False})
+
+
+def _can_see(viewer: Viewer, deletion: Deletion) -> bool:
+    if deletion.api == V2:
+        # The part that was cut off may name a hidden directory.
+        return viewer.can_see_prefix(V2, deletion.key + b"/_" * deletion.is_truncated)
+    access = viewer.v3
+    return access.sees_all or access.readable.cover(KeyInterval(deletion.key, deletion.range_end))
+
+
+def _describe(deletion: Deletion, member_id: int, viewer: Viewer) -> dict[str, Any]:
+    kind, name, api = deletion.client_kind, deletion.client_name, deletion.client_api
+    is_shown = bool(kind) and viewer.can_see_client(kind, name, api)
+    has_address = is_shown and viewer.can_see_client(ADDRESS, deletion.address.encode(), "")
+    client = {"kind": kind, "name": display_text(name), "api": api or None}
+    return {
+        "time_ms": deletion.time_ms,
+        "member_id": f"{member_id:x}",
+        "api": deletion.api,
+        "operation": display_text(deletion.operation),
+        "client": client if is_shown else None,
+        "address": display_text(deletion.address) if has_address else None,
+        "key": display_text(deletion.key),
+        "key_base64": b64encode(deletion.key).decode(),
+        "range_end": display_text(deletion.range_end),
+        "range_end_base64": b64encode(deletion.range_end).decode(),
+        "is_prefix": deletion.range_end == prefix_end(deletion.key),
+        "is_truncated": deletion.is_truncated,
+        "count": deletion.keys_count or None,
+        "revision": deletion.revision or None,
+    }

@@ -1,0 +1,111 @@
+"""The busiest clients and prefixes of the cluster: summed, filtered, sorted, and only then cut."""
+
+from base64 import b64encode
+from collections.abc import Callable, Sequence
+from operator import add, itemgetter
+from typing import Any, Final, NamedTuple, TypeVar
+
+from etcdpy.server.monitoring.report.access import Viewer
+from etcdpy.server.monitoring.report.display import display_text
+from etcdpy.server.monitoring.report.load import Columns, Load
+from etcdpy.server.monitoring.report.query import Query
+
+_Key = TypeVar("_Key")
+#: The fields of `Counts`, per second except for the watchers. A plain tuple is faster to sum.
+_Rates = tuple[float, ...]
+_REQUESTS, _WRITES, _BYTES_IN, _BYTES_OUT, _TIME_NS, _LIMITED, _WATCHERS = range(7)
+
+_SORT_KEYS: Final[dict[str, Callable[[_Rates], tuple[float, ...]]]] = {
+    "requests": itemgetter(_REQUESTS, _WATCHERS),
+    "writes": itemgetter(_WRITES, _REQUESTS),
+    "bytes": lambda rates: (rates[_BYTES_IN] + rates[_BYTES_OUT], rates[_REQUESTS]),
+    "time": itemgetter(_TIME_NS, _REQUESTS),
+    "watchers": itemgetter(_WATCHERS, _REQUESTS),
+    "limited": itemgetter(_LIMITED, _REQUESTS),
+}
+
+
+class Ranking(NamedTuple):
+    """The rows of a table, and whether nothing in it was hidden from the caller."""
+
+    rows: list[dict[str, Any]]
+    is_complete: bool
+
+
+def rank_clients(loads: Sequence[Load], viewer: Viewer, query: Query) -> Ranking:
+    """Return the report's `clients`."""
+    sums: dict[tuple[str, bytes, str], _Rates] = {}
+    # The prefix from the member that has most of the client's requests, after that number.
+    busiest: dict[tuple[str, bytes, str], tuple[int, str, bytes]] = {}
+    for load in loads:
+        if load.clients:
+            kinds, names, apis, prefix_apis, paths, *counts = load.clients
+            clients = list(zip(kinds, names, apis, strict=True))
+            _add_rates(sums, clients, counts, load.window_s)
+            found = zip(counts[_REQUESTS], prefix_apis, paths, strict=True)
+            for client, prefix in zip(clients, found, strict=True):
+                if prefix[1] and prefix >= busiest.get(client, prefix):
+                    busiest[client] = prefix
+    visible = [client for client in sums if viewer.can_see_client(*client)]
+    rows, is_complete = [], len(visible) == len(sums)
+    for client in _select(visible, sums, query):
+        kind, name, api = client
+        _, prefix_api, path = busiest.get(client, (0, "", b""))
+        if path and not viewer.can_see_prefix(prefix_api, path):
+            path, is_complete = b"", False
+        rows.append(
+            {
+                "kind": kind,
+                "name": display_text(name),
+                "api": api or None,
+                **_describe(sums[client]),
+                "limited_per_s": round(sums[client][_LIMITED], 2),
+                "prefix": display_text(path),
+            }
+        )
+    return Ranking(rows, is_complete)
+
+
+def rank_prefixes(loads: Sequence[Load], viewer: Viewer, query: Query) -> Ranking:
+    """Return the report's `prefixes`."""
+    sums: dict[tuple[str, bytes], _Rates] = {}
+    for load in loads:
+        if load.prefixes:
+            apis, paths, *counts = load.prefixes
+            _add_rates(sums, list(zip(apis, paths, strict=True)), counts, load.window_s)
+    visible = [prefix for prefix in sums if viewer.can_see_prefix(*prefix)]
+    rows = [
+        {
+            "api": api,
+            "prefix": display_text(path),
+            "prefix_base64": b64encode(path).decode(),
+            **_describe(sums[api, path]),
+        }
+        for api, path in _select(visible, sums, query)
+    ]
+    return Ranking(rows, len(visible) == len(sums))
+
+
+def _add_rates(
+    sums: dict[_Key, _Rates], keys: list[_Key], counts: Columns, window_s: float
+) -> None:
+    columns = [[count / window_s for count in column] for column in counts[:_WATCHERS]]
+    for key, rates in zip(keys, zip(*columns, counts[_WATCHERS], strict=True), strict=True):
+        earlier = sums.get(key)
+        sums[key] = rates if earlier is None else tuple(map(add, earlier, rates))
+
+
+def _select(keys: list[_Key], sums: dict[_Key, _Rates], query: Query) -> list[_Key]:
+    sort_key = _SORT_KEYS[query.sort]
+    return sorted(keys, key=lambda key: sort_key(sums[key]), reverse=True)[: query.rows_max]
+
+
+def _describe(rates: _Rates) -> dict[str, float]:
+    return {
+        "requests_per_s": round(rates[_REQUESTS], 2),
+        "writes_per_s": round(rates[_WRITES], 2),
+        "bytes_in_per_s": round(rates[_BYTES_IN]),
+        "bytes_out_per_s": round(rates[_BYTES_OUT]),
+        "time_ms_per_s": round(rates[_TIME_NS] / 1e6, 3),
+        "watchers": rates[_WATCHERS],
+    }

@@ -1,0 +1,104 @@
+"""`Reporter`: the entry point of the activity report."""
+
+import asyncio
+import json
+import time
+
+from etcdpy.base.error_texts import RATE_LIMITED
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.http.grpc.methods import RpcError
+from etcdpy.http.tls.contexts import ClientTls
+from etcdpy.http.usage.prefixes import V2
+from etcdpy.http.usage.usage import Usage
+from etcdpy.server.monitoring.metrics.sources import MetricSources
+from etcdpy.server.monitoring.report.access import Credentials, authenticate
+from etcdpy.server.monitoring.report.collector import UNREACHABLE, Collector, Outcome
+from etcdpy.server.monitoring.report.document import describe_cluster
+from etcdpy.server.monitoring.report.peer_route import SampleRoute
+from etcdpy.server.monitoring.report.period import align, describe_period
+from etcdpy.server.monitoring.report.query import HISTORY_COUNT_MAX, Query
+from etcdpy.server.monitoring.report.sample import Sample
+from etcdpy.server.monitoring.report.sampler import take_past_sample, take_sample
+from etcdpy.server.monitoring.report.situation import Part
+from etcdpy.server.monitoring.report.totals import TRAILING_COUNT
+from etcdpy.server.v3.backend import Backend
+from etcdpy.tree.members import cluster_size
+
+
+class Reporter:
+    """Assembles reports on one member. Use it on the member's event loop, and call `stop` once."""
+
+    def __init__(
+        self, sources: MetricSources, usage: Usage, v3: Backend, tls: ClientTls | None
+    ) -> None:
+        """`tls` is what the member dials its peers with."""
+        self.peer_route = SampleRoute(sources, usage)
+        self._usage = usage
+        self._sources = sources
+        self._v3 = v3
+        self._collector = Collector(sources.transport, tls)
+        self._period_slots = asyncio.Semaphore(2)  # limits the load that callers put on the peers
+
+    async def render(self, credentials: Credentials, query: Query) -> bytes:
+        """Return the report as JSON in ASCII, with only what the caller may see.
+
+        Raises: RpcError, with UNAUTHENTICATED if the caller has to log in, with
+            INVALID_ARGUMENT if the period is empty, or with
+            RESOURCE_EXHAUSTED if its v2 password cannot be checked within its rate limit.
+        """
+        await self._admit_login(credentials)
+        viewer = await authenticate(credentials, self._v3, self._sources.authorizer)
+        if not viewer.v2.user:
+            header = credentials.v2.authorization
+            self._sources.authorizer.report_if_wrong(credentials.origin, header)
+        now_ms, own_id = time.time_ns() // 1_000_000, self._sources.member_id
+        if query.since_ms:
+            query = query.resolve(now_ms)
+            if query.since_ms >= query.until_ms:
+                raise RpcError(Code.INVALID_ARGUMENT, "etcdserver: since must be before until")
+        outcomes = await (self._collect_period(query) if query.since_ms else self._collect(query))
+        failures = {peer.member_id: peer.dial_failure for peer in self._sources.transport.peers}
+        parts = [
+            Part(each, outcomes.get(each.id, UNREACHABLE), failures.get(each.id))
+            for each in self._v3.members()
+        ]
+        own = outcomes[own_id]
+        assert isinstance(own, Sample)
+        document = {
+            "time_ms": time.time_ns() // 1_000_000,
+            "cluster_id": f"{self._sources.transport.identity.cluster_id:x}",
+            "member_id": self._sources.id,
+            **describe_cluster(parts, own.load, viewer, query, cluster_size(self._sources.tree)),
+        }
+        if query.since_ms:
+            document |= describe_period(parts, viewer, query, now_ms)
+        return json.dumps(document, separators=(",", ":")).encode()
+
+    async def _collect(self, query: Query) -> dict[int, Outcome]:
+        count = query.history_count and min(query.history_count + TRAILING_COUNT, HISTORY_COUNT_MAX)
+        outcomes = await self._collector.collect(count)
+        outcomes[self._sources.member_id] = take_sample(self._sources, self._usage, count)
+        return outcomes
+
+    async def _collect_period(self, query: Query) -> dict[int, Outcome]:
+        async with self._period_slots:
+            outcomes = await self._collector.collect_period(query)
+            own = await take_past_sample(self._sources, self._usage, query)
+        return align(outcomes | {self._sources.member_id: own})
+
+    async def _admit_login(self, credentials: Credentials) -> None:
+        """Limit a v2 password check like a login, because it costs a hash. Raises: RpcError."""
+        limiter, header = self._sources.limiter, credentials.v2.authorization
+        if limiter is None or not header or self._sources.authorizer.peek_user(header) is not None:
+            return
+        client = credentials.origin.account.client
+        if not limiter.admit(client):
+            self._usage.add_limited(client, None, is_write=False)
+            is_due = asyncio.Event()
+            limiter.reject_later(client, V2, is_due.set)
+            await is_due.wait()
+            raise RpcError(Code.RESOURCE_EXHAUSTED, RATE_LIMITED)
+
+    async def stop(self) -> None:
+        """Close the connections to the peers."""
+        await self._collector.stop()

@@ -1,0 +1,107 @@
+"""Reads this member's `Sample` from counters that its components keep anyway."""
+
+from etcdpy.base.loops import sleep
+from etcdpy.base.versions import __version__
+from etcdpy.consensus.messages import Role
+from etcdpy.consensus.status import Status
+from etcdpy.http.usage.past import StepSum
+from etcdpy.http.usage.usage import Usage
+from etcdpy.server.monitoring.metrics.sources import MetricSources
+from etcdpy.server.monitoring.report.load import load_of
+from etcdpy.server.monitoring.report.query import Query
+from etcdpy.server.monitoring.report.sample import (
+    ALARMS_MAX,
+    TEXT_LENGTH_MAX,
+    Alarm,
+    Backup,
+    Joiner,
+    Match,
+    Readiness,
+    Sample,
+    State,
+    Wait,
+)
+
+
+def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sample:
+    """Return the current sample of this member, with `history_count` seconds of history."""
+    raft = sources.raft
+    progress = raft.progress if raft.role is Role.LEADER else {}
+    alarms = sources.kv_machine.store.alarms.find()
+    probes, healer = sources.probes, sources.healer
+    return Sample(
+        _read_state(sources),
+        # A client can raise an alarm of any kind, including a negative one.
+        [Alarm(max(kind, 0), member_id) for kind, member_id in alarms[:ALARMS_MAX]],
+        [Match(member_id, known.match) for member_id, known in progress.items()],
+        _find_backup(sources),
+        load_of(usage.snapshot(history_count)),
+        Readiness(_cut(probes.waiting_reason), probes.is_suspended),
+        [Wait(member_id, _cut(text)) for member_id, text in healer.explain().items()],
+        [
+            Joiner(_cut(one.request.name), _cut(one.request.peer_urls[0]), _cut(one.reason))
+            for one in healer.joiners
+        ],
+    )
+
+
+async def take_past_sample(sources: MetricSources, usage: Usage, query: Query) -> Sample:
+    """Return this member's sample with the usage and the deletions of a resolved period."""
+    total = StepSum()
+    for number, step in enumerate(usage.past.select(query.since_ms, query.until_ms, query.step_s)):
+        total.add(step)
+        if number % 16 == 15:  # about a millisecond of work
+            await sleep(0)
+    return take_sample(sources, usage, 0)._replace(
+        load=load_of(total.snapshot()),
+        recorded_since_ms=usage.past.began_ms or usage.deletions.now_ms(),
+        deletions=usage.deletions.select(query.since_ms, query.until_ms),
+    )
+
+
+def _cut(text: str) -> str:
+    return text[:TEXT_LENGTH_MAX]
+
+
+def _read_state(sources: MetricSources) -> State:
+    raft, store = sources.raft, sources.kv_machine.store
+    return State(
+        role=_role_of(raft),
+        term=raft.term,
+        leader_id=raft.leader_id,
+        last_index=raft.last_index,
+        commit=raft.commit,
+        applied=raft.applied,
+        revision=store.revision,
+        db_bytes=sources.keys_size.in_use,
+        quota_bytes=sources.keys_quota_bytes,
+        keys=len(store.live),
+        v2_keys=sources.tree.usage.keys,
+        leases=len(store.leases),
+        watchers=sources.kv_machine.metrics.watches_count + sources.tree.hub.count,
+        is_apply_stuck=raft.is_apply_stuck,
+        is_over_v2_quota=bool(sources.quota.exceeded),
+        version=__version__,
+    )
+
+
+def _role_of(raft: Status) -> str:
+    if raft.is_learner:
+        return "learner"
+    return {Role.LEADER: "leader", Role.FOLLOWER: "follower"}.get(raft.role, "candidate")
+
+
+def _find_backup(sources: MetricSources) -> Backup | None:
+    if sources.shipper is None:
+        return None
+    status = sources.shipper.status()
+    shipped = status.shipped
+    return Backup(
+        status.is_shipping,
+        _cut(status.url),
+        status.timeline,
+        0 if shipped is None else shipped.revision,
+        0 if shipped is None else shipped.time_ms,
+        float(status.lag_s),
+        _cut(status.error),
+    )

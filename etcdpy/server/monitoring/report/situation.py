@@ -1,0 +1,162 @@
+"""Says what each member is doing or waiting for, and what an operator must do.
+
+`docs/cluster-status.md` lists the states. Names and reasons come from peers, some of which are not
+authenticated, so everything that leaves this module has passed through `display_text`.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from enum import StrEnum
+from typing import Any, Final, NamedTuple
+
+from etcdpy.cluster.peers.protocol import Cause
+from etcdpy.consensus.quorum import majority
+from etcdpy.server.monitoring.report.collector import NO_RESPONSE, UNREACHABLE, Outcome
+from etcdpy.server.monitoring.report.display import display_text
+from etcdpy.server.monitoring.report.sample import Joiner, Sample
+from etcdpy.tree.members import Member
+
+#: Replaces the reason of a joiner that is not a member yet, whose address no API would show.
+HIDDEN_REASON: Final = "only a root user can see who it is and why it waits"
+
+
+class MemberState(StrEnum):
+    """What a member is doing. The values appear in the report."""
+
+    VOTING = "voting"
+    LEARNING = "learning"
+    STANDBY = "standby"
+    WAITING = "waiting"  # its process runs, and will serve once its peers allow that
+    SUSPENDED = "suspended"  # its process runs, and will not serve until an operator acts
+    DOWN = "down"
+    UNKNOWN = "unknown"  # it is connected, but has sent no sample
+
+
+class Part(NamedTuple):
+    """A member, with its sample or the reason why there is none."""
+
+    member: Member
+    outcome: Outcome
+    dial_failure: tuple[Cause, str] | None = None  # while the reporting member has no connection
+
+
+class Situation(NamedTuple):
+    """The explanations in a report."""
+
+    members: dict[int, dict[str, Any]]  # further fields of each member, by ID
+    joiners: list[dict[str, str]]
+    advice: list[str]
+
+
+def describe_situation(
+    parts: Sequence[Part], leader: Sample | None, size: int, *, is_operator: bool
+) -> Situation:
+    """Explain a cluster that keeps `size` voters, or any number if that is 0."""
+    samples = [part.outcome for part in parts if isinstance(part.outcome, Sample)]
+    # The leader decides about a joiner, so its reason replaces those of the others.
+    samples.sort(key=lambda sample: sample is leader)
+    joiners = {one.peer_url: one for sample in samples for one in sample.joiners}
+    waits = dict(leader.waits) if leader else {}
+    is_full = 0 < size <= sum(not part.member.is_learner for part in parts)
+    states, rows = {}, {}
+    for part in parts:
+        member = part.member
+        own = [joiners.pop(url) for url in member.peer_urls if url in joiners]
+        state, detail = _explain(part, waits.get(member.id, ""), own, is_full=is_full)
+        if state is MemberState.DOWN and part.dial_failure and is_operator:
+            detail += f" ({part.dial_failure[1]})"
+        states[member] = state
+        rows[member.id] = {
+            "is_learner": member.is_learner,
+            "state": state.value,
+            "detail": display_text(detail),
+        }
+    strangers = [_describe_joiner(one, is_operator=is_operator) for one in joiners.values()]
+    return Situation(rows, strangers, [display_text(text) for text in _advise(states, size)])
+
+
+def _explain(
+    part: Part, wait: str, joiners: Sequence[Joiner], *, is_full: bool
+) -> tuple[MemberState, str]:
+    """`wait` is the leader's explanation, and `joiners` are at the member's peer URLs."""
+    member, outcome, failure = part
+    if isinstance(outcome, str):
+        if failure is not None and failure[0] is Cause.NOT_ADMITTED:
+            return MemberState.WAITING, failure[1]
+        if joiners:
+            return MemberState.WAITING, joiners[0].reason
+        is_down = outcome in (UNREACHABLE, NO_RESPONSE)
+        return MemberState.DOWN if is_down else MemberState.UNKNOWN, wait or outcome
+    if outcome.readiness.reason:
+        state = MemberState.SUSPENDED if outcome.readiness.is_suspended else MemberState.WAITING
+        return state, outcome.readiness.reason
+    if not outcome.state.leader_id:
+        wait = "has no leader"
+    elif outcome.state.is_apply_stuck:
+        wait = "waits for its disk"
+    return _explain_serving(member, wait, is_full=is_full)
+
+
+def _explain_serving(member: Member, wait: str, *, is_full: bool) -> tuple[MemberState, str]:
+    if not member.is_learner:
+        return MemberState.VOTING, wait
+    if not member.is_managed:
+        return MemberState.LEARNING, wait or "is not promoted automatically"
+    if is_full:
+        return MemberState.STANDBY, "ready to take over" if wait == "standby" else wait
+    return MemberState.LEARNING, wait
+
+
+def _describe_joiner(joiner: Joiner, *, is_operator: bool) -> dict[str, str]:
+    shown = joiner if is_operator else Joiner("", "", HIDDEN_REASON)
+    return {name: display_text(text) for name, text in shown._asdict().items()}
+
+
+def _advise(states: Mapping[Member, MemberState], size: int) -> Iterator[str]:
+    """Yield what only an operator can do, the most urgent first."""
+    voters = [member for member in states if not member.is_learner]
+    absent = (MemberState.DOWN, MemberState.WAITING, MemberState.SUSPENDED)
+    missing = [voter for voter in voters if states[voter] in absent]
+    has_quorum = len(voters) - len(missing) >= majority(len(voters))
+    if not has_quorum:
+        yield (
+            f"Too few voters work for a quorum, as this member sees it: start or reconnect"
+            f" {', '.join(sorted(map(_name, missing)))}. Only if the data of a majority is lost for"
+            " good, run 'etcdpy recover' on a survivor."
+        )
+    standby_count = sum(state is MemberState.STANDBY for state in states.values())
+    for member, state in states.items():
+        if state is MemberState.SUSPENDED:
+            yield f"Follow the remedy that {_name(member)} gives, and do not delete its data."
+        elif state is MemberState.LEARNING and not member.is_managed:
+            yield f"Promote {_name(member)} with 'etcdctl member promote {member.id:x}'."
+        elif state is MemberState.DOWN and has_quorum:
+            if size and member.is_learner and len(voters) >= size:
+                continue  # the cluster removes a silent standby
+            if standby_count and len(voters) == size:
+                standby_count -= 1
+            else:
+                yield _advise_on_down(member, size)
+    coming_count = sum(member.is_learner and member.is_managed for member in states)
+    if (lacking_count := size - len(voters) - coming_count) > 0:
+        yield (
+            f"The cluster is {lacking_count} short of its size: start more machines with the same"
+            " --join flags, or lower the size with 'etcdctl cluster resize'."
+        )
+    if 0 < size < len(voters):
+        yield (
+            f"The cluster has {len(voters)} voters, more than its size: name those to remove in"
+            f" 'etcdctl cluster resize {size} MEMBER...'."
+        )
+
+
+def _advise_on_down(member: Member, size: int) -> str:
+    remedy = (
+        "start another with the same --join flags"
+        if size
+        else f"run 'etcdctl member remove {member.id:x}' and add another"
+    )
+    return f"Start or reconnect {_name(member)}. If its machine is gone, {remedy}."
+
+
+def _name(member: Member) -> str:
+    return member.name or f"{member.id:x}"

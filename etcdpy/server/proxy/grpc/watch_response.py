@@ -1,0 +1,125 @@
+"""Parse a member's WatchResponse once, and select its events for each client of a shared watch.
+
+Clients differ in their event filters, their `prev_kv` option and their start revision. Clients with
+the same options share one selection.
+Source: spec/v3/watch.md section 3.
+"""
+
+from collections.abc import Iterator
+
+from etcdpy.mvcc.watch.groups import NO_DELETES, NO_PUTS, WITH_PREV_KV
+from etcdpy.pb import field_numbers, tags
+from etcdpy.pb.requests import EVENT_DELETE
+from etcdpy.pb.wire import Reader, length_delimited, number_field
+from etcdpy.server.proxy.grpc.headers import revision_in
+
+
+class Event:
+    """An event, encoded as a WatchResponse field both with and without `prev_kv`."""
+
+    __slots__ = ("is_delete", "key", "revision", "with_prev_kv", "without_prev_kv")
+
+    def __init__(self, data: bytes) -> None:
+        """Raises: MalformedError."""
+        reader = Reader(data, "Event")
+        kind, pair, has_prev_kv = 0, b"", False
+        while reader.next():
+            if reader.field == field_numbers.EVENT_TYPE:
+                kind = reader.number("Type")
+            elif reader.field == field_numbers.EVENT_KV:
+                pair = reader.bytes("Kv")
+            else:
+                has_prev_kv = True
+                reader.skip()
+        self.is_delete = kind == EVENT_DELETE
+        self.key, self.revision = b"", 0
+        about = Reader(pair, "KeyValue")
+        while about.next() and about.field <= field_numbers.KEY_VALUE_MOD_REVISION:
+            if about.field == field_numbers.KEY_VALUE_KEY:
+                self.key = about.bytes("Key")
+            else:
+                # overwrites create_revision, which comes first
+                self.revision = about.number("ModRevision")
+        self.with_prev_kv = self.without_prev_kv = length_delimited(
+            tags.WATCH_RESPONSE_EVENTS, data
+        )
+        if has_prev_kv:
+            self.without_prev_kv = length_delimited(
+                tags.WATCH_RESPONSE_EVENTS,
+                number_field(tags.EVENT_TYPE, kind) + length_delimited(tags.EVENT_KV, pair),
+            )
+
+
+class ParsedWatchResponse:
+    """A parsed WatchResponse. `header` is the encoded header field, and `revision` its revision.
+
+    `id` is the watch ID, or negative if the response is not about a particular watch.
+    """
+
+    __slots__ = (
+        "_bodies",
+        "canceled",
+        "compacted",
+        "events",
+        "header",
+        "id",
+        "is_created",
+        "reason",
+        "revision",
+    )
+
+    def __init__(self, message: bytes) -> None:
+        """Raises: MalformedError."""
+        self.header = b""
+        self.revision = self.id = 0
+        self.is_created = self.canceled = False
+        self.compacted = 0
+        self.reason = ""
+        self.events: list[Event] = []
+        self._bodies: dict[int, list[bytes]] = {}
+        reader = Reader(message, "WatchResponse", repeated_max=field_numbers.WATCH_RESPONSE_EVENTS)
+        while reader.next():
+            field = reader.field
+            if field == field_numbers.WATCH_RESPONSE_EVENTS:
+                self.events.append(Event(reader.bytes("Events")))
+            elif field == field_numbers.WATCH_RESPONSE_HEADER:
+                header = reader.bytes("Header")
+                self.header = length_delimited(tags.WATCH_RESPONSE_HEADER, header)
+                self.revision = revision_in(header)
+            elif field == field_numbers.WATCH_RESPONSE_WATCH_ID:
+                self.id = reader.number("WatchId")
+            elif field == field_numbers.WATCH_RESPONSE_CREATED:
+                self.is_created = reader.flag("Created")
+            elif field == field_numbers.WATCH_RESPONSE_CANCELED:
+                self.canceled = reader.flag("Canceled")
+            elif field == field_numbers.WATCH_RESPONSE_COMPACT_REVISION:
+                self.compacted = reader.number("CompactRevision")
+            elif field == field_numbers.WATCH_RESPONSE_CANCEL_REASON:
+                self.reason = reader.bytes("CancelReason").decode("utf-8", "replace")
+            else:
+                reader.skip()
+
+    @property
+    def first(self) -> int:
+        """The revision of the first event."""
+        return self.events[0].revision
+
+    @property
+    def last(self) -> int:
+        """The revision of the last event."""
+        return self.events[-1].revision
+
+    def events_for(self, since: int, options: int) -> list[bytes]:
+        """Return the encoded events from revision `since` on, for a watcher with these options."""
+        if since > self.first:
+            return [*self._select(since, options)]
+        found = self._bodies.get(options)
+        if found is None:
+            found = self._bodies[options] = [*self._select(since, options)]
+        return found
+
+    def _select(self, since: int, options: int) -> Iterator[bytes]:
+        unwanted = {False: options & NO_PUTS, True: options & NO_DELETES}
+        for event in self.events:
+            if event.revision >= since and not unwanted[event.is_delete]:
+                yield event.with_prev_kv if options & WITH_PREV_KV else event.without_prev_kv

@@ -1,0 +1,227 @@
+"""Forward one request to a member and relay the response to the client.
+
+A write is not retried on another member once the first may have received it, because it could be
+applied twice. If the member's response is truncated, the client's is aborted too, so that the
+client cannot mistake it for a complete one.
+Source: spec/v2/cluster.md section 9.
+"""
+
+import asyncio
+import logging
+import time
+
+from etcdpy.http import wire
+from etcdpy.http.body_buffer import Body, BodyError
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.request_head import CHUNKED
+from etcdpy.server.proxy.v2 import headers
+from etcdpy.server.proxy.v2.failover import Endpoint, Members, NoResponseError
+from etcdpy.server.proxy.v2.headers import UpstreamRequest
+from etcdpy.server.proxy.v2.response_parser import ResponseHead
+from etcdpy.server.proxy.v2.routing import is_watch
+from etcdpy.server.proxy.v2.stats import FAILED_SENDING, label_of
+from etcdpy.server.proxy.v2.upstream import UpstreamConnection, UpstreamError
+
+log = logging.getLogger("etcdpy.proxy.httpproxy")
+
+#: Read-only methods, which are safe to retry.
+_SAFE_METHODS = frozenset(("GET", "HEAD", "OPTIONS"))
+
+
+class Relay:
+    """Forwards one request, and holds the client's exchange until the response is complete."""
+
+    def __init__(self, exchange: Exchange, members: Members) -> None:
+        self._exchange = exchange
+        self._client_host = exchange.connection.client_host
+        self._members = members
+        self._method = exchange.head.method
+        self._is_watch = is_watch(exchange.head)
+        self._label = label_of(self._method)
+        self._connection: UpstreamConnection | None = None
+        self._is_body_sent = False  # part of an unbuffered body was sent, so no retry is possible
+        self._is_all_sent = False  # the whole request was sent to the member
+        self._over: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._is_chunked = False
+        self._is_endless = False  # the response is an open-ended watch that has started
+        self._is_mid_event = False  # an event is partly written, so the watch must not end yet
+        self._is_ending = False  # end the watch once the current event is complete
+        self._is_keep_alive = False
+        self.task = asyncio.ensure_future(self._run())  # runs until the response is complete
+        exchange.responder = self
+        exchange.send_continue()
+
+    # Called by the client's connection
+
+    def on_disconnect(self) -> None:
+        """Cancel the request to the member, because the client has disconnected."""
+        if self._method in _SAFE_METHODS and self._connection is not None:
+            log.info("client %s closed request prematurely", self._client_host)
+        self.task.cancel()
+
+    def on_half_close(self) -> None:
+        """End a watch once its response has started. Other requests complete normally."""
+        self._is_ending = self._is_endless
+        if self._is_ending and not self._is_mid_event:
+            self.end(is_whole=True)
+
+    def pause_writing(self) -> None:
+        """Stop reading from the member because the client is not reading."""
+        if self._connection is not None:
+            self._connection.pause()
+
+    def resume_writing(self) -> None:
+        """Resume reading from the member."""
+        if self._connection is not None:
+            self._connection.resume()
+
+    # Sending the request
+
+    async def _run(self) -> None:
+        try:
+            await self._forward()
+        except BodyError as error:
+            cause = error.cause.decode("latin-1")
+            self._fail(NoResponseError(500, f"failed to read request body: {cause}"))
+        except NoResponseError as error:
+            self._members.stats.dropped[self._label, error.label] += 1
+            self._fail(error)
+        finally:
+            if self._connection is not None:
+                self._connection.close()
+
+    async def _forward(self) -> None:
+        exchange, members = self._exchange, self._members
+        body, data = exchange.body, exchange.data
+        if body is not None:
+            if await body.wait_buffered() and body.error_text:
+                raise BodyError(body.error_text)
+            data = body.read_available()
+        request = headers.outgoing(exchange.head, self._client_host)
+        began_ns = time.perf_counter_ns()
+
+        async def send(endpoint: Endpoint) -> tuple[Endpoint, ResponseHead]:
+            try:
+                return endpoint, await self._request(endpoint, request, data)
+            except UpstreamError:
+                members.stats.dropped[self._label, FAILED_SENDING] += 1
+                raise
+
+        endpoint, response = await members.send_with_failover(send, self._may_repeat)
+        members.stats.handled[self._label, response.status] += 1
+        members.stats.durations[self._label].observe(time.perf_counter_ns() - began_ns)
+        await self._relay_response(endpoint, response)
+
+    def _may_repeat(self, error: UpstreamError) -> bool:
+        return not self._is_body_sent and (not error.is_sent or self._method in _SAFE_METHODS)
+
+    async def _request(
+        self, endpoint: Endpoint, request: UpstreamRequest, data: bytes
+    ) -> ResponseHead:
+        """Send the request and return the response head.
+
+        Raises: UpstreamError, TooManyConnectionsError.
+        """
+        connection = await self._members.upstream.connect(endpoint.url)
+        try:
+            return await self._send(connection, endpoint, request, data)
+        except UpstreamError as error:
+            # An idle connection may have been closed even though the member is healthy, so retry on
+            # a new connection.
+            is_hanging = endpoint.url in self._members.director.hanging
+            if is_hanging or not (connection.is_used and self._may_repeat(error)):
+                raise
+        fresh = await self._members.upstream.connect(endpoint.url, is_fresh=True)
+        return await self._send(fresh, endpoint, request, data)
+
+    async def _send(
+        self,
+        connection: UpstreamConnection,
+        endpoint: Endpoint,
+        request: UpstreamRequest,
+        data: bytes,
+    ) -> ResponseHead:
+        """Raises: UpstreamError."""
+        self._connection = connection
+        body = self._exchange.body
+        size, is_whole = len(data), body is None or body.is_consumed
+        if body is not None and not is_whole:
+            size = CHUNKED if body.is_chunked else size + body.buffered_bytes + body.left_bytes
+        connection.begin(is_for_head=self._method == "HEAD")
+        head = request.head(endpoint.host, size)
+        first = wire.chunk(data) if size == CHUNKED and data else data
+        await connection.send(head + first)
+        self._is_all_sent = is_whole
+        if body is not None and not is_whole:
+            self._is_body_sent = True
+            await self._send_rest(connection, body)
+        return await connection.head()
+
+    async def _send_rest(self, connection: UpstreamConnection, body: Body) -> None:
+        """Stream the rest of a large body as it arrives, stopping early if the member responds.
+
+        Raises: UpstreamError, BodyError.
+        """
+        while not connection.has_responded:
+            await body.wait_readable()
+            is_over, data = body.is_over, body.read_available()
+            if body.error_text:
+                raise BodyError(body.error_text)
+            if data:
+                await connection.send(wire.chunk(data) if body.is_chunked else data)
+            if is_over:
+                if body.is_chunked:
+                    await connection.send(wire.LAST_CHUNK)
+                self._is_all_sent = True
+                return
+
+    # Relaying the response
+
+    async def _relay_response(self, endpoint: Endpoint, response: ResponseHead) -> None:
+        """Relay the response to the client, and return when it is complete."""
+        exchange, connection = self._exchange, self._connection
+        assert connection is not None
+        framing = exchange.frame()
+        if framing.is_http10:
+            framing = framing._replace(
+                is_keep_alive=framing.is_keep_alive and headers.is_framed(response)
+            )
+        self._is_keep_alive = framing.is_keep_alive
+        is_bodiless = headers.is_bodiless(response, framing)
+        self._is_chunked = not (framing.is_http10 or headers.is_framed(response) or is_bodiless)
+        self._is_endless = self._is_watch and not (headers.is_framed(response) or is_bodiless)
+        exchange.write(headers.response_head(response, framing, exchange.date, exchange.cors))
+        connection.deliver_to(self)
+        if exchange.connection.is_writing_paused:  # writing the head may have filled the buffer
+            connection.pause()
+        if exchange.connection.is_half_closed:
+            self.on_half_close()
+        await self._over
+        if self._is_all_sent:
+            self._connection = None
+            self._members.upstream.release(endpoint.url, connection)
+
+    def take(self, data: bytes) -> None:
+        """Forward part of the response body to the client."""
+        if self._over.done():
+            return
+        self._exchange.write(wire.chunk(data) if self._is_chunked else data)
+        self._is_mid_event = not data.endswith(b"\n")
+        if self._is_ending and not self._is_mid_event:
+            self.end(is_whole=True)
+
+    def end(self, is_whole: bool) -> None:
+        """Finish the client's response, or abort it if the member's was truncated. Idempotent."""
+        if self._over.done():
+            return
+        self._over.set_result(None)
+        if is_whole:
+            if self._is_chunked:
+                self._exchange.write(wire.LAST_CHUNK)
+            self._exchange.finish(is_keep_alive=self._is_keep_alive)
+        else:
+            self._exchange.abort()
+
+    def _fail(self, error: NoResponseError) -> None:
+        log.info("%s", error)
+        self._exchange.respond(error.response)

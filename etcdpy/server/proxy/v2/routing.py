@@ -1,0 +1,70 @@
+"""The requests that the v2 proxy handles itself, without contacting a member.
+
+The order is: the proxy serves its own metrics, a read-only proxy rejects everything but GET, and
+then the proxy applies a member's method and path checks, with the same responses.
+Source: spec/v2/cluster.md section 9; etcd's proxy.
+"""
+
+import json
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from etcdpy.http import target, wire
+from etcdpy.http.cors_and_hosts import AccessPolicy
+from etcdpy.http.request_head import Head
+from etcdpy.http.wire import Response
+from etcdpy.server.monitoring.handlers import show_metrics
+from etcdpy.server.v2.routes import redirect, respond_to_asterisk
+
+METRICS = b"/metrics"
+CONFIG = b"/v2/config/local/proxy"
+_KEYS = b"/v2/keys/"
+_NOT_IMPLEMENTED = Response(501, is_bare=True)
+_OPTIONS = Response(200)
+
+
+@dataclass(frozen=True, slots=True)
+class Routing:
+    """Builds the responses that the proxy sends itself."""
+
+    access: AccessPolicy
+    is_readonly: bool
+    render_metrics: Callable[[], bytes]
+    endpoints: Callable[[], Iterable[str]]  # returns the URLs of the available members
+
+    def find_response(self, head: Head) -> Response | None:
+        """Return the proxy's own response, or None if the request must be forwarded.
+
+        Raises: TargetError if the request target is malformed.
+        """
+        path, raw_query = target.split(head.target, head.method)
+        if head.target == b"*":
+            return respond_to_asterisk(head.method)._replace(is_bare=True)
+        if not path.startswith(b"/"):
+            return wire.NOT_FOUND._replace(is_bare=True)
+        if path == METRICS:
+            accepted = head.fields.headers.get("Accept-Encoding", "")
+            return show_metrics(self.render_metrics(), accepted)._replace(is_bare=True)
+        if self.is_readonly and head.method != "GET":
+            return _NOT_IMPLEMENTED._replace(is_length_hidden=head.method == "HEAD")
+        return self._find_path_response(head, path, raw_query)
+
+    def _find_path_response(self, head: Head, path: bytes, raw_query: bytes) -> Response | None:
+        if head.method == "OPTIONS":
+            return _OPTIONS
+        cleaned = target.clean(path)
+        if cleaned != path and head.method != "CONNECT":
+            return redirect(head.method, cleaned, raw_query)
+        return self._config_response(head) if path == CONFIG else None
+
+    def _config_response(self, head: Head) -> Response:
+        if head.method != "GET":
+            return wire.method_not_allowed(b"GET")
+        shown = json.dumps({"endpoints": list(self.endpoints())}, separators=(",", ":"))
+        return Response(200, wire.TEXT_TYPE, shown.encode() + b"\n")
+
+
+def is_watch(head: Head) -> bool:
+    """Return whether a request is a watch, which ends when its client half-closes."""
+    path, _, query = head.target.partition(b"?")
+    return head.method == "GET" and path.startswith(_KEYS) and b"wait=true" in query

@@ -1,0 +1,6 @@
+"""Creates a member's data directory from a backup.
+
+`from_snapshot_file` restores a file of `etcdctl snapshot save`, and `continuous` a continuous
+backup at a point in time. Both write through `new_member`. `replay` applies log entries without a
+running member.
+"""

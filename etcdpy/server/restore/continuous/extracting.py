@@ -1,0 +1,266 @@
+"""Reads one range of keys from a continuous backup or a snapshot file, for `etcdctl restore`.
+
+Values stay on disk until they are iterated. All messages go to stderr.
+"""
+
+import os
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, redirect_stdout
+from functools import partial
+from itertools import chain
+from pathlib import Path
+from typing import Final, Generic, NamedTuple, TypeVar
+
+from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.go.durations import NS_PER_MS
+from etcdpy.base.progress import Progress, say
+from etcdpy.mvcc.encoded_kv import decode_kv, read_key_metadata
+from etcdpy.mvcc.store import FIRST_REVISION, Store
+from etcdpy.mvcc.work_budget import KEYS_PER_SLICE
+from etcdpy.pb.interval import KeyInterval
+from etcdpy.pb.tags import RANGE_RESPONSE_KVS
+from etcdpy.pb.wire import length_delimited
+from etcdpy.server.restore import snapshot_file_v3
+from etcdpy.server.restore.continuous.changes import v2_path_of
+from etcdpy.server.restore.continuous.checkpoints import State
+from etcdpy.server.restore.continuous.choosing import Axis, Point
+from etcdpy.server.restore.continuous.listing import open_archive, read_catalogs
+from etcdpy.server.restore.continuous.restoring import (
+    Request,
+    announce,
+    find_route,
+    rebuild,
+    temporary_versions,
+)
+from etcdpy.server.restore.continuous.sparse import Scope, SparseLoader
+from etcdpy.server.restore.continuous.time_parsing import parse_time
+from etcdpy.server.restore.from_snapshot_file import check_digest, has_digest
+from etcdpy.server.restore.snapshot_file_v2 import read_v2
+from etcdpy.store.engine.directory import VersionDirectory
+from etcdpy.tree.node import walk
+from etcdpy.tree.tree import Tree
+
+_Key = TypeVar("_Key")
+#: The advice in errors names the flags of `etcdpy restore`. These are etcdctl's.
+_FLAG_NAMES: Final = {"--to-index": "--index", "--to-revision": "--rev"}
+
+
+class Source(NamedTuple):
+    """A backup's URL or a snapshot file, and at most one point. The default is the newest state."""
+
+    location: str
+    time: str = ""
+    revision: int = 0
+    index: int = 0  # type: ignore[assignment]  # hides tuple.index, which is unused
+    timeline: str = ""
+    key_file: str = ""
+
+
+class V3Key(NamedTuple):
+    """A key of the v3 API. `lease` is 0 if it has none."""
+
+    key: bytes
+    value: bytes
+    lease: int
+    mod_revision: int
+
+
+class V2Node(NamedTuple):
+    """A node of the v2 API. A directory has no value, and a permanent node expires at 0."""
+
+    path: str
+    value: bytes | None
+    expires_ns: int
+
+
+class Found(NamedTuple, Generic[_Key]):
+    """The keys at one moment. Each call of `keys` iterates over them again, in order.
+
+    A snapshot file has no timeline, and the log index 0.
+    """
+
+    description: str
+    revision: int
+    index: int  # type: ignore[assignment]  # hides tuple.index, which is unused
+    timeline: str
+    keys: Callable[[], Iterator[_Key]]
+
+
+@contextmanager
+def open_v3(source: Source, key: bytes, range_end: bytes) -> Iterator[Found[V3Key]]:
+    """Provide the keys of a range, as a range request gives it. Raises: ConfigError, FatalError."""
+    interval = KeyInterval(key, range_end)
+    if os.path.isfile(source.location):
+        with _open_snapshot(source) as file:
+            with _reading(source):
+                revision = _choose_revision(file, source)
+                places = _find_places(file, interval, revision)
+            yield _from_snapshot(source, revision, partial(_read_places, source, file, places))
+    else:
+        with _open_state(source, Scope(interval, has_v2=False)) as state:
+            yield _from_state(source, state, partial(_keys_of, state.store, interval))
+
+
+@contextmanager
+def open_v2(source: Source, path: str) -> Iterator[Found[V2Node]]:
+    """Provide a node and all below it, parents first. Raises: ConfigError, FatalError."""
+    if not os.path.isfile(source.location):
+        with _open_state(source, Scope(None, has_v2=True)) as state:
+            yield _from_state(source, state, partial(_nodes_of, state.tree, path))
+        return
+    if source.revision:
+        raise ConfigError("a snapshot file has only one state of the v2 keys; leave out --rev")
+    with _open_snapshot(source) as file, _reading(source):
+        saved, revision = read_v2(file), _choose_revision(file, source)
+    if saved is None:
+        raise ConfigError(f"{source.location} has no v2 keys; etcd does not save them in snapshots")
+    if saved.is_omitted:
+        raise ConfigError(
+            f"{source.location} has no v2 keys, because it was saved without the v2 API's root user"
+        )
+    if saved.is_stale:
+        print(f"Warning: {saved.describe()}", file=sys.stderr)
+    yield _from_snapshot(source, revision, partial(_nodes_of, saved.tree, path))
+
+
+def _nodes_of(tree: Tree, path: str) -> Iterator[V2Node]:
+    internal = v2_path_of(path)
+    names = internal.split(b"/")[2:]
+    top, top_depth = tree.find_node(internal), len(names)
+    if top is None:
+        return
+    for depth, name, node in chain([(0, b"", top)] if names else [], walk(top, sorted)):
+        if depth:
+            names[top_depth + depth - 1 :] = [name]
+        value = node.value if node.children is None else None
+        yield V2Node(os.fsdecode(b"/" + b"/".join(names)), value, node.expiration_ns or 0)
+
+
+def _v3_key_of(version: bytes) -> V3Key:
+    pair = decode_kv(version)
+    return V3Key(pair.key, pair.value, pair.lease, pair.mod_revision)
+
+
+# Continuous backups
+
+
+@contextmanager
+def _open_state(source: Source, scope: Scope) -> Iterator[State]:
+    with temporary_versions() as versions:
+        try:
+            with redirect_stdout(sys.stderr):
+                state = _load(source, scope, versions)
+        except (ConfigError, FatalError) as error:
+            text = str(error)
+            for theirs, ours in _FLAG_NAMES.items():
+                text = text.replace(theirs, ours)
+            raise (ConfigError if isinstance(error, ConfigError) else FatalError)(text) from error
+        yield state
+
+
+def _load(source: Source, scope: Scope, versions: VersionDirectory) -> State:
+    request = Request(_point_of(source), source.timeline)
+    key_path = source.key_file or os.environ.get("ETCD_BACKUP_KEY_FILE", "")
+    archive = open_archive(source.location, key_path)
+    catalogs = read_catalogs(archive)
+    route = find_route(archive, catalogs, source.timeline, request.point)
+    goal = str(request.point or "the newest state")
+    announce(f"Reading {goal}", catalogs, route, request)
+    return rebuild(archive, SparseLoader(archive, route, versions, scope), route, goal)
+
+
+def _point_of(source: Source) -> Point | None:
+    if sum(map(bool, (source.time, source.revision, source.index))) > 1:
+        raise ConfigError("give only one of --time, --rev and --index")
+    if source.time:
+        now_ns = time.time_ns()
+        try:
+            parsed = parse_time(source.time, now_ns)
+        except ValueError as error:
+            raise ConfigError(f'invalid time "{source.time}": {error}') from None
+        say(parsed.note)
+        return Point(Axis.TIME, parsed.time_ns // NS_PER_MS, parsed.time_ns > now_ns)
+    if source.revision:
+        return Point(Axis.REVISION, source.revision)
+    return Point(Axis.INDEX, source.index) if source.index else None
+
+
+def _from_state(source: Source, state: State, keys: Callable[[], Iterator[_Key]]) -> Found[_Key]:
+    moment = state.moment
+    description = f"{moment} (log index {moment.log_index}) of {source.location}"
+    return Found(description, moment.revision, moment.log_index, state.timeline, keys)
+
+
+def _keys_of(store: Store, interval: KeyInterval) -> Iterator[V3Key]:
+    low = None if interval.is_empty else interval.low
+    while low is not None:
+        entries, low = store.page(low, interval.high, store.revision, KEYS_PER_SLICE)
+        for entry in entries:
+            yield _v3_key_of(store.engine.load(entry))
+
+
+# Snapshot files
+
+
+@contextmanager
+def _reading(source: Source) -> Iterator[None]:
+    try:
+        yield
+    except snapshot_file_v3.INVALID_BACKUP_ERRORS as error:
+        raise ConfigError(f"{source.location} is not a readable snapshot file: {error}") from error
+
+
+def _open_snapshot(source: Source) -> BoltFile:
+    if source.time or source.index or source.timeline:
+        raise ConfigError(
+            f"{source.location} is a snapshot file; --time, --index and --timeline need a"
+            " continuous backup"
+        )
+    path = Path(source.location)
+    with _reading(source):
+        if has_digest(path):  # a copy of etcd's database file has none
+            check_digest(path)
+        return BoltFile(path)
+
+
+def _choose_revision(file: BoltFile, source: Source) -> int:
+    last = max(FIRST_REVISION, snapshot_file_v3.last_revision(file))
+    first = max(FIRST_REVISION, snapshot_file_v3.compact_revision(file))
+    if source.revision and not first <= source.revision <= last:
+        raise ConfigError(
+            f"{source.location} has revisions {first} to {last}, but not {source.revision}"
+        )
+    return source.revision or last
+
+
+def _find_places(file: BoltFile, interval: KeyInterval, revision: int) -> list[bytes]:
+    """Return where the file has the version of each key at a revision, in key order."""
+    places: dict[bytes, bytes] = {}
+    progress = Progress("reading the snapshot", unit="versions")
+    for place, version in snapshot_file_v3.versions_in(file):
+        if snapshot_file_v3.revision_of(place) > revision:
+            break
+        progress.advance()
+        if version:
+            key, _, number, _ = read_key_metadata(version)
+            if not number:
+                places.pop(key, None)
+            elif key in interval:
+                places[key] = place
+    return [places[key] for key in sorted(places)]
+
+
+def _read_places(source: Source, file: BoltFile, places: list[bytes]) -> Iterator[V3Key]:
+    with _reading(source):
+        for place in places:
+            _, value = next(file.items(snapshot_file_v3.KEY_BUCKET, place))
+            yield _v3_key_of(length_delimited(RANGE_RESPONSE_KVS, value))
+
+
+def _from_snapshot(
+    source: Source, revision: int, keys: Callable[[], Iterator[_Key]]
+) -> Found[_Key]:
+    return Found(f"revision {revision} of {source.location}", revision, 0, "", keys)

@@ -1,0 +1,90 @@
+"""Reads the times that operators type or paste. A restore must not guess, so doubt is an error."""
+
+import re
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from typing import Final, NamedTuple
+
+from etcdpy.base.go.durations import NS_PER_MS, NS_PER_S, parse_duration_ns
+from etcdpy.server.restore.continuous.calendar_text import FORMS, localize, parse_calendar_text
+from etcdpy.server.restore.continuous.times import EPOCH, format_time
+
+_TIME: Final = re.compile(
+    r"(\d{4})[-/](\d\d)[-/](\d\d)(?:[T _] *(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?)?"
+    r" *(?:(Z|UTC|GMT)|([-+])(\d\d)(?::?([0-5]\d))?(?: +[A-Z]{3,5})?)?",
+    re.ASCII | re.IGNORECASE,
+)
+#: Seconds with decimals, or milli-, micro- or nanoseconds. A shorter number could be a date.
+_UNIX_TIME: Final = re.compile(r"@?(\d{10})(?:\.(\d{1,9})|((?:\d{3}){1,3}))?", re.ASCII)
+_AMOUNT: Final = re.compile(r" *(\d+(?:\.\d+)?) *([a-z]+) *", re.ASCII)
+_UNITS_S: Final = {
+    **dict.fromkeys(("s", "sec", "secs", "second", "seconds"), 1),
+    **dict.fromkeys(("m", "min", "mins", "minute", "minutes"), 60),
+    **dict.fromkeys(("h", "hr", "hrs", "hour", "hours"), 3600),
+    **dict.fromkeys(("d", "day", "days"), 86_400),
+    **dict.fromkeys(("w", "week", "weeks"), 7 * 86_400),
+}
+_OUT_OF_RANGE: Final = "the date is out of range"
+
+
+class ParsedTime(NamedTuple):
+    """A time since the epoch. `note` says how it was understood."""
+
+    time_ns: int
+    note: str
+
+
+def parse_time(text: str, now_ns: int) -> ParsedTime:
+    """Parse a time or an age. Without a zone, it is local time. Raises: ValueError."""
+    text = " ".join(text.split())
+    try:
+        time_ns, zone = _parse(text, now_ns)
+        if time_ns < 0:
+            raise ValueError(_OUT_OF_RANGE)
+        shown = (EPOCH + timedelta(seconds=time_ns // NS_PER_S)).astimezone(zone)
+    except (OverflowError, OSError) as error:
+        raise ValueError(_OUT_OF_RANGE) from error
+    name = f"{shown:%Z}, local time" if zone is None else f"{shown:%Z}"
+    note = f'"{text}" is read as {shown:%a %Y-%m-%d %H:%M:%S %z} ({name}): {format_time(time_ns)}'
+    return ParsedTime(time_ns, note)
+
+
+def _parse(text: str, now_ns: int) -> tuple[int, tzinfo | None]:
+    """Return the time, and the zone that the text names, if any."""
+    lower = text.lower()
+    if match := _TIME.fullmatch(text):
+        return _parse_date(match)
+    if match := _UNIX_TIME.fullmatch(text):
+        return int(match[1] + (match[2] or match[3] or "").ljust(9, "0")), UTC
+    if lower.endswith("ago") or lower.startswith("-"):
+        time_ns = now_ns - _parse_age_ns(lower[:-3] if lower.endswith("ago") else lower[1:])
+        return time_ns - time_ns % NS_PER_MS, None
+    if lower == "now":
+        raise ValueError("omit --to-time to restore the newest state")
+    moment, zone = parse_calendar_text(text, EPOCH + timedelta(microseconds=now_ns // 1000))
+    return (moment - EPOCH) // timedelta(microseconds=1) * 1000, zone
+
+
+def _parse_date(match: re.Match[str]) -> tuple[int, tzinfo | None]:
+    """Read RFC 3339 and its variants, with the nanoseconds that dateutil would drop."""
+    year, month, day, hour, minute, second = (int(part or 0) for part in match.groups()[:6])
+    decimals, utc, sign, zone_hours, zone_minutes = match.groups()[6:]
+    zone = UTC if utc else None
+    if sign:
+        offset = timedelta(hours=int(zone_hours), minutes=int(zone_minutes or 0))
+        if offset >= timedelta(days=1):
+            raise ValueError("the zone offset is out of range")
+        zone = timezone(-offset if sign == "-" else offset)
+    moment = localize(datetime(year, month, day, hour, minute, second), zone)
+    seconds = (moment - EPOCH) // timedelta(seconds=1)
+    return seconds * NS_PER_S + int((decimals or "").ljust(9, "0")), zone
+
+
+def _parse_age_ns(text: str) -> int:
+    """Parse one or more amounts with units, such as `1h30m` or `2 days`. Raises: ValueError."""
+    if re.search("month|year", text):
+        raise ValueError("months and years differ in length; give the age in days or weeks")
+    text = re.sub(r"\ban? ", "1 ", re.sub(",? and |, ", " ", text))
+    amounts = _AMOUNT.findall(text)
+    if not amounts or _AMOUNT.sub("", text) or any(unit not in _UNITS_S for _, unit in amounts):
+        raise ValueError(FORMS)
+    return sum(parse_duration_ns(f"{number}s") * _UNITS_S[unit] for number, unit in amounts)

@@ -1,0 +1,111 @@
+"""Creates a new member's data directory from a backup of etcd or etcdpy.
+
+The result is a new cluster with the members of `--initial-cluster`, each of which must be restored
+from the same file. Keys keep their revisions, and leases, users, roles and the v2 store are
+restored too. The I/O is blocking, because nothing else runs yet.
+
+Source: spec/v3/snapshot-file.md sections 3 and 5.
+"""
+
+import hashlib
+import logging
+from pathlib import Path
+from typing import Final
+
+from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.logs import fields
+from etcdpy.server.bootstrap.initial_cluster import NewCluster
+from etcdpy.server.restore.new_member import NewMember
+from etcdpy.server.restore.snapshot_file_v2 import read_v2
+from etcdpy.server.restore.snapshot_file_v3 import INVALID_BACKUP_ERRORS, BackupReader
+from etcdpy.server.settings.config import Config
+from etcdpy.store.datadir import DataDir
+from etcdpy.tree.tree import Tree
+
+log = logging.getLogger("etcdpy.snapshot")
+
+_DIGEST_BYTES: Final = 32
+#: A file whose size is a multiple of this has no trailing hash.
+_PAGE_UNIT: Final = 512
+
+
+async def restore(
+    config: Config, data_dir: DataDir, backup: Path, *, verify_hash: bool, bump: int = 0
+) -> int:
+    """Create a data directory with the contents of a backup, and return its revision.
+
+    `bump` is added to the revision, and all earlier history is then compacted. If the restore fails
+    or is interrupted, a member refuses to start with this directory, and the restore can be
+    repeated.
+
+    Raises: ConfigError if the file is not a valid backup or the settings do not describe a cluster;
+        FatalError if the disk fails.
+    """
+    member = await NewMember.begin(config, data_dir)
+    _log_step("restoring snapshot", config, backup)
+    try:
+        if verify_hash:
+            check_digest(backup)
+        with BoltFile(backup) as file:
+            v2 = read_v2(file)
+            reader = BackupReader(file, len(member.cluster.initial_members), bump)
+            store, bumped = reader.read(member.new_engine, member.write_versions)
+    except INVALID_BACKUP_ERRORS as error:
+        raise ConfigError(f"{backup} can't be restored: {error}") from error
+    if v2 is not None:
+        log.log(logging.WARNING if v2.needs_warning else logging.INFO, "%s", v2.describe())
+    member.write(store, Tree() if v2 is None else v2.tree, bumped=bumped)
+    member.finish()
+    _log_members(member.cluster)
+    _log_step("restored snapshot", config, backup)
+    return store.revision
+
+
+def _log_step(event: str, config: Config, backup: Path) -> None:
+    """Log one of etcdutl's lines, which scripts look for."""
+    extra = fields(event, path=backup, wal_dir=config.wal_dir, data_dir=config.data_dir)
+    log.info("%s %s (data-dir %s)", event, backup, config.data_dir, extra=extra)
+
+
+def _log_members(cluster: NewCluster) -> None:
+    """Log etcdutl's line for each member, which scripts take for success."""
+    cluster_id = f"{cluster.cluster_id:x}"
+    for member in cluster.initial_members:
+        extra = fields(
+            "added member",
+            cluster_id=cluster_id,
+            local_member_id="0",
+            added_peer_id=f"{member.id:x}",
+            added_peer_peer_urls=member.peer_urls,
+            added_peer_is_learner=False,
+        )
+        urls = " ".join(member.peer_urls)
+        log.info("added member %x [%s] to cluster %s", member.id, urls, cluster_id, extra=extra)
+
+
+def has_digest(backup: Path) -> bool:
+    """Return whether the file's size shows that it ends with a hash. Raises: OSError."""
+    return backup.stat().st_size % _PAGE_UNIT == _DIGEST_BYTES
+
+
+def check_digest(backup: Path) -> None:
+    """Verify the SHA-256 hash at the end of the file. Raises: ValueError with etcd's message."""
+    size = backup.stat().st_size
+    if not has_digest(backup):
+        raise ValueError("snapshot missing hash but --skip-hash-check=false")
+    digest, left = hashlib.sha256(), size - _DIGEST_BYTES
+    with backup.open("rb") as file:
+        while left:
+            data = file.read(min(left, 1 << 20))
+            if not data:
+                raise ValueError("the file was truncated while it was being read")
+            digest.update(data)
+            left -= len(data)
+        found = file.read()
+    if found != digest.digest():
+        raise ValueError(f"expected sha256 {_decimal(found)}, got {_decimal(digest.digest())}")
+
+
+def _decimal(digest: bytes) -> str:
+    return f"[{' '.join(map(str, digest))}]"

@@ -1,0 +1,227 @@
+"""`Config`: all settings of a member, and the validation rules that involve several of them.
+
+Its base classes are defined in `flags`. Building a `Config` has no side effects: it opens, resolves
+and creates nothing. Each setting's `ValueType` determines how it is parsed from a flag, a
+variable or the file.
+
+Source: spec/v2/config.md sections 2 and 4.
+"""
+
+from functools import cache
+from typing import Any
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.go.addresses import HostPort, split_host_port
+from etcdpy.base.go.urls import UrlError, can_bind, parse_initial_cluster, parse_url
+from etcdpy.server.settings.definitions import declared_settings
+from etcdpy.server.settings.flags.audit import AuditSettings
+from etcdpy.server.settings.flags.backup import BackupSettings
+from etcdpy.server.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER, ClusteringSettings
+from etcdpy.server.settings.flags.corruption_check import CorruptionCheckSettings
+from etcdpy.server.settings.flags.discovery import DiscoverySettings
+from etcdpy.server.settings.flags.gates import GateSettings, is_source_address
+from etcdpy.server.settings.flags.grpc import GrpcSettings
+from etcdpy.server.settings.flags.healing import HealingSettings
+from etcdpy.server.settings.flags.history import HistorySettings
+from etcdpy.server.settings.flags.limits import LimitSettings
+from etcdpy.server.settings.flags.logs import STREAMS, DeprecatedSettings, LoggingSettings
+from etcdpy.server.settings.flags.member import (
+    DEFAULT_CATCH_UP_COUNT,
+    DEFAULT_NAME,
+    DEFAULT_PEER_URL,
+    DEFAULT_SNAPSHOT_COUNT,
+    MemberSettings,
+)
+from etcdpy.server.settings.flags.monitoring import MonitoringSettings
+from etcdpy.server.settings.flags.proxy import OFF, ProxySettings
+from etcdpy.server.settings.flags.rate_limits import RateLimitSettings
+from etcdpy.server.settings.flags.security import SecuritySettings
+from etcdpy.server.settings.flags.timing import TimingSettings
+from etcdpy.server.settings.flags.tokens import TokenSettings
+from etcdpy.server.settings.flags.unsafe import UnsafeSettings
+
+#: Setting any of these makes the default of `initial_cluster` empty.
+DISCOVERY_SETTINGS = ("discovery", "discovery_srv", "discovery_srv_name", "discovery_token", "join")
+
+
+class Config(
+    MemberSettings,
+    TimingSettings,
+    HistorySettings,
+    CorruptionCheckSettings,
+    GrpcSettings,
+    GateSettings,
+    ClusteringSettings,
+    DiscoverySettings,
+    HealingSettings,
+    ProxySettings,
+    SecuritySettings,
+    TokenSettings,
+    BackupSettings,
+    AuditSettings,
+    MonitoringSettings,
+    LoggingSettings,
+    LimitSettings,
+    RateLimitSettings,
+    UnsafeSettings,
+    DeprecatedSettings,
+):
+    """The complete, validated and immutable configuration of one member.
+
+    The constructor raises ConfigError if settings contradict each other. URL lists are sorted
+    tuples, normalised as in etcd.
+    """
+
+    def __init__(self, **values: Any) -> None:
+        """`values` holds the explicitly given settings, by field name."""
+        vars(self).update(_validated(self._derive(values)))
+        self._check()
+
+    @staticmethod
+    def _derive(values: dict[str, Any]) -> dict[str, Any]:
+        """Return `values` together with the defaults that are derived from them."""
+        # Replace command-line bytes that are not valid UTF-8, as Go does when it displays them.
+        name = values.get("name", DEFAULT_NAME)
+        name = name.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
+        derived = values | {"name": name}
+        if not values.get("data_dir"):
+            derived["data_dir"] = f"{name}.etcd"
+        if values.get("snapshot_count") == 0:
+            derived["snapshot_count"] = DEFAULT_SNAPSHOT_COUNT
+        if values.get("catch_up_count") == 0:
+            derived["catch_up_count"] = DEFAULT_CATCH_UP_COUNT
+        outputs = derived["log_outputs"] = values.get("log_outputs") or STREAMS[:1]
+        if len(outputs) > 1 or not set(outputs) <= set(STREAMS) or "log_format" in values:
+            # These settings are from etcd 3.5 or later, whose only logger is zap.
+            derived.setdefault("logger", "zap")
+        default = "" if any(map(values.get, DISCOVERY_SETTINGS)) else DEFAULT_INITIAL_CLUSTER
+        cluster = derived.setdefault("initial_cluster", default)
+        if name != DEFAULT_NAME and cluster == DEFAULT_INITIAL_CLUSTER:
+            urls = values.get("initial_advertise_peer_urls", (DEFAULT_PEER_URL,))
+            member_name = name or DEFAULT_NAME
+            derived["initial_cluster"] = ",".join(f"{member_name}={url}" for url in urls)
+        return derived
+
+    def _check(self) -> None:
+        """Reject contradictory settings, with etcd's messages and in etcd's order."""
+        self.check_logging()
+        for url in self.listen_peer_urls + self.client_urls + self.listen_metrics_urls:
+            if not can_bind(url):
+                raise ConfigError(f"expected IP in URL for binding ({url})")
+        _check_hosts("initial-advertise-peer-urls", self.initial_advertise_peer_urls)
+        _check_hosts("advertise-client-urls", self.advertise_client_urls)
+        self._check_start()
+        self.check_times()
+        if self.discovery_service and not self.enable_v2:
+            raise ConfigError("--discovery-service needs the v2 API, but --enable-v2=false is set")
+        if not self.advertise_client_urls and self.proxy == OFF:
+            raise ConfigError(
+                "--advertise-client-urls is required when --listen-client-urls is set explicitly"
+            )
+        self.check_limits()
+        _ = self.client_rate_overrides  # raises if they are invalid
+        self.check_feature_level()
+        self.check_leases()
+        self.check_tls_versions()
+        self.check_history()
+        self.check_hash_check_time()
+        self.check_backup()
+        has_others = any(
+            one.partition("=")[0] != self.name for one in self.initial_cluster.split(",") if one
+        )
+        is_discovered = bool(self.discovery or self.discovery_srv or self.discovery_token)
+        self.check_restore_if_empty(self.backup_url, has_other_founders=has_others or is_discovered)
+        _ = self.token_options  # raises if --auth-token is invalid
+
+    def _check_start(self) -> None:
+        if self.initial_cluster_state not in ("new", "existing"):
+            raise ConfigError(f'unexpected clusterState "{self.initial_cluster_state}"')
+        self.check_discovery()
+        self.check_healing()
+        _check_hosts("join", self.join)
+        if self.join and (self.discovery or self.discovery_srv or self.discovery_token):
+            raise ConfigError("--join replaces the discovery flags; set only one of them")
+        if self.join and self.proxy != OFF:
+            raise ConfigError("--proxy cannot use --join; set --initial-cluster instead")
+        others = sum(map(bool, (self.discovery, self.initial_cluster, self.discovery_srv)))
+        if self.discovery_token and others:
+            raise ConfigError(
+                "multiple discovery or bootstrap flags are set. Choose one of"
+                ' "initial-cluster", "discovery", "discovery-endpoints" or "discovery-srv"'
+            )
+        if self.discovery_token and self.proxy != OFF:
+            raise ConfigError("--proxy cannot use --discovery-token; set --initial-cluster instead")
+        if others > 1:
+            raise ConfigError(
+                "multiple discovery or bootstrap flags are set."
+                ' Choose one of "initial-cluster", "discovery" or "discovery-srv"'
+            )
+
+    @property
+    def client_urls(self) -> tuple[str, ...]:
+        """All URLs on which the member listens for clients."""
+        return self.listen_client_urls + self.listen_client_http_urls
+
+    @property
+    def peer_source_address(self) -> str:
+        """The source IP address of connections to peers; empty if the system chooses it."""
+        if not self.is_enabled("SetMemberLocalAddr"):
+            return ""
+        urls = (url for url in self.initial_advertise_peer_urls if not url.startswith("unix"))
+        return next(filter(is_source_address, (host_port(url).host for url in urls)), "")
+
+    def initial_cluster_urls(self) -> dict[str, tuple[str, ...]]:
+        """Return the peer URLs of the initial members, by name.
+
+        The constructor does not validate them, because a member that has a WAL never needs them.
+        The result is empty with `--discovery` and `--discovery-srv`.
+
+        Raises: ConfigError.
+        """
+        try:
+            return parse_initial_cluster(self.initial_cluster)
+        except UrlError as error:
+            raise ConfigError(f"error setting up initial cluster: {error}") from None
+
+
+#: All settings in the order of the base classes, which is also the order of the help and the docs.
+FIELDS = tuple(row for part in Config.__bases__ for row in declared_settings(part))
+_DEFAULTS = {row.name: row.default for row in FIELDS}
+
+
+def _validated(values: dict[str, Any]) -> dict[str, Any]:
+    """Return `values` with the defaults filled in.
+
+    Our parsers produce known names and exact types. Only other input needs pydantic, which is slow
+    to load.
+
+    Raises: pydantic.ValidationError for an unknown name or a value of the wrong type.
+    """
+    if all(name in _DEFAULTS and type(values[name]) is type(_DEFAULTS[name]) for name in values):
+        return _DEFAULTS | values
+    return dict(_model()(**values))
+
+
+@cache
+def _model() -> Any:
+    """Return the pydantic model of the settings."""
+    from pydantic import ConfigDict, create_model  # noqa: PLC0415 - slow to load
+
+    types: dict[str, Any] = {name: (type(value), value) for name, value in _DEFAULTS.items()}
+    return create_model("Values", __config__=ConfigDict(strict=True, extra="forbid"), **types)
+
+
+def host_port(url: str) -> HostPort:
+    """Return the host and port of a URL. Raises: UrlError if it is a Unix socket path."""
+    return split_host_port(parse_url(url).host)
+
+
+def _check_hosts(flag: str, urls: tuple[str, ...]) -> None:
+    """Reject advertised URLs that have no host."""
+    for url in urls:
+        try:
+            reason = "" if host_port(url).host else f"unexpected empty host ({url})"
+        except UrlError as error:  # a Unix socket path
+            reason = str(error)
+        if reason:
+            raise ConfigError(f'--{flag} "{",".join(urls)}" must be "host:port" ({reason})')

@@ -1,0 +1,94 @@
+"""Settings for bootstrapping or joining a cluster, and for membership changes.
+
+Source: spec/v2/config.md section 2.
+"""
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.levels import LATEST, LEVELS, V2
+from etcdpy.server.settings.definitions import CLUSTERING, MEMBERS, URLS, Setting, choice
+from etcdpy.server.settings.flags.member import DEFAULT_CLIENT_URL, DEFAULT_NAME, DEFAULT_PEER_URL
+
+DEFAULT_INITIAL_CLUSTER = f"{DEFAULT_NAME}={DEFAULT_PEER_URL}"
+
+
+class ClusteringSettings:
+    """Cluster bootstrap, advertised URLs and elections."""
+
+    section = CLUSTERING
+
+    initial_advertise_peer_urls = Setting(
+        (DEFAULT_PEER_URL,),
+        "Peer URLs of this member to advertise to the rest of the cluster.",
+        URLS,
+        allowed="the host must not be empty",
+    )
+    initial_cluster = Setting(
+        DEFAULT_INITIAL_CLUSTER,
+        "Initial members of the cluster, as `name=peer-url,...`. Ignored once the member has"
+        " data. If omitted, it is derived from --name and --initial-advertise-peer-urls.",
+        MEMBERS,
+    )
+    initial_cluster_state = Setting(
+        "new",
+        "Whether to bootstrap a new cluster (`new`) or join a running one (`existing`).",
+        choice("new", "existing"),
+    )
+    initial_cluster_token = Setting(
+        "etcd-cluster",
+        "Token used to generate the cluster ID and member IDs at bootstrap. Give each"
+        " cluster a unique token, so that members reject traffic from other clusters.",
+    )
+    advertise_client_urls = Setting(
+        (DEFAULT_CLIENT_URL,),
+        "Client URLs of this member to advertise in the member list.",
+        URLS,
+        allowed="the host must not be empty",
+    )
+    discovery = Setting(
+        "",
+        "URL of a v2 discovery service at which the initial members register; replaces"
+        " --initial-cluster.",
+    )
+    discovery_fallback = Setting(
+        "proxy",
+        "Action if the cluster at --discovery is already full: run as a v2 `proxy`, or `exit`.",
+        choice("proxy", "exit"),
+    )
+    discovery_proxy = Setting("", "HTTP proxy for requests to the --discovery URL.")
+    discovery_srv = Setting(
+        "", "DNS domain whose SRV records list the initial members; replaces --initial-cluster."
+    )
+    discovery_srv_name = Setting(
+        "", "Suffix of the SRV service name for DNS discovery, as in `_etcd-server-ssl-NAME._tcp`."
+    )
+    discovery_service = Setting(
+        False,
+        "Act as a discovery service for other clusters: `/new?size=N` creates a URL for"
+        " --discovery.",
+    )
+    strict_reconfig_check = Setting(
+        True, "Reject membership changes that would cause a loss of quorum."
+    )
+    initial_election_tick_advance = Setting(
+        True,
+        "Hold the first election after start-up as soon as a majority of members is connected.",
+    )
+    pre_vote = Setting(
+        True,
+        "Hold a Raft pre-vote before each election. Always enabled; `false` only logs a warning.",
+    )
+    max_feature_level = Setting[int](
+        LATEST,
+        "Highest feature level that this member announces. The cluster stays at the lowest level"
+        " that a member announces, so the previous release's level postpones an upgrade of the data"
+        " format and keeps a downgrade possible. A cluster's level cannot be lowered.",
+        allowed=f"from {V2} to {LATEST}",
+    )
+
+    def check_feature_level(self) -> None:
+        """Reject a feature level that this release does not know. Raises: ConfigError."""
+        if self.max_feature_level not in LEVELS:
+            raise ConfigError(
+                f"--max-feature-level must be from {V2} to {LATEST}"
+                f" (set to {self.max_feature_level})"
+            )

@@ -1,0 +1,81 @@
+"""Settings for logging.
+
+Source: spec/v2/config.md section 2.
+"""
+
+from etcdpy.base import logs
+from etcdpy.base.errors import ConfigError
+from etcdpy.server.settings.definitions import DEPRECATED, LOGGING, STRING_LIST, Setting
+from etcdpy.server.settings.flags.rotation import DEFAULT_ROTATION
+
+LOGGERS = ("capnslog", "zap")
+#: The outputs that `capnslog` supports. All other outputs need `zap`.
+STREAMS = ("default", "stderr", "stdout")
+
+
+class LoggingSettings:
+    """Log format, level and outputs, and the level of detail of the metrics."""
+
+    section = LOGGING
+
+    logger = Setting(
+        "capnslog",
+        "Logger to use: `capnslog` (plain text) or `zap` (JSON). Defaults to `zap` if"
+        " --log-outputs has a file, the journal or several outputs.",
+        allowed="capnslog, zap",
+    )
+    log_format = Setting(
+        "json",
+        "Format of the `zap` logger: `json`, or `console` for tab-separated text."
+        " Setting it selects `zap` unless --logger is set.",
+        allowed="json, console",
+    )
+    log_level = Setting(
+        "info", "Minimum severity of the messages to log.", allowed=", ".join(logs.LEVELS)
+    )
+    log_outputs = Setting(
+        ("default",),
+        "Log destination: `default` (stderr, or the journal under systemd), `stderr` or"
+        " `stdout`. The `zap` logger also accepts a file path, `systemd/journal` and a list of"
+        " destinations.",
+        STRING_LIST,
+    )
+    enable_log_rotation = Setting(
+        False, "Rotate the log file in --log-outputs when it reaches its maximum size."
+    )
+    log_rotation_config_json = Setting(
+        DEFAULT_ROTATION,
+        "Log rotation settings as JSON. `maxsize` is the file size in MB that triggers"
+        " rotation. `maxage` is the number of days to keep rotated files, and `maxbackups`"
+        " is the number of files to keep (0 means no limit for both). `localtime` uses local"
+        " time instead of UTC in file names. `compress` compresses rotated files with gzip.",
+    )
+    log_package_levels = Setting(
+        "",
+        "Log levels of individual packages, such as `etcdserver=DEBUG,*=WARNING`; `capnslog` only.",
+    )
+    metrics = Setting(
+        "basic",
+        "Level of detail of `/metrics`. `extensive` adds gRPC latency histograms and metrics for"
+        " etcdpy developers.",
+        allowed="basic, extensive",
+    )
+
+    def check_logging(self) -> None:
+        """Reject an unknown logger, format or level. Raises: ConfigError with etcd's message."""
+        if self.logger not in LOGGERS:
+            raise ConfigError(f'unknown logger option "{self.logger}"')
+        if self.log_format not in ("", "json", logs.CONSOLE):
+            raise ConfigError(
+                f"unknown log format: {self.log_format}, supported values json, console"
+            )
+        if self.log_level not in logs.LEVELS:
+            raise ConfigError(f'unknown level "{self.log_level}"', exit_code=2)
+
+
+class DeprecatedSettings:
+    """Flags that have been superseded by others."""
+
+    section = DEPRECATED
+
+    debug = Setting(False, "Same as --log-level=debug.")

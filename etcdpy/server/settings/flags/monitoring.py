@@ -1,0 +1,39 @@
+"""Settings for the metrics and health endpoints, the web console and the reported version.
+
+Source: spec/v2/config.md section 2.
+"""
+
+from etcdpy.base.reported_version import ReportedVersion
+from etcdpy.base.versions import ETCD_VERSION
+from etcdpy.server.settings.definitions import MONITORING, URLS, Setting, ValueType
+
+_VERSION = ValueType("text", "string", lambda text: ReportedVersion(text).text)
+
+
+class MonitoringSettings:
+    """The metrics listeners, the web console and the reported version."""
+
+    section = MONITORING
+
+    listen_metrics_urls = Setting(
+        (),
+        "Additional URLs to listen on that serve only `/metrics` and the health endpoints.",
+        URLS,
+        allowed="the host must be an IP address or localhost",
+    )
+    enable_console = Setting(
+        False,
+        "Serve the web console at `/ui/` on the client URLs. Web pages from other origins can then"
+        " use these URLs only if --cors names them. Not an etcd flag.",
+    )
+    console_read_only = Setting(
+        False,
+        "Offer no actions that change keys in the web console. This prevents accidents, and the"
+        " APIs still accept writes. Not an etcd flag.",
+    )
+    reported_version = Setting(
+        ETCD_VERSION,
+        "The etcd version that clients see in Status, `/version` and metrics. Not an etcd flag.",
+        _VERSION,
+        allowed="3.MINOR.PATCH",
+    )

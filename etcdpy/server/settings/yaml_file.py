@@ -1,0 +1,282 @@
+"""Reads settings from a YAML file, and reports errors with their line numbers.
+
+These files are written by hand or from templates, which often quote numbers or use a list where
+etcd expects a string. Any unambiguous value is accepted. An error gives our explanation first and
+then etcd's message, because that is what users search the web for.
+
+Source: spec/v2/config.md section 3.
+"""
+
+import difflib
+import logging
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import yaml
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.base.go.gotext import go_quote
+from etcdpy.base.go.os_errors import reason_of
+from etcdpy.base.go.urls import UrlError
+from etcdpy.server.settings.config import FIELDS
+from etcdpy.server.settings.definitions import (
+    BOOLEAN,
+    COMMA_SEPARATED_TYPES,
+    DURATION_TYPES,
+    STRING,
+    STRING_LIST,
+    Setting,
+    ValueType,
+)
+from etcdpy.server.settings.flags.clustering import DEFAULT_INITIAL_CLUSTER
+from etcdpy.server.settings.flags.ignored import (
+    NO_EFFECT_FLAGS,
+    removed_flag_hint,
+    warn_no_effect,
+)
+from etcdpy.server.settings.renamed import GATES_FLAG, NEW_NAMES
+from etcdpy.server.settings.sources import UnloggedConfigError, settings_by_name
+from etcdpy.server.settings.yaml_encoding import INVALID_YAML, WRONG_TYPE, ConfigFileError, decode
+from etcdpy.server.settings.yaml_nodes import FLOAT, json_type, line_of, parse, tag_of
+
+#: Keys whose value is a nested map of settings.
+MAPS = frozenset(row.key[:at] for row in FIELDS for at, char in enumerate(row.key) if char == ".")
+#: The Go types that etcd's error names when such a key does not hold a map.
+_STRUCTS = {
+    "discovery-config": "v3discovery.DiscoveryConfig",
+    "socket-options": "transport.SocketOpts",
+}
+#: Settings with a fixed set of values, and etcd's error message for any other value.
+CHOICES = {
+    "discovery-fallback": "unexpected error setting up discovery-fallback flag: invalid value",
+    "initial-cluster-state": "unexpected clusterState {}",
+    "proxy": "unexpected error setting up proxyFlag: invalid value",
+    "v2-deprecation": "invalid value {}",
+}
+#: For these settings etcd's error names the wrong flag. We copy that, as scripts may match it.
+MISNAMED_URL_LIST = {"advertise-client-urls": "advertise-peer-urls"}
+#: Alternative keys from etcd 3.5, mapped to the flag names that serve as keys here.
+_ALIASES = {
+    "client-transport-security.allowed-cn": "client-cert-allowed-cn",
+    "client-transport-security.allowed-hostname": "client-cert-allowed-hostname",
+    "peer-transport-security.allowed-cn": "peer-cert-allowed-cn",
+    "peer-transport-security.allowed-hostname": "peer-cert-allowed-hostname",
+}
+#: Comma-separated string settings that may also be written as YAML lists.
+_LISTS = ("initial-cluster", GATES_FLAG, *_ALIASES.values())
+_BY_KEY = {row.key: row for row in (*FIELDS, *NEW_NAMES.values())}
+#: A string in typographic quotes, as copied from a web page.
+_TYPOGRAPHIC_QUOTES = re.compile(
+    "[\u201c-\u201f\u2018-\u201b](.*)[\u201c-\u201f\u2018-\u201b\"']", re.DOTALL
+)
+_YAML_BOOLEANS = {"yes": "true", "on": "true", "no": "false", "off": "false"}
+
+log = logging.getLogger("etcdpy.etcdmain")
+
+
+def values_of_file(path: str) -> dict[str, object]:
+    """Return the settings in a YAML file, by field name.
+
+    Raises: ConfigError if the file cannot be read or parsed; UnloggedConfigError.
+    """
+    try:
+        data = Path(path).read_bytes()
+    except OSError as error:
+        raise ConfigError(f"open {path}: {reason_of(error)}") from None
+    try:
+        root = parse(decode(data))
+        return {} if root is None else _values_of(root, path)
+    except ConfigFileError as problem:
+        raise ConfigError(_format_error(problem, path)) from None
+
+
+def _format_error(problem: ConfigFileError, path: str) -> str:
+    place = f"{path}, line {problem.line}" if problem.line else path
+    return f"{place}: {problem.cause} ({problem.etcd_message})"
+
+
+def _values_of(root: yaml.MappingNode, path: str) -> dict[str, object]:
+    """Return the settings by field name. Raises: ConfigFileError, ConfigError."""
+    given: dict[str, tuple[str, yaml.Node]] = {}
+    for key, node in _entries(root):
+        name = key.lower()  # Go's decoder matches keys case-insensitively
+        name = _ALIASES.get(name, name)
+        if name in given:
+            _, earlier = given[name]
+            message = 'the configuration file sets "%s" twice: using line %d, ignoring line %d'
+            log.warning(message, key, line_of(node), line_of(earlier))
+        given[name] = key, node
+    by_flag: dict[str, object] = {}
+    for name, (key, node) in sorted(given.items()):
+        if tag_of(node) == "null":
+            continue
+        row = _BY_KEY.get(name)
+        if name in NO_EFFECT_FLAGS:
+            by_flag[name] = _read(NO_EFFECT_FLAGS[name], node, path)
+            warn_no_effect(key, name)
+        elif row is None:
+            hint = _explain_unknown(name)
+            log.warning('the configuration file sets "%s", which is ignored%s', key, hint)
+        elif not _selects_default(row, node):
+            by_flag[row.flag] = _read(row, node, path)
+    values = settings_by_name(by_flag)
+    if values.get("initial_cluster") == DEFAULT_INITIAL_CLUSTER and (
+        values.get("discovery") or values.get("discovery_srv") or values.get("discovery_token")
+    ):
+        del values["initial_cluster"]  # etcd cannot distinguish this value from the default
+    return values
+
+
+def _entries(root: yaml.MappingNode, prefix: str = "") -> Iterator[tuple[str, yaml.Node]]:
+    """Yield each key as written (`map.key` if nested) with its value. Raises: ConfigFileError."""
+    for key, node in root.value:
+        name = prefix + _read_key(key)
+        if name.lower() not in MAPS or tag_of(node) == "null":
+            yield name, node
+        elif isinstance(node, yaml.MappingNode):
+            yield from _entries(node, f"{name}.")
+        else:
+            cause = f"{name} must be a map: indent its settings below it"
+            struct = _STRUCTS.get(name.partition(".")[0], "embed.securityConfig")
+            etcd_message = _cannot_unmarshal(json_type(node), f"configYAML.{name}", struct)
+            raise ConfigFileError(line_of(node), cause, etcd_message)
+
+
+def _read_key(node: yaml.Node) -> str:
+    """Raises: ConfigFileError."""
+    if not isinstance(node, yaml.ScalarNode):
+        cause = "a key is not a string: check for an unexpanded {{ }} template placeholder"
+        raise ConfigFileError(line_of(node), cause, INVALID_YAML + "invalid map key")
+    return _plain(node)
+
+
+def _selects_default(row: Setting[object], node: yaml.Node) -> bool:
+    """Return whether the value is an empty string that selects the setting's default."""
+    is_empty = isinstance(node, yaml.ScalarNode) and not node.value
+    return is_empty and (row.value_type in COMMA_SEPARATED_TYPES or row.flag in CHOICES)
+
+
+def _explain_unknown(name: str) -> str:
+    """Return a hint for an unknown key, such as the key that was probably meant; may be empty."""
+    old = removed_flag_hint(name)
+    if old:
+        return f"; {old}"
+    last = name.rpartition(".")[2]
+    for row in FIELDS:
+        key = row.key
+        if name == row.flag or (last == key.rpartition(".")[2] and last != name):
+            outer, _, inner = key.rpartition(".")
+            return f': put "{inner}" under {outer}' if outer else f': "{key}" is a top-level key'
+        if name == key.rpartition(".")[2]:
+            return f": it belongs under {key.rpartition('.')[0]}"
+    close = difflib.get_close_matches(last, [*_BY_KEY, *NO_EFFECT_FLAGS], 1, 0.8)
+    return f': did you mean "{close[0]}"?' if close else ""
+
+
+# Values
+
+
+def _read(setting: Setting[object], node: yaml.Node, path: str) -> object:
+    """Return the parsed value of a setting.
+
+    Raises: ConfigFileError if it has the wrong type; UnloggedConfigError if a string is invalid.
+    """
+    try:
+        return _read_typed_value(setting, node)
+    except UrlError as error:
+        name = MISNAMED_URL_LIST.get(setting.flag, setting.flag)
+        cause, etcd_message = str(error), f"unexpected error setting up {name}: {error}"
+    except ValueError as error:
+        if setting.flag == GATES_FLAG and not isinstance(node, yaml.MappingNode):
+            raise ConfigFileError(line_of(node), f"{GATES_FLAG} is invalid", str(error)) from None
+        if setting.flag not in CHOICES or not isinstance(node, yaml.ScalarNode):
+            raise _type_error(setting, node) from None
+        shown = go_quote(node.value)
+        cause = f"must be {setting.value_type.name}, not {shown}"
+        etcd_message = CHOICES[setting.flag].format(shown)
+    problem = ConfigFileError(line_of(node), f"{setting.flag}: {cause}", etcd_message)
+    if etcd_message.startswith("unexpected error"):
+        raise UnloggedConfigError(_format_error(problem, path))
+    raise problem
+
+
+def _read_typed_value(setting: Setting[object], node: yaml.Node) -> object:
+    """Raises: ValueError, UrlError; ConfigFileError."""
+    value_type = setting.value_type
+    if isinstance(node, yaml.SequenceNode):
+        texts = tuple(_plain(element) for element in node.value)
+        if value_type is STRING_LIST:
+            return texts
+        if value_type not in COMMA_SEPARATED_TYPES and setting.flag not in _LISTS:
+            raise ValueError("a list")
+        return value_type.parse(",".join(texts))
+    text = _plain(node)
+    if value_type is STRING_LIST and not text:
+        return ()
+    return value_type.parse(_to_flag_syntax(value_type, text))
+
+
+def _to_flag_syntax(value_type: ValueType[object], text: str) -> str:
+    """Convert YAML-only spellings of a value to the syntax of a flag. Raises: ValueError."""
+    if value_type is BOOLEAN:
+        return _YAML_BOOLEANS.get(text.lower(), text)
+    if value_type in DURATION_TYPES:  # in etcd's file a bare number means nanoseconds
+        text = text.strip()
+        return f"{text}ns" if text.lstrip("-").isdigit() else text
+    if value_type.name == "number":
+        text = text.strip()
+        if not re.fullmatch(FLOAT, text) or text.strip("+-").isdigit():
+            return text.removeprefix("+")
+        if not float(text).is_integer():  # also true of a value that overflows to infinity
+            raise ValueError("a fraction")
+        return str(int(float(text)))
+    # Accept `yes`, `no`, `on` and `off` in upper or lower case, as YAML does for booleans.
+    return (
+        text.lower()
+        if text.lower() in _YAML_BOOLEANS and value_type not in (STRING, STRING_LIST)
+        else text
+    )
+
+
+def _plain(node: yaml.Node) -> str:
+    """Return a scalar as it was written, with any typographic quotes around it removed.
+
+    Raises: ValueError if the node is not a scalar.
+    """
+    if not isinstance(node, yaml.ScalarNode):
+        raise ValueError("not a scalar")
+    if tag_of(node) == "null":
+        return ""
+    text = str(node.value)
+    pretty = _TYPOGRAPHIC_QUOTES.fullmatch(text) if not node.style else None
+    return pretty[1] if pretty else text
+
+
+def _type_error(setting: Setting[object], node: yaml.Node) -> ConfigFileError:
+    """Return the error for a value whose type does not match its setting."""
+    found = json_type(node)
+    if found == "number" and setting.value_type.yaml_type not in ("bool", "string", "[]string"):
+        found = f"number {node.value}"
+    struct = "securityConfig" if "." in setting.key else "configYAML"
+    shown = _NODE_DESCRIPTIONS.get(type(node)) or go_quote(node.value)
+    expected = _EXPECTED_TYPES.get(setting.value_type.yaml_type, "a string")
+    return ConfigFileError(
+        line_of(node),
+        f"{setting.key} must be {expected}, not {shown}",
+        _cannot_unmarshal(found, f"{struct}.{setting.key}", setting.value_type.yaml_type),
+    )
+
+
+def _cannot_unmarshal(found: str, field: str, wanted: str) -> str:
+    return f"{WRONG_TYPE}{found} into Go struct field {field} of type {wanted}"
+
+
+_NODE_DESCRIPTIONS: dict[type, str] = {yaml.SequenceNode: "a list", yaml.MappingNode: "a map"}
+_EXPECTED_TYPES = {
+    "[]string": "a list",
+    "bool": "true or false",
+    "time.Duration": "a duration such as 5s",
+    **dict.fromkeys(("int", "int64"), "a whole number"),
+    **dict.fromkeys(("uint", "uint32", "uint64"), "a whole number, 0 or more"),
+}

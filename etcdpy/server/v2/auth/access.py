@@ -1,0 +1,361 @@
+"""Authentication and authorization of v2 requests. Every handler delegates these checks here.
+
+Authentication comes first, and wrong credentials are never treated as missing ones. A request
+without credentials has the guest role in the keys API and no permissions elsewhere.
+
+A successful password check is cached for the current version of the user. Any change to that user,
+made on any member, creates a new version. Whether auth is enabled, which users exist and what their
+roles allow is never cached: each request reads it from the replicated state.
+Source: spec/v2/auth.md sections 4 to 6.
+"""
+
+import binascii
+import logging
+import re
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import NamedTuple, Protocol
+
+from etcdpy.base.error_texts import INSUFFICIENT_CREDENTIALS, UNAUTHORIZED
+from etcdpy.base.errors import EtcdError
+from etcdpy.http import wire
+from etcdpy.http.usage.origin import Origin
+from etcdpy.http.wire import Caller, Response
+from etcdpy.server.credentials.passwords import Passwords, new_keyed_hasher
+from etcdpy.server.v2 import internal_error_log
+from etcdpy.server.v2.auth.changes import AuthChanges
+from etcdpy.server.v2.auth.rules import GUEST, User
+from etcdpy.server.v2.auth.store import AuthStore, Storage, StoredUser
+
+#: Maximum number of cached Authorization headers. Each takes about 300 bytes.
+CACHED_CREDENTIALS_MAX = 10_000
+
+_NOT_V3_ROOT = INSUFFICIENT_CREDENTIALS + (
+    b": v3 authentication is enabled, so this request needs the root user of the v3 API"
+)
+_SCHEME = b"basic "
+_BASE64 = re.compile(rb"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
+
+_log = logging.getLogger("etcdpy.etcdserver.api.v2http")
+
+
+class Credentials(NamedTuple):
+    """The name and password from a Basic Authorization header. The user may not exist."""
+
+    name: str
+    password: bytes
+
+
+def read_basic(header: bytes) -> Credentials | None:
+    """Parse an Authorization header, or return None if it is not valid Basic authentication."""
+    code = header[len(_SCHEME) :]
+    if header[: len(_SCHEME)].lower() != _SCHEME or not _BASE64.fullmatch(code):
+        return None
+    name, colon, password = binascii.a2b_base64(code).partition(b":")
+    if not colon:
+        return None
+    return Credentials(name.decode("utf-8", "surrogateescape"), password)
+
+
+class CredentialCache:
+    """An LRU cache that maps verified Authorization headers to the version of their user.
+
+    It stores no passwords, only a digest of each header under a key private to this process.
+    """
+
+    def __init__(self) -> None:
+        self._digest = new_keyed_hasher()
+        self._users: OrderedDict[bytes, StoredUser] = OrderedDict()  # most recently used last
+        # The caller updates these counters.
+        self.hits_count = 0
+        self.misses_count = 0
+
+    def __len__(self) -> int:
+        return len(self._users)
+
+    def find(self, header: bytes) -> StoredUser | None:
+        """Return the user version that this header was verified for, or None."""
+        digest = self._digest(header)
+        found = self._users.get(digest)
+        if found is not None:
+            self._users.move_to_end(digest)
+        return found
+
+    def peek(self, header: bytes) -> StoredUser | None:
+        """Like `find`, but without changing the order of eviction."""
+        return self._users.get(self._digest(header))
+
+    def add(self, header: bytes, user: StoredUser) -> None:
+        """Cache a verified header, evicting the least recently used one if the cache is full."""
+        self._users[self._digest(header)] = user
+        if len(self._users) > CACHED_CREDENTIALS_MAX:
+            self._users.popitem(last=False)
+
+    def drop(self, header: bytes) -> None:
+        """Remove a header from the cache."""
+        self._users.pop(self._digest(header), None)
+
+
+class UnverifiedCredentials(NamedTuple):
+    """Credentials that have not been verified yet, and the user they name, if that user exists."""
+
+    credentials: Credentials
+    user: StoredUser | None
+
+
+#: Verifies a password and then authorizes the request. Raises: as `Authorizer.check_key`.
+PendingCheck = Callable[[], Awaitable[None]]
+
+
+class V3RootChecker(Protocol):
+    """Recognizes the root users of the v3 API.  The coroutines may raise EtcdError."""
+
+    def is_enabled(self) -> bool:
+        """Return whether v3 authentication is enabled."""
+
+    def is_root(self, name: bytes) -> bool:
+        """Return whether a user of this name exists and has the root role."""
+
+    def is_root_password(self, name: bytes, password: bytes) -> Awaitable[bool]:
+        """Return whether these are the credentials of a root user."""
+
+    def is_root_token(self, token: bytes) -> Awaitable[bool]:
+        """Return whether a token belongs to a root user."""
+
+
+class Authorizer:
+    """Authorizes callers against the replicated users and roles. All listeners share one."""
+
+    def __init__(self, storage: Storage) -> None:
+        self.passwords = Passwords()
+        self.credential_cache = CredentialCache()
+        self.store = AuthStore(storage)
+        self.changes = AuthChanges(storage, self.store, self.passwords)
+        #: Guards cluster-wide routes while v2 authentication is disabled; set before serving.
+        self.v3_root: V3RootChecker | None = None
+        #: Receives what `report_if_wrong` finds; set before serving, if there is an audit log.
+        self.on_wrong_password: Callable[[Origin, bytes], None] | None = None
+        self._storage = storage
+
+    async def check_key(
+        self, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
+    ) -> None:
+        """Check that the caller may access `key`, the path as requested. Auth must be enabled.
+
+        A watch counts as a read.
+        Raises: EtcdError UNAUTHORIZED if access is denied, RAFT_INTERNAL if too many password
+            checks are waiting.
+        """
+        pending = self.authorize_key(caller, key, is_write, is_recursive)
+        if pending is not None:
+            await pending()
+
+    def authorize_key(
+        self, caller: Caller, key: bytes, is_write: bool, is_recursive: bool
+    ) -> PendingCheck | None:
+        """Like `check_key`, but without waiting.
+
+        If the password still has to be verified, return a coroutine function that verifies it and
+        then authorizes the request. Otherwise return None.
+        Raises: EtcdError UNAUTHORIZED.
+        """
+        found = self._identify(caller)
+        if isinstance(found, UnverifiedCredentials):
+            return partial(self._verify_and_authorize, found, caller, key, is_write, is_recursive)
+        self._authorize(found, caller, key, is_write=is_write, is_recursive=is_recursive)
+        return None
+
+    async def _verify_and_authorize(
+        self,
+        claim: UnverifiedCredentials,
+        caller: Caller,
+        key: bytes,
+        is_write: bool,
+        is_recursive: bool,
+    ) -> None:
+        user = await self._check(claim, caller.authorization)
+        self._authorize(user, caller, key, is_write=is_write, is_recursive=is_recursive)
+
+    def _authorize(
+        self, user: User | None, caller: Caller, key: bytes, *, is_write: bool, is_recursive: bool
+    ) -> None:
+        """Raise EtcdError UNAUTHORIZED unless the user, or the guest role, may access the key."""
+        if user is not None:
+            roles = user.roles or ()
+        elif caller.authorization:
+            raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
+        else:  # etcd ignores the recursive flag for guests
+            roles, is_recursive = (GUEST,), False
+        for role in roles:
+            permissions = self.store.find_permissions(role)
+            if permissions is not None and permissions.allow(
+                key, is_write=is_write, is_recursive=is_recursive
+            ):
+                return
+        what = "unauthenticated user on resource" if user is None else f"user {user.name} on key"
+        _log.warning("auth: invalid access for %s %s.", what, _shown(key))
+        raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
+
+    async def authorize_admin_route(self, caller: Caller, path: bytes) -> Response | None:
+        """Return the error response for a cluster-wide v2 route, or None if the caller may use it.
+
+        The caller needs v2's root role, or v3's if only v3 has authentication enabled.
+        """
+        v3 = self.v3_root
+        try:
+            if self.store.is_enabled():
+                return (
+                    None
+                    if await self.is_root(caller, path)
+                    else _unauthorized(INSUFFICIENT_CREDENTIALS)
+                )
+            if v3 is None or not v3.is_enabled():
+                return None
+            if caller.authorization or caller.certificate_names:
+                # Wait until the local tree is up to date, so that a role revoked through another
+                # member takes effect here.
+                await self._storage.linearized()
+            return None if await _is_v3_root(v3, caller) else _reject_for_v3(path)
+        except EtcdError as error:
+            return _failure(error)
+
+    async def authorize_shared_route(self, caller: Caller, path: bytes) -> Response | None:
+        """Return the error response for a route outside both APIs, or None if it is allowed.
+
+        The caller needs the root role of any API that has authentication enabled. No quorum is
+        needed.
+        """
+        v3, has_v2_auth = self.v3_root, self.store.peek_enabled()
+        try:
+            if v3 is not None and v3.is_enabled():
+                if await _is_v3_root(v3, caller):
+                    return None
+                if not has_v2_auth:
+                    return _reject_for_v3(path)
+            if has_v2_auth and not await self.is_root(caller, path):
+                return _unauthorized(INSUFFICIENT_CREDENTIALS)
+        except EtcdError as error:
+            return _failure(error)
+        return None
+
+    async def is_root(self, caller: Caller, path: bytes) -> bool:
+        """Return whether a caller has the root role of the v2 API. `path` is used only for logging.
+
+        Raises: EtcdError RAFT_INTERNAL if too many password checks are waiting.
+        """
+        user = await self.find_user(caller)
+        if user is not None and not user.is_root:
+            message = "auth: user %s does not have the root role for resource %s."
+            _log.warning(message, user.name, _shown(path))
+        elif user is None and not caller.authorization and not caller.certificate_names:
+            _log.warning("auth: malformed basic auth encoding")
+        return user is not None and user.is_root
+
+    async def find_user(self, caller: Caller) -> User | None:
+        """Return the caller's user, or None if its credentials are missing or wrong.
+
+        Raises: EtcdError RAFT_INTERNAL if too many password checks are waiting.
+        """
+        found = self._identify(caller)
+        if isinstance(found, UnverifiedCredentials):
+            return await self._check(found, caller.authorization)
+        return found
+
+    def peek_user(self, header: bytes) -> bytes | None:
+        """Return the user that an Authorization header was verified for, without side effects.
+
+        Return b"" if authentication is disabled, and None if the header has not been verified.
+        """
+        if not self.store.peek_enabled():
+            return b""
+        known = self.credential_cache.peek(header)
+        if known is None or not self.store.is_current(known):
+            return None
+        return known.name.encode("utf-8", "surrogateescape")
+
+    def report_if_wrong(self, origin: Origin, header: bytes) -> None:
+        """Report an Authorization header that has just failed its check.
+
+        This is for requests that are served in part without v2 credentials, so that no rejection
+        would show that somebody is guessing passwords.
+        """
+        if header and self.on_wrong_password is not None and self.peek_user(header) is None:
+            self.on_wrong_password(origin, header)
+
+    def _identify(self, caller: Caller) -> User | UnverifiedCredentials | None:
+        """Return the caller's user, or None if the caller is not authenticated.
+
+        Returns `UnverifiedCredentials` instead if the password still has to be checked.
+        """
+        header = caller.authorization
+        if not header:
+            return self._find_certified(caller.certificate_names)
+        known = self.credential_cache.find(header)
+        found = None
+        if known is not None:
+            found = self.store.find_current_version(known)
+            if found is known:
+                self.credential_cache.hits_count += 1
+                return known.user
+            self.credential_cache.drop(header)
+        credentials = read_basic(header)
+        if credentials is None:
+            _log.warning("auth: malformed basic auth encoding")
+            return None
+        if known is None:
+            found = self.store.find_user(credentials.name)
+        return UnverifiedCredentials(credentials, found)
+
+    async def _check(self, claim: UnverifiedCredentials, header: bytes) -> User | None:
+        """Return the claimed user if the password is correct, or else None."""
+        credentials, found = claim
+        self.credential_cache.misses_count += 1
+        if found is None:
+            await self.passwords.check("", credentials.password)
+            return None
+        if not await self.passwords.check(found.user.password, credentials.password):
+            _log.warning("auth: incorrect password for user: %s", credentials.name)
+            return None
+        self.credential_cache.add(header, found)
+        return found.user
+
+    def _find_certified(self, names: tuple[str, ...]) -> User | None:
+        """Return the first existing user that the caller's certificates name."""
+        for name in names:
+            found = self.store.find_user(name)
+            if found is not None:
+                _log.debug("auth: authenticated user %s by cert common name.", name)
+                return found.user
+        return None
+
+
+async def _is_v3_root(v3: V3RootChecker, caller: Caller) -> bool:
+    """Return whether a caller has v3's root role. As in v3, a header overrides a certificate."""
+    header = caller.authorization
+    if not header:
+        names = caller.certificate_names
+        return bool(names) and v3.is_root(names[0].encode())
+    credentials = read_basic(header)
+    if credentials is None:
+        return await v3.is_root_token(header.removeprefix(b"Bearer "))
+    name = credentials.name.encode("utf-8", "surrogateescape")
+    return await v3.is_root_password(name, credentials.password)
+
+
+def _reject_for_v3(path: bytes) -> Response:
+    _log.warning("auth: rejected a request for %s without v3's root role.", _shown(path))
+    return _unauthorized(_NOT_V3_ROOT)
+
+
+def _unauthorized(message: bytes) -> Response:
+    return wire.message(401, b'"%b"' % message)
+
+
+def _failure(error: EtcdError) -> Response:
+    internal_error_log.log_cause(error.cause.decode())
+    return wire.message(500, b'"Internal Server Error"')
+
+
+def _shown(path: bytes) -> str:
+    return path.decode("utf-8", "replace")

@@ -1,0 +1,196 @@
+"""Create, update and delete v2 users and roles, and enable or disable auth, through the Raft log.
+
+The sequence of commands for each change is part of the API, because clients can see it in the store
+index and the counters.
+Source: spec/v2/auth.md sections 2 and 3.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from etcdpy.base.error_texts import KEY_EXISTS, KEY_NOT_FOUND
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.logs import NOTICE
+from etcdpy.server.credentials.passwords import Passwords
+from etcdpy.server.v2.auth import documents as auth_json
+from etcdpy.server.v2.auth import rules as auth_rules
+from etcdpy.server.v2.auth.rules import AuthError, Role, User
+from etcdpy.server.v2.auth.store import (
+    AUTH_ROOT,
+    ENABLED_KEY,
+    ROLES,
+    USERS,
+    AuthStore,
+    Storage,
+    path_of,
+)
+from etcdpy.tree.command import Command, CommandKind
+
+_log = logging.getLogger("etcdpy.etcdserver.auth")
+
+
+class AuthChanges:
+    """Performs the auth changes that this member receives."""
+
+    def __init__(self, storage: Storage, store: AuthStore, passwords: Passwords) -> None:
+        self._storage = storage
+        self._store = store
+        self._passwords = passwords
+        # Whether this process has already ensured that the auth directories exist.
+        self._has_directories = False
+        # Serializes read-modify-write updates, so concurrent requests here cannot lose a grant.
+        self._merging = asyncio.Lock()
+
+    # Users
+
+    async def create_or_update_user(self, user: User) -> tuple[User, bool]:
+        """Create a user or change its password. Return the user and whether it was created.
+
+        Raises: AuthError, EtcdError.
+        """
+        if await self._exists(self._store.get_user, user.name):
+            return await self.update_user(user), False
+        return await self.create_user(user), True
+
+    async def create_user(self, user: User) -> User:
+        """Create a user. Raises: AuthError, EtcdError."""
+        if not user.password:
+            message = f"Cannot create user {user.name} with an empty password"
+            raise AuthError(400, message)
+        hashed = await self._passwords.hash(user.password)
+        created = auth_rules.with_root_role(User(user.name, hashed, user.roles))
+        exists = AuthError(409, f"User {user.name} already exists.")
+        data = auth_json.render_user(created)
+        await self._write(CommandKind.CREATE, USERS, user.name, data, {KEY_EXISTS: exists})
+        _log.log(NOTICE, "created user %s", user.name)
+        return created
+
+    async def update_user(self, user: User) -> User:
+        """Change a user's roles, password or both. Raises: AuthError, EtcdError."""
+        await self._storage.linearized()
+        async with self._merging:
+            old = self._store.get_user(user.name)
+            hashed = await self._passwords.hash(user.password) if user.password else ""
+            new = auth_rules.merge_user(old, user, hashed)
+            await self._write(CommandKind.UPDATE, USERS, user.name, auth_json.render_user(new))
+        _log.log(NOTICE, "updated user %s", user.name)
+        return new
+
+    async def delete_user(self, name: str) -> None:
+        """Remove a user. Raises: AuthError, EtcdError."""
+        if self._store.is_enabled() and name == auth_rules.ROOT:
+            raise AuthError(403, "Cannot delete root user while auth is enabled.")
+        missing = AuthError(404, f"User {name} does not exist")
+        await self._write(CommandKind.DELETE, USERS, name, errors={KEY_NOT_FOUND: missing})
+        _log.log(NOTICE, "deleted user %s", name)
+
+    # Roles
+
+    async def create_role(self, role: Role) -> None:
+        """Create a role. Raises: AuthError, EtcdError."""
+        auth_rules.reject_root_role(role.name)
+        exists = AuthError(409, f"Role {role.name} already exists.")
+        data = auth_json.render_role(role)
+        await self._write(CommandKind.CREATE, ROLES, role.name, data, {KEY_EXISTS: exists})
+        _log.log(NOTICE, "created new role %s", role.name)
+
+    async def update_role(self, role: Role) -> Role:
+        """Grant and revoke a role's permissions. Raises: AuthError, EtcdError."""
+        auth_rules.reject_root_role(role.name)
+        await self._storage.linearized()
+        async with self._merging:
+            new = auth_rules.merge_role(self._store.get_role(role.name), role)
+            await self._write(CommandKind.UPDATE, ROLES, role.name, auth_json.render_role(new))
+        _log.log(NOTICE, "updated role %s", role.name)
+        return new
+
+    async def delete_role(self, name: str) -> None:
+        """Delete a role without revoking it from its users. Raises: AuthError, EtcdError."""
+        auth_rules.reject_root_role(name)
+        missing = AuthError(404, f"Role {name} doesn't exist.")
+        await self._write(CommandKind.DELETE, ROLES, name, errors={KEY_NOT_FOUND: missing})
+        _log.log(NOTICE, "deleted role %s", name)
+
+    # Enabling and disabling auth
+
+    async def enable(self) -> None:
+        """Enable auth.
+
+        Clients without credentials keep full access until the guest role is restricted.
+        Raises: AuthError, EtcdError.
+        """
+        if self._store.is_enabled():
+            raise AuthError(409, "already enabled")
+        if not await self._exists(self._store.get_user, auth_rules.ROOT):
+            raise AuthError(409, "No root user available, please create one")
+        if not await self._exists(self._store.get_role, auth_rules.GUEST):
+            _log.info("no guest role access found, creating default")
+            try:
+                await self.create_role(auth_rules.NEW_GUEST_ROLE)
+            except (AuthError, EtcdError):
+                _log.error("error creating guest role. aborting auth enable.")
+                raise
+        await self._set_enabled(b"true", "enabl")
+
+    async def disable(self) -> None:
+        """Disable auth. Raises: AuthError, EtcdError."""
+        if not self._store.is_enabled():
+            raise AuthError(409, "already disabled")
+        await self._set_enabled(b"false", "disabl")
+
+    async def _set_enabled(self, value: bytes, verb: str) -> None:
+        try:
+            await self._write(CommandKind.UPDATE, AUTH_ROOT, "enabled", value)
+        except EtcdError as error:
+            _log.error("error %sing auth (%s)", verb, error)
+            raise
+        _log.log(NOTICE, "auth: %sed auth", verb)
+
+    # Writing
+
+    async def _exists(self, get: Callable[[str], object], name: str) -> bool:
+        """Return whether a user or role exists. Return False if the cluster is unavailable."""
+        try:
+            await self._storage.linearized()
+            get(name)
+        except (AuthError, EtcdError):
+            return False
+        return True
+
+    async def _write(
+        self,
+        kind: CommandKind,
+        directory: bytes,
+        name: str,
+        value: bytes = b"",
+        errors: dict[int, AuthError] | None = None,
+    ) -> None:
+        """Propose a change to one file. `errors` maps store error codes to the errors to raise.
+
+        Raises: AuthError, EtcdError.
+        """
+        await self._make_directories()
+        path = path_of(directory, name)
+        assert path is not None  # the name is a component of a clean path
+        try:
+            await self._storage.propose(Command(kind, self._storage.now_ns(), path, value))
+        except EtcdError as error:
+            if errors and error.code in errors:
+                raise errors[error.code] from None
+            raise
+
+    async def _make_directories(self) -> None:
+        """Create the auth directories and the `enabled` flag, once per process, as etcd does."""
+        if self._has_directories:
+            return
+        for path, value in ((AUTH_ROOT, b""), (USERS, b""), (ROLES, b""), (ENABLED_KEY, b"false")):
+            now_ns = self._storage.now_ns()
+            command = Command(CommandKind.CREATE, now_ns, path, value, is_dir=not value)
+            try:
+                await self._storage.propose(command)
+            except EtcdError as error:
+                if error.code != KEY_EXISTS:
+                    _log.error("failed to create auth directories in the store (%s)", error)
+                    raise
+        self._has_directories = True

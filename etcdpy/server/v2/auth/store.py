@@ -1,0 +1,184 @@
+"""Read the v2 users, roles and `enabled` flag from the replicated tree.
+
+They are files under /2, which clients cannot access. Ordinary commands write them, so they are
+replicated, compacted and restored like keys. As in etcd, each lookup counts as a read.
+Source: spec/v2/auth.md sections 2 and 3.
+"""
+
+import asyncio
+from collections.abc import Container
+from functools import lru_cache
+from typing import NamedTuple, Protocol
+
+from etcdpy.base.error_texts import KEY_NOT_FOUND
+from etcdpy.base.errors import EtcdError
+from etcdpy.server.v2.auth import documents as auth_json
+from etcdpy.server.v2.auth import rules as auth_rules
+from etcdpy.server.v2.auth.rules import AuthError, Role, RolePermissions, User
+from etcdpy.tree.command import Command
+from etcdpy.tree.event import Event
+from etcdpy.tree.node import Node
+from etcdpy.tree.reading import find_file
+from etcdpy.tree.tree import Tree
+
+AUTH_ROOT = b"/2"
+ENABLED_KEY = AUTH_ROOT + b"/enabled"
+USERS = AUTH_ROOT + b"/users"
+ROLES = AUTH_ROOT + b"/roles"
+
+# Size of the caches for the paths and the parsed values of users and roles.
+_READ_MAX = 4096
+# Longer names are not cached, because an unauthenticated client can send names of any length.
+_NAME_KEPT_MAX = 256
+
+
+class Storage(Protocol):
+    """The replicated tree: the part of `backend.Backend` that auth needs."""
+
+    tree: Tree  # read-only: use `propose` to change it
+
+    def now_ns(self) -> int:
+        """Return the wall clock, Unix nanoseconds."""
+
+    def propose(self, command: Command) -> "asyncio.Future[Event]":
+        """Replicate and apply `command`. The future resolves to its event or its EtcdError.
+
+        Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending, QUOTA_EXCEEDED if the
+            quota is exceeded.
+        """
+
+    def linearized(self) -> "asyncio.Future[int]":
+        """Return a future that completes once the local tree has every write acknowledged so far.
+
+        The future fails with EtcdError RAFT_INTERNAL if this cannot be confirmed in time.
+        Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending.
+        """
+
+
+class StoredUser(NamedTuple):
+    """One version of a user. Any change to the user gives it a new `modified_index`."""
+
+    name: str
+    modified_index: int
+    user: User
+
+
+class AuthStore:
+    """One member's view of the cluster's users, roles and `enabled` flag.
+
+    Reads are local and never wait. A name that is not a valid path component, such as `..`, matches
+    no user or role.
+    """
+
+    def __init__(self, storage: Storage) -> None:
+        self._tree = storage.tree
+        self._read_user = lru_cache(_READ_MAX)(_read_user)
+        self._read_role = lru_cache(_READ_MAX)(auth_json.read_role)
+        self._read_permissions = lru_cache(_READ_MAX)(_read_permissions)
+        self._path_of = lru_cache(_READ_MAX)(path_of)
+
+    def is_enabled(self) -> bool:
+        """Return whether auth is enabled."""
+        switch = find_file(self._tree, ENABLED_KEY)
+        return switch is not None and switch.value == b"true"
+
+    def peek_enabled(self) -> bool:
+        """Return whether auth is on, without counting a read in v2's store statistics."""
+        switch = self._tree.find_node(ENABLED_KEY)
+        return switch is not None and switch.value == b"true"
+
+    def peek_user_names(self) -> Container[bytes]:
+        """Return the names of all users, without counting a read or copying them."""
+        directory = self._tree.find_node(USERS)
+        return () if directory is None else directory.children or ()
+
+    def find_user(self, name: str) -> StoredUser | None:
+        """Return a user, None if there is none of that name."""
+        return self._version(name, self._find(USERS, name))
+
+    def find_current_version(self, known: StoredUser) -> StoredUser | None:
+        """Return the current version of a user, which is `known` itself if it has not changed."""
+        file = self._find(USERS, known.name)
+        if file is not None and file.modified_index == known.modified_index:
+            return known
+        return self._version(known.name, file)
+
+    def is_current(self, known: StoredUser) -> bool:
+        """Return whether a user is unchanged, without counting a read in v2's store statistics."""
+        path = path_of(USERS, known.name)
+        file = None if path is None else self._tree.find_node(path)
+        return file is not None and file.modified_index == known.modified_index
+
+    def get_user(self, name: str) -> User:
+        """Return a user. Raises: AuthError."""
+        found = self.find_user(name)
+        if found is None:
+            raise AuthError(404, f"User {name} does not exist.")
+        return found.user
+
+    def find_role(self, name: str) -> Role | None:
+        """Return a role, None if there is none of that name."""
+        if name == auth_rules.ROOT:
+            return auth_rules.ROOT_ROLE
+        file = self._find(ROLES, name)
+        return None if file is None else self._read_role(file.value)
+
+    def get_role(self, name: str) -> Role:
+        """Return a role. Raises: AuthError."""
+        role = self.find_role(name)
+        if role is None:
+            raise AuthError(404, f"Role {name} does not exist.")
+        return role
+
+    def find_permissions(self, name: str) -> RolePermissions | None:
+        """Return a role's permissions, or None if the role does not exist."""
+        if name == auth_rules.ROOT:
+            return auth_rules.permissions_of(auth_rules.ROOT_ROLE)
+        file = self._find(ROLES, name)
+        return None if file is None else self._read_permissions(file.value)
+
+    def user_names(self) -> list[str]:
+        """Return the names of all users that are not hidden, in byte order."""
+        return self._names(USERS)
+
+    def role_names(self) -> list[str]:
+        """Return the names of all roles that are not hidden, in byte order."""
+        return sorted([auth_rules.ROOT, *self._names(ROLES)], key=_encode)
+
+    def _version(self, name: str, file: Node | None) -> StoredUser | None:
+        if file is None:
+            return None
+        return StoredUser(name, file.modified_index, self._read_user(file.value))
+
+    def _find(self, directory: bytes, name: str) -> Node | None:
+        path = (self._path_of if len(name) <= _NAME_KEPT_MAX else path_of)(directory, name)
+        return None if path is None else find_file(self._tree, path)
+
+    def _names(self, directory: bytes) -> list[str]:
+        try:
+            event = self._tree.get(directory, is_recursive=False, is_sorted=True, now_ns=0)
+        except EtcdError as error:
+            if error.code != KEY_NOT_FOUND:
+                raise
+            return []
+        names = [node.key[len(directory) + 1 :] for node in event.node.nodes or ()]
+        return [name.decode("utf-8", "surrogateescape") for name in names]
+
+
+def path_of(directory: bytes, name: str) -> bytes | None:
+    """Return the path of the file `name` in `directory`, or None if the name is invalid."""
+    if name in ("", ".", "..") or "/" in name:
+        return None
+    return b"%b/%b" % (directory, _encode(name))
+
+
+def _encode(name: str) -> bytes:
+    return name.encode("utf-8", "surrogateescape")
+
+
+def _read_user(value: bytes) -> User:
+    return auth_rules.with_root_role(auth_json.read_user(value))
+
+
+def _read_permissions(value: bytes) -> RolePermissions:
+    return auth_rules.permissions_of(auth_json.read_role(value))

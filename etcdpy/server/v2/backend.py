@@ -1,0 +1,135 @@
+"""The interfaces through which the v2 handlers access a member. Tests provide a small fake."""
+
+from collections.abc import Collection, Mapping
+from typing import Any, NamedTuple, Protocol
+
+from etcdpy.base.reported_version import ReportedVersion
+from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.http.traffic import Traffic
+from etcdpy.server.v2.auth.access import Authorizer
+from etcdpy.server.v2.auth.store import Storage
+from etcdpy.tree.command import Command
+from etcdpy.tree.event import Event
+from etcdpy.tree.members import Member
+from etcdpy.tree.watch import Watcher
+
+
+class RaftStatus(NamedTuple):
+    """The member's Raft state at the time a response is written."""
+
+    commit: int
+    term: int
+    leader_id: int  # 0 when none is known
+
+
+class Health(Protocol):
+    """The member's health checks."""
+
+    async def find_problem(
+        self, excluded_alarms: Collection[str] = (), *, is_local: bool = False
+    ) -> str:
+        """Return why the member is unhealthy, worded as in etcd, or "" if it is healthy."""
+
+    async def check(self, page: str, name: str) -> str:
+        """Run one `livez` or `readyz` check, and return its error or "" if it passes."""
+
+
+class Monitor(Protocol):
+    """The member's monitoring and debugging interface."""
+
+    @property
+    def traffic(self) -> Traffic:
+        """The keys API's request counters, shared by all listeners of the member."""
+
+    def render_metrics(self) -> bytes:
+        """Return the text of `/metrics`."""
+
+    def variables(self) -> Mapping[str, Any]:
+        """Return the values of `/debug/vars`, in response order."""
+
+    async def hash_kv(self, revision: int) -> Mapping[str, int]:
+        """Return the hash of the v3 keys up to `revision`, and the compacted revision.
+
+        Raises: EtcdError.
+        """
+
+    def set_log_level(self, level: str) -> bool:
+        """Set the log level of all packages. Return False if there is no such level."""
+
+    @property
+    def health(self) -> Health:
+        """The member's health checks."""
+
+
+class Backend(Storage, Protocol):
+    """The member as seen by the handlers of all its listeners."""
+
+    cluster_id: int
+    #: Whether the cluster was created with a default limit on v2's data; joiners inherit this.
+    has_default_quota: bool
+    reported: ReportedVersion
+    authorizer: Authorizer
+    monitor: Monitor
+
+    @property
+    def member_id(self) -> int:
+        """This member's ID."""
+
+    @property
+    def cluster_version(self) -> str | None:
+        """The agreed cluster version, None until there is one."""
+
+    @property
+    def feature_level(self) -> int:
+        """The cluster's feature level, as far as this member has applied the log."""
+
+    def raft_status(self) -> RaftStatus:
+        """Return the commit index, term and leader. The object is reused until they change."""
+
+    def submit(self, command: Command, outcome: Outcome) -> None:
+        """Replicate and apply `command`, then set its result or error on `outcome` exactly once.
+
+        Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending, QUOTA_EXCEEDED if the
+            quota is exceeded.
+        """
+
+    def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
+        """Read the tree. Raises: EtcdError; LargeListingError if a `FrozenListing` is needed."""
+
+    def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
+        """Register a watch. Raises: EtcdError EVENT_INDEX_CLEARED, or TOO_MANY_REQUESTS if the
+        watcher limit is reached.
+        """
+
+    def unwatch(self, watcher: Watcher) -> None:
+        """Unregister a watch. Does nothing if it has already ended."""
+
+    def members(self) -> list[Member]:
+        """Return all members, sorted by ID."""
+
+    async def add_member(self, peer_urls: tuple[str, ...]) -> Member:
+        """Add a member with the sorted `peer_urls` and return it.
+
+        Raises: ReconfigurationError.
+        """
+
+    async def update_member(self, member_id: int, peer_urls: tuple[str, ...]) -> None:
+        """Replace a member's peer URLs with the sorted `peer_urls`.
+
+        Raises: ReconfigurationError.
+        """
+
+    async def remove_member(self, member_id: int) -> None:
+        """Remove a member permanently. Raises: ReconfigurationError."""
+
+    def leader(self) -> Member | None:
+        """Return the leader, None while there is none."""
+
+    def store_stats(self) -> Mapping[str, int]:
+        """Return the operation counters, with the API's names and order."""
+
+    def self_stats(self) -> Mapping[str, Any]:
+        """Return the JSON object of `/v2/stats/self`, in the API's field order."""
+
+    def leader_stats(self) -> Mapping[str, Any] | None:
+        """Return the JSON object of `/v2/stats/leader`, or None unless this member leads."""

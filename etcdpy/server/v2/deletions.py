@@ -1,0 +1,61 @@
+"""Records the recursive deletions of the v2 API for `etcdctl top --since`."""
+
+from functools import partial
+from typing import Any
+
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import EtcdError
+from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.usage.deletions import RANGE_KEYS_MIN, Deleter, DeletionLog
+from etcdpy.http.usage.prefixes import V2
+from etcdpy.pb.interval import prefix_end
+from etcdpy.tree.paths import KEYS_ROOT
+from etcdpy.tree.tree import Tree
+
+
+class RecordedDeletion:
+    """A recursive deletion in flight, which is recorded before `outcome` gets the result."""
+
+    def __init__(
+        self, log: DeletionLog, tree: Tree, exchange: Exchange, path: bytes, outcome: Outcome
+    ) -> None:
+        origin = exchange.connection.origin
+        self._deleter = Deleter(
+            origin.v2_client(exchange.head.fields.authorization), origin.address
+        )
+        self._log = log
+        self._tree = tree
+        self._directory = path[len(KEYS_ROOT) :] + b"/"
+        self._outcome = outcome
+
+    def done(self) -> bool:
+        """Return False, because the deletion is recorded even if the client has left."""
+        return False
+
+    def set_result(self, event: Any, /) -> None:
+        """Record the deletion once its keys are counted, which takes a moment if they are many."""
+        record = partial(self._record_if_large, self._log.now_ms(), event.index)
+        self._tree.usage.when_counted(event.index, record)
+        self._outcome.set_result(event)
+
+    def set_exception(self, error: EtcdError, /) -> None:
+        """Pass the error on. After a timeout, the directory may still be deleted."""
+        if error.code == RAFT_INTERNAL:
+            self._record(0, 0, 0)
+        self._outcome.set_exception(error)
+
+    def _record_if_large(self, time_ms: int, index: int, keys_count: int) -> None:
+        if keys_count >= RANGE_KEYS_MIN:
+            self._record(time_ms, index, keys_count)
+
+    def _record(self, time_ms: int, index: int, keys_count: int) -> None:
+        self._log.add(
+            self._deleter,
+            V2,
+            "Delete",
+            (self._directory, prefix_end(self._directory)),
+            keys_count=keys_count,
+            revision=index,
+            time_ms=time_ms,
+        )

@@ -1,0 +1,249 @@
+"""The protocol-independent part of the keys API: parse requests and render responses.
+
+`parse` turns a request into a plan, or raises an error if its parameters are invalid. The caller
+has the member execute the plan, and `KeysRenderer` builds the response. This module uses no sockets
+and never awaits.
+Source: spec/v2/keys.md sections 6, 7, 9, 11 and 16.
+"""
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NamedTuple, cast
+
+from etcdpy.base.error_texts import ERROR_TEXTS
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.http import form, wire
+from etcdpy.http.form import FORM_TYPE, FormError, media_type
+from etcdpy.http.wire import JSON_TYPE, Request, Response
+from etcdpy.server.v2 import params
+from etcdpy.server.v2.backend import RaftStatus
+from etcdpy.server.v2.events import render_action, render_error, render_event
+from etcdpy.server.v2.params import Params
+from etcdpy.tree.command import Command, CommandKind
+from etcdpy.tree.event import CREATE, SET, Event
+from etcdpy.tree.paths import KEYS_ROOT
+
+PREFIX = b"/v2/keys"
+ALLOWED = b"HEAD,GET,PUT,POST,DELETE"
+METHODS = frozenset(("HEAD", "GET", "PUT", "POST", "DELETE"))
+METHODS_WITH_FORM = frozenset(("PUT", "POST"))
+
+FORM_TOO_LARGE = b"http: POST too large"
+
+_PREFIX_SIZE = len(PREFIX)
+_STARTS_MAX = 64
+_SET = CommandKind.SET
+# `int in bytes` is faster than `bytes in bytes`, which first tries to convert its left operand to
+# an int and discards the resulting exception.
+_AMPERSAND, _SEMICOLON, _PLUS, _PERCENT = b"&;+%"
+
+
+# Builds a command from a tuple of all its fields, in half the time of the normal constructor.
+_new_command = cast("Callable[[tuple[Any, ...]], Command]", partial(tuple.__new__, Command))
+_DEFAULT_FIELDS = tuple(Command(_SET, 0))[4:]
+
+
+class Write(NamedTuple):
+    """A change to propose."""
+
+    command: Command
+    is_value_hidden: bool = False
+    is_recursive: bool = False  # used only for the permission check
+
+
+_new_write = cast("Callable[[tuple[Command, bool, bool]], Write]", partial(tuple.__new__, Write))
+
+
+class Read(NamedTuple):
+    """A read of the local tree. A quorum read first waits for `linearized`."""
+
+    path: bytes
+    is_recursive: bool = False
+    is_sorted: bool = False
+    is_quorum: bool = False
+
+
+class Watch(NamedTuple):
+    """A watch that starts at index `since`, or at the next event if that is 0."""
+
+    path: bytes
+    is_recursive: bool
+    is_stream: bool
+    since: int
+
+
+Plan = Write | Read | Watch
+
+
+def parse(request: Request, now_ns: int) -> Plan:
+    """Return the plan for a request with an allowed method and a clean path under `PREFIX`.
+
+    The content type and body are passed only for PUT and POST, and ignored for other methods.
+    Raises: EtcdError with index 0 if a parameter is invalid.
+    """
+    parsed = params.parse(request)
+    method = request.method
+    path = KEYS_ROOT + request.path[_PREFIX_SIZE:].rstrip(b"/")
+    if method == "GET":
+        if parsed.is_wait and not parsed.is_quorum:
+            return Watch(path, parsed.is_recursive, parsed.is_stream, parsed.wait_index)
+        return Read(path, parsed.is_recursive, parsed.is_sorted, parsed.is_quorum)
+    if method == "HEAD":
+        return Read(path, parsed.is_recursive, parsed.is_sorted)
+    command = _command(method, path, parsed, now_ns)
+    return Write(command, parsed.is_value_hidden, parsed.is_recursive)
+
+
+def try_parse_plain_put(path: bytes, body: bytes, now_ns: int) -> Write | None:
+    """A fast path of `parse` for a PUT without a query whose form contains only `value`.
+
+    Returns None for any other form.
+    """
+    if body[:6] != b"value=" or _AMPERSAND in body or _SEMICOLON in body:
+        return None
+    value = body[6:]
+    if _PLUS in value:
+        value = value.replace(b"+", b" ")
+    if _PERCENT in value:
+        try:
+            value = form.unescape(value)
+        except FormError:
+            return None
+    inside = KEYS_ROOT + path[_PREFIX_SIZE:].rstrip(b"/")
+    return _new_write((_new_command((_SET, now_ns, inside, value, *_DEFAULT_FIELDS)), False, False))
+
+
+def _command(method: str, path: bytes, parsed: Params, now_ns: int) -> Command:
+    """Return the command for a PUT, POST or DELETE request."""
+    if method == "DELETE":
+        return _removal(path, parsed, now_ns)
+    expiration_ns = None if parsed.ttl_s is None else expiration(now_ns, parsed.ttl_s)
+    if method == "POST" or parsed.prev_exist is False:
+        return Command(
+            CommandKind.CREATE,
+            now_ns,
+            path,
+            parsed.value,
+            is_dir=parsed.is_dir,
+            is_unique=method == "POST",
+            expiration_ns=expiration_ns,
+        )
+    is_compare = parsed.prev_value is not None or parsed.prev_index > 0
+    if not is_compare and parsed.prev_exist is None:
+        # Keyword arguments would double the cost of the most common write.
+        is_dir, is_refresh = parsed.is_dir, parsed.is_refresh
+        return Command(
+            _SET, now_ns, path, parsed.value, is_dir, False, False, is_refresh, expiration_ns
+        )
+    return Command(
+        CommandKind.COMPARE_AND_SWAP if is_compare else CommandKind.UPDATE,
+        now_ns,
+        path,
+        parsed.value,
+        is_refresh=parsed.is_refresh,
+        expiration_ns=expiration_ns,
+        prev_value=parsed.prev_value,
+        prev_index=parsed.prev_index,
+    )
+
+
+def _removal(path: bytes, parsed: Params, now_ns: int) -> Command:
+    """Return the command for a DELETE request."""
+    if parsed.prev_value is not None or parsed.prev_index > 0:
+        return Command(
+            CommandKind.COMPARE_AND_DELETE,
+            now_ns,
+            path,
+            prev_value=parsed.prev_value,
+            prev_index=parsed.prev_index,
+        )
+    return Command(
+        CommandKind.DELETE,
+        now_ns,
+        path,
+        is_dir=parsed.is_dir or parsed.is_recursive,
+        is_recursive=parsed.is_recursive,
+    )
+
+
+def expiration(now_ns: int, ttl_s: int) -> int:
+    """Return when a TTL expires, in signed 64-bit nanoseconds that overflow as in etcd."""
+    return _int64(now_ns + _int64(ttl_s * NS_PER_S))
+
+
+def _int64(number: int) -> int:
+    """Wrap `number` into the signed 64-bit range."""
+    return (number + 2**63) % 2**64 - 2**63
+
+
+def has_form(request: Request) -> bool:
+    """Return whether the request has a valid form content type, in which case its body is read."""
+    try:
+        return media_type(request.content_type) == FORM_TYPE
+    except FormError:
+        return False
+
+
+class KeysRenderer:
+    """Builds the keys API's responses, each of which includes the cluster ID."""
+
+    def __init__(self, cluster_id: int) -> None:
+        self._headers = JSON_TYPE + b"X-Etcd-Cluster-Id: %x\r\n" % cluster_id
+        # Cached parts of the response head, rebuilt when they change.
+        self._starts: dict[tuple[int, bytes], bytes] = {}  # by status and CORS lines
+        self._tail = b""
+        self._raft: RaftStatus | None = None
+        self._date = b""
+
+    def encode_plain(
+        self, status: int, index: int, raft: RaftStatus, body: bytes, *, date: bytes, cors: bytes
+    ) -> bytes:
+        """Encode a success response with plain framing, as a faster `wire.encode`.
+
+        `body` must not exceed `wire.UNCHUNKED_BYTES_MAX`, and `date` is a Date header line. This is
+        five times as fast as the general path (tests/http/measure.py).
+        """
+        if raft is not self._raft or date is not self._date:
+            self._raft, self._date = raft, date
+            self._tail = b"\r\nX-Raft-Index: %d\r\nX-Raft-Term: %d\r\n%bContent-Length: " % (
+                raft.commit,
+                raft.term,
+                date,
+            )
+        start = self._starts.get((status, cors))
+        if start is None:
+            start = b"%b%b%bX-Etcd-Index: " % (wire.status_line(status), cors, self._headers)
+            if len(self._starts) >= _STARTS_MAX:
+                self._starts.clear()
+            self._starts[status, cors] = start
+        return b"%b%d%b%d\r\n\r\n%b" % (start, index, self._tail, len(body), body)
+
+    def respond_error(self, error: EtcdError) -> Response:
+        """Return the response for an error."""
+        headers = b"%bX-Etcd-Index: %d\r\n" % (self._headers, error.index)
+        return Response(ERROR_TEXTS[error.code].status, headers, render_error(error))
+
+    def head_lines(self, index: int, raft: RaftStatus) -> bytes:
+        """Return the header lines of a success response or a watch, at a store index."""
+        return b"%bX-Etcd-Index: %d\r\nX-Raft-Index: %d\r\nX-Raft-Term: %d\r\n" % (
+            self._headers,
+            index,
+            raft.commit,
+            raft.term,
+        )
+
+
+_ACTIONS_WITH_VALUE = frozenset(("set", "create", "update", "compareAndSwap"))
+
+
+def status_of(event: Event) -> int:
+    """Return the status of a success response: 201 if a node was created, or else 200."""
+    action = event.action
+    return 201 if action == CREATE or (action == SET and event.prev_node is None) else 200
+
+
+def body_of(event: Event, is_value_hidden: bool) -> bytes:
+    """Return the body of a success response."""
+    is_short = is_value_hidden and event.action in _ACTIONS_WITH_VALUE
+    return render_action(event) if is_short else render_event(event)

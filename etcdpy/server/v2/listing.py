@@ -1,0 +1,91 @@
+"""Send large directory listings in time slices of a millisecond, yielding in between.
+
+Rendering a million nodes takes seconds of event loop time. All concurrent listings together use at
+most one time slice per loop iteration. A slow client costs only the connection's usual buffer,
+because the rest of its listing is not rendered until it can be sent.
+Source: spec/v2/keys.md section 8.
+"""
+
+import asyncio
+import logging
+import time
+from collections.abc import Iterator
+
+from etcdpy.base.loops import sleep
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.flow_control import FlowControl
+from etcdpy.http.wire import Response
+from etcdpy.server.v2.backend import Backend
+from etcdpy.server.v2.events import render_rows
+from etcdpy.server.v2.keys import KeysRenderer
+from etcdpy.server.v2.metering import Metering
+from etcdpy.tree.frozen_listing import FrozenListing
+
+log = logging.getLogger("etcdpy.etcdserver.api.v2http")
+
+#: The time and size limits of one slice, and how many pieces are rendered between clock checks.
+SLICE_S = 0.001
+SLICE_BYTES = 64 * 1024
+PIECES_PER_CLOCK_CHECK = 32
+
+
+class ListingSender:
+    """Sends the large listings of one server, each in a task of its own."""
+
+    def __init__(self, backend: Backend, renderer: KeysRenderer, metering: Metering | None) -> None:
+        self._metering = metering
+        self._backend = backend
+        self._renderer = renderer
+        self._slice_lock = asyncio.Lock()  # held for each slice; first come, first served
+
+    async def serve(self, listing: FrozenListing, exchange: Exchange, method: str) -> None:
+        """Respond with `listing` and close it. The request is counted under `method`."""
+        headers = self._renderer.head_lines(listing.index, self._backend.raft_status())
+        try:
+            if exchange.framing.is_head:
+                is_closing = exchange.framing.is_http10
+                exchange.respond(
+                    Response(200, headers, is_length_hidden=True, is_closing=is_closing)
+                )
+            else:
+                exchange.begin(headers)
+                await self._send_body(listing, exchange)
+        finally:
+            listing.close()
+        self._backend.monitor.traffic.succeeded(method, exchange.path, exchange.took_ns())
+        if self._metering is not None:
+            self._metering.count_response(exchange, 200, 0)
+
+    async def _send_body(self, listing: FrozenListing, exchange: Exchange) -> None:
+        """Send the body as fast as the client reads it."""
+        pieces = render_rows(listing.rows())
+        flow = FlowControl(exchange)
+        is_last = False
+        while not is_last and not exchange.is_done:
+            async with self._slice_lock:
+                data, is_last = _take_slice(pieces)
+                if listing.is_invalidated:
+                    log.warning("aborted a listing: too many keys changed while the client read it")
+                    exchange.abort()
+                    return
+                exchange.send(data)
+                if self._metering is not None:
+                    self._metering.count_part(exchange, len(data))
+                await sleep(0)  # let other work run before the next slice
+            await flow.drain()
+        exchange.end()
+
+
+def _take_slice(pieces: Iterator[bytes]) -> tuple[bytes, bool]:
+    """Render one slice, and return its bytes and whether it is the last one."""
+    due_s = time.perf_counter() + SLICE_S
+    parts: list[bytes] = []
+    size = 0
+    for count, piece in enumerate(pieces, 1):
+        parts.append(piece)
+        size += len(piece)
+        if size >= SLICE_BYTES:
+            return b"".join(parts), False
+        if (not piece or count % PIECES_PER_CLOCK_CHECK == 0) and time.perf_counter() >= due_s:
+            return b"".join(parts), False
+    return b"".join(parts), True

@@ -1,0 +1,143 @@
+"""The implementation of `backend.Backend` for a running member.
+
+It combines the member's components for the v2 routes, so the code that builds those components
+needs no knowledge of the routes.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from etcdpy.base.error_texts import TOO_MANY_REQUESTS
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.loops import running_loop
+from etcdpy.base.reported_version import ReportedVersion
+from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.cluster.apply.linearizer import Linearizer
+from etcdpy.cluster.apply.proposer import Proposer
+from etcdpy.cluster.membership.clocks import WallClock
+from etcdpy.cluster.membership.members import Cluster
+from etcdpy.cluster.membership.reconfiguration import Reconfiguration
+from etcdpy.cluster.peers.transport import PeerTransport
+from etcdpy.consensus.messages import Role
+from etcdpy.consensus.status import Status
+from etcdpy.http.limit_tracking import Limit
+from etcdpy.server.v2.auth.access import Authorizer
+from etcdpy.server.v2.backend import Monitor, RaftStatus
+from etcdpy.server.v2.quota import Quota
+from etcdpy.server.v2.stats import ServerStats
+from etcdpy.tree import members
+from etcdpy.tree.command import Command, encode
+from etcdpy.tree.event import Event
+from etcdpy.tree.machine import NUMBER
+from etcdpy.tree.members import Member
+from etcdpy.tree.node import INLINE_LISTING_NODES_MAX
+from etcdpy.tree.tree import Tree
+from etcdpy.tree.watch import Watcher
+
+
+class MemberComponents(NamedTuple):
+    """The member's components and settings that the v2 API uses."""
+
+    tree: Tree
+    clock: WallClock
+    raft: Status
+    proposer: Proposer
+    linearizer: Linearizer
+    quota: Quota
+    cluster: Cluster
+    reconfiguration: Reconfiguration
+    transport: PeerTransport
+    stats: ServerStats
+    watchers_max: int  # 0 means no limit
+    has_default_quota: bool
+    reported: ReportedVersion
+
+
+class OwnMember:
+    """Implements `backend.Backend`, which documents the methods. Set `monitor` before serving."""
+
+    monitor: Monitor
+
+    def __init__(self, cluster_id: int, components: MemberComponents) -> None:
+        self.cluster_id = cluster_id
+        self.has_default_quota = components.has_default_quota
+        self.reported = components.reported
+        self.now_ns = components.clock.now_ns
+        self.linearized = components.linearizer.read
+        self.add_member = components.reconfiguration.add
+        self.update_member = components.reconfiguration.update
+        self.remove_member = components.reconfiguration.remove
+        self.unwatch = components.tree.unwatch
+        self._loop = running_loop()
+        self.tree = components.tree
+        self._raft = components.raft
+        self._raft_status = RaftStatus(0, 0, 0)
+        self._propose = components.proposer.propose
+        self._quota = components.quota
+        self._components = components
+        self._watchers_max = components.watchers_max
+        self.authorizer = Authorizer(self)
+
+    @property
+    def member_id(self) -> int:
+        """This member's ID."""
+        return self._components.transport.identity.member_id
+
+    @property
+    def cluster_version(self) -> str | None:
+        return members.cluster_version(self.tree)
+
+    @property
+    def feature_level(self) -> int:
+        return self._components.transport.identity.level_min
+
+    def raft_status(self) -> RaftStatus:
+        place = self._raft.position()
+        if place != self._raft_status:
+            self._raft_status = RaftStatus(*place)
+        return self._raft_status
+
+    def submit(self, command: Command, outcome: Outcome) -> None:
+        self._quota.admit(command)
+        self._propose(NUMBER, command, encode(command), outcome)
+
+    def propose(self, command: Command) -> "asyncio.Future[Event]":
+        result: asyncio.Future[Event] = self._loop.create_future()
+        self.submit(command, result)
+        return result
+
+    async def set_cluster_version(self, version: str) -> None:
+        """Replicate a new cluster version to all members. Raises: EtcdError."""
+        await self.propose(members.set_cluster_version(version, self.now_ns()))
+
+    def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
+        now_ns, at_once = self.now_ns(), INLINE_LISTING_NODES_MAX
+        return self.tree.get(
+            path, is_recursive=is_recursive, is_sorted=is_sorted, now_ns=now_ns, nodes_max=at_once
+        )
+
+    def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
+        if self._watchers_max and self.tree.hub.count >= self._watchers_max:
+            self.monitor.traffic.reached[Limit.WATCHERS] += 1
+            raise EtcdError(TOO_MANY_REQUESTS, b"etcdserver: too many watchers")
+        return self.tree.watch(path, is_recursive=is_recursive, is_stream=is_stream, since=since)
+
+    def members(self) -> list[Member]:
+        return self._components.cluster.members
+
+    def leader(self) -> Member | None:
+        return next((m for m in self.members() if m.id == self._raft.leader_id), None)
+
+    def store_stats(self) -> Mapping[str, int]:
+        return self.tree.stats.as_json(self.tree.hub.count)
+
+    def self_stats(self) -> Mapping[str, Any]:
+        return self._components.stats.render_self(
+            self.now_ns(), self._components.transport.render_appends()
+        )
+
+    def leader_stats(self) -> Mapping[str, Any] | None:
+        if self._raft.role is not Role.LEADER:
+            return None
+        return self._components.stats.render_leader(self._components.transport.render_followers())

@@ -1,0 +1,125 @@
+"""Parse and validate the parameters of a keys request.
+
+The order of the checks is part of the API. Every parameter is validated for every method, the first
+failure is reported, and nothing has been modified by then. Add a new check at its proper position
+within `parse`, not in a caller.
+Source: spec/v2/keys.md sections 3 to 5.
+"""
+
+from etcdpy.base import error_texts
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.go.strconv import BOOLEANS, UINT64_MAX
+from etcdpy.http import form
+from etcdpy.http.wire import Request
+
+_UINT64_DIGITS_MAX = 20
+_INVALID = b'invalid value for "%b"'
+_INVALID_UNQUOTED = b"invalid value for %b"
+
+_BOOLEANS = {text.encode(): value for text, value in BOOLEANS.items()}
+
+
+class Params:
+    """The parameters of a keys request.
+
+    None means "not given", where that differs from a default.
+    """
+
+    value: bytes = b""
+    is_dir: bool = False
+    is_recursive: bool = False
+    is_sorted: bool = False
+    is_quorum: bool = False
+    is_wait: bool = False
+    is_stream: bool = False
+    wait_index: int = 0
+    prev_value: bytes | None = None
+    prev_index: int = 0
+    prev_exist: bool | None = None
+    is_refresh: bool = False
+    ttl_s: int | None = None
+    is_value_hidden: bool = False
+
+
+def parse(request: Request) -> Params:
+    """Parse the parameters in a request's query string and form body.
+
+    Raises: EtcdError with index 0. Its code is PREV_VALUE_REQUIRED, TTL_NOT_A_NUMBER,
+        INDEX_NOT_A_NUMBER, INVALID_FIELD, INVALID_FORM, REFRESH_WITH_VALUE or REFRESH_WITHOUT_TTL.
+    """
+    values: dict[bytes, bytes] = {}
+    error: form.FormError | None = None
+    if request.content_type:
+        error = _read_form(request, values)
+    if request.raw_query:
+        query_error = form.parse(request.raw_query, values)
+        error = error or query_error
+    if error is not None:
+        raise EtcdError(error_texts.INVALID_FORM, error.cause)
+    parsed = Params()
+    parsed.value = values.pop(b"value", b"")
+    if values:
+        _convert(request.method, values, parsed)
+    return parsed
+
+
+def _read_form(request: Request, values: dict[bytes, bytes]) -> form.FormError | None:
+    """Add the fields of a form body to `values`, and return the parse error if there is one."""
+    try:
+        kind = form.media_type(request.content_type)
+    except form.FormError as error:
+        return error
+    if kind != form.FORM_TYPE:
+        return None
+    if request.body_error:
+        return form.FormError(request.body_error)
+    return form.parse(request.body, values)
+
+
+def _convert(method: str, values: dict[bytes, bytes], parsed: Params) -> None:
+    """Validate the values in the order of the specification, and store them in `parsed`."""
+    parsed.prev_index = _number(values, b"prevIndex", error_texts.INDEX_NOT_A_NUMBER)
+    parsed.wait_index = _number(values, b"waitIndex", error_texts.INDEX_NOT_A_NUMBER)
+    parsed.is_recursive = _boolean(values, b"recursive")
+    parsed.is_sorted = _boolean(values, b"sorted")
+    parsed.is_wait = _boolean(values, b"wait")
+    parsed.is_dir = _boolean(values, b"dir")
+    parsed.is_quorum = _boolean(values, b"quorum")
+    parsed.is_stream = _boolean(values, b"stream")
+    if parsed.is_wait and method != "GET":
+        raise EtcdError(error_texts.INVALID_FIELD, b'"wait" can only be used with GET requests')
+    parsed.prev_value = values.get(b"prevValue")
+    if parsed.prev_value == b"":
+        raise EtcdError(error_texts.PREV_VALUE_REQUIRED, b'"prevValue" cannot be empty')
+    parsed.is_value_hidden = _boolean(values, b"noValueOnSuccess")
+    if values.get(b"ttl"):
+        parsed.ttl_s = _number(values, b"ttl", error_texts.TTL_NOT_A_NUMBER)
+    if b"prevExist" in values:
+        parsed.prev_exist = _boolean(values, b"prevExist", _INVALID_UNQUOTED)
+    parsed.is_refresh = _boolean(values, b"refresh", _INVALID_UNQUOTED)
+    if parsed.is_refresh and parsed.value:
+        raise EtcdError(error_texts.REFRESH_WITH_VALUE, b"A value was provided on a refresh")
+    if parsed.is_refresh and parsed.ttl_s is None:
+        raise EtcdError(error_texts.REFRESH_WITHOUT_TTL, b"No TTL value set")
+
+
+def _number(values: dict[bytes, bytes], name: bytes, code: int) -> int:
+    """Return an unsigned 64-bit parameter, or 0 if it is absent. Raises: EtcdError with `code`."""
+    text = values.get(name)
+    if text is None:
+        return 0
+    digits = text.lstrip(b"0") or b"0"
+    if not text.isdigit() or len(digits) > _UINT64_DIGITS_MAX or int(digits) > UINT64_MAX:
+        raise EtcdError(code, _INVALID % name)
+    return int(digits)
+
+
+def _boolean(values: dict[bytes, bytes], name: bytes, message: bytes = _INVALID) -> bool:
+    """Return a boolean parameter, or False if it is absent. Raises: EtcdError INVALID_FIELD."""
+    text = values.get(name)
+    if text is None:
+        return False
+    flag = _BOOLEANS.get(text)
+    if flag is None:
+        raise EtcdError(error_texts.INVALID_FIELD, message % name)
+    return flag

@@ -1,0 +1,132 @@
+"""The v2 quota: once the store has too many keys or bytes, clients can only read and delete.
+
+The member that receives a write checks the quota against its own tree before proposing it. Each
+member has its own quota flags, so checking at apply time could make the trees diverge. The quota is
+therefore soft: writes already in flight, up to the limit on pending proposals, are still applied.
+etcd also checks its v3 quota before proposing.
+
+Deletions, TTL refreshes, expiry and the cluster's own writes (members, users and roles) are always
+allowed. Other writes resume only when usage has fallen somewhat below the quota, so that the state
+does not flap with each write. The same writes are rejected while no quorum has disk space.
+"""
+
+import logging
+
+from etcdpy.base.error_texts import QUOTA_EXCEEDED
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.logs import NOTICE
+from etcdpy.http.limit_tracking import Limit, LimitCounts
+from etcdpy.server.settings.config import Config
+from etcdpy.tree.command import Command, CommandKind
+from etcdpy.tree.paths import KEYS_ROOT, below
+from etcdpy.tree.tree import Tree
+
+log = logging.getLogger("etcdpy.etcdserver")
+
+#: Writes are accepted again once usage falls to this fraction of the quota.
+RESUME_RATIO = 0.95
+
+_GROWING = frozenset(
+    (CommandKind.SET, CommandKind.CREATE, CommandKind.UPDATE, CommandKind.COMPARE_AND_SWAP)
+)
+_PREFIX = below(KEYS_ROOT)
+
+
+def choose_bytes_max(config: Config, *, has_default: bool) -> int:
+    """Return the limit on the size of v2's data, 0 for none.
+
+    Without `--quota-bytes`, v2 uses v3's quota, but only if the cluster was created by a release
+    that already did so (`has_default`). An older cluster gets no limit: it may already hold more
+    data, and an upgrade must not block its writes.
+    """
+    if config.quota_bytes >= 0:
+        return config.quota_bytes
+    backend_bytes = config.keys_quota_bytes
+    if has_default or not backend_bytes:
+        return backend_bytes
+    if config.enable_v2:
+        log.warning(
+            "the size of v2's data is not limited, because this cluster was created before"
+            " --quota-backend-bytes applied to it. Set --quota-bytes=%d on every member to limit"
+            " it, --quota-bytes=0 to keep it unlimited, or --enable-v2=false if no client uses v2",
+            backend_bytes,
+        )
+    return 0
+
+
+class Quota:
+    """Decides whether clients may add to a tree.
+
+    A `keys_max` or `bytes_max` of 0 means no limit.
+    """
+
+    def __init__(
+        self, tree: Tree, keys_max: int, bytes_max: int, *, is_default: bool = False
+    ) -> None:
+        """`is_default` is true if the operator has not set `bytes_max`."""
+        self._is_default = is_default
+        self._tree = tree
+        self._keys_max = keys_max
+        self._bytes_max = bytes_max
+        self._is_limited = bool(keys_max or bytes_max)
+        self.exceeded: tuple[Limit, ...] = ()  # the limits exceeded at the last check
+        self.rejected = LimitCounts()
+        self.is_disk_full = False  # set by the member
+
+    def admit(self, command: Command) -> None:
+        """Raise EtcdError QUOTA_EXCEEDED if over quota and the command may add client data."""
+        if not (self._is_limited or self.is_disk_full):
+            return
+        if command.kind not in _GROWING or command.is_refresh:
+            return
+        if not (command.path == KEYS_ROOT or command.path.startswith(_PREFIX)):
+            return
+        if self.is_disk_full:
+            raise EtcdError(QUOTA_EXCEEDED, b"no disk space", self._tree.index)
+        self.check()
+        if self.exceeded:
+            self.rejected.update(self.exceeded)
+            raise EtcdError(QUOTA_EXCEEDED, self._show().encode(), self._tree.index)
+
+    def check(self) -> None:
+        """Compare usage with the quota, and log when writes become blocked or unblocked."""
+        if not self._is_limited:
+            return
+        usage = self._tree.usage
+        previous = self.exceeded
+        self.exceeded = tuple(
+            limit
+            for limit, used, used_max in (
+                (Limit.QUOTA_KEYS, usage.keys, self._keys_max),
+                (Limit.QUOTA_BYTES, usage.size_bytes, self._bytes_max),
+            )
+            if used_max and _is_exceeded(used, used_max, is_over=limit in previous)
+        )
+        if bool(previous) == bool(self.exceeded):
+            return
+        if self.exceeded:
+            log.warning("quota exceeded, clients can only read and delete: %s", self._show())
+        else:
+            log.log(NOTICE, "usage is back within the quota, clients can write: %s", self._show())
+
+    def _show(self) -> str:
+        """Describe the current usage and the limits."""
+        usage = self._tree.usage
+        parts = []
+        if self._keys_max:
+            parts.append(f"{usage.keys} keys of {self._keys_max}")
+        # With only --quota-keys set, omit the default size limit, so existing messages are
+        # unchanged.
+        is_omitted = self._is_default and self._keys_max and Limit.QUOTA_BYTES not in self.exceeded
+        if self._bytes_max and not is_omitted:
+            parts.append(f"{usage.size_bytes} bytes of {self._bytes_max}")
+        return ", ".join(parts)
+
+
+def _is_exceeded(used: int, used_max: int, *, is_over: bool) -> bool:
+    """Return whether `used` has reached the limit `used_max`.
+
+    If the limit was already exceeded (`is_over`), it stays exceeded until usage falls to
+    `RESUME_RATIO` of the limit.
+    """
+    return used > used_max * RESUME_RATIO if is_over else used >= used_max

@@ -1,0 +1,123 @@
+"""Route a request to its handler by path and method.
+
+The order of the checks is part of the API and the same for every path: OPTIONS, unclean path,
+unknown path, wrong method.
+Source: spec/v2/keys.md section 1, spec/v2/observability.md section 0.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping
+from enum import Enum
+from typing import NamedTuple
+
+from etcdpy.http import target, wire
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.wire import Response
+from etcdpy.server.v2.backend import Backend
+
+#: Returns the response to an exchange. The request body is read only if the handler asks for it.
+Handler = Callable[[Backend, Exchange], Awaitable[Response]]
+
+_OPTIONS = Response(200)
+_OPTIONS_OF_SERVER = Response(200, is_bare=True)
+_BAD_ASTERISK = Response(400, is_closing=True)
+
+
+class ExchangeRoute(Enum):
+    """Handlers that take over an exchange and end it themselves."""
+
+    KEYS_API = 0
+    PEERS = 1  # traffic between members
+    GATEWAY = 2  # the v3 API as JSON
+    ACTIVITY = 4  # a member's part of the activity report
+    JOIN = 5  # requests of members that have no data
+
+
+class Route(NamedTuple):
+    """A path's handler and its Allow header.
+
+    If `allowed` is empty, the handler checks the method.
+    """
+
+    handler: Handler | ExchangeRoute
+    allowed: bytes
+    #: Whether its requests are counted and limited like those under `/v2/`. A route that checks
+    #: passwords must be, because each check costs a hash.
+    is_metered: bool = False
+
+
+class Match(NamedTuple):
+    """The route of a request, with its path and query."""
+
+    route: Route
+    path: bytes
+    raw_query: bytes
+
+
+class Routes:
+    """A routing table of exact paths and of subtrees, which also match paths below their key.
+
+    If `has_cors` is true, OPTIONS succeeds on every path, for CORS preflight requests.
+    """
+
+    def __init__(
+        self,
+        exact: Mapping[bytes, Route],
+        subtrees: Mapping[bytes, Route],
+        *,
+        has_cors: bool = True,
+    ) -> None:
+        self.has_cors = has_cors
+        self.has_keys = any(route.handler is ExchangeRoute.KEYS_API for route in subtrees.values())
+        self._exact = {**exact, **subtrees}
+        self._subtrees = tuple((path + b"/", route) for path, route in subtrees.items())
+        self._methods = {
+            route.allowed: frozenset(route.allowed.decode().split(","))
+            for route in self._exact.values()
+        }
+
+    def resolve(self, method: str, raw_target: bytes) -> Match | Response:
+        """Return the route of a request, or the response to send if no handler is needed.
+
+        Raises: target.TargetError if the request target is malformed.
+        """
+        path, raw_query = target.split(raw_target, method)
+        if raw_target == b"*":
+            return respond_to_asterisk(method)
+        if method == "OPTIONS" and self.has_cors:
+            return _OPTIONS
+        cleaned = target.clean(path)
+        if cleaned != path and method != "CONNECT":
+            return redirect(method, cleaned, raw_query)
+        return self._match(method, path, raw_query)
+
+    def _match(self, method: str, path: bytes, raw_query: bytes) -> Match | Response:
+        """Return the route of a clean path, or a 404 or 405 response."""
+        route = self._find(path)
+        if route is None:
+            return wire.NOT_FOUND
+        if route.allowed and method not in self._methods[route.allowed]:
+            return wire.method_not_allowed(route.allowed)
+        return Match(route, path, raw_query)
+
+    def _find(self, path: bytes) -> Route | None:
+        for prefix, route in self._subtrees:
+            if path.startswith(prefix):
+                return route
+        return self._exact.get(path)
+
+
+def respond_to_asterisk(method: str) -> Response:
+    """Return the response for the request target `*`, which refers to the server as a whole."""
+    return _OPTIONS_OF_SERVER if method == "OPTIONS" else _BAD_ASTERISK
+
+
+def redirect(method: str, path: bytes, raw_query: bytes) -> Response:
+    """Return a 301 to the clean path. GET gets an HTML body, and HEAD only its content type."""
+    url, page = target.redirect_to(path, raw_query)
+    location = b"Location: %b\r\n" % url
+    if method not in ("GET", "HEAD"):
+        return Response(301, location)
+    headers = b"Content-Type: text/html; charset=utf-8\r\n" + location
+    if method == "HEAD":
+        return Response(301, headers, is_length_hidden=True)
+    return Response(301, headers, page)

@@ -1,0 +1,218 @@
+"""A member's HTTP/1 server, which dispatches each request to its handler.
+
+The handler is the keys API, an entry in the routing table or the peer protocol.
+Source: spec/v2/keys.md section 1, spec/v2/config.md sections 6 and 7.
+"""
+
+import logging
+import re
+from collections.abc import Callable, Coroutine, Mapping
+from typing import TYPE_CHECKING, Any, Protocol
+
+from etcdpy.base.idle_time import IdleTime
+from etcdpy.http import wire
+from etcdpy.http.acceptor import format_remote_address
+from etcdpy.http.cors_and_hosts import AccessPolicy
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.grpc.server import GrpcConfig
+from etcdpy.http.limit_tracking import DEFAULT_LIMITS, Limits
+from etcdpy.http.server import CONNECTIONS_MAX, Server
+from etcdpy.http.target import TargetError, host_of
+from etcdpy.http.wire import Response
+from etcdpy.server.v2.backend import Backend
+from etcdpy.server.v2.keys import METHODS, KeysRenderer
+from etcdpy.server.v2.keys_api import KeysApi
+from etcdpy.server.v2.metering import API_PREFIX, Metering
+from etcdpy.server.v2.routes import ExchangeRoute, Handler, Match, Routes
+
+if TYPE_CHECKING:
+    from etcdpy.server.v2.audit.keys import KeysAudit
+
+log = logging.getLogger("etcdpy.etcdserver.api.v2http")
+
+# Matches a valid keys API target that needs no decoding or cleaning.
+_PLAIN_KEY = re.compile(
+    rb"(/v2/keys(?:/[A-Za-z0-9_~!$*,;=@:-][A-Za-z0-9_~!$*,;=@:.-]*)*)(?:\?([!-~]*))?"
+).fullmatch
+
+# `OPTIONS *` addresses the server as a whole, so any Host header is accepted.
+_OPTIONS_ASTERISK = (b"*", "OPTIONS")
+
+
+class ExchangeHandler(Protocol):
+    """A handler that takes over an exchange and ends it itself."""
+
+    def serve(self, exchange: Exchange) -> Coroutine[Any, Any, None]:
+        """Handle one exchange."""
+
+
+class HttpServer(Server):
+    """Serves one set of routes."""
+
+    def __init__(
+        self,
+        backend: Backend,
+        routes: Routes,
+        *,
+        cors: bytes = wire.CORS,
+        limits: Limits = DEFAULT_LIMITS,
+        connections_max: int = CONNECTIONS_MAX,
+        others: Mapping[ExchangeRoute, ExchangeHandler] | None = None,
+        access: AccessPolicy | None = None,
+        grpc: GrpcConfig | None = None,
+        idle_time: IdleTime | None = None,
+    ) -> None:
+        """Create a server for `routes`.
+
+        `others` maps each `ExchangeRoute` to its handler. A route that it omits returns
+        404. If `access` is given, it supplies the CORS headers for each request instead of `cors`.
+        """
+        super().__init__(
+            limits=limits,
+            reached=backend.monitor.traffic.reached,
+            connections_max=connections_max,
+            cors=cors,
+            grpc=grpc,
+            is_muxed=routes.has_cors,
+            idle_time=idle_time,
+        )
+        self._access = access
+        self._backend = backend
+        self._others = others or {}
+        self._routes = routes
+        self._keys_api: KeysApi | None = None
+        self._metering: Metering | None = None
+        self.keys_audit: KeysAudit | None = None  # only with `--audit-log`; set before `set_ready`
+        #: The console's hook, which returns True if it has taken over the exchange. It sees every
+        #: request before routing, except those for plain keys from clients that are not browsers.
+        self.intercept: Callable[[Exchange], bool] | None = None
+        #: The prefixes of the request targets that are served even before `set_ready`.
+        self.early_targets: tuple[bytes, ...] = ()
+        self._held: list[Exchange] = []  # the other requests that have arrived until then
+
+    def set_ready(self) -> None:
+        """Start serving, now that the member has joined and its cluster ID is known."""
+        backend = self._backend
+        if self.usage is not None:
+            self._metering = Metering(self.usage, self.limiter, KeysRenderer(backend.cluster_id))
+        if self._routes.has_keys:
+            bytes_max = self.limits.body_bytes_max
+            self._keys_api = KeysApi(
+                backend, self.spawn, bytes_max, self._metering, self.keys_audit
+            )
+        super().set_ready()
+        held, self._held = self._held, []
+        for exchange in held:
+            if not exchange.is_done:
+                self.serve(exchange)
+
+    def serve(self, exchange: Exchange) -> None:
+        """Handle a request. Requests for plain keys bypass the routing table."""
+        head = exchange.head
+        if not self.is_ready and not head.target.startswith(self.early_targets):
+            self._hold(exchange)
+            return
+        if log.isEnabledFor(logging.DEBUG) and self._routes.has_cors:
+            transport = exchange.connection.transport
+            source = format_remote_address(
+                transport.get_extra_info("peername") if transport else None
+            )
+            log.debug("[%s] %s remote:%s", head.method, _decode(head.target), source)
+        try:
+            api = self._keys_api
+            plain = _PLAIN_KEY(head.target)
+            intercept = self.intercept
+            if (
+                intercept is not None
+                and (plain is None or head.fields.is_from_browser)
+                and intercept(exchange)
+            ):
+                return
+            if api is None or plain is None or head.method not in METHODS:
+                self._route(exchange)
+            elif self._access is None or self._is_admitted(self._access, exchange):
+                exchange.path, exchange.query = plain.groups(b"")
+                if self.limiter is None or self._is_within_limit(exchange):
+                    api.serve(exchange, is_plain=True)
+        except Exception as error:
+            self.fail(exchange, error)
+
+    def _hold(self, exchange: Exchange) -> None:
+        """Keep a request until the server is ready, and forget those whose clients have left."""
+        if len(self._held) > 2 * self.serving_count:
+            self._held = [one for one in self._held if not one.is_done]
+        self._held.append(exchange)
+
+    def _route(self, exchange: Exchange) -> None:
+        """Dispatch a request to its handler."""
+        head = exchange.head
+        try:
+            match = self._routes.resolve(head.method, head.target)
+        except TargetError:
+            exchange.reject(400)
+            return
+        if self._access is None or self._is_admitted(self._access, exchange):
+            self._dispatch(exchange, match)
+
+    def serve_as(self, exchange: Exchange, target: bytes) -> None:
+        """Handle a request as if it were for the valid `target`, without the access policy."""
+        self._dispatch(exchange, self._routes.resolve(exchange.head.method, target))
+
+    def serve_with(self, exchange: Exchange, handler: Handler) -> None:
+        """Handle a request outside the routing table, counted and limited like a v2 request."""
+        if self._is_within_limit(exchange):
+            self.spawn(exchange, self._handle(exchange, handler, is_metered=True))
+
+    def _dispatch(self, exchange: Exchange, match: Match | Response) -> None:
+        if isinstance(match, Response):
+            exchange.respond(match)
+            return
+        exchange.path, exchange.query = match.path, match.raw_query
+        is_metered = match.route.is_metered or match.path.startswith(API_PREFIX)
+        if is_metered and not self._is_within_limit(exchange):
+            return
+        handler = match.route.handler
+        if handler is ExchangeRoute.KEYS_API:
+            assert self._keys_api is not None
+            self._keys_api.serve(exchange)
+        elif not isinstance(handler, ExchangeRoute):
+            self.spawn(exchange, self._handle(exchange, handler, is_metered=is_metered))
+        elif handler in self._others:
+            self.spawn(exchange, self._others[handler].serve(exchange))
+        else:
+            exchange.respond(wire.NOT_FOUND)
+
+    def _is_admitted(self, access: AccessPolicy, exchange: Exchange) -> bool:
+        """Set the CORS headers and check the Host header.
+
+        Return False if the request was rejected.
+        """
+        head = exchange.head
+        if (head.target, head.method) == _OPTIONS_ASTERISK:
+            return True
+        exchange.cors = access.cors_for(exchange.header("Origin"))
+        if exchange.connection.info.is_tls:
+            return True
+        host = host_of(head.target, head.method)
+        rejection = access.find_rejection(_decode(host) if host else exchange.header("Host"))
+        if rejection is not None:
+            exchange.respond(rejection)
+        return rejection is None
+
+    def _is_within_limit(self, exchange: Exchange) -> bool:
+        """Return whether to serve a v2 request; one that is over its client's limit is rejected."""
+        return self._metering is None or self._metering.admit(exchange)
+
+    async def _handle(self, exchange: Exchange, handler: Handler, *, is_metered: bool) -> None:
+        response = await handler(self._backend, exchange)
+        if self._metering is not None and is_metered:
+            self._metering.count_response(exchange, response.status, len(response.body))
+        exchange.respond(response)
+
+    def log_failure(self, error: BaseException) -> None:
+        """Log an unexpected exception raised while handling a request."""
+        log.error("unexpected error while handling a request", exc_info=error)
+
+
+def _decode(text: bytes) -> str:
+    return text.decode("utf-8", "surrogateescape")

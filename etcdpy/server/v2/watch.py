@@ -1,0 +1,111 @@
+"""Stream a v2 watcher's events to its client, in order and with limited buffering.
+
+The response head is sent once the watcher is registered. Each event is one chunk, and nothing is
+written while the client is not reading.
+Source: spec/v2/watch.md sections 1 and 5.
+"""
+
+from collections.abc import Callable
+
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.usage.usage import WatchUsage
+from etcdpy.server.v2.events import render_event
+from etcdpy.tree.event import Event
+from etcdpy.tree.watch import Watcher
+
+
+class EventRenderer:
+    """Caches the last rendered event, so that it is rendered once for all its watchers."""
+
+    def __init__(self) -> None:
+        self._event: Event | None = None
+        self._body = b""
+
+    def __call__(self, event: Event) -> bytes:
+        """Return the event's JSON line."""
+        if event is not self._event:
+            self._event = event
+            self._body = render_event(event)
+        return self._body
+
+
+class WatchFeed:
+    """Sends the events of one watcher as the response to one client.
+
+    As the watcher's owner, it is woken when there are new events. As the exchange's responder, it
+    is notified when the client stops reading, resumes or disconnects.
+    """
+
+    __slots__ = ("_exchange", "_is_paused", "_render", "_unwatch", "_usage", "watcher")
+
+    def __init__(
+        self,
+        watcher: Watcher,
+        exchange: Exchange,
+        render: Callable[[Event], bytes],
+        unwatch: Callable[[Watcher], None],
+        usage: WatchUsage | None = None,
+    ) -> None:
+        """`unwatch` is called once, when the watch has ended."""
+        self.watcher = watcher
+        self._exchange = exchange
+        self._render = render
+        self._unwatch = unwatch
+        self._usage = usage
+        self._is_paused = exchange.connection.is_writing_paused
+
+    def start(self, headers: bytes) -> None:
+        """Send the response head, and any pending events if the client is reading."""
+        self.watcher.owner = self
+        self._exchange.responder = self
+        self._exchange.begin(headers)
+        self.wake()
+        if self._exchange.connection.is_half_closed:
+            self.on_half_close()
+
+    # Called by the member
+
+    def wake(self) -> None:
+        """Send the watcher's pending events, unless the client is not reading."""
+        exchange = self._exchange
+        events = [] if self._is_paused or exchange.is_done else self.watcher.take()
+        if not events:
+            return
+        if self.watcher.is_stream:
+            data = b"".join([exchange.pack(self._render(event)) for event in events])
+            exchange.write(data)
+        else:
+            self.on_disconnect()
+            data = self._render(events[0])
+            exchange.end(data)
+        if self._usage is not None:
+            self._usage.count(len(data))
+
+    def abort(self) -> None:
+        """Abort the response because events may have been missed."""
+        self._exchange.abort()
+
+    # Called by the client's connection
+
+    def pause_writing(self) -> None:
+        """Stop sending events. They queue in the watcher, which ends if its buffer overflows."""
+        self._is_paused = True
+
+    def resume_writing(self) -> None:
+        """Resume sending events."""
+        self._is_paused = False
+        self.wake()
+
+    def on_half_close(self) -> None:
+        """End the response cleanly, even without an event, because the client has half-closed."""
+        if not self._exchange.is_done:
+            self.on_disconnect()
+            self._exchange.end()
+
+    def on_disconnect(self) -> None:
+        """Unregister the watcher."""
+        if self.watcher.owner is not None:
+            self.watcher.owner = None
+            self._unwatch(self.watcher)
+            if self._usage is not None:
+                self._usage.close()

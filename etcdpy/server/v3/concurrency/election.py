@@ -1,0 +1,171 @@
+"""The Election service: leader election for clients without etcd's concurrency library.
+
+Source: spec/v3/lease.md section 5.
+"""
+
+from __future__ import annotations
+
+from typing import Final, TypeVar
+
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.local import InProcessServer
+from etcdpy.http.grpc.methods import Method, RpcError
+from etcdpy.pb.generated import election_pb2, kv_pb2, rpc_pb2
+from etcdpy.server.v3.async_methods import send
+from etcdpy.server.v3.concurrency.recipes import (
+    BEGIN,
+    END,
+    EndlessRecipe,
+    InternalClient,
+    Recipe,
+    if_created_at,
+    key_of,
+    oldest_of,
+)
+from etcdpy.server.v3.messages import parse
+
+_NO_LEADER: Final = "election: no leader"
+_NOT_LEADER: Final = "election: not leader"
+_EXPIRED: Final = "election: session is expired"
+_NO_KEY: Final = '"leader" field must be provided'
+
+Q = TypeVar("Q", "election_pb2.ProclaimRequest", "election_pb2.ResignRequest")
+
+
+def election_methods(port: InProcessServer) -> dict[bytes, Method]:
+    """Return the service's methods by gRPC path."""
+    return {
+        b"/v3electionpb.Election/Campaign": Recipe(port, _campaign),
+        b"/v3electionpb.Election/Proclaim": Recipe(port, _proclaim),
+        b"/v3electionpb.Election/Leader": Recipe(port, _get_leader),
+        b"/v3electionpb.Election/Observe": EndlessRecipe(port, _observe),
+        b"/v3electionpb.Election/Resign": Recipe(port, _resign),
+    }
+
+
+async def _campaign(caller: InternalClient, call: Call, message: bytes) -> None:
+    """Enter an election, and respond once the caller is the leader."""
+    request = parse(election_pb2.CampaignRequest, message)
+    lease = await caller.ensure_lease(request.lease)
+    key = key_of(request.name, lease)
+    put = rpc_pb2.PutRequest(key=key, value=request.value, lease=lease)
+    attempt = rpc_pb2.TxnRequest(
+        compare=[if_created_at(key, 0)],
+        success=[rpc_pb2.RequestOp(request_put=put)],
+        failure=[rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=key))],
+    )
+    response = await caller.txn(attempt)
+    leader = election_pb2.LeaderKey(
+        name=request.name, key=key, rev=response.header.revision, lease=lease
+    )
+    try:
+        if not response.succeeded:
+            before = response.responses[0].response_range.kvs[0]
+            leader.rev = before.create_revision
+            if before.value != request.value:
+                await _write(caller, leader, request.value)
+        await caller.wait_for_older(request.name, leader.rev)
+        # The lease may have expired during the wait, and then the next candidate is the leader.
+        current = await caller.read(rpc_pb2.RangeRequest(key=key))
+        if not current.kvs or current.kvs[0].create_revision != leader.rev:
+            raise RpcError(Code.UNKNOWN, _EXPIRED)
+    except BaseException:
+        await caller.clean_up(_delete_candidate(caller, leader))
+        raise
+    elected = election_pb2.CampaignResponse(header=response.header, leader=leader)
+    call.reply(elected.SerializeToString())
+
+
+async def _proclaim(caller: InternalClient, call: Call, message: bytes) -> None:
+    """Change the leader's value."""
+    request = _with_leader(parse(election_pb2.ProclaimRequest, message))
+    request.leader.lease = await caller.ensure_lease(request.leader.lease)
+    header = await _write(caller, request.leader, request.value)
+    call.reply(election_pb2.ProclaimResponse(header=header).SerializeToString())
+
+
+async def _resign(caller: InternalClient, call: Call, message: bytes) -> None:
+    """Resign the leadership. The call succeeds even if the caller is not the leader."""
+    request = _with_leader(parse(election_pb2.ResignRequest, message))
+    header = await _delete_candidate(caller, request.leader)
+    call.reply(election_pb2.ResignResponse(header=header).SerializeToString())
+
+
+async def _get_leader(caller: InternalClient, call: Call, message: bytes) -> None:
+    name = parse(election_pb2.LeaderRequest, message).name
+    found = await caller.read(oldest_of(name))
+    if not found.kvs:
+        raise RpcError(Code.UNKNOWN, _NO_LEADER)
+    call.reply(_leader_response(found.header, found.kvs[0]))
+
+
+async def _observe(caller: InternalClient, call: Call, message: bytes) -> None:
+    """Stream each new leader and each change of its value."""
+    name = parse(election_pb2.LeaderRequest, message).name
+    while True:
+        found = await caller.read(oldest_of(name))
+        if found.kvs:
+            header, leader = found.header, found.kvs[0]
+        else:
+            header, leader = await _wait_for_first(caller, name, found.header.revision + 1)
+        await send(call, _leader_response(header, leader))
+        await _follow(caller, call, leader.key, header.revision + 1)
+
+
+async def _wait_for_first(
+    caller: InternalClient, name: bytes, revision: int
+) -> tuple[rpc_pb2.ResponseHeader, kv_pb2.KeyValue]:
+    """Wait for the first candidate of an empty election; return the header and its key-value."""
+    async for response in caller.watch(name + BEGIN, name + END, revision):
+        for event in response.events:
+            if event.type == kv_pb2.Event.PUT:
+                # the response may include later revisions
+                response.header.revision = event.kv.mod_revision
+                return response.header, event.kv
+    raise AssertionError("a watch always ends by raising an error")
+
+
+async def _follow(caller: InternalClient, call: Call, key: bytes, revision: int) -> None:
+    """Stream the values of a leader until its key is deleted."""
+    async for response in caller.watch(key, b"", revision):
+        for event in response.events:
+            if event.type == kv_pb2.Event.DELETE:
+                return
+            await send(call, _leader_response(response.header, event.kv))
+
+
+async def _write(
+    caller: InternalClient, leader: election_pb2.LeaderKey, value: bytes
+) -> rpc_pb2.ResponseHeader:
+    """Update a candidate's value. Raises: RpcError if its key is gone or was recreated."""
+    put = rpc_pb2.PutRequest(key=leader.key, value=value, lease=leader.lease)
+    request = rpc_pb2.TxnRequest(
+        compare=[if_created_at(leader.key, leader.rev)],
+        success=[rpc_pb2.RequestOp(request_put=put)],
+    )
+    response = await caller.txn(request)
+    if not response.succeeded:
+        raise RpcError(Code.UNKNOWN, _NOT_LEADER)
+    return response.header
+
+
+async def _delete_candidate(
+    caller: InternalClient, leader: election_pb2.LeaderKey
+) -> rpc_pb2.ResponseHeader:
+    removal = rpc_pb2.DeleteRangeRequest(key=leader.key)
+    request = rpc_pb2.TxnRequest(
+        compare=[if_created_at(leader.key, leader.rev)],
+        success=[rpc_pb2.RequestOp(request_delete_range=removal)],
+    )
+    return (await caller.txn(request)).header
+
+
+def _with_leader(request: Q) -> Q:
+    if not request.HasField("leader"):
+        raise RpcError(Code.UNKNOWN, _NO_KEY)
+    return request
+
+
+def _leader_response(header: rpc_pb2.ResponseHeader, leader: kv_pb2.KeyValue) -> bytes:
+    return election_pb2.LeaderResponse(header=header, kv=leader).SerializeToString()

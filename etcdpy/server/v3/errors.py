@@ -1,0 +1,48 @@
+"""Converts the member's errors to gRPC statuses.
+
+The status code determines whether a client retries, on this member or on another.
+Source: spec/v3/rpc.md sections 3 to 6.
+"""
+
+from typing import Final
+
+from etcdpy.base import error_texts
+from etcdpy.base.error_texts import TOO_MANY_REQUESTS
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import RpcError
+from etcdpy.pb.errors import TOO_MANY_OPERATIONS, V3Error
+from etcdpy.pb.txn import NestingError
+from etcdpy.pb.wire import MalformedError
+
+NOT_CAPABLE: Final = error_texts.NOT_CAPABLE.decode()
+NOT_FOR_LEARNER: Final = "etcdserver: rpc not supported for learner"
+NO_LEADER: Final = "etcdserver: no leader"
+
+
+def rpc_error_of(error: EtcdError) -> RpcError:
+    """Return the gRPC error for a request that was rejected or timed out."""
+    text = error.cause.decode("utf-8", "replace")
+    if isinstance(error, V3Error):
+        return RpcError(error.code, text)
+    if error.code == TOO_MANY_REQUESTS:
+        return RpcError(Code.RESOURCE_EXHAUSTED, text)
+    return RpcError(Code.UNAVAILABLE, text)
+
+
+def decode_error(error: MalformedError) -> RpcError:
+    """Return the gRPC error for a unary request that cannot be decoded."""
+    if isinstance(error, NestingError):
+        return RpcError(TOO_MANY_OPERATIONS.status, TOO_MANY_OPERATIONS.text)
+    return RpcError(Code.INTERNAL, f"grpc: error unmarshalling request: {error}")
+
+
+def stream_decode_error(error: MalformedError) -> RpcError:
+    """Return the gRPC error for a stream message that cannot be decoded."""
+    return RpcError(Code.INTERNAL, f"grpc: failed to unmarshal the received message: {error}")
+
+
+def fail_call(call: Call, error: Exception) -> None:
+    """End a call with the gRPC status that corresponds to an exception."""
+    call.fail_with_error(rpc_error_of(error) if isinstance(error, EtcdError) else error)

@@ -1,0 +1,202 @@
+"""Relays streaming calls between a gateway client and a gRPC stream.
+
+An HTTP client sends its requests in the request body, which may stay open, and receives one line
+per response. A WebSocket client uses messages in both directions.
+Source: spec/v3/gateway.md section 2, "Streams".
+"""
+
+import asyncio
+import re
+from typing import Final, Protocol
+
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.base.loops import running_loop
+from etcdpy.http.body_buffer import BodyError
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.flow_control import FlowControl
+from etcdpy.http.grpc.client import Stream
+from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
+from etcdpy.http.wire import Response
+from etcdpy.server.v3.gateway.json_codec import (
+    HEADERS,
+    BadBodyError,
+    failure,
+    read_messages_async,
+    write_stream_error,
+)
+from etcdpy.server.v3.gateway.paths import RpcMethod
+from etcdpy.server.v3.gateway.responses import Output, Responses, TruncatedError
+
+#: The characters that affect JSON nesting. Escape sequences are matched so as to skip them.
+_MARKS: Final = re.compile(rb'\\.|["{}\[\]]', re.DOTALL)
+
+
+class Client(Output, Protocol):
+    """The client side of a streaming call, over HTTP or WebSocket."""
+
+    async def receive(self) -> bytes | None:
+        """Return one or more complete JSON values, or None at the end. Raises: BodyError."""
+
+    def send(self, line: bytes) -> None:
+        """Send a response, or the last part of one."""
+
+    def abort(self) -> None:
+        """Close the connection, so that a partial response does not look complete."""
+
+    def reject(self, status: Status) -> None:
+        """End the response with an error, because the client sent an invalid request."""
+
+    def end(self, status: Status) -> None:
+        """End the response with the call's final status."""
+
+
+async def relay(client: Client, stream: Stream, target: RpcMethod, turn: asyncio.Lock) -> None:
+    """Forward requests and responses until either side ends the call.
+
+    See `Responses` for the requirements on `stream` and `turn`.
+    """
+    responses = Responses(stream, client, turn)
+    forwarding = running_loop().create_task(_forward_requests(client, stream, target))
+    try:
+        while await responses.has_next():
+            client.send(await responses.convert(target.response, is_stream=target.is_server_stream))
+            await client.ready()
+        rejection = forwarding.result() if forwarding.done() else None
+        if rejection is None:
+            client.end(stream.status or TIMED_OUT)
+        else:
+            client.reject(rejection)
+    except TruncatedError:
+        client.abort()
+    finally:
+        forwarding.cancel()
+
+
+async def _forward_requests(client: Client, stream: Stream, target: RpcMethod) -> Status | None:
+    """Forward the client's requests; return an error status if one of them is invalid."""
+    try:
+        while (text := await client.receive()) is not None:
+            for message in await read_messages_async(
+                target.request, text, is_stream=target.is_client_stream
+            ):
+                stream.send(message)
+            if not target.is_client_stream:
+                break
+        if text is None and target.is_server_stream and not target.is_client_stream:
+            stream.send(b"")  # a missing body stands for an empty request
+    except (BadBodyError, BodyError) as error:
+        stream.cancel()
+        return Status(Code.INVALID_ARGUMENT, str(error))
+    except Exception:
+        stream.cancel()  # otherwise `relay`, which re-raises the error, would wait forever
+        raise
+    # Only half-close: a watch stream stays open until the client disconnects, even with no watches.
+    stream.finish()
+    return None
+
+
+class Splitter:
+    """Splits JSON text that arrives in chunks into complete values."""
+
+    def __init__(self) -> None:
+        self._text = b""
+        self._at = 0  # offset up to which `_text` has been scanned
+        self._depth = 0
+        self._is_quoted = False
+
+    def feed(self, data: bytes) -> bytes:
+        """Add a chunk and return the values that it completes."""
+        self._text += data
+        whole, scanned_to, size = 0, self._at, len(self._text)
+        for mark in _MARKS.finditer(self._text, self._at):
+            sign, scanned_to = mark[0], mark.end()
+            if sign == b'"':
+                self._is_quoted = not self._is_quoted
+            elif not self._is_quoted and len(sign) == 1:
+                self._depth += 1 if sign in b"{[" else -1
+                if self._depth <= 0:
+                    whole = mark.end()
+        # A trailing backslash is scanned again, together with the character that follows it.
+        ends_in_escape = scanned_to < size and self._text.endswith(b"\\")
+        found, self._text = self._text[:whole], self._text[whole:]
+        self._at = size - whole - ends_in_escape
+        return found
+
+    @property
+    def size(self) -> int:
+        """The size of the buffered incomplete value."""
+        return len(self._text)
+
+    def rest(self) -> bytes:
+        """Return the buffered text, for use at the end of the input."""
+        return self._text
+
+
+class HttpOutput:
+    """The body of an HTTP response, sent in parts as fast as the client reads."""
+
+    def __init__(self, exchange: Exchange, stream: Stream) -> None:
+        """`stream` is cancelled when the client disconnects."""
+        self._exchange = exchange
+        self._flow_control = FlowControl(exchange, on_disconnect=stream.cancel)
+
+    def send_part(self, part: bytes) -> None:
+        """Send a part of the body immediately."""
+        if not self._exchange.is_begun:
+            self._exchange.begin(HEADERS)
+        self._exchange.send(part)
+
+    async def ready(self) -> None:
+        """Wait until the client is ready for more data."""
+        await self._flow_control.drain()
+
+    def abort(self) -> None:
+        """Close the connection without ending the body."""
+        self._exchange.abort()
+
+
+class HttpClient(HttpOutput):
+    """A client that streams requests in the HTTP body and receives one line per response."""
+
+    def __init__(self, exchange: Exchange, stream: Stream, text_bytes_max: int) -> None:
+        exchange.send_continue()
+        super().__init__(exchange, stream)
+        self._body = exchange.open_body()
+        self._splitter = Splitter()
+        self._text_bytes_max = text_bytes_max
+
+    async def receive(self) -> bytes | None:
+        """Return the next complete values. At the end of the body, return any leftover text."""
+        body, splitter = self._body, self._splitter
+        while not body.is_consumed:
+            await body.wait_readable()
+            text = splitter.feed(body.read_available())
+            if splitter.size > self._text_bytes_max:
+                raise BodyError(b"http: request body too large")
+            if text:
+                return text
+        if body.error_text:
+            raise BodyError(body.error_text)
+        text, self._splitter = splitter.rest(), Splitter()
+        return text if text.strip() else None
+
+    def send(self, line: bytes) -> None:
+        """Send a response immediately."""
+        self.send_part(line)
+
+    def reject(self, status: Status) -> None:
+        """End the response with the error for an invalid request."""
+        if self._exchange.is_begun:
+            self._exchange.end(write_stream_error(status))
+        else:
+            self._exchange.respond(failure(status))
+
+    def end(self, status: Status) -> None:
+        """End the response. An error status is sent as the last line."""
+        exchange = self._exchange
+        if exchange.is_begun:
+            exchange.end(b"" if status.is_ok else write_stream_error(status))
+        elif status.is_ok:
+            exchange.respond(Response(200, HEADERS))
+        else:
+            exchange.respond(failure(status, is_stream=True))

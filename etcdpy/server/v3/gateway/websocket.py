@@ -1,0 +1,213 @@
+"""WebSocket transport for the gateway, as used by browsers. Each message is one JSON value.
+
+It needs the `websockets` library, which the `websocket` extra installs.
+Source: spec/v3/gateway.md section 2; RFC 6455.
+"""
+
+import asyncio
+import traceback
+from contextlib import suppress
+from typing import Any, Final, cast
+
+from etcdpy.http.body_buffer import BodyError
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.flow_control import FlowControl
+from etcdpy.http.grpc.client import Stream
+from etcdpy.http.grpc.client_connection import Status
+from etcdpy.http.wire import TEXT_TYPE, Response
+from etcdpy.server.v3.gateway.json_codec import write_stream_error
+from etcdpy.server.v3.gateway.streaming import Splitter
+
+_MISSING: Final = Response(
+    501, TEXT_TYPE, b"WebSockets need a library: pip install 'etcdpy-server[websocket]'\n"
+)
+_BAD_ORIGIN: Final = Response(403, TEXT_TYPE, b"Access from this origin is not allowed\n")
+#: Reading from the socket pauses while more than this many bytes are waiting to be forwarded.
+_WAITING_BYTES_MAX: Final = 1 << 20
+
+
+def is_upgrade_request(exchange: Exchange) -> bool:
+    """Return whether a request asks for a WebSocket upgrade."""
+    head = exchange.head
+    return head.method == "GET" and head.fields.headers.get("Upgrade", "").lower() == "websocket"
+
+
+def preload() -> None:
+    """Import the `websockets` library, if installed. It takes about 70 ms, so use a thread."""
+    with suppress(ImportError):  # `accept` reports a missing library
+        import websockets.server  # noqa: F401, PLC0415
+
+
+def accept(exchange: Exchange, stream: Stream, text_bytes_max: int) -> "WebSocketClient | None":
+    """Complete the handshake and take over the connection; return None if it is rejected."""
+    headers, socket = exchange.head.fields.headers, exchange.connection.transport
+    if headers.get("Origin") and not exchange.cors:
+        exchange.respond(_BAD_ORIGIN)
+        return None
+    try:
+        from websockets import server  # noqa: PLC0415  # optional, and slow to load
+    except ImportError:
+        exchange.respond(_MISSING)
+        return None
+    protocol: Any = server.ServerProtocol(max_size=text_bytes_max)
+    # The library parses the handshake itself, so rebuild it from the headers.
+    lines = [f"{name}: {value}" for name, value in headers.items()]
+    protocol.receive_data(
+        "\r\n".join(["GET / HTTP/1.1", *lines, "", ""]).encode("latin-1", "replace")
+    )
+    events = protocol.events_received()
+    if not events:
+        exchange.reject(400)
+        _discard(protocol)
+        return None
+    response = protocol.accept(events[0])
+    if response.status_code != 101 or socket is None:
+        exchange.respond(Response(response.status_code, TEXT_TYPE, bytes(response.body or b"")))
+        if protocol.handshake_exc is not None:
+            # The traceback's stack frames reference `protocol`, which forms a cycle.
+            traceback.clear_frames(protocol.handshake_exc.__traceback__)
+        _discard(protocol)
+        _discard(events[0])
+        return None
+    protocol.send_response(response)
+    return WebSocketClient(exchange, stream, protocol, socket, text_bytes_max)
+
+
+def _discard(instance: object) -> None:
+    """Clear a `websockets` object, to break its reference cycles with its parser and errors."""
+    vars(instance).clear()
+
+
+class WebSocketClient(asyncio.Protocol):
+    """A WebSocket connection, taken over from the HTTP server."""
+
+    def __init__(
+        self,
+        exchange: Exchange,
+        stream: Stream,
+        protocol: Any,
+        socket: asyncio.Transport,
+        text_bytes_max: int,
+    ) -> None:
+        """`protocol` is the `websockets` protocol, with the handshake response queued."""
+        self._flow_control = FlowControl(exchange, on_disconnect=stream.cancel)
+        self._protocol = protocol
+        self._socket = socket
+        self._splitter = Splitter()
+        self._text_bytes_max = text_bytes_max
+        self._text = b""  # complete values waiting to be forwarded
+        self._has_input = asyncio.Event()
+        self._is_closed = False
+        self._is_fragmented = False  # a message has begun and its last frame has not been sent
+        # The HTTP protocol still receives the socket's events, for connection tracking and flow
+        # control.
+        self._http = cast(asyncio.Protocol, socket.get_protocol())
+        socket.set_protocol(self)
+        self._flush()
+
+    # Callbacks from the transport
+
+    def data_received(self, data: bytes) -> None:
+        """Process incoming frames. The library handles pings and protocol violations."""
+        self._protocol.receive_data(data)
+        parts = []
+        for frame in self._protocol.events_received():
+            if frame.opcode.name in ("TEXT", "BINARY", "CONT"):
+                parts.append(frame.data)
+            elif frame.opcode.name == "CLOSE":
+                self._is_closed = True
+        self._text += self._splitter.feed(b"".join(parts))
+        self._flush()
+        self._has_input.set()
+        if len(self._text) > _WAITING_BYTES_MAX or self._is_too_long:
+            self._socket.pause_reading()
+
+    def eof_received(self) -> bool:
+        """Close the connection when the client closes its side."""
+        self._is_closed = True
+        self._has_input.set()
+        return False
+
+    def pause_writing(self) -> None:
+        """Pause the responses because the client has stopped reading."""
+        self._http.pause_writing()
+
+    def resume_writing(self) -> None:
+        """Resume the responses because the client is reading again."""
+        self._http.resume_writing()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """End the call because the client has disconnected."""
+        self._is_closed = True
+        self._has_input.set()
+        self._http.connection_lost(exc)
+        _discard(self._protocol)
+
+    # The `streaming.Client` interface
+
+    @property
+    def _is_too_long(self) -> bool:
+        """Whether the incomplete value already exceeds the size limit."""
+        return self._splitter.size > self._text_bytes_max
+
+    async def receive(self) -> bytes | None:
+        """Return the complete values received so far, or None once the client has finished.
+
+        Raises: BodyError if a value exceeds the size limit.
+        """
+        while not self._text and not self._is_closed:
+            if self._is_too_long:
+                raise BodyError(b"http: request body too large")
+            self._has_input.clear()
+            await self._has_input.wait()
+        text, self._text = self._text, b""
+        self._socket.resume_reading()
+        return text or None
+
+    def send(self, line: bytes) -> None:
+        """Send a response as a text message, or as the last fragment of one."""
+        self._send_frame(line.rstrip(b"\n"), is_last=True)
+
+    def send_part(self, part: bytes) -> None:
+        """Send a fragment of a text message."""
+        self._send_frame(part, is_last=False)
+
+    def _send_frame(self, data: bytes, *, is_last: bool) -> None:
+        if not self._is_closed:
+            protocol = self._protocol
+            send = protocol.send_continuation if self._is_fragmented else protocol.send_text
+            send(data, fin=is_last)
+            self._is_fragmented = not is_last
+            self._flush()
+
+    def abort(self) -> None:
+        """Close the connection without completing the current message."""
+        self._socket.abort()
+
+    async def ready(self) -> None:
+        """Wait until the client is ready for more data."""
+        await self._flow_control.drain()
+
+    def reject(self, status: Status) -> None:
+        """Send the error for an invalid request, and close the connection."""
+        self.end(status)
+
+    def end(self, status: Status) -> None:
+        """Close the connection. An error status is sent as the last message."""
+        if not status.is_ok:
+            self.send(write_stream_error(status))
+        if not self._is_closed:
+            self._protocol.send_close(1000)
+            self._flush()
+        self._socket.close()
+
+    def _flush(self) -> None:
+        """Write the library's pending output. An empty chunk means that the connection must
+        close.
+        """
+        for data in self._protocol.data_to_send():
+            if data:
+                self._socket.write(data)
+            else:
+                self._is_closed = True
+                self._socket.close()

@@ -1,0 +1,169 @@
+"""The KV service, which reads and writes keys.
+
+`mvcc.checks` validates the requests.
+Source: spec/v3/kv.md.
+"""
+
+from functools import partial
+
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method
+from etcdpy.mvcc.checks import check_request
+from etcdpy.mvcc.command import COMPACT, DELETE_RANGE, PUT, TXN, Command
+from etcdpy.mvcc.results import Result
+from etcdpy.pb.requests import (
+    RangeRequest,
+    read_compaction,
+    read_delete_range,
+    read_put,
+    read_range,
+)
+from etcdpy.pb.single_key import find_lookup, maybe_read_put, maybe_read_txn
+from etcdpy.pb.txn import TxnRequest, read_txn
+from etcdpy.server.v3.context import Proposal, ServiceContext, Unary
+from etcdpy.server.v3.deletions import DeletingProposal
+from etcdpy.server.v3.prechecks import propose_checked
+from etcdpy.server.v3.range_stream import RangeStream
+from etcdpy.server.v3.reads import (
+    LinearizableLookup,
+    LinearizableRead,
+    check_sorting,
+    look_up,
+    read,
+)
+
+
+def kv_methods(context: ServiceContext) -> dict[bytes, Method]:
+    """Return the service's methods by gRPC path."""
+    return {
+        b"/etcdserverpb.KV/Range": Range(context),
+        b"/etcdserverpb.KV/RangeStream": RangeStream(context),
+        b"/etcdserverpb.KV/Put": Put(context),
+        b"/etcdserverpb.KV/DeleteRange": DeleteRange(context),
+        b"/etcdserverpb.KV/Txn": Txn(context),
+        b"/etcdserverpb.KV/Compact": Compact(context),
+    }
+
+
+class Range(Unary):
+    """Reads keys. A learner serves only serializable reads."""
+
+    def handle_request(self, call: Call, message: bytes) -> None:
+        """Handle a RangeRequest."""
+        context = self._context
+        key, is_serializable = find_lookup(message)
+        if key:
+            context.admit(call, is_for_learners=is_serializable)
+            if is_serializable:
+                look_up(context, call, key)
+            else:
+                context.backend.linearize(LinearizableLookup(context, call, key))
+            return
+        request = read_range(message)
+        context.admit(call, is_for_learners=request.serializable)
+        check_request(request, 0)
+        if (request.sort_order or request.sort_target) and context.backend.reported.has_3_6:
+            check_sorting(request)
+        if request.serializable:
+            read(context, call, request)
+        else:
+            context.backend.linearize(LinearizableRead(context, call, request))
+
+
+class Put(Unary):
+    """Sets a key."""
+
+    def handle_request(self, call: Call, message: bytes) -> None:
+        """Handle a PutRequest."""
+        write, context = maybe_read_put(message, 0, len(message)), self._context
+        if write is not None and context.maybe_propose(call, PUT, write):
+            return
+        request = read_put(message)
+        context.admit(call)
+        if context.check_quota(call, request):
+            check_request(request, 0)
+            if request.ignore_value:
+                propose_checked(context, call, Command(PUT, request, message))
+            else:
+                context.propose(call, Command(PUT, request, message))
+
+
+class DeleteRange(Unary):
+    """Deletes a range of keys."""
+
+    def handle_request(self, call: Call, message: bytes) -> None:
+        """Handle a DeleteRangeRequest."""
+        request, context = read_delete_range(message), self._context
+        context.admit(call)
+        check_request(request, 0)
+        command = Command(DELETE_RANGE, request, message)
+        if request.range_end:
+            context.propose_for(DeletingProposal(context, call, command), command)
+        else:
+            context.propose_for(Proposal(context, call), command)
+
+
+class Txn(Unary):
+    """Atomically runs the success or failure requests, depending on comparisons."""
+
+    def handle_request(self, call: Call, message: bytes) -> None:
+        """Handle a TxnRequest. A read-only transaction does not go through the log.
+
+        A transaction with only comparisons is linearizable, because clients use it to check that
+        they hold a lock.
+        """
+        write, context = maybe_read_txn(message), self._context
+        if write is not None and context.maybe_propose(call, TXN, write):
+            return
+        request = read_txn(message)
+        context.admit(call)
+        if not context.check_quota(call, request):
+            return
+        check_request(request, context.backend.limits.operations)
+        if context.backend.reported.has_3_6:
+            check_sorting(request)
+        ranges = _find_ranges(request)
+        call.is_read_only = ranges is not None
+        if ranges is None:
+            propose_checked(context, call, Command(TXN, request, message))
+        elif (ranges or not request.compare) and all(each.serializable for each in ranges):
+            read(context, call, request)
+        else:
+            context.backend.linearize(LinearizableRead(context, call, request))
+
+
+def _find_ranges(request: TxnRequest) -> list[RangeRequest] | None:
+    """Return the operations of a transaction if all of them are ranges, otherwise None."""
+    found = []
+    for operation in (*request.success, *request.failure):
+        if not isinstance(operation, RangeRequest):
+            return None
+        found.append(operation)
+    return found
+
+
+class Compact(Unary):
+    """Discards the history before a revision."""
+
+    def handle_request(self, call: Call, message: bytes) -> None:
+        """Handle a CompactionRequest."""
+        request, context = read_compaction(message), self._context
+        context.admit(call)
+        kind = PhysicalCompaction if request.physical else Proposal
+        command = Command(COMPACT, request, message)
+        context.as_root(call, partial(self._propose, kind, call, command))
+
+    def _propose(self, kind: type[Proposal], call: Call, command: Command) -> None:
+        self._context.propose_for(kind(self._context, call), command)
+
+
+class PhysicalCompaction(Proposal):
+    """A compaction that responds only after the old versions have been removed.
+
+    As in etcd, it responds even if a snapshot in progress is still reading the old versions. A
+    defragmentation would wait for that snapshot.
+    """
+
+    def finish(self, result: Result) -> None:
+        """Respond when the sweep is done."""
+        self.context.backend.after_compaction(lambda: self.context.respond(self.call, result))

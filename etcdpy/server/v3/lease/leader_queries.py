@@ -1,0 +1,271 @@
+"""Queries that only the leader can serve: lease renewals, remaining TTLs and learner progress.
+
+The leader replies after it has confirmed its leadership and applied every entry that was committed
+when the query arrived. The reply to a learner query reuses the TTL field: 1 means caught up and 0
+means not.
+
+A follower sends its queries to the leader in a service message, outside the Raft log. All queries
+of one event loop iteration share a message. A query that is lost or reaches a former leader is
+retried until its deadline.
+
+    body = (kind:u8 number:u64 lease:i64 0:i64 | kind:u8 number:u64 left_s:i64 granted_s:i64)*
+
+Source: spec/v3/lease.md sections 1 and 3.
+"""
+
+import struct
+from collections.abc import Callable
+from enum import IntEnum
+from functools import partial
+from typing import Final
+
+from etcdpy.base.error_texts import RAFT_INTERNAL, TIMED_OUT
+from etcdpy.base.errors import EtcdError, PeerError
+from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.consensus.pending_reads import Reader
+from etcdpy.server.v3.backend import Backend
+from etcdpy.server.v3.errors import NO_LEADER
+from etcdpy.server.v3.lease.lessor import Lessor, Reply, TimeLeft
+from etcdpy.server.v3.loop import Loop, Timer
+from etcdpy.server.v3.waiters import BackgroundWaiter
+
+_RECORD: Final = struct.Struct(">BQqq")
+
+#: The interval between checks for queries to retry.
+POLL_S: Final = 0.1
+#: A query without a reply after this long is presumed lost.
+QUERY_TIMEOUT_S: Final = 1.0
+
+
+class Kind(IntEnum):
+    """The type of a record in a service message. The numbers are part of the wire format."""
+
+    RENEW = 1
+    TIME_TO_LIVE = 2
+    REPLY = 3
+    NOT_LEADER = 4
+    # Releases below feature level `V3_USERS` close the connection when they receive this type.
+    CAUGHT_UP = 5
+
+
+class _Query:
+    """A query without a reply yet. `sent_at_s` is 0 if it has to be sent again."""
+
+    __slots__ = ("deadline_s", "kind", "lease_id", "sent_at_s", "term", "waiter")
+
+    def __init__(self, kind: Kind, lease_id: int, waiter: Outcome, deadline_s: float) -> None:
+        self.kind = kind
+        self.lease_id = lease_id
+        self.waiter = waiter
+        self.deadline_s = deadline_s
+        self.sent_at_s = 0.0
+        self.term = 0  # the term in which it was last sent
+
+
+class LeaderQueries:
+    """Sends this member's queries to the leader, and serves queries when it is the leader."""
+
+    def __init__(
+        self,
+        backend: Backend,
+        lessor: Lessor,
+        loop: Loop,
+        *,
+        boot: int,
+        confirm_leader: Callable[[Reader], None] | None = None,
+    ) -> None:
+        """Queries are numbered from `boot`, a random 63-bit number chosen at each start.
+
+        That keeps a late reply to a query from before a restart from matching a new query.
+
+        With `confirm_leader` (the FastLeaseKeepAlive feature gate), the renewal of a known lease
+        waits only for leadership to be confirmed, not for committed entries to be applied.
+        """
+        self._confirm_leader = confirm_leader
+        self._backend = backend
+        self._lessor = lessor
+        self._loop = loop
+        self._renewals: list[tuple[int, Outcome]] = []  # from this loop iteration
+        self._handlers = {
+            Kind.RENEW: lessor.renew,
+            Kind.TIME_TO_LIVE: lessor.time_to_live,
+            Kind.CAUGHT_UP: self._check_learner,
+        }
+        self._queries: dict[int, _Query] = {}  # by number
+        self._last_number = boot
+        self._outgoing: dict[int, list[bytes]] = {}  # from this loop iteration, by member ID
+        self._timer: Timer | None = None
+        backend.set_service_message_handler(self._on_message)
+
+    def renew(self, lease_id: int, waiter: Outcome) -> None:
+        """Renew a lease. On the leader, all renewals of a loop iteration share a confirmation."""
+        if not self._renewals:
+            if self._backend.raft.leader_id != self._backend.member_id:
+                self._begin(Kind.RENEW, lease_id, waiter)
+                return
+            self._loop.call_soon(self._renew_all)
+        self._renewals.append((lease_id, waiter))
+
+    def _renew_all(self) -> None:
+        renewals, self._renewals = self._renewals, []
+        if self._confirm_leader is not None:
+            known = [each for each in renewals if self._is_fast(each[0])]
+            if known:
+                self._confirm(partial(self._extend_all, known, self._loop.time()), is_fast=True)
+                renewals = [each for each in renewals if not self._is_fast(each[0])]
+        if renewals:
+            self._confirm(partial(self._extend_all, renewals, self._loop.time()))
+
+    def _is_fast(self, lease_id: int) -> bool:
+        """Return whether a renewal may skip the apply wait.
+
+        An unknown lease may not, because its grant could be committed but not yet applied.
+        """
+        if self._confirm_leader is None or not self._backend.raft.has_applied_term_start:
+            return False
+        return self._backend.kv_machine.store.leases.find(lease_id) is not None
+
+    def _extend_all(
+        self, renewals: list[tuple[int, Outcome]], arrived_s: float, is_confirmed: bool
+    ) -> None:
+        """Complete the renewals that need no further wait, and turn the rest into queries."""
+        is_leader, now_s = is_confirmed and self._lessor.sync_term(), self._loop.time()
+        for lease_id, waiter in renewals:
+            left = self._lessor.maybe_extend(lease_id, now_s) if is_leader else None
+            if left is None:
+                self._begin(Kind.RENEW, lease_id, waiter, now_s - arrived_s)
+            elif not waiter.done():
+                waiter.set_result(left)
+
+    def time_to_live(self, lease_id: int, waiter: Outcome) -> None:
+        """Pass the remaining TTL of a lease to `waiter`."""
+        self._begin(Kind.TIME_TO_LIVE, lease_id, waiter)
+
+    def check_learner(self, member_id: int, waiter: Outcome) -> None:
+        """Ask the leader whether a learner has caught up. The result's `left_s` is 1 if so."""
+        self._begin(Kind.CAUGHT_UP, member_id - (member_id >> 63 << 64), waiter)
+
+    def _check_learner(self, member_id: int, reply: Reply) -> None:
+        is_caught_up = self._backend.is_caught_up(member_id % (1 << 64))
+        reply(TimeLeft(int(is_caught_up), 0))
+
+    def _begin(self, kind: Kind, lease_id: int, waiter: Outcome, waited_s: float = 0.0) -> None:
+        deadline_s = self._loop.time() + self._backend.times.request_s - waited_s
+        self._last_number += 1
+        query = _Query(kind, lease_id, waiter, deadline_s)
+        self._queries[self._last_number] = query
+        self._send(self._last_number, query)
+        if self._timer is None:
+            self._timer = self._loop.call_later(POLL_S, self._poll)
+
+    def _send(self, number: int, query: _Query) -> None:
+        """Send a query to the leader, if there is one."""
+        raft = self._backend.raft
+        if not raft.leader_id:
+            return
+        query.sent_at_s, query.term = self._loop.time(), raft.term
+        if raft.leader_id == self._backend.member_id:
+            self._serve(query.kind, query.lease_id, lambda left: self._on_reply(number, left))
+        elif query.kind is not Kind.CAUGHT_UP or self._backend.supports_v3_users:
+            self._note(raft.leader_id, query.kind, number, query.lease_id, 0)
+
+    def _serve(self, kind: Kind, lease_id: int, reply: Reply) -> None:
+        """Serve a query as the leader."""
+        self._confirm(
+            lambda is_confirmed: (
+                self._handlers[kind](lease_id, reply) if is_confirmed else reply(None)
+            ),
+            is_fast=kind is Kind.RENEW and self._is_fast(lease_id),
+        )
+
+    def _confirm(self, callback: Callable[[bool], None], *, is_fast: bool = False) -> None:
+        """Confirm leadership with a quorum, and pass `callback` whether that succeeded."""
+        token = object()
+        self._lessor.arrivals[token] = self._loop.time()
+        # Not a nested function, which the compiled build would leave in a reference cycle.
+        finish = partial(self._end_confirmation, token, callback)
+        waiter = BackgroundWaiter(partial(finish, True), lambda _error: finish(False))
+        try:
+            if is_fast and self._confirm_leader is not None:
+                self._confirm_leader(waiter)
+            else:
+                self._backend.linearize(waiter)
+        except EtcdError:
+            finish(False)
+
+    def _end_confirmation(
+        self, token: object, callback: Callable[[bool], None], is_confirmed: bool
+    ) -> None:
+        try:
+            callback(is_confirmed)
+        finally:
+            self._lessor.arrivals.pop(token, None)
+
+    def _on_reply(self, number: int, left: TimeLeft | None) -> None:
+        """Handle a reply, which may be a duplicate. None means that the peer is not the leader."""
+        query = self._queries.get(number)
+        if query is None:
+            return
+        if left is None:
+            query.sent_at_s = 0.0
+            return
+        del self._queries[number]
+        if not query.waiter.done():
+            query.waiter.set_result(left)
+
+    def _poll(self) -> None:
+        """Retry lost queries, and fail those that are past their deadline."""
+        self._timer = None
+        now_s, term = self._loop.time(), self._backend.raft.term
+        for number, query in list(self._queries.items()):
+            if query.waiter.done():
+                del self._queries[number]
+            elif query.deadline_s <= now_s:
+                del self._queries[number]
+                cause = TIMED_OUT if self._backend.raft.leader_id else NO_LEADER.encode()
+                query.waiter.set_exception(EtcdError(RAFT_INTERNAL, cause))
+            elif query.term != term or query.sent_at_s + QUERY_TIMEOUT_S <= now_s:
+                self._send(number, query)
+        if self._queries:
+            self._timer = self._loop.call_later(POLL_S, self._poll)
+
+    # Service messages
+
+    def _note(self, member_id: int, kind: Kind, number: int, first: int, second: int) -> None:
+        """Queue a record for another member, to be sent at the end of this loop iteration."""
+        if not self._outgoing:
+            self._loop.call_soon(self._send_messages)
+        record = _RECORD.pack(kind, number, first, second)
+        self._outgoing.setdefault(member_id, []).append(record)
+
+    def _send_messages(self) -> None:
+        messages, self._outgoing = self._outgoing, {}
+        for member_id, records in messages.items():
+            self._backend.send_service_message(member_id, b"".join(records))
+
+    def _on_message(self, member_id: int, message: bytes) -> None:
+        """Handle the queries and replies in a message. Raises: PeerError if it is malformed."""
+        try:
+            records = [(Kind(kind), *rest) for kind, *rest in _RECORD.iter_unpack(message)]
+        except (ValueError, struct.error) as error:
+            raise PeerError(
+                f"malformed lease query message of {len(message)} bytes: {error}"
+            ) from error
+        for kind, number, first, second in records:
+            if kind is Kind.REPLY:
+                self._on_reply(number, TimeLeft(first, second))
+            elif kind is Kind.NOT_LEADER:
+                self._on_reply(number, None)
+            else:
+                self._serve(kind, first, self._reply_to(member_id, number))
+
+    def _reply_to(self, member_id: int, number: int) -> Reply:
+        """Return a function that sends the reply to another member's query."""
+
+        def reply(left: TimeLeft | None) -> None:
+            if left is None:
+                self._note(member_id, Kind.NOT_LEADER, number, 0, 0)
+            else:
+                self._note(member_id, Kind.REPLY, number, *left)
+
+        return reply

@@ -1,0 +1,273 @@
+"""The Snapshot method, which streams a backup as an etcd database file followed by its SHA-256.
+
+The file is generated in slices as fast as the client reads it. The history that it needs stays
+pinned meanwhile, and other requests are still served. A client that stops reading may therefore
+delay the freeing of compacted history, but only for a limited time. The v2 store is frozen in the
+same step as the v3 data, so both are those of one log index.
+Source: spec/v3/cluster-maintenance.md, "Snapshot"; spec/v3/snapshot-file.md.
+"""
+
+import asyncio
+import hashlib
+import logging
+from collections.abc import Generator, Iterable
+from time import perf_counter_ns
+from typing import TYPE_CHECKING, Final, Protocol
+
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.go.durations import format_duration
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.base.logs import fields
+from etcdpy.base.tasks import spawn
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method
+from etcdpy.http.grpc.request_head import GZIP
+from etcdpy.mvcc.store import Store
+from etcdpy.pb import tags
+from etcdpy.pb.generated import rpc_pb2
+from etcdpy.pb.snapshot_v2 import V2Content, encode_content
+from etcdpy.pb.wire import MalformedError, length_delimited, number_field, varint
+from etcdpy.server.v3.auth.admin import as_admin
+from etcdpy.server.v3.context import ServiceContext
+from etcdpy.server.v3.errors import decode_error, fail_call, rpc_error_of
+from etcdpy.server.v3.loop import Loop, Timer
+from etcdpy.server.v3.maintenance.lazy import snapshot_file, writer
+from etcdpy.server.v3.messages import parse
+from etcdpy.tree.tree import Tree
+
+if TYPE_CHECKING:
+    from etcdpy.server.v3.maintenance.v2_bucket import V2Bucket
+
+log = logging.getLogger("etcdpy.v3rpc")
+
+#: The size of the file chunk in each response, as in etcd.
+MESSAGE_BYTES: Final = 32 * 1024
+#: Generation pauses once this much is waiting for the client. Less would mean more, smaller writes.
+WAITING_BYTES_MAX: Final = 256 * 1024
+#: A backup is aborted if its client has not read the waiting data within this time, and the history
+#: that it pins could otherwise be freed.
+STALL_S: Final = 300.0
+
+_STALLED: Final = "snapshot aborted: the client stopped reading, which delayed a compaction"
+_V2_OMITTED: Final = (
+    "the snapshot omits the v2 keys and users, because v2 authentication is enabled and the client"
+    " did not authenticate as a root user of the v2 API"
+)
+
+
+class V2Source(Protocol):
+    """The v2 store, whose users are unknown to the v3 services."""
+
+    @property
+    def tree(self) -> Tree:
+        """The store."""
+
+    def has_auth(self) -> bool:
+        """Return whether v2 authentication is enabled."""
+
+    async def is_root(self, call: Call) -> bool:
+        """Return whether the caller has v2's root role. Raises: EtcdError."""
+
+
+class Snapshot(Method):
+    """Streams a backup of this member's state."""
+
+    is_endless = True  # shutdown does not wait for a backup to finish
+
+    def __init__(self, context: ServiceContext, loop: Loop) -> None:
+        self._context = context
+        self._loop = loop
+        #: Set before serving, by a member that has a v2 store.
+        self.v2: V2Source | None = None
+
+    def on_message(self, call: Call, message: bytes) -> None:
+        """Handle a SnapshotRequest."""
+        try:
+            parse(rpc_pb2.SnapshotRequest, message)
+        except MalformedError as error:
+            raise decode_error(error) from None
+        self._context.admit(call, is_for_learners=True)
+        call.state = _SnapshotJob(self._context, self._loop, call, self.v2)
+        try:
+            as_admin(self._context, call, call.state.start)
+        except EtcdError as error:
+            raise rpc_error_of(error) from None
+
+    def resume_writing(self, call: Call) -> None:
+        """Continue, because the client has read everything that was sent."""
+        assert isinstance(call.state, _SnapshotJob)
+        if call.state.is_blocked:
+            call.state.is_blocked = False
+            self._context.scheduler.add(call.state)
+
+    def on_cancel(self, call: Call) -> None:
+        """Abandon the snapshot, because the call was cancelled."""
+        assert isinstance(call.state, _SnapshotJob)
+        call.state.close()
+
+
+class _SnapshotJob:
+    """A job that generates and sends one snapshot. While `is_blocked`, it waits for its client."""
+
+    def __init__(
+        self, context: ServiceContext, loop: Loop, call: Call, v2: V2Source | None
+    ) -> None:
+        self.is_blocked = False
+        self._scheduler = context.scheduler
+        self._v2 = v2
+        self._v2_check: asyncio.Task[None] | None = None
+        self._is_v2_root = False
+        self._v2_bucket: V2Bucket | None = None
+        self._v2_content = b""  # sent in the first response only
+        self._loop = loop
+        self._call = call
+        reported = context.backend.reported
+        # The version is sent in the responses, but is not stored in the file.
+        self._version = b""
+        if reported.has_3_6:
+            self._version = length_delimited(tags.SNAPSHOT_RESPONSE_VERSION, reported.line.encode())
+        self._timer: Timer | None = None
+        self._blocked_s = 0.0  # when the job last became blocked
+        self._store: Store | None = None  # the store whose changes are pinned
+        self._pinned = 0
+        self._began_ns = perf_counter_ns()
+        self._work = self._run(context)
+
+    def start(self) -> None:
+        """Begin, after checking the caller's v2 credentials if the v2 store is protected."""
+        if self._v2 is not None and self._v2.has_auth():
+            self._v2_check = spawn(self._check_v2_root(self._v2), "v2 root check")
+        else:
+            self._scheduler.add(self)
+
+    async def _check_v2_root(self, v2: V2Source) -> None:
+        try:
+            self._is_v2_root = await v2.is_root(self._call)
+        except Exception as error:
+            fail_call(self._call, error)
+        self._v2_check = None
+        self._scheduler.add(self)  # also closes the job if the call has failed
+
+    def step(self) -> bool:
+        """Run one slice, and return whether another can follow without waiting for the client."""
+        if self._call.is_over:
+            self.close()
+            return False
+        try:
+            next(self._work)
+        except StopIteration:
+            self.close()
+            return False
+        except Exception as error:
+            self.close()
+            self._call.fail_with_error(error)
+            return False
+        if self._call.waiting_bytes < WAITING_BYTES_MAX:
+            return True
+        self.is_blocked, self._blocked_s = True, self._loop.time()
+        if self._timer is None:
+            self._timer = self._loop.call_later(STALL_S, self._check_progress)
+        return False
+
+    def _check_progress(self) -> None:
+        """Abort the call if its client has stalled while the store waits to free history."""
+        store, self._timer = self._store, None
+        if store is None or not self.is_blocked:
+            return
+        left_s = self._blocked_s + STALL_S - self._loop.time()
+        if left_s > 0 or not (store.is_replaced or store.compacted > store.swept):
+            self._timer = self._loop.call_later(max(left_s, STALL_S / 10), self._check_progress)
+            return
+        log.warning("%s", _STALLED)
+        self._call.abort(Code.ABORTED, _STALLED)
+
+    def close(self) -> None:
+        """Stop generating the file and unpin the history."""
+        self._work.close()  # the generator refers to this object and holds pages of the backup
+        self.is_blocked = False
+        if self._v2_check is not None:
+            self._v2_check.cancel()
+            self._v2_check = None
+        if self._v2_bucket is not None:
+            self._v2_bucket.close()
+            self._v2_bucket = None
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if self._store is not None:
+            self._store.unpin(self._pinned)
+            self._store = None
+
+    def _run(self, context: ServiceContext) -> Generator[None, None, None]:
+        kv_machine = context.kv_machine
+        yield from kv_machine.end_sweep()
+        self._store = kv_machine.store
+        self._pinned = kv_machine.store.pin_changes()
+        buckets, sizes = (
+            dict(snapshot_file.buckets_of(context.backend)),
+            snapshot_file.sizes_of(context.backend),
+        )
+        self._freeze_v2(context)
+        if (v2 := self._v2_bucket) is not None:
+            buckets[v2.name], sizes[v2.name] = v2.items, v2.sizes()
+        layout = yield from writer.measure(buckets, sizes)
+        _log_step("sending database snapshot to client", layout.size)
+        digest = yield from self._send_file(writer.pages_of(buckets, layout), layout.size)
+        _log_step("sending database sha256 checksum to client", layout.size)
+        self._send([digest], len(digest), 0)
+        self._call.finish()
+        took_ns = perf_counter_ns() - self._began_ns
+        context.kv_machine.metrics.backups.observe(took_ns)
+        event = "successfully sent database snapshot to client"
+        _log_step(event, layout.size, took=format_duration(took_ns))
+
+    def _freeze_v2(self, context: ServiceContext) -> None:
+        if self._v2 is None:
+            return
+        # Authentication may have been enabled since `start`.
+        is_omitted = self._v2.has_auth() and not self._is_v2_root
+        bucket = snapshot_file.open_v2_bucket(context.backend, self._v2.tree, is_omitted=is_omitted)
+        if bucket is None:
+            return
+        self._v2_bucket = bucket
+        self._v2_content = encode_content(V2Content.OMITTED if is_omitted else V2Content.INCLUDED)
+        if is_omitted:
+            log.warning("%s", _V2_OMITTED)
+
+    def _send_file(self, pieces: Iterable[bytes], left_bytes: int) -> Generator[None, None, bytes]:
+        """Send the `left_bytes` of a file in messages of equal size, and return its SHA-256."""
+        digest, is_compressed = hashlib.sha256(), self._call.head.encoding == GZIP
+        blob: list[bytes | memoryview] = []
+        missing_bytes = size = min(MESSAGE_BYTES, left_bytes)
+        for piece in pieces:
+            digest.update(piece)
+            rest = memoryview(piece)
+            while rest and len(rest) >= missing_bytes > 0:
+                blob.append(rest[:missing_bytes])
+                rest, left_bytes = rest[missing_bytes:], left_bytes - size
+                self._send(blob, size, left_bytes)
+                blob = []
+                missing_bytes = size = min(MESSAGE_BYTES, left_bytes)
+                if is_compressed or self._call.waiting_bytes >= WAITING_BYTES_MAX:
+                    yield
+            if rest:
+                blob.append(rest)
+                missing_bytes -= len(rest)
+            if not piece:
+                yield
+        return digest.digest()
+
+    def _send(self, blob: list[bytes | memoryview], size: int, left_bytes: int) -> None:
+        """Send a SnapshotResponse. It is encoded here, which spares protobuf's copies."""
+        head = (
+            number_field(tags.SNAPSHOT_RESPONSE_REMAINING_BYTES, left_bytes)
+            + tags.SNAPSHOT_RESPONSE_BLOB
+            + varint(size)
+        )
+        self._call.send(b"".join([head, *blob, self._version, self._v2_content]))
+        self._v2_content = b""
+
+
+def _log_step(event: str, size_bytes: int, **more: object) -> None:
+    extra = fields(event, total_bytes=size_bytes, **more)
+    log.info("%s (%d bytes)", event, size_bytes, extra=extra)

@@ -1,0 +1,185 @@
+"""Serves ranges and read-only transactions from this member's store.
+
+Nearly every read is for a single key, which is looked up and returned immediately. Other reads run
+in short steps as a `mvcc.reading.ReadOperation`, which sees one revision however long it takes.
+Source: spec/v3/kv.md sections 3 and 6.
+"""
+
+from time import perf_counter_ns
+from typing import Final
+
+from etcdpy.base.histograms import Histogram
+from etcdpy.http.grpc.calls import Call
+from etcdpy.mvcc.engine.reader import CacheMissError
+from etcdpy.mvcc.reading import ReadOperation
+from etcdpy.mvcc.results import RangeResult
+from etcdpy.pb import tags
+from etcdpy.pb.base import Request
+from etcdpy.pb.errors import INVALID_SORT, V3Error
+from etcdpy.pb.requests import BY_KEY, BY_VALUE, SORT_DESCEND, SORT_NONE, PutRequest, RangeRequest
+from etcdpy.pb.txn import TxnRequest
+from etcdpy.pb.wire import number_field
+from etcdpy.server.v3.context import ServiceContext
+from etcdpy.server.v3.errors import fail_call
+from etcdpy.server.v3.responses import PIECE_BYTES
+from etcdpy.server.v3.waiters import CallWaiter
+
+_COUNT_ONE: Final = number_field(tags.RANGE_RESPONSE_COUNT, 1)
+#: Counting this many keys is quicker than starting a job, so it needs no share of the time budget.
+_COUNTED_KEYS_MAX: Final = 100_000
+
+
+def check_sorting(request: Request | None) -> None:
+    """Reject an unknown sort order or target, also inside a transaction. Raises: V3Error.
+
+    This is not in `check_request`, which also validates log entries: older members propose
+    transactions with such ranges, and these must still be accepted.
+    """
+    if isinstance(request, RangeRequest):
+        order, target = request.sort_order, request.sort_target
+        if not (SORT_NONE <= order <= SORT_DESCEND and BY_KEY <= target <= BY_VALUE):
+            raise V3Error(INVALID_SORT)
+    elif isinstance(request, TxnRequest):
+        for operation in request.success + request.failure:
+            if not isinstance(operation, PutRequest):
+                check_sorting(operation)
+
+
+def read(context: ServiceContext, call: Call, request: Request) -> None:
+    """Serve a validated read, immediately or as a scheduler job. Raises: V3Error."""
+    kv_machine = context.kv_machine
+    if not isinstance(request, RangeRequest):
+        kv_machine.txn_count += 1
+    elif _is_lookup(request):
+        look_up(context, call, request.key)
+        return
+    else:
+        kv_machine.range_count += 1
+    context.authorize(call, request)
+    store = kv_machine.store
+    if (
+        isinstance(request, RangeRequest)
+        and request.count_only
+        and request.revision <= 0
+        and store.revision == store.next_revision
+        and len(store.live) <= _COUNTED_KEYS_MAX
+        and not store.is_torn
+    ):
+        began_ns = perf_counter_ns()
+        count = store.live.count(request.key, request.interval.high)
+        kv_machine.metrics.ranges.observe(perf_counter_ns() - began_ns)
+        context.respond(call, RangeResult(store.revision, [], count, False))
+    else:
+        context.scheduler.add(_SlicedRead(context, call, request))
+
+
+def look_up(context: ServiceContext, call: Call, key: bytes) -> None:
+    """Serve a read of one key's current version. Raises: V3Error."""
+    kv_machine = context.kv_machine
+    kv_machine.range_count += 1
+    store = kv_machine.store
+    if store.users.is_enabled:
+        context.authorize(call, RangeRequest(key))
+    revision = store.revision
+    began_ns = perf_counter_ns()
+    try:
+        encoded_kv = store.find(key, revision)
+    except CacheMissError:
+        context.scheduler.add(_SlicedRead(context, call, RangeRequest(key)))
+        return
+    kv_machine.metrics.ranges.observe(perf_counter_ns() - began_ns)
+    header = context.headers.at(revision)
+    if encoded_kv is None:
+        call.reply(header)
+    elif len(encoded_kv) <= PIECE_BYTES:
+        call.reply(b"".join([header, encoded_kv, _COUNT_ONE]))
+    else:  # avoid copying a large value
+        parts = [header, encoded_kv, _COUNT_ONE]
+        call.reply_parts(sum(map(len, parts)), iter(parts))
+
+
+class LinearizableRead(CallWaiter):
+    """Waits for `Backend.linearize`, then calls `read`."""
+
+    __slots__ = ("_context", "_request")
+
+    def __init__(self, context: ServiceContext, call: Call, request: Request) -> None:
+        super().__init__(call)
+        self._context = context
+        self._request = request
+
+    def finish(self, _index: int, /) -> None:
+        """Serve the read. Raises: V3Error."""
+        read(self._context, self.call, self._request)
+
+
+class LinearizableLookup(CallWaiter):
+    """Waits for `Backend.linearize`, then calls `look_up`."""
+
+    __slots__ = ("_context", "_key")
+
+    def __init__(self, context: ServiceContext, call: Call, key: bytes) -> None:
+        # Nearly every read passes here, so set the fields of the base class without calling it.
+        self.call = call
+        self._is_done = False
+        self._context = context
+        self._key = key
+
+    def finish(self, _index: int, /) -> None:
+        """Serve the read. Raises: V3Error."""
+        look_up(self._context, self.call, self._key)
+
+
+class _SlicedRead:
+    """A job that runs a read in short steps."""
+
+    __slots__ = ("_began_ns", "_reading", "_request", "call", "context")
+
+    def __init__(self, context: ServiceContext, call: Call, request: Request) -> None:
+        self.context = context
+        self.call = call
+        self._request = request
+        self._reading: ReadOperation | None = None
+        self._began_ns = perf_counter_ns()
+
+    def step(self) -> bool:
+        """Run one step, and return whether more remain."""
+        if self.call.is_over:
+            if self._reading is not None:
+                self._reading.close()
+            return False
+        try:
+            return self._read_slice()
+        except Exception as error:
+            fail_call(self.call, error)
+        self._observe(self.context.kv_machine.metrics.failed_ranges)
+        return False
+
+    def _observe(self, durations: Histogram) -> None:
+        if isinstance(self._request, RangeRequest):
+            durations.observe(perf_counter_ns() - self._began_ns)
+
+    def _read_slice(self) -> bool:
+        """Run one step and respond if it was the last; return whether more remain."""
+        if self._reading is None:
+            self._reading = ReadOperation(self.context.kv_machine.store, self._request)
+        if not self._reading.step():
+            return True
+        result = self._reading.result
+        self._observe(self.context.kv_machine.metrics.ranges)
+        self.context.respond(self.call, result)
+        return False
+
+
+def _is_lookup(request: RangeRequest) -> bool:
+    """Return whether the request is for the current value of one key, with no filters."""
+    return (
+        request.interval.is_single
+        and request.revision <= 0
+        and not request.keys_only
+        and not request.count_only
+        and not request.min_mod_revision
+        and not request.max_mod_revision
+        and not request.min_create_revision
+        and not request.max_create_revision
+    )

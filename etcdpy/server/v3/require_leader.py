@@ -1,0 +1,48 @@
+"""Ends the streams of clients that require a leader when this member has lost its leader.
+
+Such a client then switches to another member, instead of relying on a partitioned one.
+Source: spec/v3/rpc.md section 5.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+from etcdpy.http.grpc.calls import Call
+from etcdpy.server.v3.backend import Backend
+from etcdpy.server.v3.loop import Loop, Timer
+
+#: Streams end after this many consecutive checks without a leader. The checks are one election
+#: timeout apart, so an ordinary election ends no stream.
+LEADERLESS_CHECKS_MAX: Final = 3
+
+
+class LeaderMonitor:
+    """Monitors the leader for as long as any stream requires one."""
+
+    def __init__(self, backend: Backend, loop: Loop) -> None:
+        self._backend = backend
+        self._loop = loop
+        self._streams: dict[Call, Callable[[], None]] = {}
+        self._leaderless_count = 0  # consecutive checks that found no leader
+        self._timer: Timer | None = None
+
+    def add(self, call: Call, end: Callable[[], None]) -> None:
+        """Call `end` when the leader is lost, if the call requires a leader."""
+        if call.head.requires_leader:
+            self._leaderless_count = 0  # the call was admitted, so there is a leader
+            self._streams[call] = end
+            self._check_later()
+
+    def _check_later(self) -> None:
+        if self._timer is None and self._streams:
+            self._timer = self._loop.call_later(self._backend.times.election_s, self._check)
+
+    def _check(self) -> None:
+        self._timer = None
+        self._streams = {call: end for call, end in self._streams.items() if not call.is_over}
+        self._leaderless_count = 0 if self._backend.raft.leader_id else self._leaderless_count + 1
+        if self._leaderless_count >= LEADERLESS_CHECKS_MAX:
+            streams, self._streams = self._streams, {}
+            for end in streams.values():
+                end()
+        self._check_later()

@@ -1,0 +1,60 @@
+"""The table of all v3 methods by gRPC path.
+
+The gRPC server rejects any other path as an unknown method or service.
+"""
+
+import secrets
+from collections.abc import Callable
+from time import perf_counter
+
+from etcdpy.consensus.pending_reads import Reader
+from etcdpy.http.grpc.methods import Method
+from etcdpy.server.v3.auth.service import auth_methods
+from etcdpy.server.v3.backend import Backend
+from etcdpy.server.v3.cluster import cluster_methods
+from etcdpy.server.v3.compactor import start_compactor
+from etcdpy.server.v3.context import ServiceContext
+from etcdpy.server.v3.kv import kv_methods
+from etcdpy.server.v3.lease.leader_queries import LeaderQueries
+from etcdpy.server.v3.lease.lessor import Lessor
+from etcdpy.server.v3.lease.service import lease_methods
+from etcdpy.server.v3.loop import Loop
+from etcdpy.server.v3.maintenance.service import maintenance_methods
+from etcdpy.server.v3.quota_alarm import QuotaAlarm, start_disarming
+from etcdpy.server.v3.require_leader import LeaderMonitor
+from etcdpy.server.v3.scheduler import Scheduler
+from etcdpy.server.v3.watch.dispatcher import Dispatcher
+from etcdpy.server.v3.watch.service import watch_methods
+
+
+def methods_of(
+    backend: Backend,
+    loop: Loop,
+    clock: Callable[[], float] = perf_counter,
+    *,
+    confirm_leader: Callable[[Reader], None] | None = None,
+    lessor: Lessor | None = None,
+) -> dict[bytes, Method]:
+    """Return the methods of all services by gRPC path.
+
+    The schedulers use `clock` to measure how long their jobs run. `confirm_leader` enables the fast
+    renewals of `LeaderQueries`. `lessor` is created here unless the caller needs it too.
+    """
+    context = ServiceContext(backend, Scheduler(loop.call_soon, clock))
+    dispatcher = Dispatcher(backend.kv_machine, Scheduler(loop.call_soon, clock), loop)
+    leader_monitor = LeaderMonitor(backend, loop)
+    lessor = lessor or Lessor(backend, loop)
+    times = LeaderQueries(
+        backend, lessor, loop, boot=secrets.randbits(63), confirm_leader=confirm_leader
+    )
+    start_compactor(backend, loop)
+    backend.size.on_applied = QuotaAlarm(backend).check
+    start_disarming(backend, loop)
+    return {
+        **kv_methods(context),
+        **watch_methods(context, dispatcher, leader_monitor, loop),
+        **lease_methods(context, lessor, times, leader_monitor),
+        **cluster_methods(context, times),
+        **auth_methods(context),
+        **maintenance_methods(context, loop),
+    }

@@ -1,0 +1,290 @@
+"""The Watch service, which streams changes. One call can carry any number of watches.
+
+Source: spec/v3/watch.md.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from functools import partial
+from time import perf_counter_ns
+from typing import Final
+
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.go.grpc_codes import Code, describe_status
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.methods import Method
+from etcdpy.http.grpc.stream_method import StreamMethod
+from etcdpy.mvcc.watch.groups import Watcher
+from etcdpy.pb import tags
+from etcdpy.pb.errors import COMPACTED, V3Error
+from etcdpy.pb.generated import rpc_pb2
+from etcdpy.pb.requests import RangeRequest
+from etcdpy.pb.wire import MalformedError, length_delimited, number_field
+from etcdpy.server.v3.context import ServiceContext
+from etcdpy.server.v3.errors import NO_LEADER, rpc_error_of, stream_decode_error
+from etcdpy.server.v3.loop import Loop, Timer
+from etcdpy.server.v3.messages import parse
+from etcdpy.server.v3.require_leader import LeaderMonitor
+from etcdpy.server.v3.watch.blocked import WATCHES_PER_SLICE, BlockedWatches
+from etcdpy.server.v3.watch.dispatcher import Dispatcher
+from etcdpy.server.v3.watch.memory import WatchMemory
+from etcdpy.server.v3.watch.subscription import CANCELED, CREATED, Subscription, interval_of
+
+#: The watch ID in responses that concern the whole stream or a rejected watch.
+NO_WATCH: Final = -1
+#: Progress intervals are randomly lengthened by up to this fraction, to spread out the streams.
+PROGRESS_JITTER: Final = 0.1
+
+DUPLICATE: Final = "mvcc: duplicate watch ID provided on the WatchStream"
+EMPTY_RANGE: Final = "mvcc: watcher range is empty"
+
+
+def watch_methods(
+    context: ServiceContext, dispatcher: Dispatcher, leader_monitor: LeaderMonitor, loop: Loop
+) -> dict[bytes, Method]:
+    """Return the service's methods by gRPC path."""
+    return {b"/etcdserverpb.Watch/Watch": Watch(context, dispatcher, leader_monitor, loop)}
+
+
+class Watch(StreamMethod):
+    """The Watch method. It creates a `WatchStream` for each call."""
+
+    is_endless = True  # even after the client has half-closed the stream
+
+    def __init__(
+        self,
+        context: ServiceContext,
+        dispatcher: Dispatcher,
+        leader_monitor: LeaderMonitor,
+        loop: Loop,
+    ) -> None:
+        self._context = context
+        self._dispatcher = dispatcher
+        self._leader_monitor = leader_monitor
+        self.memory = WatchMemory(loop.call_later)
+        self._loop = loop
+
+    def open(self, call: Call) -> None:
+        """Accept a stream, before its first request. Raises: RpcError."""
+        self._context.admit(call)
+        self._leader_monitor.add(call, partial(call.abort, Code.UNAVAILABLE, NO_LEADER))
+
+    def on_message(self, call: Call, message: bytes) -> None:
+        """Handle a WatchRequest."""
+        if call.state is None:
+            stream = WatchStream(call, self._context, self._dispatcher, self._loop, self.memory)
+            call.state = stream
+            if self._context.users.is_enabled and self._context.is_login_pending(call):
+                stream.wait_for_login()
+        try:
+            _stream_of(call).handle_request(parse(rpc_pb2.WatchRequest, message))
+        except MalformedError as error:
+            raise stream_decode_error(error) from None
+
+    def on_half_close(self, call: Call) -> None:
+        """Do nothing: events are sent until the client cancels the call."""
+
+    def resume_writing(self, call: Call) -> None:
+        """Resume the blocked watches, because the client has caught up."""
+        _stream_of(call).resume()
+
+    def on_cancel(self, call: Call) -> None:
+        """End all watches of a cancelled call."""
+        _stream_of(call).close()
+
+
+def _stream_of(call: Call) -> WatchStream:
+    assert isinstance(call.state, WatchStream)
+    return call.state
+
+
+class WatchStream:
+    """The watches of one call, by watch ID."""
+
+    def __init__(
+        self,
+        call: Call,
+        context: ServiceContext,
+        dispatcher: Dispatcher,
+        loop: Loop,
+        memory: WatchMemory,
+    ) -> None:
+        self._call = call
+        self._context = context
+        self._dispatcher = dispatcher
+        self._loop = loop
+        self._subscriptions: dict[int, Subscription] = {}
+        self._blocked = BlockedWatches(call, dispatcher.scheduler, loop, memory)
+        self._next_id = 0
+        self._timer: Timer | None = None
+        self._deferred: list[rpc_pb2.WatchRequest] | None = None  # queued while a login is pending
+
+    def handle_request(self, request: rpc_pb2.WatchRequest) -> None:
+        """Create or cancel a watch, or report progress. An empty request is ignored."""
+        if self._deferred is not None:
+            self._deferred.append(request)
+            return
+        kind, began_ns = request.WhichOneof("request_union"), perf_counter_ns()
+        if kind == "create_request":
+            self._create(request.create_request)
+        elif kind == "cancel_request":
+            self._cancel(request.cancel_request.watch_id)
+        elif kind == "progress_request":
+            self._after_delivery(self._send_progress)
+        self._context.kv_machine.metrics.watch_controls.observe(perf_counter_ns() - began_ns)
+
+    def resume(self) -> None:
+        """Resume the blocked watches."""
+        self._blocked.resume()
+
+    def wait_for_login(self) -> None:
+        """Queue requests until a read index shows that the login is applied. Raises: RpcError."""
+        self._deferred = []
+        try:
+            self._context.after_read_index(self._call, self._handle_deferred)
+        except EtcdError as error:
+            raise rpc_error_of(error) from None
+
+    def _handle_deferred(self) -> None:
+        """Handle the queued requests."""
+        deferred, self._deferred = self._deferred or [], None
+        try:
+            for request in deferred:
+                self.handle_request(request)
+        except Exception as error:  # abort, so that the watches created so far end too
+            self._call.abort_with_error(error)
+
+    def close(self) -> None:
+        """End all watches in batches. The call has already ended, so they send nothing more."""
+        subscriptions, self._subscriptions = self._subscriptions, {}
+        self._blocked.close()
+        if subscriptions:
+            self._context.scheduler.add(_CloseJob(subscriptions))
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    @property
+    def _revision(self) -> int:
+        """The store's current revision, for response headers."""
+        return self._context.kv_machine.store.revision
+
+    def _create(self, request: rpc_pb2.WatchCreateRequest) -> None:
+        if request.start_revision < 0:
+            self._reject(COMPACTED.text)
+            return
+        try:
+            self._context.authorize(
+                self._call, RangeRequest(request.key or b"\0", request.range_end)
+            )
+        except V3Error as error:
+            if (record := self._call.metrics.on_failure) is not None:  # the stream itself continues
+                message = rpc_pb2.WatchRequest(create_request=request).SerializeToString()
+                record(self._call, error.code, str(error), message)
+            self._reject(describe_status(error.code, str(error)))
+            return
+        if interval_of(request).is_empty:
+            self._reject(EMPTY_RANGE)
+            return
+        if request.watch_id in self._subscriptions and request.watch_id != 0:
+            self._reject(DUPLICATE)
+            return
+        id_ = request.watch_id or self._allocate_id()
+        subscription = Subscription(self._blocked, self._context, self._dispatcher, id_, request)
+        self._subscriptions[id_] = subscription
+        subscription.send(self._revision, CREATED)
+        subscription.start(request.start_revision)
+        if request.progress_notify and self._timer is None:
+            self._schedule_progress()
+
+    def _allocate_id(self) -> int:
+        """Return the next unused watch ID. Automatically assigned IDs are never reused."""
+        while self._next_id in self._subscriptions:
+            self._next_id += 1
+        self._next_id += 1
+        return self._next_id - 1
+
+    def _reject(self, reason: str) -> None:
+        """Reject a create request with a reason. The other watches continue."""
+        self._send_stream_response(
+            self._revision,
+            CREATED
+            + CANCELED
+            + length_delimited(tags.WATCH_RESPONSE_CANCEL_REASON, reason.encode()),
+        )
+
+    def _send_stream_response(self, revision: int, fields: bytes = b"") -> None:
+        """Send a response that belongs to no particular watch."""
+        id_field = number_field(tags.WATCH_RESPONSE_WATCH_ID, NO_WATCH)
+        self._call.send(self._context.headers.at(revision) + id_field + fields)
+
+    def _cancel(self, id_: int) -> None:
+        subscription = self._subscriptions.pop(id_, None)
+        if subscription is not None:
+            subscription.end()
+            subscription.send(self._revision, CANCELED)
+
+    # Progress
+
+    def _after_delivery(self, notify: Callable[[int], None]) -> None:
+        """Call `notify` with a revision up to which every synced watch has been sent all events."""
+        self._dispatcher.after_delivery(
+            partial(self._notify_if_unchanged, notify, self._revision, self._synced_watchers())
+        )
+
+    def _notify_if_unchanged(
+        self, notify: Callable[[int], None], revision: int, current: set[Watcher | None]
+    ) -> None:
+        try:
+            if self._synced_watchers() <= current:
+                notify(revision)
+            else:  # a watch has caught up meanwhile, and its events are still queued
+                self._after_delivery(notify)
+        except Exception as error:  # an error must not affect the dispatcher's other streams
+            self._call.abort_with_error(error)
+
+    def _synced_watchers(self) -> set[Watcher | None]:
+        return {each.watcher for each in self._subscriptions.values() if each.is_current}
+
+    def _send_progress(self, revision: int) -> None:
+        """Send a progress response if every watch has been sent all events up to `revision`."""
+        subscriptions = self._subscriptions.values()
+        if subscriptions and all(each.may_report(revision) for each in subscriptions):
+            self._send_stream_response(revision)
+
+    def _schedule_progress(self) -> None:
+        progress_s = self._context.backend.times.progress_s * (
+            1 + PROGRESS_JITTER * random.SystemRandom().random()
+        )
+        self._timer = self._loop.call_later(progress_s, self._on_progress_timer)
+
+    def _on_progress_timer(self) -> None:
+        """Send progress notifications to the idle watches that requested them."""
+        self._schedule_progress()
+        self._after_delivery(self._send_periodic_progress)
+
+    def _send_periodic_progress(self, revision: int) -> None:
+        began_ns = perf_counter_ns()
+        for subscription in self._subscriptions.values():
+            if subscription.wants_progress:
+                if subscription.may_report(revision) and not subscription.has_sent_events:
+                    subscription.send(revision)
+                subscription.has_sent_events = False
+        self._context.kv_machine.metrics.watch_progress.observe(perf_counter_ns() - began_ns)
+
+
+class _CloseJob:
+    """A job that ends the watches of a closed stream. Ending 100,000 at once takes half a
+    second.
+    """
+
+    def __init__(self, subscriptions: dict[int, Subscription]) -> None:
+        self._subscriptions = subscriptions
+
+    def step(self) -> bool:
+        """End one batch of watches, and return whether more remain."""
+        for _ in range(min(WATCHES_PER_SLICE, len(self._subscriptions))):
+            self._subscriptions.popitem()[1].end()
+        return bool(self._subscriptions)

@@ -1,0 +1,65 @@
+"""`etcdctl` with certificates: what it takes, and what it says of files that it can't use."""
+
+import gc
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.cli.etcdctl.here import run
+from tests.harness.process import Kind
+from tests.harness.secure import Files, SecureMember
+
+pytestmark = [
+    pytest.mark.filterwarnings("ignore::ResourceWarning"),
+    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
+]
+
+
+@pytest.fixture(scope="module")
+def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
+    return Files.make(tmp_path_factory.mktemp("files"))
+
+
+@pytest.fixture(scope="module")
+def member(files: Files, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecureMember]:
+    directory = tmp_path_factory.mktemp("member")
+    with SecureMember(Kind.ETCDPY, directory, *files.flags(), tls=files.context()) as one:
+        yield one.start()
+
+
+def get(member: SecureMember, *flags: str | Path) -> tuple[int, str]:
+    """Ask for a key; return the exit code and what was said on stderr."""
+    words = ["get", "k", f"--endpoints={member.client_url}"]
+    code, _, err = run([*words, *map(str, flags)], {"PATH": os.environ["PATH"]}, b"", "/")
+    gc.collect()  # else the socket that is left open is held against a later test
+    return code, err.decode()
+
+
+def test_a_server_is_believed_by_its_certificate(member: SecureMember, files: Files) -> None:
+    own = (f"--cert={files.client.cert}", f"--key={files.client.key}")
+    assert get(member, f"--cacert={files.authority.path}", *own) == (0, "")
+    assert get(member, "--insecure-skip-tls-verify", *own) == (0, "")
+    assert get(member, *own) == (
+        2,
+        f"etcdctl: {member.client_url}: certificate signed by an unknown authority:"
+        " pass the CA file with --cacert\n"
+        "Error: context deadline exceeded\n",
+    )
+
+
+def test_what_is_missing_is_said(member: SecureMember, files: Files) -> None:
+    code, text = get(member, f"--cacert={files.authority.path}")
+    assert (code, "pass --cert and --key" in text) == (2, True)
+    words = ["get", "k", f"--endpoints=127.0.0.1:{member.client_port}"]
+    code, _, err = run(words, {}, b"", "/")
+    assert (code, b"requires TLS: use https://" in err) == (2, True)
+    gc.collect()
+
+
+def test_keys_of_others_are_refused(member: SecureMember, files: Files) -> None:
+    flags = (f"--cert={files.client.cert}", f"--key={files.server.key}")
+    code, text = get(member, *flags)
+    assert code == 128
+    assert text.startswith("Error: tls: private key does not match public key")

@@ -1,0 +1,163 @@
+"""`etcdctl cluster status` and `cluster resize`, against real members and scripted servers."""
+
+import json
+
+import pytest
+
+from etcdpy.base.api_warnings import ACTIVITY_PATH
+from etcdpy.cli.etcdctl.commands.healing.status import render
+from etcdpy.pb.generated import rpc_pb2
+from etcdpy.server.healing.resize import find_obstacle
+from etcdpy.testing import Etcd, EtcdCluster
+from etcdpy.tree.members import Member
+from tests.cli.etcdctl.commands.test_top import serving
+from tests.cli.etcdctl.commands.test_top_view import HOSTILE, make_report
+from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.scripted import scripted
+from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of
+from tests.harness.process import wait_until
+
+
+def cluster(endpoints, *words):
+    code, out, err = run(["cluster", *words], {"ETCDCTL_ENDPOINTS": endpoints}, b"", "/")
+    return code, out.decode(), err.decode()
+
+
+def wait_for_status(endpoint, *texts):
+    """Return the first output that contains all of `texts`."""
+    outputs = []
+
+    def is_shown():
+        outputs.append(cluster(endpoint, "status")[1])
+        return all(text in outputs[-1] for text in texts)
+
+    wait_until(is_shown, DEADLINE_S, f"the status shows {texts}")
+    return outputs[-1]
+
+
+def test_a_cluster_grows_and_shrinks_and_the_status_explains_each_step(tmp_path):
+    with HealingCluster(tmp_path, 3, size=3) as members:
+        for member in members.members:
+            member.options += (f"--audit-log={tmp_path / member.name}.audit",)
+        first, second, third = members.start().members
+        url, fourth = first.client_url, members.launch_another()
+        assert "What to do" not in wait_for_status(url, "size 3, 3 voting", "ready to take over")
+        code, out, _ = cluster(url, "resize", "5")
+        assert (code, out.splitlines()[1][:12]) == (0, "Start 1 more")
+        wait_for_status(url, "size 5, 4 voting", "1 short of its size")
+
+        fourth.kill()
+        wait_for_status(url, f"Start or reconnect {fourth.name}")
+        for words, error in (
+            (("2", fourth.name, "typo"), "so name 2 of them to remove for size 2, not 1"),
+            (("2", second.name, third.name), "only 1 of the 2 remaining voters would be connected"),
+            (("10",), "from 1 to 9"),
+        ):
+            code, out, err = cluster(url, "resize", *words)
+            assert (code, out) == (1, "")
+            assert error in err
+
+        code, out, err = cluster(url, "resize", "3", fourth.name)
+        assert (code, out.count("removed")) == (0, 1), err
+        assert cluster(url, "resize", "3", fourth.name)[:2] == (0, "Cluster size set to 3\n")
+        report = json.loads(cluster(url, "status", "-w", "json")[1])
+        assert (report["size"], len(report["members"]), report["advice"]) == (3, 3, [])
+        assert keys_of(first) == KEYS
+        first.stop()
+    lines = map(json.loads, (tmp_path / f"{first.name}.audit").read_text().splitlines())
+    done = [(one["operation"], one.get("size")) for one in lines if one["result"] == "ok"]
+    assert [size for operation, size in done if operation == "Resize"] == [5, 3, 3]
+    assert ("MemberRemove", None) in done
+
+
+@pytest.mark.soak
+def test_shrinking_removes_the_leader_and_the_only_endpoint_and_promotes_no_standby(tmp_path):
+    with HealingCluster(tmp_path, 3, size=3) as members:
+        leader, (asked, kept) = members.start().leader(), members.followers()
+        standby = members.launch_another()
+        wait_for_status(asked.client_url, "ready to take over")
+        standby.kill()
+        wait_for_status(asked.client_url, "not connected")
+        standby.launch()
+        wait_for_status(asked.client_url, "ready to take over")
+        code, out, err = cluster(asked.client_url, "resize", "1", asked.name, leader.id)
+        assert code == 0, err
+        assert [line.split()[1] for line in out.splitlines()[1:]] == [leader.name, asked.name]
+        members.wait_for_voters([kept])
+        wait_for_status(kept.client_url, "size 1, 1 voting", "standby")
+        assert keys_of(kept) == KEYS
+
+
+@pytest.mark.soak
+def test_a_silent_voter_has_a_countdown_while_a_standby_is_ready(tmp_path):
+    with HealingCluster(tmp_path, 3, size=3) as members:
+        leader, (silent, _) = members.start().leader(), members.followers()
+        members.launch_another()
+        silent.kill()
+        out = wait_for_status(leader.client_url, "a standby takes over in", "ready to take over")
+        assert "What to do" not in out
+
+
+def test_a_member_without_data_gives_its_reason_although_there_is_no_quorum():
+    with EtcdCluster() as members:
+        first, second, third = members.members
+        members.client.put("/a", "1")
+        members.kill(second)
+        members.wipe(third)
+        reason = "the member waits to join its cluster: the cluster has no leader"
+        wait_for_status(first.client_url, reason, "start or reconnect m2, m3")
+
+        def is_explained():
+            code, _, err = cluster(third.client_url, "status", "--command-timeout=100ms")
+            return code == 2 and f"{third.client_url} is not ready: {reason}" in err
+
+        wait_until(is_explained, DEADLINE_S, "the endpoint's own reason")
+        members.restart(second)
+        members.wait_for_repair(third)
+        assert members.connect(member=third).get("/a").value == b"1"
+
+
+@pytest.mark.parametrize(
+    ("settings", "error"),
+    [({}, "its members run without --join"), ({"max_feature_level": 5}, "resizing needs level 7")],
+)
+def test_resizing_needs_a_size_and_the_feature_level(settings, error):
+    with Etcd(**settings) as etcd:
+        code, _, err = cluster(etcd.client_url, "resize", "3")
+        assert code == 1
+        assert error in err
+        assert "no fixed size, 1 voting" in cluster(etcd.client_url, "status")[1]
+
+
+def test_etcd_and_older_releases_get_a_hint():
+    with scripted({"Cluster/MemberList": [rpc_pb2.MemberListResponse()]}) as server:
+        for words, hint in ((["status"], "endpoint status"), (["resize", "3"], "member add")):
+            code, _, err = cluster(server.address, *words)
+            assert code == 4
+            assert hint in err
+    with serving(make_report()) as server:
+        assert cluster(server.address, "status")[0] == 4
+        assert server.requests[ACTIVITY_PATH]
+
+
+@pytest.mark.parametrize("words", [["resize"], ["resize", "three"], ["status", "m1"]])
+def test_invalid_arguments_are_rejected(words):
+    assert cluster("", *words)[0] == 128
+
+
+@pytest.mark.parametrize("value", [HOSTILE, None, -1, [HOSTILE], {"a": HOSTILE}])
+def test_a_field_of_any_type_renders_as_printable_text(value):
+    names = ("name", "id", "role", "lag", "state", "detail", "peer_url", "reason", "alarm")
+    rows = [dict.fromkeys(names, value), value]
+    report = dict.fromkeys(("members", "joiners", "alarms", "advice"), rows)
+    for document in (report | {"size": value, "cluster_id": value}, dict.fromkeys(report, value)):
+        assert all(line.isprintable() for line in render(document))
+
+
+def test_only_voters_count_towards_the_members_that_must_be_named():
+    listed = [Member(number, (), is_learner=number == 4) for number in range(1, 5)]
+    connected = {1, 2, 3, 4}
+    assert not find_obstacle(3, listed, listed[3:], connected)
+    assert not find_obstacle(2, listed, listed[2:], connected)
+    assert "name 1 of them" in find_obstacle(2, listed, listed[3:], connected)
+    assert "name 0 of them" in find_obstacle(3, listed, listed[:1], connected)

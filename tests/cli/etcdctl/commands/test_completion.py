@@ -1,0 +1,25 @@
+"""The scripts for shells name the words of both programs, and bash can read its own."""
+
+import subprocess
+import tempfile
+
+import pytest
+
+from etcdpy.cli.etcdctl import etcdctl, etcdutl
+from tests.cli.etcdctl.here import run
+
+
+@pytest.mark.parametrize(
+    ("main", "shell", "word"),
+    [
+        (etcdctl.main, "powershell", "make-mirror"),
+        *[(etcdctl.main, shell, "completion words") for shell in ("bash", "zsh", "fish")],
+        *[(etcdutl.main, shell, "backup-dir") for shell in ("bash", "zsh", "fish", "powershell")],
+    ],
+)
+def test_a_script_has_the_words_of_its_program_or_asks(main: object, shell: str, word: str) -> None:
+    code, script, _ = run(["completion", shell], {}, b"", tempfile.gettempdir(), main=main)
+    assert code == 0
+    assert word in script.decode()
+    if shell == "bash":
+        subprocess.run(["bash", "-n"], input=script, check=True)

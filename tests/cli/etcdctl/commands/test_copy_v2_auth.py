@@ -1,0 +1,21 @@
+"""`etcdctl copy-v2` says when it takes keys out of the protection of v2 authentication."""
+
+from pathlib import Path
+
+from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
+from tests.cli.etcdctl.commands.test_copy_v2 import put, v2
+from tests.harness.process import Kind, Member
+
+pytestmark = LEAVES_SOCKETS
+
+
+def test_it_warns_that_v2_permissions_do_not_cover_the_copies(tmp_path: Path) -> None:
+    with Member(Kind.ETCDPY, tmp_path, "--enable-v2", "--bcrypt-cost=4") as member:
+        ctl = Etcdctl(member.start())
+        put(ctl, "/secret")
+        assert ctl.run("copy-v2", "/secret", "--dry-run")[2] == b""
+        v2(ctl, "PUT", "/auth/users/root", '{"user":"root","password":"two"}')
+        v2(ctl, "PUT", "/auth/enable")
+        code, _, err = ctl.run("copy-v2", "/secret", "--dry-run", "--v2-user=root:two")
+        assert code == 0
+        assert b"v2 permissions do not apply" in err

@@ -1,0 +1,76 @@
+"""What a key was is told as far as it is there, on our server and on etcd."""
+
+import json
+from collections.abc import Iterator
+
+import pytest
+
+from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl, started
+
+pytestmark = LEAVES_SOCKETS
+
+
+@pytest.fixture(scope="module", params=KINDS)
+def ctl(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Etcdctl]:
+    yield from started(request.param, tmp_path_factory)
+
+
+def revision_of(ctl: Etcdctl) -> int:
+    revision = ctl.json("get", "k", "-w", "text-json")["header"]["revision"]
+    assert isinstance(revision, int)
+    return revision
+
+
+def test_revisions_are_told_with_deletions(ctl: Etcdctl) -> None:
+    first = revision_of(ctl) + 1
+    lease = ctl.json("lease", "grant", "100", "-w", "text-json")["ID"]
+    ctl("put", "told", "a\nb", f"--lease={lease}")
+    ctl("put", "other", "x")
+    ctl("del", "told")
+    ctl("put", "told", "c")
+    put, deleted, again = ctl.json("history", "told", "-w", "text-json")
+    assert put == {
+        "revision": first, "type": "PUT", "version": 1, "lease": lease, "value": "a\nb"
+    }  # fmt: skip
+    assert deleted == {"revision": first + 2, "type": "DELETE"}
+    assert (again["revision"], again["value"]) == (first + 3, "c")
+    assert ctl("history", "told").splitlines() == [
+        f"revision {first}: version 1, lease {lease}",
+        "    a",
+        "    b",
+        f"revision {first + 2}: deleted",
+        f"revision {first + 3}: version 1",
+        "    c",
+    ]
+
+
+def test_what_is_compacted_is_said(ctl: Etcdctl) -> None:
+    for value in "abc":
+        ctl("put", "old", value)
+    last = revision_of(ctl)
+    ctl("del", "old")
+    ctl("compaction", str(last - 1))
+    code, out, err = ctl.run("history", "old", "-w", "jsonl")
+    assert (code, err.decode()) == (0, f"History before revision {last - 1} is compacted\n")
+    revisions = [json.loads(line)["revision"] for line in out.splitlines()]
+    assert revisions == [last - 1, last, last + 1]
+    assert "there is no revision" in ctl("history", "none", code=6)
+
+
+def test_values_are_compared(ctl: Etcdctl) -> None:
+    ctl("put", "text", "a\nb\n")
+    first = revision_of(ctl)
+    ctl("put", "text", "a\nc")
+    last = (
+        f"--- text\trevision {first}\n+++ text\trevision {first + 1}\n@@ -1,2 +1,2 @@\n a\n-b\n+c\n"
+    )
+    assert ctl("diff", "text") == last + "\\ No newline at end of file\n"
+    assert ctl("diff", "text", f"--rev={first}..{first + 1}") == ctl("diff", "text")
+    assert ctl("diff", "text", f"--rev={first}..{first}") == ""
+    assert ctl("diff", "text", f"--rev={first - 1}..{first}").startswith("--- /dev/null\n+++ text")
+    ctl("put", "text", "\udcff")
+    assert ctl("diff", "text") == "Binary values differ: 3 bytes and 1 bytes\n"
+    ctl("diff", "none", code=6)
+    ctl("diff", "text", "--rev=a..b", code=128)

@@ -1,0 +1,39 @@
+"""Whose lease has ended while it waited gets no lock, and does not lead.
+
+Source: spec/v3/lessons.md, 27.
+"""
+
+import subprocess
+import sys
+from collections.abc import Iterator
+
+import pytest
+
+from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl, started
+from tests.harness.process import Kind, wait_until
+
+pytestmark = LEAVES_SOCKETS
+DEADLINE_S = 20.0
+
+
+@pytest.fixture(scope="module")
+def ctl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcdctl]:
+    yield from started(Kind.ETCDPY, tmp_path_factory)
+
+
+@pytest.mark.parametrize(
+    ("line", "recipe"), [("lock door echo inside", "mutex"), ("elect door me", "election")]
+)
+def test_a_waiter_whose_lease_is_gone_has_no_turn(line: str, recipe: str, ctl: Etcdctl) -> None:
+    ctl("put", "door/holder", "")
+    words = [sys.executable, "-m", "etcdpy.cli.etcdctl", "--endpoints", ctl.member.client_url]
+    pipe = subprocess.PIPE
+    with subprocess.Popen([*words, *line.split()], stdout=pipe, stderr=pipe, text=True) as waiter:
+        try:
+            wait_until(lambda: ctl("count", "door/") == "2\n", DEADLINE_S, "it waits")
+            ctl("lease", "revoke", ctl("lease", "list").split()[-1])
+            ctl("del", "door/holder")
+            said = waiter.communicate(timeout=DEADLINE_S)
+        finally:
+            waiter.kill()
+    assert (waiter.returncode, *said) == (1, "", f"Error: {recipe}: session is expired\n")

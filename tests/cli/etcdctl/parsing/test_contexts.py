@@ -1,0 +1,55 @@
+"""Clusters have names; what was typed is stronger than a context, and a default is weaker."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.cli.etcdctl.here import run
+from tests.harness.ports import free_port
+
+FILE = """\
+prod:
+  endpoints: one.invalid:1,two.invalid:1
+  command-timeout: 0s
+other: {endpoints: three.invalid:1}
+wrong: {prefix: "1"}
+"""
+
+
+@pytest.mark.parametrize(
+    ("words", "variables", "code", "shown"),
+    [
+        ("--context prod", {}, 1, "ETCDCTL_ENDPOINTS=[one.invalid:1,two.invalid:1]"),
+        ("", {"CONTEXT": "prod"}, 1, "ETCDCTL_ENDPOINTS=[one.invalid:1,two.invalid:1]"),
+        ("", {"CONTEXT": "prod", "ENDPOINTS": "x"}, 2, "ETCDCTL_ENDPOINTS=[x]"),
+        (
+            "--context prod",
+            {"ENDPOINTS": "x"},
+            1,
+            "ETCDCTL_ENDPOINTS=[one.invalid:1,two.invalid:1]",
+        ),
+        ("--context prod", {"CONTEXT": "other"}, 1, "[one.invalid:1,two.invalid:1]"),
+        ("--context prod --endpoints x", {}, 2, "ETCDCTL_ENDPOINTS=[x]"),
+        ("--context none", {}, 128, "has no context none; available: prod, other, wrong"),
+        ("--context wrong", {}, 128, "prefix must be a global flag"),
+    ],
+)
+def test_the_stronger_setting_counts(
+    words: str, variables: dict[str, str], code: int, shown: str, tmp_path: Path
+) -> None:
+    (tmp_path / "etcdctl").mkdir()
+    (tmp_path / "etcdctl" / "contexts.yml").write_text(FILE)
+    environment = {f"ETCDCTL_{name}": text for name, text in variables.items()}
+    environment["XDG_CONFIG_HOME"] = str(tmp_path)
+    done, _, err = run(["get", "k", "--debug", *words.split()], environment, b"", "/")
+    assert (done, shown in err.decode()) == (code, True), err
+
+
+def test_words_of_the_older_api_are_known() -> None:
+    assert b"in v3: put" in run(["set", "a", "b"], {}, b"", "/")[2]
+    flags = [f"--endpoints=127.0.0.1:{free_port()}", "--recursive"]
+    assert b"in v3: --prefix" in run(["get", "a", *flags], {}, b"", "/")[2]
+
+
+def test_a_value_that_looks_like_a_flag_is_explained() -> None:
+    assert b"starts with a dash must come after --" in run(["put", "a", "-x"], {}, b"", "/")[2]

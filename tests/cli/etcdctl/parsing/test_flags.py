@@ -1,0 +1,57 @@
+"""Flags are taken, and refused, as Go's pflag does it; the texts are those of etcdctl 3.5."""
+
+import pytest
+
+from etcdpy.base.go.flag_syntax import FlagError
+from etcdpy.cli.etcdctl.parsing.flags import Flag, parse_flags
+
+FLAGS = (
+    Flag("rev", 0, ""),
+    Flag("prefix", False, ""),
+    Flag("write-out", "simple", "", "w"),
+    Flag("debug", False, "", "x"),
+    Flag("endpoints", ("a",), ""),
+    Flag("timeout", 5 * 10**9, "", is_duration=True),
+)
+
+
+@pytest.mark.parametrize(
+    ("words", "given", "arguments"),
+    [
+        ("a --rev 5 b", {"rev": 5}, ["a", "b"]),
+        ("--rev=0x10 --prefix=false", {"rev": 16, "prefix": False}, []),
+        ("-w json -x", {"write-out": "json", "debug": True}, []),
+        ("-xwjson", {"write-out": "json", "debug": True}, []),
+        ("-w=json", {"write-out": "json"}, []),
+        ("--prefix -- --rev -5", {"prefix": True}, ["--rev", "-5"]),
+        ("--endpoints b,c --endpoints=d", {"endpoints": ("b", "c", "d")}, []),
+        ("--timeout 1m1.5s -", {"timeout": 61_500_000_000}, ["-"]),
+    ],
+)
+def test_flags_stand_anywhere(words: str, given: dict[str, object], arguments: list[str]) -> None:
+    options, rest = parse_flags(words.split(), FLAGS)
+    assert (options.given, rest) == (given, arguments)
+
+
+@pytest.mark.parametrize(
+    ("words", "text"),
+    [
+        ("--bogus", "unknown flag: --bogus"),
+        ("-5", "unknown shorthand flag: '5' in -5"),
+        ("--rev", "flag needs an argument: --rev"),
+        ("-xw", "flag needs an argument: 'w' in -w"),
+        ("--=5", "bad flag syntax: --=5"),
+        (
+            "--rev=x",
+            'invalid argument "x" for "--rev" flag: strconv.ParseInt: parsing "x": invalid syntax',
+        ),
+        (
+            "--timeout=5",
+            'invalid argument "5" for "--timeout" flag: time: missing unit in duration',
+        ),
+    ],
+)
+def test_others_are_refused(words: str, text: str) -> None:
+    with pytest.raises(FlagError) as refusal:
+        parse_flags(words.split(), FLAGS)
+    assert str(refusal.value).startswith(text)

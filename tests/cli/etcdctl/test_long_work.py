@@ -1,0 +1,115 @@
+"""Long commands go on where they stopped, and hand their data on."""
+
+import gc
+import json
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+
+from etcdpy.cli.etcdctl.output.progress import Progress
+from tests.cli.etcdctl.cluster import KINDS
+from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.terminal import run_on_terminal
+from tests.harness.process import Member, wait_until
+
+pytestmark = [
+    pytest.mark.filterwarnings("ignore::ResourceWarning"),
+    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
+    pytest.mark.filterwarnings("ignore::DeprecationWarning"),  # of a fork beside threads
+]
+
+
+@pytest.fixture(scope="module", params=KINDS)
+def member(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Member]:
+    with Member(request.param, tmp_path_factory.mktemp("member")) as one:
+        yield one.start()
+
+
+def ctl(member: Member, *words: str) -> bytes:
+    variables = {"ETCDCTL_ENDPOINTS": member.client_url}
+    code, out, err = run(words, variables, b"", "/")
+    gc.collect()
+    assert code == 0, err
+    return out
+
+
+def run_until(member: Member, state: Path, revision: int, *words: str) -> bytes:
+    """Run a command until its state has a revision; return what it has shown."""
+    process = subprocess.Popen(
+        [sys.executable, "-m", "etcdpy.cli.etcdctl", *words, "--state", str(state)],
+        env={**os.environ, "ETCDCTL_ENDPOINTS": member.client_url},
+        stdout=subprocess.PIPE,
+    )
+
+    def is_there() -> bool:
+        return state.exists() and json.loads(state.read_text())["revision"] >= revision
+
+    try:
+        wait_until(is_there, 20.0, f"{words} at revision {revision}")
+    finally:
+        process.send_signal(signal.SIGINT)
+        out, _ = process.communicate()
+    return out
+
+
+def revision_of(member: Member) -> int:
+    found = json.loads(ctl(member, "get", "none", "-w", "json"))
+    return int(found["header"]["revision"])
+
+
+def test_a_watch_goes_on_where_it_stopped(member: Member, tmp_path: Path) -> None:
+    state, words = tmp_path / "state", ("watch", "--prefix", "w/")
+    assert run_until(member, state, revision_of(member), *words) == b""
+    for key in ("w/1", "w/2"):
+        ctl(member, "put", key, "v")
+    assert run_until(member, state, revision_of(member), *words) == b"PUT\nw/1\nv\nPUT\nw/2\nv\n"
+    ctl(member, "del", "w/1")
+    assert run_until(member, state, revision_of(member), *words) == b"DELETE\nw/1\n\n"
+    code, _, err = run(["watch", "q", f"--state={state}"], {}, b"", "/")
+    assert (code, b"was saved for a different key range: w/" in err) == (1, True)
+
+
+def test_a_mirror_deletes_what_was_deleted_while_it_was_down(
+    member: Member, tmp_path: Path
+) -> None:
+    state = tmp_path / "state"
+    words = ("make-mirror", "--prefix", "m/", "--dest-prefix", "copy/", member.client_url)
+    for key in ("m/1", "m/2"):
+        ctl(member, "put", key, "v")
+    run_until(member, state, revision_of(member), *words)
+    ctl(member, "del", "m/1")
+    run_until(member, state, revision_of(member), *words)
+    assert ctl(member, "get", "--prefix", "copy/") == b"copy/2\nv\n"
+
+
+def test_a_snapshot_goes_to_a_pipe_and_to_no_terminal(member: Member, tmp_path: Path) -> None:
+    (tmp_path / "db").write_bytes(ctl(member, "snapshot", "save", "-"))
+    assert ctl(member, "snapshot", "status", str(tmp_path / "db")).count(b", ") == 3
+    words, variables = ("snapshot", "save", "-"), {"ETCDCTL_ENDPOINTS": member.client_url}
+    assert "cannot write a snapshot to a terminal" in run_on_terminal(words, variables)[1]
+
+
+@pytest.mark.parametrize(
+    ("is_terminal", "shown"), [(True, "\r\x1b[K100 (25%), 50/s\r\x1b[K"), (False, "")]
+)
+def test_progress_and_rate_are_for_a_terminal(
+    is_terminal: bool, shown: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with (
+        patch("etcdpy.cli.etcdctl.output.progress.time") as clock,
+        patch.object(sys.stderr, "isatty", return_value=is_terminal),
+    ):
+        clock.monotonic.side_effect = [0.0, 0.1, 2.0]
+        progress = Progress(str)
+        progress.add(10, 390)
+        progress.add(90, 300)
+        progress.end()
+    assert capsys.readouterr().err == shown

@@ -1,0 +1,94 @@
+"""The recorded sessions with etcd's own programs: its etcdctl and our server, ours and its server.
+
+What differs is listed here.  Release 3.5 has nothing of what 3.4 is excused for.
+"""
+
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.cli.etcdctl.test_recorded import KNOWN, REJECTED, SHADOWED, UNREACHED
+from tests.conformance.v3.player import start
+from tests.conformance.v3.test_golden import USUAL_TIMERS
+from tests.harness.cluster import Cluster
+from tests.harness.originals import find_original
+from tests.harness.process import AS_3_5, ROOT, Kind
+
+pytestmark = [
+    pytest.mark.live,
+    pytest.mark.soak,
+    pytest.mark.timeout(600),
+    pytest.mark.parametrize("size", [1, 3]),
+]
+
+PLAYER = ROOT / "tests" / "conformance" / "v3" / "etcdctl.py"
+OURS = shlex.join([sys.executable, "-m", "etcdpy.cli.etcdctl"])
+OUR_UTL = str(Path(sys.executable).with_name("etcdutl"))
+FLAGS = ("--bcrypt-cost=4", AS_3_5, *USUAL_TIMERS)
+_DIFFERENT = re.compile(r"^--- (\w+) (\d+): ", re.MULTILINE)
+#: A server of 3.4 answers without a header where there are no alarms.
+ALARMS = {("alarm_defrag_snapshot", 2), ("alarm_defrag_snapshot", 3)}
+#: It does not know this call.
+AUTH_STATUS = {("auth", step) for step in (1, 2, 3, 103, 139, 155)}
+#: Where stdin ends while events come, it is chance whether they are still shown.
+BY_CHANCE = {("watch", 41)}
+#: What our etcdutl restores is a directory of ours, whichever server the snapshot is of.
+DIRECTORIES = {one for one in KNOWN if one[0] == "alarm_defrag_snapshot"}
+#: `endpoint status` without the root role, which etcd rejects since 3.5.28. We accept it.
+STATUS = {("auth", 126), ("auth", 127)}
+ETCDCTL = find_original("etcdctl")
+
+
+def version(program: str, *words: str) -> tuple[int, ...]:
+    """Return the version of a program, such as (3, 4, 23)."""
+    shown = subprocess.run([program, *words], capture_output=True, text=True, check=True).stdout
+    (found,) = re.findall(r"(?:etcdctl version|etcd Version): (\d+)\.(\d+)\.(\d+)", shown)
+    return tuple(map(int, found))
+
+
+def differences(
+    program: str, expected: str, utl: str | None, cluster: Cluster
+) -> set[tuple[str, int]]:
+    """Play the sessions for so many members; return which steps differ."""
+    urls = ",".join(start(cluster).client_urls)
+    words = ["--check", "--ctl", program, "--edition", expected, "--endpoint", urls]
+    if utl:
+        words += ["--utl", utl]
+    if len(cluster.members) > 1:
+        words += ["--only", "cluster"]
+    done = subprocess.run(
+        [sys.executable, PLAYER, *words],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert "steps played" in done.stdout, done.stderr
+    print(done.stdout)
+    return {(session, int(step)) for session, step in _DIFFERENT.findall(done.stdout)} - BY_CHANCE
+
+
+@pytest.mark.needs("etcdctl")
+def test_etcds_etcdctl_finds_our_server_as_its_own(size: int, tmp_path: Path) -> None:
+    program = str(ETCDCTL)
+    release = ".".join(map(str, version(program, "version")[:2]))
+    with Cluster(Kind.ETCDPY, tmp_path, size, *FLAGS) as cluster:
+        found = differences(program, release, find_original("etcdutl"), cluster)
+    assert found >= set(REJECTED)
+    assert found - set(REJECTED) <= KNOWN | (ALARMS if release == "3.4" else set())
+
+
+@pytest.mark.live
+def test_our_etcdctl_finds_etcds_server_as_it_was_recorded(size: int, tmp_path: Path) -> None:
+    release = version(Kind.ETCD.command()[0], "--version")
+    with Cluster(Kind.ETCD, tmp_path, size, *FLAGS) as cluster:
+        found = differences(OURS, "3.5", OUR_UTL, cluster)
+    found -= SHADOWED | UNREACHED | DIRECTORIES
+    if release >= (3, 5, 28):  # the recording is of 3.5.16
+        assert found >= set(REJECTED)
+        found -= set(REJECTED) | STATUS
+    assert found <= (ALARMS | AUTH_STATUS if release < (3, 5) else set())

@@ -1,0 +1,137 @@
+"""Our etcdctl does what the real one was recorded to do, on a server of ours.
+
+To see one session: `pytest tests/cli/etcdctl/test_recorded.py -k put_get`.  The player is a program
+of its own, for other commands and servers: `tests/conformance/v3/etcdctl.py`.
+"""
+
+import gc
+import shlex
+import sys
+from argparse import Namespace
+from collections.abc import Iterator
+
+import pytest
+
+from etcdpy.base.api_warnings import V2_IS_OPEN
+from etcdpy.cli.etcdctl import etcdutl
+from etcdpy.cli.etcdctl.errors import NO_CONNECTION
+from tests.cli.etcdctl.here import run
+from tests.conformance.v3.etcdctl import Player, differences, expected, read_steps
+from tests.conformance.v3.player import start
+from tests.harness.cluster import Cluster
+from tests.harness.process import AS_3_5, Kind, Member
+
+# A command leaves its socket to the system, which closes it when a process ends.
+pytestmark = [
+    pytest.mark.filterwarnings("ignore::ResourceWarning"),
+    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
+]
+
+#: Those that wait for most of their time, or start many processes.
+SLOW = ("lease", "watch", "lock", "elect", "endpoint", "make_mirror", "cluster", "global_flags")
+#: Where our servers differ from the one that was recorded, and mean to.
+KNOWN = {
+    # An update leaves a learner a learner, and URLs are in order.
+    ("member", 25),
+    # There is no such member, whatever the others are.
+    ("member", 33),
+    # The member votes; it is no learner that lags.
+    ("cluster", 17),
+    # Our directories have no database file that could be looked at or restored.
+    *(("alarm_defrag_snapshot", step) for step in (54, 55, 62)),
+    # So we say that there is nothing to defragment.
+    ("alarm_defrag_snapshot", 63),
+    # `etcdutl hashkv` came with etcd 3.6.
+    ("alarm_defrag_snapshot", 66),
+}
+#: Where a flag and its variable are both set: that was refused, and ours goes by the flag.
+SHADOWED = {("global_flags", 15), ("global_flags", 17), ("auth", 148)}
+#: Where no server can be reached: the recorded exit code is 1, ours 2.
+UNREACHED = {
+    *(("endpoint", step) for step in (28, 32, 33, 35, 36, 37, 38, 40)),
+    *(("global_flags", step) for step in (13, 14, 38)),
+}
+#: The errors of steps that etcd 3.5.16 accepted, and that need a permission since 3.5.28.
+REJECTED = {
+    **{("auth", step): "etcdserver: user name is empty" for step in (129, 133, 137)},
+    ("auth", 132): "failed to grant lease (etcdserver: user name is empty)",
+    ("auth", 138): "etcdserver: permission denied",
+}
+COMMAND = shlex.join([sys.executable, "-m", "etcdpy.cli.etcdctl"])
+UTL = "etcdutl"
+STEPS = read_steps()
+SESSIONS = list(dict.fromkeys(step["session"] for step in STEPS))
+
+
+def in_process(words: list[str], *rest: object) -> tuple[int, bytes, bytes]:
+    """Run a command here; the words begin with those that would start a process."""
+    if words[0] == UTL:
+        return run(words[1:], *rest, main=etcdutl.main)
+    return run(words[len(shlex.split(COMMAND)) :], *rest)
+
+
+def play(session: str, endpoints: list[str]) -> None:
+    """Play a session, and compare."""
+    arguments = Namespace(
+        ctl=COMMAND,
+        utl=UTL,
+        helper="",
+        endpoint=",".join(endpoints),
+        patience=1.5 if session in SLOW else 0.1,  # for processes that begin, and then say nothing
+        dead_port=0,
+    )
+    player = Player(arguments)
+    player.run = in_process
+    player.begin(session)
+    # As it was at every session but the first: what is old is compacted.
+    in_process([*player.ctl, "compaction", "1"], player.env({}), b"", player.dir.name)
+    found = []
+    for step in STEPS:
+        if step["session"] == session:
+            wanted, result = expected(step, "3.5"), player.play(step)
+            if (session, step["step"]) in UNREACHED:
+                wanted["rc"] = NO_CONNECTION
+            if (session, step["step"]) in SHADOWED:
+                wanted |= {"rc": 0, "stderr": "", "stdout": result["stdout"]}
+            if (session, step["step"]) == ("auth", 101):  # `auth enable`; etcd does not serve v2
+                wanted["stderr"] = f"Warning: {V2_IS_OPEN}.\n"
+            if error := REJECTED.get((session, step["step"])):
+                wanted |= {"rc": 1, "stdout": "", "stderr": f"Error: {error}\n"}
+            if result["stderr"].startswith("Error: EOF: the input ended in the "):
+                result["stderr"] = "Error: EOF\n"  # etcd does not name the incomplete part
+            lines = differences(wanted, result)
+            if lines and "defect" not in step and (session, step["step"]) not in KNOWN:
+                found += [f"{step['step']}: {shlex.join(step.get('args', []))}", *lines]
+    player.clean()
+    for one in player.dead:
+        one.close()
+    gc.collect()  # else what is left open is held against a later test
+    assert not found, "\n".join(found)
+
+
+@pytest.fixture(scope="module")
+def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
+    options = ("--bcrypt-cost", "4")  # else passwords take most of the time
+    with Member(Kind.ETCDPY, tmp_path_factory.mktemp("member"), *options, AS_3_5) as one:
+        yield one.start()
+
+
+@pytest.mark.parametrize(
+    "session",
+    [
+        pytest.param(name, marks=[pytest.mark.soak] if name in SLOW else [])
+        for name in SESSIONS
+        if name != "cluster"
+    ],
+)
+def test_a_session_is_as_it_was_recorded(session: str, member: Member) -> None:
+    play(session, [member.client_url])
+
+
+@pytest.mark.soak
+def test_three_members_are_told_as_they_were_recorded(
+    tmp_path_factory: pytest.TempPathFactory,
+) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path_factory.mktemp("three"), 3) as cluster:
+        start(cluster)
+        play("cluster", [one.client_url for one in cluster.members])

@@ -1,0 +1,28 @@
+"""Commands end well whatever their streams and the locale are."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from etcdpy import __version__
+
+ETCDCTL = f"{sys.executable} -m etcdpy.cli.etcdctl"
+
+
+def run(line: str, **variables: str) -> subprocess.CompletedProcess[bytes]:
+    environment = {**os.environ, **variables}
+    return subprocess.run(["sh", "-c", line], env=environment, capture_output=True, check=False)
+
+
+@pytest.mark.parametrize("closed", ["<&-", ">&-", "2>&-", "<&- >&- 2>&-"])
+def test_a_closed_stream_is_an_empty_one(closed: str) -> None:
+    done = run(f"{ETCDCTL} version {closed}")
+    note = "" if "2>" in closed else f"etcdctl: this is the etcdctl of etcdpy {__version__}\n"
+    assert (done.returncode, done.stderr) == (0, note.encode())
+
+
+def test_text_is_utf_8_in_every_locale() -> None:
+    done = run(f"{ETCDCTL} --context é count", PYTHONIOENCODING="latin-1", XDG_CONFIG_HOME="/none")
+    assert b"Error: cannot load context \xc3\xa9: " in done.stderr

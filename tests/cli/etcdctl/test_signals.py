@@ -1,0 +1,167 @@
+"""Long commands end on a signal with the output and exit code of etcd's etcdctl."""
+
+import socket
+from signal import SIGINT, SIGTERM
+
+import pytest
+
+from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, started
+from tests.cli.etcdctl.running import BOTH, DEADLINE_S, OURS, Running, is_running, stopped
+from tests.harness.process import Kind, wait_until
+
+pytestmark = LEAVES_SOCKETS
+
+
+@pytest.fixture(scope="module")
+def ctl(tmp_path_factory):
+    yield from started(Kind.ETCDPY, tmp_path_factory)
+
+
+@pytest.fixture
+def start(ctl):
+    ctl("del", "--prefix", "")
+    return lambda program, *words, **options: Running(
+        program, [ctl.member.client_url], *words, **options
+    )
+
+
+@BOTH
+@pytest.mark.parametrize("line", ["lock door", "elect door me"])
+def test_a_holder_in_the_background_releases_on_two_signals_at_once(program, line, ctl, start):
+    with start(program, *line.split(), ignores_sigint=True) as holder:
+        holder.wait_for("door/")
+        holder.send(SIGINT, SIGTERM)
+        assert holder.end() == (0, "")
+    assert ctl("count", "door/") == "0\n"
+
+
+@BOTH
+@pytest.mark.parametrize(
+    ("line", "numbers"), [("lock door echo in", [SIGINT]), ("elect door me", [SIGINT, SIGTERM])]
+)
+def test_an_interrupted_waiter_fails_and_leaves_the_queue(program, line, numbers, ctl, start):
+    ctl("put", "door/holder", "")
+    with start(program, *line.split(), ignores_sigint=True) as waiter:
+        wait_until(lambda: _watchers_count(ctl) == 1, DEADLINE_S, "it waits")
+        waiter.send(*numbers)
+        assert (*waiter.end(), waiter.out) == (1, "Error: context canceled\n", "")
+    assert ctl("count", "door/") == "1\n"
+    wait_until(lambda: _watchers_count(ctl) == 0, DEADLINE_S, "its watch has ended")
+
+
+def _watchers_count(ctl):
+    metrics = ctl.member.request("GET", "/metrics").body.decode()
+    return float(metrics.partition("\netcd_debugging_mvcc_watcher_total ")[2].split()[0])
+
+
+@BOTH
+def test_an_observer_exits_with_0(program, ctl, start):
+    ctl("put", "door/leader", "me")
+    with start(program, "elect", "-l", "door") as observer:
+        observer.wait_for("me")
+        observer.send(SIGINT, SIGTERM)
+        assert observer.end() == (0, "")
+
+
+@BOTH
+@pytest.mark.parametrize("command", ["watch", "lease", "make-mirror"])
+def test_commands_without_a_clean_up_die_of_the_signal(program, command, ctl, start):
+    ctl("put", "a/k", "v")
+    lease = ctl("lease", "grant", "60").split()[1]
+    words = {
+        "watch": ["--rev=1", "a/k"],
+        "lease": ["keep-alive", lease],
+        "make-mirror": ["--prefix=a/", "--dest-prefix=b/", ctl.member.client_url],
+    }[command]
+    with start(program, command, *words, ignores_sigint=True) as running:
+        wait_until(lambda: running.out or ctl("get", "b/k"), DEADLINE_S, "it runs")
+        running.send(SIGTERM)
+        assert running.end() == (-SIGTERM, "")
+
+
+@BOTH
+def test_an_interrupted_snapshot_leaves_no_file_under_its_name(program, tmp_path):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        silent.settimeout(DEADLINE_S)
+        address = f"127.0.0.1:{silent.getsockname()[1]}"
+        words = ("--command-timeout=1m", "snapshot", "save", str(tmp_path / "db"))
+        with Running(program, [address], *words) as saving, silent.accept()[0]:
+            saving.send(SIGTERM)
+            assert saving.end()[0] == -SIGTERM
+    assert not (tmp_path / "db").exists()
+
+
+@BOTH
+def test_an_interrupted_check_deletes_its_keys_and_reports(program, ctl, start):
+    with start(program, "check", "perf", "--prefix=load/", ignores_sigint=True) as check:
+        wait_until(lambda: ctl("count", "load/") != "0\n", DEADLINE_S, "it writes")
+        check.send(SIGINT)
+        code, _ = check.end()
+        assert (code, check.out.split()[-1]) in [(0, "PASS"), (1, "FAIL")]
+    assert ctl("count", "load/") == "0\n"
+
+
+@BOTH
+@pytest.mark.parametrize(
+    "line",
+    [
+        "watch --forever --after-index 1 /k",
+        "exec-watch --after-index 1 echo shown /k",
+        "cluster-health --forever",
+    ],
+)
+def test_v2_commands_in_the_background_exit_with_0_on_sigint(program, line, ctl, start):
+    ctl.member.request("PUT", "/v2/keys/k?value=shown")
+    with start(program, *line.split(), api="2", ignores_sigint=True) as running:
+        running.wait_for("cluster is healthy" if "health" in line else "shown")
+        running.send(SIGINT)
+        assert running.end() == (0, "")
+
+
+@BOTH
+def test_the_lock_is_held_until_its_command_has_ended(program, ctl, start, tmp_path):
+    script = f"trap '' TERM; echo in; until [ -e {tmp_path}/go ]; do sleep 0.05; done; exit 7"
+    with start(program, "lock", "door", "--", "sh", "-c", script) as holder:
+        holder.wait_for("in")
+        holder.send(SIGTERM)
+        assert ctl("count", "door/") == "1\n"
+        (tmp_path / "go").touch()
+        assert holder.end() == (7, "Error: exit status 7\n")
+    assert ctl("count", "door/") == "0\n"
+
+
+@BOTH
+def test_a_command_that_is_killed_makes_lock_exit_with_255(program, start):
+    with start(program, "lock", "door", "--", "sh", "-c", "kill $$") as holder:
+        assert holder.end() == (255, "Error: signal: terminated\n")
+
+
+def test_a_signal_is_passed_on_to_the_command(ctl, start):
+    with start(OURS, "lock", "door", "--", "sh", "-c", "echo in; exec sleep 600") as holder:
+        holder.wait_for("in")
+        holder.send(SIGTERM)
+        assert holder.end() == (255, "Error: signal: terminated\n")
+    assert ctl("count", "door/") == "0\n"
+
+
+@BOTH
+@pytest.mark.soak
+def test_a_holder_fails_when_its_lease_cannot_be_renewed(program, ctl, start):
+    with start(program, "lock", "--ttl=2", "door") as holder:
+        holder.wait_for("door/")
+        with stopped(ctl.member):
+            assert holder.end() == (1, "Error: session expired\n")
+
+
+@pytest.mark.parametrize("fault", ["revoke", "hang"])
+def test_a_command_and_its_children_are_killed_with_the_session(fault, ctl, start):
+    script = "trap '' TERM; sleep 600 & echo $$ $! $ETCD_LOCK_KEY; wait"
+    ttl = "--ttl=600" if fault == "revoke" else "--ttl=3"  # no renewal notices the revocation
+    with start(OURS, "lock", ttl, "door", "--", "sh", "-c", script) as holder:
+        holder.wait_for("\n")
+        *pids, key = holder.out.split()
+        if fault == "revoke":
+            ctl("lease", "revoke", key.removeprefix("door/"))
+        with stopped(*([ctl.member] if fault == "hang" else [])):
+            assert holder.end() == (1, "Error: session expired\n")
+        wait_until(lambda: not any(map(is_running, pids)), DEADLINE_S, "the command is gone")

@@ -1,0 +1,34 @@
+"""`snapshot save --v2-user` either saves the v2 data or fails."""
+
+import pytest
+
+from tests.harness.process import Kind, Member
+from tests.integration.test_backup_v2 import v2_of
+from tests.integration.test_cross_api_auth import FAST_HASHES, etcdctl, succeed
+from tests.server.audit.rig import read_lines
+
+pytestmark = [
+    pytest.mark.filterwarnings("ignore::ResourceWarning"),
+    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
+]
+
+
+def test_only_a_root_user_of_v2_is_accepted(tmp_path):
+    path, audit = tmp_path / "backup.db", tmp_path / "audit.log"
+    with Member(Kind.ETCDPY, tmp_path, *FAST_HASHES, f"--audit-log={audit}") as member:
+        member.start()
+        for words in ("user add root:two", "user add bob:bob", "auth enable"):
+            succeed(member, *words.split(), api="2")
+        for login in ("root:wrong", "root:", "bob:bob", "nobody:two"):
+            code, _, err = etcdctl(member, "snapshot", "save", path, f"--v2-user={login}")
+            assert code != 0
+            assert "did not accept --v2-user" in err
+            assert list(tmp_path.glob("backup.db*")) == []
+        succeed(member, "snapshot", "save", path, "--v2-user=root:two")
+        member.stop()
+    assert not v2_of(path).is_omitted
+    logins = [line for line in read_lines(audit) if line["operation"] == "Authenticate"]
+    assert [(line["api"], line.get("target_user"), line["reason"]) for line in logins] == [
+        ("v2", "root", "unauthenticated"),
+        ("v2", None, "unauthenticated"),
+    ]

@@ -1,0 +1,71 @@
+"""Runs the commands of the manual's page "Undo a deletion", as an operator would."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+
+from tests.cli.etcdctl.running import DEADLINE_S
+from tests.harness.process import ROOT, wait_until
+from tests.style.blocks import get_block
+
+PREFIX = "/registry/configmaps/shop/"
+
+
+class Operator:
+    """A shell in the directory that holds the members' `backups`."""
+
+    def __init__(self, directory: Path, variables: Mapping[str, str]) -> None:
+        self._directory = directory
+        kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
+        path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+        self._environment = {**kept, "PATH": path, "PYTHONPATH": str(ROOT), **variables}
+
+    def run(self, command: str, *, code: int = 0) -> str:
+        """Run a command, print it with its output, and return the output."""
+        done = subprocess.run(
+            ["sh", "-c", command],
+            cwd=self._directory,
+            env=self._environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=DEADLINE_S,
+        )
+        print(f"$ {command.strip()}\n{done.stderr}{done.stdout}")
+        assert done.returncode == code, done.stderr
+        return done.stdout + (done.stderr if code else "")
+
+    def delete_prefix(self) -> int:
+        """Make the mistake; return its revision."""
+        response = json.loads(self.run(f"etcdctl del --prefix {PREFIX} -w json"))
+        return int(response["header"]["revision"])
+
+    def compact(self) -> None:
+        """Discard the history, in which the keys could otherwise be found."""
+        response = json.loads(self.run("etcdctl put /compaction now -w json"))
+        self.run(f"etcdctl compaction {response['header']['revision']}")
+
+    def undo(self, *, client: str, count: int, revision: int) -> None:
+        """Follow the recipe, and check that it finds this deletion and restores all keys."""
+        top, log, restore = (
+            get_block("docs/undo.md", fragment).text
+            for fragment in ("etcdctl top", "backup log", "etcdctl restore")
+        )
+        (row,) = [
+            line for line in self.run(top).splitlines() if PREFIX in line and "Delete" in line
+        ]
+        assert client in row
+        assert row.split()[-3:-1] == [str(count), str(revision)]
+
+        # The backup is a few seconds behind.
+        row = rf" {revision} +--rev {revision - 1} +delete +{count} keys"
+        wait_until(lambda: bool(re.search(row, self.run(log))), DEADLINE_S, "the shipped deletion")
+
+        assert "compacted" in self.run(f"etcdctl restore {PREFIX} --rev {revision - 1}", code=1)
+        shown = self.run(restore.replace("1234", str(revision - 1)))
+        assert shown.endswith(f"{count} added, 0 changed, 0 unchanged, 0 skipped\n")

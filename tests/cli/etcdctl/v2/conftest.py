@@ -1,0 +1,17 @@
+"""These tests have our command in front of a member of ours."""
+
+import pytest
+
+from tests.cli.etcdctl.v2.ours import OurCtl
+from tests.conformance.test_etcdctl import Ctl
+from tests.harness.process import Kind, Member
+
+
+@pytest.fixture(scope="module")
+def kind() -> Kind:
+    return Kind.ETCDPY
+
+
+@pytest.fixture
+def ctl(member: Member) -> Ctl:
+    return OurCtl(member)

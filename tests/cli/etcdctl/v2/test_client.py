@@ -1,0 +1,86 @@
+"""Which of several servers is asked, and what is said of those that do not answer."""
+
+import socket
+import threading
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from etcdpy.cli.etcdctl.errors import CtlError
+from etcdpy.cli.etcdctl.v2.client import Client, Request, RequestError, full_endpoint
+
+Servers = Callable[..., str]
+GOOD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nyes\r\n2;x=y\r\n!!\r\n0\r\n\r\n"
+
+
+@pytest.fixture
+def serve() -> Iterator[Servers]:
+    """Make servers that answer each connection with the same bytes; none is silence."""
+    sockets: list[socket.socket] = []
+    held: list[socket.socket] = []
+
+    def answer(listener: socket.socket, data: bytes | None) -> None:
+        while True:
+            try:
+                connection, _ = listener.accept()
+            except OSError:
+                return
+            connection.recv(65536)
+            if data is None:
+                held.append(connection)
+                continue
+            connection.sendall(data)
+            connection.close()
+
+    def start(data: bytes | None) -> str:
+        listener = socket.create_server(("127.0.0.1", 0))
+        sockets.append(listener)
+        threading.Thread(target=answer, args=(listener, data), daemon=True).start()
+        return f"http://127.0.0.1:{listener.getsockname()[1]}"
+
+    yield start
+    for listener in sockets:
+        listener.shutdown(socket.SHUT_RDWR)
+        listener.close()
+    for connection in held:
+        connection.close()
+
+
+def client_of(*endpoints: str) -> Client:
+    return Client(endpoints, None, "", 0.2, is_verbose=False)
+
+
+def test_the_next_is_asked_until_one_answers_and_that_stays_first(serve: Servers) -> None:
+    without_leader = serve(b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n")
+    good = serve(GOOD)
+    client = client_of(serve(None), without_leader, serve(b""), good)
+    assert client.send(Request("GET", "/")).body == b"yes!!"
+    assert client.endpoints[0] == good
+
+
+def test_a_redirect_is_followed(serve: Servers) -> None:
+    place = serve(GOOD).encode()
+    first = serve(b"HTTP/1.1 307 X\r\nContent-Length: 0\r\nLocation: %b/x\r\n\r\n" % place)
+    assert client_of(first).send(Request("GET", "/")).body == b"yes!!"
+
+
+def test_all_failures_are_named(serve: Servers) -> None:
+    broken = serve(b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\n\r\n")
+    silent = serve(None)
+    with pytest.raises(RequestError) as found:
+        client_of(broken, silent).send(Request("GET", "/"))
+    assert found.value.detail == (
+        f"error #0: client: etcd member {broken} returns server error [Bad Gateway]\n"
+        f"error #1: client: endpoint {silent} exceeded header timeout\n"
+    )
+
+
+def test_what_must_not_be_done_twice_is_asked_of_one(serve: Servers) -> None:
+    with pytest.raises(RequestError, match=r"^EOF$"):
+        client_of(serve(b""), serve(GOOD)).send(Request("PUT", "/", "", is_once=True))
+
+
+def test_an_endpoint_is_a_url() -> None:
+    assert full_endpoint("localhost") == "http://localhost"
+    with pytest.raises(CtlError, match="first path segment in URL cannot contain colon"):
+        full_endpoint("127.0.0.1:2379")

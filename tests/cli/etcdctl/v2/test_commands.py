@@ -1,0 +1,88 @@
+"""Our commands for the v2 API do what etcdctl's do: the tests of that run here with ours.
+
+What both print of one long session, each in front of a new member of ours, is compared.
+"""
+
+import re
+
+import pytest
+
+from etcdpy.base.api_warnings import V3_IS_OPEN
+from tests.cli.etcdctl.v2.ours import OurCtl
+from tests.conformance.test_auth_clients import printed
+from tests.conformance.test_etcdctl import (
+    Ctl,
+    TestCluster,
+    TestDirectories,
+    TestKeys,
+    TestOutput,
+    TestWatch,
+    transcript_alone,
+)
+from tests.harness.process import Launcher
+from tests.harness.reference import Trait, lacks
+
+__all__ = ["TestCluster", "TestDirectories", "TestKeys", "TestOutput", "TestWatch"]
+
+pytest_plugins = ("tests.harness.plugin",)
+
+#: What etcdctl shows and ours does not: complaints of stty, one blank more for each role, a user
+#: that a new password makes.
+_ONLY_THEIRS = re.compile(r"stty: .*\n|(?<=Roles:) (?= )|^nobody\n", re.MULTILINE)
+
+#: Checking a password takes long on a machine that has much to do.
+PATIENCE = ("--timeout", "20s", "--total-timeout", "20s")
+_INDEX = re.compile(r"\[\d+\]$", re.MULTILINE)  # that user counts
+
+
+def without_help(text: str) -> str:
+    """Return a text without the help at its end, which each has in its own words."""
+    return text.partition("NAME:\n")[0]
+
+
+def test_users_have_the_rights_of_their_roles(launch_etcdpy: Launcher) -> None:
+    ctl = OurCtl(launch_etcdpy().start(), *PATIENCE)
+    assert ctl("user", "add", "root:pw") == "User root created\n"
+    assert ctl("user", "add", "ann:pw") == "User ann created\n"
+    ctl("role", "add", "reader")
+    ctl("role", "grant", "reader", "--path", "/a", "--read")
+    ctl("user", "grant", "ann", "--roles", "reader")
+    ctl("set", "/a", "1")
+    enabled = ctl.run("auth", "enable")
+    assert (enabled.code, enabled.out) == (0, "Authentication Enabled\n")
+    assert enabled.err == f"Warning: {V3_IS_OPEN}.\n"
+    ctl("-u", "root:pw", "role", "revoke", "guest", "--path", "/*", "--readwrite")
+    assert ctl("-u", "ann:pw", "get", "/a") == "1\n"
+    assert ctl.run("-u", "ann:pw", "set", "/a", "2").code == 4
+    assert ctl.run("get", "/a").code == 4
+
+
+@pytest.mark.parametrize("line", ["get", "set /a", "exec-watch /a"])
+def test_a_missing_argument_has_its_own_exit_code(ctl: Ctl, line: str) -> None:
+    assert ctl.run(*line.split()).code == 128
+
+
+@pytest.mark.soak
+@pytest.mark.needs("etcdctl")
+def test_a_session_prints_the_same_as_with_etcdctl(launch_etcdpy: Launcher) -> None:
+    theirs, ours = (
+        transcript_alone(program(launch_etcdpy().start(), *PATIENCE)) for program in (Ctl, OurCtl)
+    )
+    if lacks(Trait.ARGUMENTS_CODE):
+        ours = [text.replace(" -> 128\n", " -> 1\n") for text in ours]
+    for wanted, found in zip(theirs, ours, strict=True):
+        assert without_help(found) == without_help(wanted)
+
+
+@pytest.mark.soak
+@pytest.mark.needs("etcdctl")
+def test_users_are_managed_as_with_etcdctl(launch_etcdpy: Launcher) -> None:
+    theirs, ours = (
+        printed(program(launch_etcdpy().start(), *PATIENCE)) for program in (Ctl, OurCtl)
+    )
+    for wanted, found in zip(theirs, ours, strict=True):
+        if not wanted.startswith("user passwd nobody"):  # makes one, and shows an empty line
+            expected = without_help(_ONLY_THEIRS.sub("", wanted))
+            if wanted.startswith("auth enable -> 0"):
+                expected += f"Warning: {V3_IS_OPEN}.\n"
+            assert _INDEX.sub("", without_help(found)) == _INDEX.sub("", expected)

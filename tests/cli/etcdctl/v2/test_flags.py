@@ -1,0 +1,50 @@
+"""Words are flags and arguments as etcdctl 3.4.23 was seen to take them."""
+
+import pytest
+
+from etcdpy.base.go.flag_syntax import FlagError
+from etcdpy.cli.etcdctl.v2.command_table import COMMANDS
+from etcdpy.cli.etcdctl.v2.flags import in_order, parse
+
+
+def read(line: str) -> tuple[dict[str, object], list[str]]:
+    name, *words = line.split()
+    (command,) = (one for one in COMMANDS if one.name == name)
+    options, arguments = parse(in_order(words, command.flags), command.flags)
+    return options.given, arguments
+
+
+@pytest.mark.parametrize(
+    ("line", "given", "arguments"),
+    [
+        ("set /a 5 --ttl 10", {"ttl": 10}, ["/a", "5"]),
+        ("set /a 5 -ttl=0x10", {"ttl": 16}, ["/a", "5"]),
+        ("set /a --ttl -5 1", {"ttl": -5}, ["/a", "1"]),
+        ("set /a -5", {}, ["/a", "-5"]),
+        ("set /a --bogus", {}, ["/a", "--bogus"]),
+        ("set /a -- --ttl", {}, ["/a", "--ttl"]),
+        ("ls / -p --sort=false", {"p": True, "sort": False}, ["/"]),
+        ("exec-watch -r /a -- run b", {"recursive": True}, ["/a", "--", "run", "b"]),
+        ("exec-watch /a -- run b", {}, ["/a", "run", "b"]),
+        ("exec-watch --after-index 3 /a -- run", {"after-index": 3}, ["/a", "run"]),
+    ],
+)
+def test_flags_stand_anywhere(line: str, given: dict[str, object], arguments: list[str]) -> None:
+    assert read(line) == (given, arguments)
+
+
+@pytest.mark.parametrize(
+    ("line", "refusal"),
+    [
+        ("set --bogus /a 1", "flag provided but not defined: -bogus"),
+        ("set /a 1 --ttl", 'invalid value "/a" for flag -ttl: parse error'),
+        ("set --ttl=99999999999999999999 /a", "value out of range"),
+        ("get --sort=x /a", 'invalid boolean value "x" for -sort: parse error'),
+        ("get ---sort", "bad flag syntax: ---sort"),
+        ("watch --after-index", "flag needs an argument: -after-index"),
+    ],
+)
+def test_refusals_are_gos(line: str, refusal: str) -> None:
+    with pytest.raises(FlagError) as found:
+        read(line)
+    assert refusal in str(found.value)

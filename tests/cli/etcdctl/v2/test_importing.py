@@ -1,0 +1,78 @@
+"""The keys of a snapshot of etcd 0.4 come into a cluster."""
+
+import json
+from base64 import b64encode
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from etcdpy.cli.etcdctl.v2.importing import _read
+from tests.conformance.test_etcdctl import Ctl
+
+pytest_plugins = ("tests.harness.plugin",)
+
+
+def node(path: str, value: str = "", end: str = "", **children: Any) -> dict[str, Any]:
+    """Return a node as etcd saves it; a directory if it has a child or no value."""
+    return {
+        "Path": path,
+        "CreatedIndex": 4,
+        "ModifiedIndex": 4,
+        "ExpireTime": end or "0001-01-01T00:00:00Z",
+        "Value": value,
+        "Children": None if value else children,
+    }
+
+
+STORE = {
+    "Root": node(
+        "/",
+        a=node(
+            "/a", b=node("/a/b", "ü"), old=node("/a/old", "x", "2014-12-21T19:39:36.310709238Z")
+        ),
+        _h=node("/_h", k=node("/_h/k", "hidden")),
+    ),
+    "CurrentIndex": 16,
+}
+
+
+@pytest.mark.parametrize("is_of_a_server", [False, True])
+def test_keys_are_written_and_hidden_ones_where_named(
+    ctl: Ctl, tmp_path: Path, is_of_a_server: bool
+) -> None:
+    data = json.dumps(STORE).encode()
+    if is_of_a_server:
+        data = (
+            b"0a1b2c3d\n" + json.dumps({"lastIndex": 9, "state": b64encode(data).decode()}).encode()
+        )
+    (tmp_path / "s").write_bytes(data)
+    assert ctl.run("import", "--snap", f"{tmp_path}/s").out == "finished importing 2 keys\n"
+    assert ctl.run("get", "/a/b").out == "ü\n"
+    assert "TTL: 0" not in ctl.run("-o", "extended", "get", "/a/old").out
+    done = ctl.run("import", "--snap", f"{tmp_path}/s", "--hidden", "/_h")
+    assert done.out == "finished importing 3 keys\n"
+    assert ctl.run("get", "/_h/k").out == "hidden\n"
+
+
+def test_what_is_no_snapshot_is_refused(ctl: Ctl, tmp_path: Path) -> None:
+    assert "use --snap" in ctl.run("import").err
+    assert "cannot read snapshot file /none" in ctl.run("import", "--snap", "/none").err
+    for data in (b"", b"{}", b'{"Root":{}}', b"[]", b"12345678\n{}"):
+        (tmp_path / "s").write_bytes(data)
+        done = ctl.run("import", "--snap", f"{tmp_path}/s")
+        assert (done.code, "cannot recover" in done.err) == (1, True)
+
+
+def test_a_snapshot_is_rejected_wherever_it_is_cut(ctl: Ctl, tmp_path: Path) -> None:
+    plain = json.dumps(STORE).encode()
+    wrapped = b"0a1b2c3d\n" + json.dumps({"state": b64encode(plain).decode()}).encode()
+    for data in (plain, wrapped):
+        assert _read(data) == STORE["Root"]
+        for size in range(len(data)):
+            with pytest.raises((ValueError, TypeError)):
+                _read(data[:size])
+    before = ctl.run("-o", "json", "ls", "-r", "--sort").out
+    (tmp_path / "s").write_bytes(plain[:-1])
+    assert ctl.run("import", "--snap", f"{tmp_path}/s").code == 1
+    assert ctl.run("-o", "json", "ls", "-r", "--sort").out == before

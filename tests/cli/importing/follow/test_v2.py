@@ -1,0 +1,127 @@
+"""The v2 store of a running source: what the API cannot return is never dropped silently."""
+
+import json
+from base64 import b64encode
+from pathlib import Path
+
+import pytest
+
+from etcdpy import Client
+from etcdpy.cli.importing.errors import SourceError
+from etcdpy.cli.importing.follow.v2_api import parse_json
+from etcdpy.cli.importing.follow.v2_listing import add_listing, build_tree
+from etcdpy.tree.node import new_directory
+from tests.cli.importing.follow.conftest import ETCDPY
+from tests.cli.importing.follow.running import (
+    CAUGHT_UP,
+    DEADLINE_S,
+    NO_QUIET,
+    Import,
+    assert_does_not_start,
+    run_import,
+    v2_listing,
+)
+from tests.harness.cluster import UNANSWERED
+from tests.harness.process import Kind, Member, wait_until
+
+_ROOT = {"Authorization": f"Basic {b64encode(b'root:secret').decode()}"}
+_NODE = b'{"nodes":[{"key":"/a","value":"%b","createdIndex":4,"modifiedIndex":5}]}'
+
+
+def _is_listening(member: Member) -> bool:
+    try:
+        return bool(member.request("GET", "/version").json()["etcdcluster"] != "not_decided")
+    except UNANSWERED:
+        return False
+
+
+def enable_v2_auth(member: Member) -> None:
+    nothing: dict[str, list[str]] = {"read": [], "write": []}
+    with member.connect() as connection:
+        for path, body in (
+            ("users/root", {"user": "root", "password": "secret"}),
+            ("roles/guest", {"role": "guest", "permissions": {"kv": nothing}}),
+            ("enable", None),
+        ):
+            assert connection.request("PUT", f"/v2/auth/{path}", json.dumps(body)).status < 300
+
+
+@pytest.mark.parametrize(
+    ("sent", "value"), [(rb"\\ufffd", rb"\ufffd"), ("\ufffd".encode(),) * 2, (rb"\u003c", b"<")]
+)
+def test_a_value_that_only_resembles_a_lost_byte_is_copied(sent: bytes, value: bytes) -> None:
+    root = new_directory(0)
+    add_listing(root, parse_json(_NODE % sent))
+    node = build_tree(root, 7).find_node(b"/1/a")
+    assert node is not None
+    assert (node.value, node.created_index, node.modified_index) == (value, 4, 5)
+
+
+@pytest.mark.parametrize("sent", [rb"\ufffd", rb"a\\\ufffd"])
+def test_a_value_with_a_lost_byte_is_rejected(sent: bytes) -> None:
+    with pytest.raises(SourceError, match='v2 key "/a" is not UTF-8'):
+        add_listing(new_directory(0), parse_json(_NODE % sent))
+
+
+@pytest.mark.soak
+def test_a_binary_value_of_etcd_is_rejected_early(source: Member, target: Member) -> None:
+    assert source.request("PUT", "/v2/keys/binary?value=%FF").status == 201
+    output = run_import([source.client_url], target, "--follow", code=1)
+    assert 'v2 key "/binary" is not UTF-8' in output
+    assert "v2: will copy nothing" in run_import([source.client_url], target, "--without-v2")
+
+
+@pytest.mark.soak
+def test_v2_auth_of_etcd_is_dropped_only_on_request(source: Member, target: Member) -> None:
+    source.request("PUT", "/v2/keys/a", {"value": "1"})
+    expected, urls = v2_listing(source), [source.client_url]
+    enable_v2_auth(source)
+    assert "import its data directory" in run_import(urls, target, "--follow", code=1)
+    assert_does_not_start(target)
+    assert "pass --v2-user" in run_import(urls, target, "--without-v2-users", code=1)
+    output = run_import(urls, target, "--without-v2-users", "--v2-user=root:secret")
+    assert "v2 authentication will be DISABLED" in output
+    assert v2_listing(target.start()) == expected
+
+
+@pytest.mark.soak
+def test_v2_auth_that_is_enabled_while_following_ends_the_import(
+    source: Member, target: Member
+) -> None:
+    flags = ["--follow", NO_QUIET, "--v2-user=root:secret"]
+    with Import([source.client_url], target, *flags) as running:
+        running.wait_for(CAUGHT_UP)
+        enable_v2_auth(source)
+        running.request_switch()
+        assert "v2 authentication is enabled on the source" in running.wait_exit(1)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("source_kind", [ETCDPY], indirect=True)
+def test_etcdpy_hands_over_hidden_keys_binary_values_and_users(
+    source: Member, target: Member
+) -> None:
+    source.request("PUT", "/v2/keys/_hidden?value=%FF")
+    enable_v2_auth(source)
+    assert "pass --v2-user" in run_import([source.client_url], target, code=1)
+    run_import([source.client_url], target, "--v2-user=root:secret")
+    target.launch()
+    target.wait_for_log("ready to serve client requests")
+    assert target.request("GET", "/v2/keys/_hidden").status == 401
+    with target.connect() as connection:
+        swap = connection.request("PUT", "/v2/keys/_hidden?prevValue=%FF&value=1", None, _ROOT)
+    assert swap.status == 200
+
+
+@pytest.mark.soak
+def test_a_source_without_the_v2_api_is_imported(
+    source_kind: Kind, target: Member, tmp_path: Path
+) -> None:
+    with Member(source_kind, tmp_path / "source", "--enable-v2=false") as source:
+        source.launch()
+        wait_until(lambda: _is_listening(source), DEADLINE_S, "the source listens")
+        with Client(source.client_url) as old:
+            old.put("/a", "1")
+        output = run_import([source.client_url], target)
+    assert "v2: will copy nothing (the source does not serve it)" in output
+    assert "1 key at revision 2" in output

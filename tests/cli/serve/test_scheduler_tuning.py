@@ -1,0 +1,82 @@
+"""Others get the interpreter, and the processor, within one of the loop's slices."""
+
+import os
+import platform
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from etcdpy.cli.serve import scheduler_tuning
+from etcdpy.cli.serve.scheduler_tuning import INTERVAL_S, TIME_SLICE_NS, tune_scheduling
+from etcdpy.cluster.snapshots import taking
+from etcdpy.server.v2 import listing, notifier
+
+GET_ATTRIBUTES = {"x86_64": 315, "aarch64": 275}
+#: From when on the length of a turn is heeded, and told.
+LINUX = (6, 12)
+NICE = 3
+# Prints the interval, and what the system knows of the process.
+SHOW = """
+import ctypes, os, struct, sys
+from etcdpy.cli.serve.scheduler_tuning import tune_scheduling
+os.nice({nice})
+tune_scheduling()
+print(sys.getswitchinterval())
+attributes = ctypes.create_string_buffer(48)
+ctypes.CDLL(None).syscall({number}, 0, attributes, 48, 0)
+_, policy, _, nice, _, turn_ns, _, _ = struct.unpack("=IIQiIQQQ", attributes)
+print(policy, nice, turn_ns)
+"""
+
+
+# A snapshot's slices are shorter, but it rests between them: a thread is heard then.
+@pytest.mark.parametrize("slice_s", [taking.PAUSE_S, listing.SLICE_S, notifier.SLICE_S])
+def test_a_waiting_thread_is_heard_within_a_slice(slice_s: float) -> None:
+    assert 0 < INTERVAL_S < slice_s
+    assert slice_s * 1e9 > TIME_SLICE_NS
+
+
+def run_and_show(first: str = "") -> str:
+    """Return the interval, and what the system knows of a process after it has asked."""
+    number = GET_ATTRIBUTES.get(platform.machine())
+    release = tuple(int(part) for part in platform.release().split(".")[:2])
+    if sys.platform != "linux" or number is None or release < LINUX:
+        pytest.skip("this system does not tell how long turns are")
+    if scheduler_tuning._UNFILTERED not in scheduler_tuning._STATUS.read_bytes():
+        pytest.skip("there is a filter of system calls")
+    script = first + SHOW.format(number=number, nice=NICE)
+    return subprocess.run(
+        [sys.executable, "-c", script], check=True, capture_output=True, text=True, timeout=60
+    ).stdout
+
+
+@pytest.mark.parametrize(
+    "first",
+    [
+        "",
+        "import os\ndef refuse(*_): raise OSError(38, 'not there')\nos.sched_getscheduler = refuse",
+    ],
+    ids=["", "musl"],
+)
+def test_the_process_asks_for_short_turns_and_stays_as_nice_as_it_was(first: str) -> None:
+    interval, attributes = run_and_show(first).splitlines()
+    assert float(interval) == INTERVAL_S
+    assert attributes == f"{os.SCHED_OTHER} {os.nice(0) + NICE} {TIME_SLICE_NS}"
+
+
+@pytest.mark.parametrize("status", [b"Name:\tx\nSeccomp:\t2\nSeccomp_filters:\t1\n", None])
+def test_what_a_filter_may_punish_is_not_tried(
+    status: bytes | None, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    if status is not None:
+        (tmp_path / "status").write_bytes(status)
+    monkeypatch.setattr(scheduler_tuning, "_STATUS", tmp_path / "status")
+    monkeypatch.setattr(scheduler_tuning, "_request_short_time_slice", pytest.fail)
+    before_s = sys.getswitchinterval()
+    try:
+        tune_scheduling()
+        assert sys.getswitchinterval() == INTERVAL_S
+    finally:
+        sys.setswitchinterval(before_s)

@@ -1,0 +1,327 @@
+"""The transports of the Python clients: logins, `close`, outcomes, dial errors and threads."""
+
+import asyncio
+import os
+import socket
+import ssl
+import threading
+import warnings
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager
+from time import monotonic
+
+import psutil
+import pytest
+
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.client.core import pool as pool_module
+from etcdpy.client.core.aio_session import AsyncSession
+from etcdpy.client.core.aio_streams import AsyncWatcher
+from etcdpy.client.core.credentials import LOGIN_PATH, Credentials
+from etcdpy.client.core.options import CANCELED, CLOSED, ChannelOptions
+from etcdpy.client.core.pool import ChannelPool
+from etcdpy.client.core.retry import may_have_applied
+from etcdpy.client.core.streams import StreamError, Watcher
+from etcdpy.http.grpc.client_connection import TIMED_OUT
+from etcdpy.http.grpc.methods import Method, RpcError
+from etcdpy.http.grpc.server import GrpcConfig
+from etcdpy.http.http2 import frames
+from etcdpy.http.tls.contexts import ServerTls
+from etcdpy.http.tls.settings import TlsSettings
+from etcdpy.pb import rpc_pb2
+from etcdpy.pb.errors import INVALID_TOKEN
+from tests.client.core.servers import GET, PUT, Scripted, silent_address
+from tests.harness.certificates import Authority
+from tests.harness.interrupts import interrupted
+from tests.harness.process import wait_until
+from tests.http.server import ServerThread
+
+DEADLINE_S = 20.0
+
+
+class Threads:
+    """A ChannelPool whose calls and watches run in other threads."""
+
+    def __init__(self, *arguments):
+        self.transport = ChannelPool(*arguments, has_tls=False)
+        self._executor = ThreadPoolExecutor(8)
+        self._channels = []
+
+    def start(self, path, message=b"", timeout_s=DEADLINE_S):
+        return self._executor.submit(self.transport.call, path, message, timeout_s=timeout_s)
+
+    def watch(self, timeout_s):
+        """Return a future for the first poll of a watch, and a function that closes the watch."""
+        channel = self.transport.dedicate()
+        self._channels.append(channel)
+
+        def poll():
+            with channel:
+                watcher = Watcher(channel)
+                watcher.add(b"", 0)
+                return watcher.poll(monotonic() + timeout_s)
+
+        return self._executor.submit(poll), channel.retire
+
+    def interrupt(self):
+        self.transport.close()
+
+    def close(self):
+        self.interrupt()
+        self._executor.shutdown()
+
+
+class Tasks:
+    """An AsyncSession with the same interface, on a loop in another thread."""
+
+    def __init__(self, *arguments):
+        self.transport = AsyncSession(*arguments, has_tls=False)
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._loop.run_forever)
+        self._thread.start()
+
+    def start(self, path, message=b"", timeout_s=DEADLINE_S):
+        return self._submit(self.transport.call(path, message, timeout_s=timeout_s))
+
+    def watch(self, timeout_s):
+        watcher = AsyncWatcher(self.transport)
+        watcher.add(b"", 0)
+        polled = self._submit(watcher.poll(monotonic() + timeout_s))
+        return polled, lambda: self._loop.call_soon_threadsafe(watcher.close)
+
+    def interrupt(self):
+        self._submit(self.transport.close()).result()
+
+    def close(self):
+        self.interrupt()
+        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join()
+        assert not asyncio.all_tasks(self._loop)
+        self._loop.close()
+
+    def _submit(self, work):
+        return asyncio.run_coroutine_threadsafe(work, self._loop)
+
+
+@pytest.fixture(params=[Threads, Tasks])
+def connect(request):
+    with ExitStack() as stack:
+
+        def connect(*endpoints, tls=None, user=b"", **options):
+            credentials = Credentials(user, b"password")
+            client = request.param(endpoints, tls, ChannelOptions(**options), credentials)
+            return stack.enter_context(closing(client))
+
+        yield connect
+
+
+class Echo(Method):
+    """Requires the latest token once `token` is set, and never responds to b"hold"."""
+
+    def __init__(self):
+        self.token, self.logins_count, self.held = None, 0, []
+
+    def on_message(self, call, message):
+        if call.head.path == LOGIN_PATH.encode():
+            self.logins_count += 1
+            self.token = b"token%d" % self.logins_count
+            call.reply(rpc_pb2.AuthenticateResponse(token=self.token).SerializeToString())
+        elif call.head.token != self.token:
+            raise RpcError(Code.UNAUTHENTICATED, INVALID_TOKEN.text)
+        elif message == b"hold":
+            self.held.append(call)
+        else:
+            call.reply(message)
+
+
+@pytest.fixture
+def echo():
+    method = Echo()
+    paths = {path.encode(): method for path in (GET, PUT, LOGIN_PATH)}
+    with ServerThread(grpc=GrpcConfig(paths)) as server:
+        method.address = f"127.0.0.1:{server.port}"
+        yield method
+
+
+@pytest.fixture
+def refusing():
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        yield f"127.0.0.1:{unused.getsockname()[1]}"
+
+
+@contextmanager
+def pool_for(address):
+    options = ChannelOptions()
+    with closing(ChannelPool([address], None, options, Credentials(), has_tls=False)) as pool:
+        yield pool
+
+
+def test_concurrent_calls_share_each_login(connect, echo):
+    client, messages = connect(echo.address, user=b"root"), [b"%d" % n for n in range(40)]
+    for logins_count in (1, 2):
+        calls = [client.start(PUT, message) for message in messages]
+        assert [call.result().message for call in calls] == messages
+        assert echo.logins_count == logins_count
+        echo.token = b"expired"
+
+
+def test_close_ends_current_and_later_calls(connect, echo):
+    client = connect(echo.address)
+    held = client.start(PUT, b"hold", None)
+    wait_until(lambda: bool(echo.held), DEADLINE_S, "the call has arrived")
+    client.interrupt()
+    later = client.start(PUT).result()
+    assert (held.result().status, may_have_applied(PUT, held.result())) == (CLOSED, True)
+    assert (later.status, may_have_applied(PUT, later)) == (CLOSED, False)
+
+
+def test_close_ends_calls_and_watches_that_wait_for_a_server(connect, refusing):
+    client = connect(refusing, user=b"root")
+    call, (polled, _) = client.start(PUT, b"", None), client.watch(DEADLINE_S)
+    client.start(GET, b"", 0.02).result()
+    client.interrupt()
+    assert call.result().status == CLOSED
+    assert polled.exception().status == CLOSED
+
+
+def test_a_watch_can_time_out_and_be_closed_while_no_server_responds(connect):
+    with silent_address() as silent:
+        client = connect(silent)
+        polled, close = client.watch(DEADLINE_S)
+        assert client.watch(0.02)[0].result() is None
+        close()
+        assert polled.exception().status == CANCELED
+
+
+@pytest.mark.parametrize(
+    ("path", "error", "is_uncertain"),
+    [
+        (PUT, (Code.UNAVAILABLE, "etcdserver: request timed out"), True),
+        (PUT, (Code.PERMISSION_DENIED, "etcdserver: permission denied"), False),
+        (PUT, (Code.UNKNOWN, "auth: permission denied"), False),
+        (PUT, (Code.RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded"), True),
+        (GET, (Code.UNKNOWN, "context deadline exceeded"), False),
+    ],
+)
+def test_a_failed_call_says_whether_it_may_have_applied(connect, path, error, is_uncertain):
+    with Scripted(error) as server:
+        result = connect(server.address).start(path).result()
+    assert (result.status, may_have_applied(path, result)) == (error, is_uncertain)
+
+
+def test_a_write_that_times_out_after_it_was_sent_may_have_applied(connect, echo):
+    client = connect(echo.address)
+    assert client.start(GET).result().status.is_ok
+    result = client.start(PUT, b"hold", 0.05).result()
+    assert result.status.code == Code.DEADLINE_EXCEEDED
+    assert may_have_applied(PUT, result) or not echo.held
+    assert client.start(GET, b"next").result().message == b"next"
+
+
+def test_a_deadline_without_a_server_carries_the_dial_error(connect, refusing, caplog):
+    client = connect(refusing)
+    wait_until(
+        lambda: client.start(PUT, b"", 0.05).result().cause == f"{refusing}: connection refused",
+        DEADLINE_S,
+        "a dial has failed before the deadline",
+    )
+    with silent_address() as silent:
+        result = connect(silent).start(PUT, b"", 0.05).result()
+    assert (result.status, may_have_applied(PUT, result)) == (TIMED_OUT, False)
+    assert result.cause in (f"{silent}: no response", "")  # empty if no dial has begun
+    assert not caplog.records
+
+
+def test_a_server_that_was_never_reached_can_fail_fast(connect, refusing):
+    client = connect(refusing, fails_fast=True)
+    result = client.start(PUT, b"", None).result()
+    assert result.status == (Code.UNAVAILABLE, f"{refusing}: connection refused")
+    assert result.is_unprocessed
+    with pytest.raises(StreamError, match="connection refused"):
+        client.watch(DEADLINE_S)[0].result()
+
+
+def test_tls_mistakes_are_explained(connect, echo, tmp_path):
+    pair = Authority(tmp_path).issue("server", "server", dns=("localhost",))
+    tls = ServerTls(TlsSettings(str(pair.cert), str(pair.key)), has_http2=True)
+    with ServerThread(tls=tls, is_plain=False, grpc=GrpcConfig({})) as server:
+        for endpoint, text in [
+            (f"https://127.0.0.1:{server.port}", "certificate verify failed: "),
+            (f"http://127.0.0.1:{server.port}", "use an https:// endpoint"),
+            (f"https://{echo.address}", "use an http:// endpoint"),
+        ]:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            client = connect(endpoint, tls=context, fails_fast=True)
+            assert text in client.start(GET).result().status.text
+
+
+def test_threads_beyond_the_limit_wait_for_a_channel(echo, monkeypatch):
+    monkeypatch.setattr(pool_module, "CHANNELS_MAX", 1)
+    messages = [b"%d" % n for n in range(50)]
+    with ThreadPoolExecutor(8) as threads, pool_for(echo.address) as pool:
+        assert list(threads.map(lambda one: pool.call(GET, one).message, messages)) == messages
+        threads.submit(pool.call, PUT, b"hold")
+        wait_until(lambda: bool(echo.held), DEADLINE_S, "the only channel is in use")
+        waiting = threads.submit(pool.call, PUT, b"")
+        result = pool.call(PUT, b"", timeout_s=0.02)
+        assert (result.status, result.is_unprocessed) == (TIMED_OUT, True)
+    assert waiting.result().status == CLOSED
+
+
+def test_a_closed_pool_leaves_no_descriptors(refusing):
+    before = psutil.Process().num_fds()
+    with pool_for(refusing) as pool:
+        pool.call(GET, b"", timeout_s=0.01)
+        channel = pool.dedicate()
+    assert psutil.Process().num_fds() <= before
+    channel.retire()
+
+
+def test_the_pool_is_usable_after_a_keyboard_interrupt(echo):
+    with pool_for(echo.address) as pool:
+        with interrupted(lambda: wait_until(lambda: bool(echo.held), DEADLINE_S, "the call")):
+            pool.call(PUT, b"hold", timeout_s=DEADLINE_S)
+        assert pool.call(GET, b"next", timeout_s=DEADLINE_S).message == b"next"
+
+
+def test_a_forked_child_leaves_the_connections_of_its_parent_alone(echo):
+    with pool_for(echo.address) as pool, warnings.catch_warnings(action="ignore"):
+        assert pool.call(GET, b"parent", timeout_s=DEADLINE_S).status.is_ok
+        if (pid := os.fork()) == 0:
+            code = 1
+            try:
+                code = pool.call(GET, b"child", timeout_s=DEADLINE_S).message != b"child"
+                pool.close()
+            finally:
+                os._exit(code)
+        assert os.waitpid(pid, 0)[1] == 0
+        assert pool.call(PUT, b"parent", timeout_s=DEADLINE_S).message == b"parent"
+
+
+def test_a_write_avoids_an_idle_connection_that_was_pinged_and_then_closed():
+    settings, ping = frames.settings({}), frames.frame(frames.PING, 0, frames.NO_STREAM, bytes(8))
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        ThreadPoolExecutor(1) as thread,
+        pool_for(f"127.0.0.1:{listener.getsockname()[1]}") as pool,
+        pool.dedicate() as channel,
+    ):
+        connected = thread.submit(channel.connect, None)
+        with listener.accept()[0] as first:
+            first.sendall(settings)
+            assert connected.result() is None
+            first.sendall(ping)
+            first.shutdown(socket.SHUT_WR)
+            assert channel.call(PUT, b"", timeout_s=0.05).is_unprocessed
+
+
+def test_a_session_follows_its_client_to_a_new_event_loop(echo):
+    session = AsyncSession([echo.address], None, ChannelOptions(), Credentials(), has_tls=False)
+    with asyncio.Runner() as first, asyncio.Runner() as second:
+        assert first.run(session.call(GET, b"", timeout_s=0)).status == TIMED_OUT
+        with pytest.raises(RuntimeError, match="another event loop"):
+            second.run(session.call(GET, b""))
+        first.close()
+        assert second.run(session.call(GET, b"x")).message == b"x"
+        second.run(session.close())

@@ -1,0 +1,105 @@
+"""Applications over a ledger, with a log that a test commits when it likes."""
+
+from random import Random
+from typing import Any
+
+from etcdpy.base.error_texts import TOO_MANY_REQUESTS
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.levels import V2
+from etcdpy.cluster.apply.applier import EntryApplier
+from etcdpy.cluster.apply.level import Level
+from etcdpy.cluster.apply.proposer import Proposer
+from etcdpy.consensus.interfaces import Applied
+from etcdpy.consensus.messages import Entry, EntryKind
+from tests.cluster.apply import ledger
+from tests.cluster.apply.ledger import Ledger, Note
+
+NOW_S = 10.0
+TIMEOUT_S = 5.0
+
+
+class Answer:
+    """An outcome that keeps what it is told."""
+
+    def __init__(self) -> None:
+        self.result: Any = None
+        self.error: EtcdError | None = None
+
+    def done(self) -> bool:
+        return self.result is not None or self.error is not None
+
+    def set_result(self, result: Any) -> None:
+        assert not self.done()
+        self.result = result
+
+    def set_exception(self, error: EtcdError) -> None:
+        assert not self.done()
+        self.error = error
+
+
+class Turns(Random):
+    """Lets each command take as many turns as it may."""
+
+    def randrange(self, start: int, stop: int | None = None, step: int = 1) -> int:
+        return start - 1
+
+
+class Rig:
+    """One member's, without consensus."""
+
+    def __init__(self, since: int = V2) -> None:
+        self.ledger = Ledger(Turns(), since=since)
+        self.turns_to_prepare = 0  # the data directory for a level
+        self.prepared: list[int] = []
+        self.proposed: list[bytes] = []
+        self.is_full = False
+        self.level = Level(V2, self._prepare)
+        self.applier = EntryApplier(
+            [self.ledger],
+            self.level,
+            member_id=1,
+            boot=7,
+            applied=0,
+            on_conf_change=lambda _: True,
+            pending_max=10,
+        )
+        self.proposer = Proposer(self, self.applier, TIMEOUT_S, lambda: NOW_S)
+        self._entries: list[Entry] = []  # committed and not applied
+        self._last_index = 0
+
+    def _prepare(self, level: int) -> bool:
+        self.turns_to_prepare -= 1
+        if self.turns_to_prepare < 0:
+            self.prepared.append(level)
+        return self.turns_to_prepare < 0
+
+    def propose(self, data: bytes, *, is_internal: bool = False) -> None:
+        """Take an entry, as consensus does."""
+        if self.is_full and not is_internal:
+            raise EtcdError(TOO_MANY_REQUESTS)
+        self.proposed.append(data)
+
+    def note(self, text: bytes, turns: int = 1) -> Answer:
+        """Propose a note, and return who waits for it."""
+        answer = Answer()
+        note = Note(turns, text)
+        self.proposer.propose(ledger.NUMBER, note, ledger.encode(note), answer)
+        return answer
+
+    def commit(self) -> None:
+        """Commit all that is proposed."""
+        for data in self.proposed:
+            self._last_index += 1
+            self._entries.append(Entry(2, self._last_index, EntryKind.NORMAL, data))
+        self.proposed = []
+
+    def turn(self) -> Applied:
+        """Apply what is committed, as far as one turn comes."""
+        applied = self.applier.apply(self._entries)
+        self._entries = [entry for entry in self._entries if entry.index > applied.index]
+        return applied
+
+    def skip_to(self, index: int) -> None:
+        """Go on after a snapshot at `index`."""
+        self._entries = []
+        self._last_index = index

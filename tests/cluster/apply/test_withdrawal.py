@@ -1,0 +1,77 @@
+"""A withdrawal is stored, and then suspends the member or makes it exit."""
+
+import asyncio
+from types import SimpleNamespace
+from typing import cast
+
+import pytest
+
+from etcdpy.base.errors import FatalError, RolledBackError
+from etcdpy.cluster.apply.withdrawal import WithdrawalHandler
+from etcdpy.consensus.messages import Withdrawal
+from etcdpy.consensus.status import Status
+from etcdpy.store.layout import WITHDRAWAL_NAME
+from etcdpy.store.wal import Limits
+from etcdpy.store.withdrawal_file import find_withdrawal, write_withdrawal
+from tests.store.helpers import open_store, simulated
+
+CONFLICT = Withdrawal(False, "the evidence")
+
+
+class Rig:
+    def __init__(self) -> None:
+        self.files = simulated()
+        self.data_dir, _ = open_store(self.files, Limits())
+        self.path = f"{self.data_dir.path}/{WITHDRAWAL_NAME}"
+        self.reasons: list[str] = []
+        self.failures: list[FatalError] = []
+        self.handler = WithdrawalHandler(
+            self.data_dir, is_forced=False, suspend=self.reasons.append, fail=self.failures.append
+        )
+
+    def handle(self, withdrawal: Withdrawal) -> None:
+        async def handle() -> None:
+            self.handler.handle(withdrawal)
+            await self.handler.stop()
+
+        asyncio.run(handle())
+
+
+def test_a_rolled_back_member_fails_with_its_own_error_class() -> None:
+    rig, withdrawal = Rig(), CONFLICT._replace(is_rolled_back=True)
+    rig.handle(withdrawal)
+    assert [type(error) for error in rig.failures] == [RolledBackError]
+    assert find_withdrawal(rig.data_dir) == withdrawal
+
+
+def test_a_full_disk_leaves_the_member_suspended(caplog: pytest.LogCaptureFixture) -> None:
+    rig = Rig()
+    rig.files.free_bytes = 0
+    rig.handle(CONFLICT)
+    assert (len(rig.reasons), rig.failures) == (1, [])
+    assert "do not restart this member" in caplog.text
+
+
+def test_a_damaged_file_counts_as_a_conflict() -> None:
+    rig = Rig()
+    write_withdrawal(rig.data_dir, CONFLICT._replace(is_rolled_back=True))
+    rig.files.poke(rig.path, b"{")
+    found = find_withdrawal(rig.data_dir)
+    assert found is not None
+    assert not found.is_rolled_back
+
+
+def test_the_file_of_another_store_is_ignored() -> None:
+    rig = Rig()
+    write_withdrawal(rig.data_dir, CONFLICT)
+    own = rig.data_dir.store_id.hex().encode()
+    rig.files.poke(rig.path, rig.files.peek(rig.path).replace(own, b"0" * len(own)))
+    assert find_withdrawal(rig.data_dir) is None
+
+
+def test_a_conflict_without_a_withdrawal_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+    rig = Rig()
+    status = cast(Status, SimpleNamespace(ignored_conflict=(9, "the evidence")))
+    rig.handler.check(status)
+    rig.handler.check(status)
+    assert caplog.text.count("ignoring peer 9") == 1

@@ -1,0 +1,122 @@
+"""The rules by which an empty store is admitted."""
+
+import pytest
+
+from etcdpy.cluster.membership import admission
+from etcdpy.cluster.membership.admission import (
+    View,
+    report_of_older_release,
+    respond_to_claim,
+)
+from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError, Report
+from etcdpy.store.peer_records import Standing
+from etcdpy.tree.members import Member
+from tests.http.peering import bindings_of
+
+THREE, FIVE = (1, 2, 3), (1, 2, 3, 4, 5)
+MEMBERS = [Member(number, (f"http://m{number}:1",)) for number in THREE]
+STARTED = [Member(3, ("http://m3:1",), "m3"), *MEMBERS[:2]]
+
+
+def blank(sender):
+    return Report(sender, True, True)
+
+
+def voter(sender, voters):
+    return Report(sender, False, True, voters)
+
+
+def claim(store_id=b"new", expected=b""):
+    """Return a handshake from member 3 to member 1."""
+    return Handshake(3, 1, "", (), 6, 2, store_id, expected)
+
+
+MAJORITIES = [
+    (THREE, [], False),
+    (THREE, [blank(1)], True),
+    (THREE, [blank(3)], False),  # its own report
+    (THREE, [Report(1, True)], False),  # not recorded
+    (THREE, [blank(9)], False),  # not an initial member
+    (FIVE, [blank(1)], False),
+    (FIVE, [blank(1), blank(2)], True),
+    (THREE, [blank(1), voter(2, THREE)], False),  # a cluster exists already
+    (THREE, [voter(1, THREE), voter(2, THREE)], True),
+    ((), [blank(1), blank(2)], False),  # a joining member founds nothing
+    ((), [voter(1, (1,))], True),
+    ((), [voter(1, (1, 3))], True),
+    ((), [voter(1, FIVE), voter(2, FIVE)], False),
+    ((), [voter(1, FIVE), voter(2, FIVE), voter(4, FIVE)], True),
+    ((), [voter(1, THREE), voter(2, (1, 2, 3, 4))], False),  # different configurations
+    ((), [voter(1, THREE), voter(9, THREE)], False),  # a learner
+]
+
+
+@pytest.mark.parametrize(("founders", "reports", "is_enough"), MAJORITIES)
+def test_a_store_needs_a_majority(founders, reports, is_enough):
+    assert admission.is_admitted(3, founders, reports) == is_enough
+
+
+def test_a_restored_store_is_not_blank_but_one_with_an_early_snapshot_is():
+    assert admission.is_blank(1, Standing.ADMITTED)
+    assert not admission.is_blank(2, Standing.ADMITTED)
+    assert not admission.is_blank(1, Standing.RESTORED)
+
+
+def test_an_id_is_bound_to_the_first_store_that_claims_it():
+    bindings, view = bindings_of(1), View(MEMBERS, is_blank=False)
+    for _ in range(2):
+        report = respond_to_claim(claim(), view, bindings)
+        assert report == Report(1, False, True, THREE, ("http://m1:1", "http://m2:1"))
+        assert Report.decode(report.encode()) == report
+    with pytest.raises(PeerConnectionError) as raised:
+        respond_to_claim(claim(b"other"), view, bindings)
+    assert raised.value.cause is Cause.STORE_ID
+
+
+def test_a_member_that_has_run_without_a_store_id_is_not_admitted_again():
+    with pytest.raises(PeerConnectionError, match="has run before"):
+        respond_to_claim(claim(), View(STARTED, is_blank=False), bindings_of(1))
+    with pytest.raises(PeerConnectionError, match="has run before"):
+        report_of_older_release(3, 1, STARTED)
+    assert report_of_older_release(3, 1, MEMBERS)[:4] == (1, True, True, THREE)
+
+
+def test_an_unknown_id_is_not_recorded():
+    bindings = bindings_of(1)
+    assert not respond_to_claim(claim(), View(MEMBERS[:2], is_blank=False), bindings).is_recorded
+    assert bindings.records.stores == {}
+
+
+def test_only_an_admitted_member_with_a_current_configuration_vouches():
+    bindings = bindings_of(1)
+    assert admission.respond_to_claim(claim(), View(MEMBERS, False, True), bindings).voters == ()
+    bindings.set_standing(Standing.WAITING)
+    assert admission.respond_to_claim(claim(), View(MEMBERS, True), bindings).voters == ()
+
+
+@pytest.mark.parametrize(
+    ("standing", "size", "expected", "is_former"),
+    [
+        (Standing.WAITING, 3, b"", False),
+        (Standing.WAITING, 3, b"earlier", True),
+        (Standing.WAITING, 1, b"", True),
+        (Standing.SOLE_FOUNDER, 1, b"earlier", True),
+        (Standing.SOLE_FOUNDER, 1, (1).to_bytes(8), False),
+        (Standing.SOLE_FOUNDER, 3, b"earlier", False),
+        (Standing.ADMITTED, 1, b"earlier", False),  # restored, or forced
+    ],
+)
+def test_a_former_peer_is_recognized(standing, size, expected, is_former):
+    bindings = bindings_of(1)
+    bindings.set_standing(standing)
+    view = View(MEMBERS[:size], is_blank=True)
+    assert admission.is_former_peer(claim(expected=expected), view, bindings) == is_former
+
+
+@pytest.mark.parametrize(
+    "body",
+    [b"", b"{}", b"[1]", b"[1,true,true,7,[]]", b'[1,true,true,[],["x"]]', b"[1e999,0,0,[],[]]"],
+)
+def test_an_invalid_report_is_rejected(body):
+    with pytest.raises(PeerConnectionError, match="invalid report"):
+        Report.decode(body)

@@ -1,0 +1,93 @@
+"""Levels in the greeting: what each member's release knows, and who is too old to be heard."""
+
+import pytest
+
+from etcdpy.base.errors import PeerError
+from etcdpy.cluster.peers.protocol import (
+    LEVEL,
+    PROTOCOL,
+    STATUSES,
+    STREAM_SEED,
+    Cause,
+    Handshake,
+    Identity,
+    PeerConnectionError,
+    read_handshake,
+    read_handshake_response,
+)
+from tests.http.peering import CLUSTER_ID, Node, handshake, run, stop_all, until
+
+ME = Identity(CLUSTER_ID, 1, "3.4.23", level=2, level_min=2)
+TOO_OLD = "the cluster requires feature level 2; level 1 is too old"
+
+
+@pytest.mark.parametrize(
+    ("said", "level"), [({}, 1), ({LEVEL: "2"}, 2), ({LEVEL: "3"}, 3), ({LEVEL: "-7"}, 1)]
+)
+def test_who_says_no_level_knows_the_first(said: dict[str, str], level: int) -> None:
+    headers = {**handshake(2, 1, X_Etcdpy_Level=""), **said}
+    heard = read_handshake(headers, Identity(CLUSTER_ID, 1, "3.4.23"), ())
+    assert isinstance(heard, Handshake)
+    assert heard.level == level
+
+
+def test_a_release_that_does_not_know_the_level_in_force_is_refused() -> None:
+    assert read_handshake(handshake(2, 1, X_Etcdpy_Level="2"), ME, ()).level == 2
+    with pytest.raises(PeerConnectionError) as refused:
+        read_handshake(handshake(2, 1, X_Etcdpy_Level=""), ME, ())
+    cause = refused.value.cause
+    assert (STATUSES[cause], cause, str(refused.value)) == (426, Cause.VERSION, TOO_OLD)
+
+
+def test_one_that_accepts_and_is_too_old_is_left() -> None:
+    headers = {PROTOCOL: "2", STREAM_SEED: "7"}
+    with pytest.raises(PeerConnectionError, match=TOO_OLD) as refused:
+        read_handshake_response(headers, ME, 2)
+    assert isinstance(refused.value, PeerError)
+    assert refused.value.cause is Cause.VERSION
+    assert read_handshake_response(headers | {LEVEL: "2"}, ME, 2)[0].level == 2
+
+
+def level_of(node: Node, other: Node) -> int:
+    """Return what `node` knows of the level of another one."""
+    peer = node.find_peer(other.id)
+    assert peer is not None
+    return peer.level
+
+
+def test_members_tell_each_other_and_count_only_while_connected() -> None:
+    async def test() -> None:
+        old, new = Node(1), Node(2, level=2)
+        old.knows(new)
+        new.knows(old)
+        assert (level_of(new, old), level_of(old, new)) == (0, 0)
+        await old.start()
+        await new.start()
+        try:
+            await until(lambda: old.has_dialled(new) and new.has_dialled(old), "connected")
+            assert (level_of(new, old), level_of(old, new)) == (1, 2)
+            await old.stop()
+            await until(lambda: level_of(new, old) == 0, "it is gone")
+        finally:
+            await stop_all([old, new])
+
+    run(test)
+
+
+def test_from_the_raise_on_no_connection_to_an_older_release_is_made() -> None:
+    async def test() -> None:
+        old, new = Node(1), Node(2, level=2)
+        new.transport.require_level(2)
+        new.knows(old)
+        old.knows(new)
+        await old.start()
+        await new.start()
+        try:
+            refused, failed = new.transport.counters.rejected, new.transport.counters.failed
+            await until(lambda: refused[Cause.VERSION] and failed[Cause.VERSION], "both ways")
+            await until(lambda: old.transport.counters.failed[Cause.VERSION], "it is told")
+            assert not new.has(old)
+        finally:
+            await stop_all([old, new])
+
+    run(test)

@@ -1,0 +1,84 @@
+"""Notes: what the services of two members say to each other on the peer stream."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from etcdpy.base.errors import PeerError
+from etcdpy.cluster.peers.protocol import Cause
+from tests.http.peering import Node, faster, heartbeat, run, stop_all, until
+
+
+@asynccontextmanager
+async def pair(*levels: int) -> AsyncIterator[list[Node]]:
+    """Two members of these levels, connected."""
+    nodes = [Node(number + 1, faster(), level=level) for number, level in enumerate(levels)]
+    one, two = nodes
+    one.knows(two)
+    two.knows(one)
+    try:
+        for node in nodes:
+            await node.start()
+        await until(lambda: one.has_dialled(two) and two.has_dialled(one), "connected")
+        yield nodes
+    finally:
+        await stop_all(nodes)
+
+
+def test_notes_go_both_ways() -> None:
+    async def test() -> None:
+        async with pair(2, 2) as (one, two):
+            heard: list[tuple[int, bytes]] = []
+            for node in (one, two):
+                node.transport.on_service_message = lambda sender, note: heard.append(
+                    (sender, note)
+                )
+            assert one.transport.send_service_message(2, b"a")
+            assert two.transport.send_service_message(1, b"b")
+            await until(lambda: len(heard) == 2, "both are heard")
+            assert sorted(heard) == [(1, b"a"), (2, b"b")]
+            assert not one.transport.send_service_message(3, b"to nobody")
+
+    run(test)
+
+
+def test_a_release_that_takes_none_is_sent_none() -> None:
+    async def test() -> None:
+        async with pair(1, 2) as (one, two):
+            assert not two.transport.send_service_message(1, b"a")
+            one.send(heartbeat(1, 2, 7))
+            await until(lambda: two.driver.contexts == [7], "the stream goes on")
+
+    run(test)
+
+
+def test_a_note_that_means_nothing_ends_its_stream() -> None:
+    async def test() -> None:
+        async with pair(2, 2) as (one, two):
+
+            def refuse(_sender: int, _note: bytes) -> None:
+                raise PeerError("it means nothing")
+
+            two.transport.on_service_message = refuse
+            assert one.transport.send_service_message(2, b"a")
+            await until(
+                lambda: two.transport.counters.rejected[Cause.PROTOCOL_ERROR] == 1, "it is refused"
+            )
+            await until(lambda: one.has_dialled(two) and two.has_dialled(one), "connected again")
+
+    run(test)
+
+
+def test_who_is_no_member_yet_has_nothing_to_say() -> None:
+    async def test() -> None:
+        async with pair(2, 2) as (one, two):
+            heard: list[bytes] = []
+            two.transport.on_service_message = lambda _sender, note: heard.append(note)
+            peer = two.find_peer(1)
+            assert peer is not None
+            peer.is_unknown = True
+            assert one.transport.send_service_message(2, b"a")
+            one.send(heartbeat(1, 2, 7))
+            await until(lambda: two.driver.contexts == [7], "what follows is heard")
+            assert heard == []
+
+    run(test)

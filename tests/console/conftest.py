@@ -1,1 +1,0 @@
-from tests.console.browser import chromium, page, pages  # noqa: F401

@@ -1,0 +1,114 @@
+"""What a TLS listener does before it has a client: probes, time limit, pacing and revocation."""
+
+import asyncio
+import collections
+import contextlib
+import logging
+import os
+import socket
+import ssl
+import struct
+
+import pytest
+
+from etcdpy.http import acceptor
+from etcdpy.http.handshakes import HANDSHAKES_PER_ITERATION_MAX
+from etcdpy.http.tls.contexts import ServerTls
+from etcdpy.http.tls.settings import TlsSettings
+from tests.harness.certificates import client_context
+from tests.harness.ports import free_port
+from tests.harness.process import Kind, wait_until
+from tests.harness.secure import Files, SecureMember
+from tests.http.server import ServerThread
+from tests.http.tls.test_kinds import is_served
+
+DEADLINE_S = 30.0
+
+
+@pytest.fixture
+def files(tmp_path):
+    return Files.make(tmp_path / "files")
+
+
+@pytest.fixture
+def tls(files):
+    paths = files.server.cert, files.server.key, files.authority.path
+    for path in paths:  # young files are read again for each handshake
+        os.utime(path, (1, 1))
+    return ServerTls(TlsSettings(*map(str, paths)))
+
+
+def rejections(caplog, count):
+    """Wait for so many lines about rejected connections; return their levels and errors."""
+
+    def found():
+        lines = [(each.levelno, each.getMessage()) for each in caplog.records]
+        return [(level, line.split('"')[3]) for level, line in lines if "rejected" in line]
+
+    wait_until(lambda: len(found()) >= count, DEADLINE_S, "the lines are logged")
+    return found()
+
+
+def test_tcp_probes_are_logged_at_debug_level(tls, caplog):
+    caplog.set_level("DEBUG", "etcdpy.embed")
+    with ServerThread(tls=tls, is_plain=False) as server:
+        for is_reset in (False, True):  # HAProxy's checks end with a reset
+            with socket.create_connection(("127.0.0.1", server.port)) as sock:
+                sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", is_reset, 0))
+        assert rejections(caplog, 2) == [(logging.DEBUG, "EOF")] * 2
+
+
+@pytest.mark.parametrize(("sent", "level"), [(b"", logging.DEBUG), (b"\x16\x03", logging.INFO)])
+def test_a_handshake_times_out_after_ten_seconds(tls, caplog, monkeypatch, sent, level):
+    assert acceptor.HANDSHAKE_TIMEOUT_S == 10
+    monkeypatch.setattr(acceptor, "HANDSHAKE_TIMEOUT_S", 0.2)
+    caplog.set_level("DEBUG", "etcdpy.embed")
+    with (
+        ServerThread(tls=tls, is_plain=False) as server,
+        socket.socket() as sock,
+    ):
+        sock.settimeout(DEADLINE_S)
+        # In the server's loop, so that the bytes are there when the time begins to count.
+        server.call(lambda: (sock.connect(("127.0.0.1", server.port)), sock.sendall(sent)))
+        with contextlib.suppress(ConnectionResetError):
+            assert sock.recv(1) == b""
+        assert rejections(caplog, 1) == [(level, "i/o timeout")]
+
+
+def test_few_handshakes_start_in_one_iteration_of_the_loop(files, tls, monkeypatch):
+    hello = ssl.MemoryBIO()
+    with pytest.raises(ssl.SSLWantReadError):
+        files.context().wrap_bio(ssl.MemoryBIO(), hello, server_hostname="a").do_handshake()
+    hello, context, started, iteration = hello.read(), tls.context(), collections.Counter(), 0
+    monkeypatch.setattr(tls, "context", lambda: started.update([iteration]) or context)
+
+    def count_iterations():
+        nonlocal iteration
+        iteration += 1
+        if started.total() < len(clients):
+            asyncio.get_running_loop().call_soon(count_iterations)
+
+    with ServerThread(tls=tls) as server, contextlib.ExitStack() as stack:
+        address = ("127.0.0.1", server.port)
+        clients = [socket.create_connection(address, DEADLINE_S) for _ in range(100)]
+        for client in clients:
+            stack.enter_context(client)
+        server.call(lambda: ([client.sendall(hello) for client in clients], count_iterations()))
+        assert [client.recv(1) for client in clients] == [b"\x16"] * len(clients)
+    assert max(started.values()) == HANDSHAKES_PER_ITERATION_MAX
+
+
+def test_a_revoked_certificate_is_rejected_on_every_client_listener(files, tmp_path):
+    eve = files.authority.issue("eve", "eve")
+    crl = files.authority.revoke(tmp_path / "crl.pem", eve.serial)
+    http, metrics = (f"https://127.0.0.1:{free_port()}" for _ in range(2))
+    flags = [*files.flags(), f"--client-crl-file={crl}", f"--listen-client-http-urls={http}"]
+    flags.append(f"--listen-metrics-urls={metrics}")
+    with SecureMember(Kind.ETCDPY, tmp_path, *flags, tls=files.context()) as member:
+        member.start()
+        assert is_served(http, files.context())
+        for count, port in enumerate((member.client_url, http, metrics), start=1):
+            context = client_context(files.authority, eve)
+            context.set_alpn_protocols(["h2"] if count == 1 else ["http/1.1"])
+            assert not is_served(port, context)
+            member.wait_for_log('revoked"', count)

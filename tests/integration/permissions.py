@@ -1,0 +1,172 @@
+"""The permission that each HTTP route and each RPC needs; docs/security.md describes them.
+
+`test_permissions.py` fails for a route or RPC that is not declared here, and checks each
+declaration against running members.  Each comes with a request that does no harm when accepted.
+"""
+
+from enum import Enum
+from typing import Any, NamedTuple
+
+
+class Needs(Enum):
+    """Who may make a request."""
+
+    NOTHING = "any client"
+    USER = "any v3 user"
+    V3_KEYS = "a v3 user with a permission on the keys"
+    V3_ROOT = "v3's root"
+    V2_KEYS = "a v2 user with a permission on the keys"
+    CLUSTER = "the root user of whichever API has authentication enabled"
+    RPC = "what the RPC behind it needs"
+    PEER = "the handshake of a member of this cluster; no user's credentials replace it"
+    # Without a token, any process may ask. tests/server/healing/test_join.py checks which are
+    # accepted.
+    JOIN = "the join token, if the member has one; no user's credentials replace it"
+
+
+class Rpc(NamedTuple):
+    """A declaration, and the fields of a request to which it applies."""
+
+    needs: Needs
+    request: dict[str, Any]
+
+
+#: A lease with the key `KEY`, and an election in which that key leads.
+LEASE, ELECTION, KEY = 77, "z", "z/1"
+_NO_LEASE = 99
+_NO_LEADER = {"leader": {"name": ELECTION, "key": "z/9", "rev": 1, "lease": _NO_LEASE}}
+_ABSENT = "absent"
+
+_ETCD = {
+    "KV/Range": [Rpc(Needs.V3_KEYS, {"key": KEY})],
+    "KV/RangeStream": [Rpc(Needs.V3_KEYS, {"key": KEY})],
+    "KV/Put": [Rpc(Needs.V3_KEYS, {"key": "y"})],
+    "KV/DeleteRange": [Rpc(Needs.V3_KEYS, {"key": "y"})],
+    "KV/Txn": [Rpc(Needs.V3_KEYS, {"success": [{"request_put": {"key": "y"}}]})],
+    "KV/Compact": [Rpc(Needs.V3_ROOT, {"revision": 1 << 40})],
+    "Watch/Watch": [Rpc(Needs.V3_KEYS, {"create_request": {"key": KEY}})],
+    "Lease/LeaseGrant": [Rpc(Needs.USER, {"ID": LEASE, "TTL": 600})],
+    "Lease/LeaseRevoke": [Rpc(Needs.USER, {"ID": _NO_LEASE}), Rpc(Needs.V3_KEYS, {"ID": LEASE})],
+    "Lease/LeaseKeepAlive": [Rpc(Needs.USER, {"ID": _NO_LEASE}), Rpc(Needs.V3_KEYS, {"ID": LEASE})],
+    "Lease/LeaseTimeToLive": [
+        Rpc(Needs.USER, {"ID": LEASE}),
+        Rpc(Needs.V3_KEYS, {"ID": LEASE, "keys": True}),
+    ],
+    "Lease/LeaseLeases": [Rpc(Needs.V3_KEYS, {})],
+    "Cluster/MemberList": [Rpc(Needs.USER, {}), Rpc(Needs.USER, {"linearizable": True})],
+    "Cluster/MemberAdd": [Rpc(Needs.CLUSTER, {"peerURLs": ["${peer_url}"], "isLearner": True})],
+    "Cluster/MemberRemove": [Rpc(Needs.CLUSTER, {"ID": 5})],
+    "Cluster/MemberUpdate": [Rpc(Needs.CLUSTER, {"ID": 5, "peerURLs": ["${peer_url}"]})],
+    "Cluster/MemberPromote": [Rpc(Needs.CLUSTER, {"ID": 5})],
+    "Maintenance/Status": [Rpc(Needs.NOTHING, {})],
+    "Maintenance/Alarm": [
+        Rpc(Needs.USER, {"action": "GET"}),
+        Rpc(Needs.CLUSTER, {"action": "ACTIVATE", "alarm": "NONE"}),
+        Rpc(Needs.CLUSTER, {"action": "DEACTIVATE", "alarm": "CORRUPT"}),
+    ],
+    "Maintenance/Defragment": [Rpc(Needs.V3_ROOT, {})],
+    "Maintenance/Hash": [Rpc(Needs.V3_ROOT, {})],
+    "Maintenance/HashKV": [Rpc(Needs.V3_ROOT, {})],
+    "Maintenance/Snapshot": [Rpc(Needs.V3_ROOT, {})],
+    "Maintenance/MoveLeader": [Rpc(Needs.CLUSTER, {"targetID": 5})],
+    "Maintenance/Downgrade": [
+        Rpc(Needs.CLUSTER, {"action": action}) for action in ("VALIDATE", "ENABLE", "CANCEL")
+    ],
+    "Auth/Authenticate": [Rpc(Needs.NOTHING, {"name": _ABSENT})],
+    "Auth/AuthStatus": [Rpc(Needs.NOTHING, {})],
+    "Auth/AuthEnable": [Rpc(Needs.CLUSTER, {})],
+    "Auth/AuthDisable": [Rpc(Needs.CLUSTER, {})],
+    "Auth/UserAdd": [Rpc(Needs.CLUSTER, {"name": "added", "password": "p"})],
+    "Auth/UserGet": [Rpc(Needs.CLUSTER, {"name": _ABSENT})],
+    "Auth/UserList": [Rpc(Needs.CLUSTER, {})],
+    "Auth/UserDelete": [Rpc(Needs.CLUSTER, {"name": _ABSENT})],
+    "Auth/UserChangePassword": [Rpc(Needs.CLUSTER, {"name": _ABSENT, "password": "p"})],
+    "Auth/UserGrantRole": [Rpc(Needs.CLUSTER, {"user": _ABSENT, "role": _ABSENT})],
+    "Auth/UserRevokeRole": [Rpc(Needs.CLUSTER, {"name": _ABSENT, "role": _ABSENT})],
+    "Auth/RoleAdd": [Rpc(Needs.CLUSTER, {"name": "added"})],
+    "Auth/RoleGet": [Rpc(Needs.CLUSTER, {"role": _ABSENT})],
+    "Auth/RoleList": [Rpc(Needs.CLUSTER, {})],
+    "Auth/RoleDelete": [Rpc(Needs.CLUSTER, {"role": _ABSENT})],
+    "Auth/RoleGrantPermission": [Rpc(Needs.CLUSTER, {"name": _ABSENT, "perm": {"key": "y"}})],
+    "Auth/RoleRevokePermission": [Rpc(Needs.CLUSTER, {"role": _ABSENT, "key": "y"})],
+}
+_ELECTION = {
+    "Campaign": {"name": ELECTION, "lease": _NO_LEASE},
+    "Proclaim": _NO_LEADER,
+    "Leader": {"name": ELECTION},
+    "Observe": {"name": ELECTION},
+    "Resign": _NO_LEADER,
+}
+
+#: By path.
+RPCS = {
+    **{f"/etcdserverpb.{name}": cases for name, cases in _ETCD.items()},
+    **{
+        f"/v3electionpb.Election/{name}": [Rpc(Needs.V3_KEYS, request)]
+        for name, request in _ELECTION.items()
+    },
+    "/v3lockpb.Lock/Lock": [Rpc(Needs.V3_KEYS, {"name": ELECTION, "lease": _NO_LEASE})],
+    "/v3lockpb.Lock/Unlock": [Rpc(Needs.V3_KEYS, {"key": "z/9"})],
+    "/grpc.health.v1.Health/Check": [Rpc(Needs.NOTHING, {})],
+    "/grpc.health.v1.Health/List": [Rpc(Needs.NOTHING, {})],
+    "/grpc.health.v1.Health/Watch": [Rpc(Needs.NOTHING, {})],
+    "/etcdpy.Cluster/Resize": [Rpc(Needs.CLUSTER, {})],
+    "/etcdpy.Maintenance/Activity": [Rpc(Needs.USER, {})],  # its rows are filtered by permission
+    "/etcdpy.Maintenance/ApiStatus": [Rpc(Needs.NOTHING, {})],
+}
+
+#: Stands for all methods, in a route that leaves it to its handler which ones there are.
+ANY = "*"
+_GET = {"GET": Needs.NOTHING}
+_METRICS = {
+    "/metrics": {ANY: Needs.NOTHING},
+    "/health": _GET,
+    "/livez": _GET,
+    "/livez/serializable_read": _GET,
+    "/readyz": _GET,
+    "/readyz/data_corruption": _GET,
+    "/readyz/linearizable_read": _GET,
+    "/readyz/non_learner": _GET,
+    "/readyz/serializable_read": _GET,
+}
+
+#: By port and path: what each method needs.
+ROUTES = {
+    "metrics": _METRICS,
+    "client": {
+        **_METRICS,
+        "/version": _GET,
+        "/debug/vars": _GET,
+        "/config/local/log": {"PUT": Needs.CLUSTER},
+        "/new": {"GET": Needs.V2_KEYS},
+        "/v2/keys": dict.fromkeys(("HEAD", "GET", "PUT", "POST", "DELETE"), Needs.V2_KEYS),
+        "/v2/machines": {**_GET, "HEAD": Needs.NOTHING},
+        "/v2/members": {**_GET, **dict.fromkeys(("POST", "PUT", "DELETE"), Needs.CLUSTER)},
+        "/v2/stats/self": _GET,
+        "/v2/stats/leader": _GET,
+        "/v2/stats/store": _GET,
+        "/v2/auth/users": {ANY: Needs.CLUSTER},
+        "/v2/auth/roles": {ANY: Needs.CLUSTER},
+        "/v2/auth/enable": {**_GET, "PUT": Needs.CLUSTER, "DELETE": Needs.CLUSTER},
+        "/v2/auth/v3": _GET,
+        "/v3": {ANY: Needs.RPC},
+        "/v3beta": {ANY: Needs.RPC},
+    },
+    "peer": {
+        "/version": _GET,
+        "/members": _GET,
+        "/members/activity": {"GET": Needs.PEER},
+        "/members/hashkv": _GET,
+        "/raft/probing": dict.fromkeys(
+            ("GET", "POST", "PUT", "DELETE", "HEAD", "PATCH", "OPTIONS"), Needs.NOTHING
+        ),
+        "/raft": {"POST": Needs.PEER},
+        "/raft/claim/etcdpy": {"POST": Needs.PEER},
+        "/raft/join/etcdpy": {"GET": Needs.JOIN, "POST": Needs.JOIN},
+        "/raft/pull/etcdpy": {"GET": Needs.PEER},
+        "/raft/snapshot": {"POST": Needs.PEER},
+        "/raft/snapshot/etcdpy": {"POST": Needs.PEER},
+        "/raft/survey/etcdpy": _GET,
+        "/raft/stream": {"GET": Needs.PEER},
+    },
+}

@@ -1,0 +1,197 @@
+"""A member whose log conflicts with the leader's withdraws, and its writes can be recovered.
+
+A and B acknowledge writes while C is down. B then starts from an old copy of its disk and forms a
+quorum with C, which no running member can notice. Finally A returns.
+"""
+
+import shutil
+import signal
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+
+from tests.cli.salvage.checking import restore, salvage, salvage_in_a_process
+from tests.harness.cluster import CAMPAIGN_AT_ONCE, STEADY, Cluster, ClusterMember
+from tests.harness.process import READY_DEADLINE_S, Kind, Member, run_to_end, wait_until
+from tests.harness.releases import FORMAT_5, unpack_release
+
+WITHDRAWN = "it has withdrawn because its log conflicts with the leader's"
+#: Both sides compact their logs, so that the conflict must be found in the snapshots' histories.
+FEW_ENTRIES = ("--snapshot-count=5", "--experimental-snapshot-catchup-entries=1")
+NOT_STRICT = "--strict-reconfig-check=false"  # or replacing a member waits for five seconds
+SHARED = ["through-b", "through-c"]
+ONLY_ON_A = [f"a{number}" for number in range(20)]
+AFTER_ROLLBACK = [f"b{number}" for number in range(40)]
+
+
+def put(member: Member, keys: Sequence[str]) -> int:
+    """Write the keys, and return the Raft term."""
+    for key in keys:
+        response = member.request("PUT", f"/v2/keys/{key}", {"value": key})
+        assert response.status == 201
+    return int(response.headers["x-raft-term"])
+
+
+def keys_of(member: Member) -> set[str]:
+    nodes = member.request("GET", "/v2/keys/?quorum=true").json()["node"]["nodes"]
+    return {node["value"] for node in nodes}
+
+
+def restart_led_by(cluster: Cluster, leader: ClusterMember, follower: ClusterMember) -> None:
+    leader.constants, follower.constants = dict(CAMPAIGN_AT_ONCE), {}
+    cluster.restart([leader, follower])
+
+
+def stored_files(member: Member) -> dict[Path, bytes]:
+    directory = member.data_dir / "member"
+    paths = [*directory.glob("log/*.segment"), *directory.glob("snapshots/*.snapshot")]
+    return {path: path.read_bytes() for path in paths}
+
+
+def assert_withdrawn(member: ClusterMember) -> None:
+    member.wait_for_log(WITHDRAWN)
+    marker = member.data_dir / "member" / "withdrawn"
+    wait_until(marker.exists, READY_DEADLINE_S, "the withdrawal is stored")
+    ready = member.request("GET", "/readyz")
+    assert (ready.status, WITHDRAWN.encode() in ready.body) == (503, True)
+    assert member.request("GET", "/livez").status == 200
+    assert b"\netcdpy_suspended 1\n" in member.request("GET", "/metrics").body
+    response = member.look("/v2/keys/a0")
+    assert response is None or response.status == 503
+
+
+def lose_writes(cluster: Cluster, forgotten_count: int) -> int:
+    """Leave A stopped, with writes that the running B and C lack. Return their term.
+
+    B forgets `forgotten_count` elections. With one, the same term gets a second leader.
+    """
+    a, b, c = cluster.members
+    assert cluster.leader() is a
+    put(b, SHARED[:1])
+    put(c, SHARED[1:])
+    c.kill()
+    b.send_signal(signal.SIGSTOP)
+    shutil.copytree(b.data_dir, cluster.directory / "copy")
+    b.send_signal(signal.SIGCONT)
+    for _ in range(forgotten_count):
+        b.kill()
+        a.kill()
+        restart_led_by(cluster, a, b)
+    lost_term = put(a, ONLY_ON_A)
+    b.kill()
+    a.kill()
+    shutil.rmtree(b.data_dir)
+    (cluster.directory / "copy").rename(b.data_dir)
+    restart_led_by(cluster, c, b)
+    term = put(c, AFTER_ROLLBACK)
+    assert lost_term == term - 1 + forgotten_count
+    a.constants = {}
+    return term
+
+
+@pytest.mark.parametrize(
+    ("forgotten_count", "options", "evidence"),
+    [
+        pytest.param(0, (), "this member has committed entry", id="later term"),
+        pytest.param(1, FEW_ENTRIES, "starts with different entries", id="same term"),
+    ],
+)
+def test_a_conflicting_member_withdraws_and_keeps_its_writes(
+    tmp_path: Path, forgotten_count: int, options: Sequence[str], evidence: str
+) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, NOT_STRICT, *options, steady=True) as cluster:
+        cluster.start()
+        a, _, c = cluster.members
+        term = lose_writes(cluster, forgotten_count)
+        a.launch()
+        assert_withdrawn(a)
+        assert evidence in a.log_text()
+        assert put(c, ["undisturbed"]) == term
+
+        # A stays out after a restart, even without a leader to compare with.
+        a.kill()
+        before = stored_files(a)
+        c.kill()
+        a.launch()
+        assert_withdrawn(a)
+        a.kill()
+        assert stored_files(a) == before
+        cluster.restart([c])
+
+        # The remedy: save A's data, write back what the cluster lacks, and replace A.
+        with restore(salvage_in_a_process(a)) as saved:
+            missing = keys_of(saved.start()) - keys_of(c)
+        assert missing == set(ONLY_ON_A)
+        put(c, sorted(missing))
+        joined = cluster.replace(a)
+        assert keys_of(joined) == {*SHARED, *ONLY_ON_A, *AFTER_ROLLBACK, "undisturbed"}
+
+        # An operator who prefers A's history stops the others, and starts a cluster from A.
+        cluster.close()
+        a.options = (*a.options, "--force-new-cluster")
+        a.launch()
+        a.wait_ready()
+        assert keys_of(a) == {*SHARED, *ONLY_ON_A}
+
+
+@pytest.mark.soak
+def test_a_conflicting_member_with_a_higher_term_does_not_win(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, steady=True) as cluster:
+        cluster.start()
+        a, b, _ = cluster.members
+        lose_writes(cluster, 2)
+        a.constants = dict(CAMPAIGN_AT_ONCE)
+        a.launch()
+        assert_withdrawn(a)
+        assert keys_of(b) == {*SHARED, *AFTER_ROLLBACK}
+
+
+def test_a_member_restored_from_another_backup_withdraws(tmp_path: Path) -> None:
+    older, newer = tmp_path / "older.db", tmp_path / "newer.db"
+    with Member(Kind.ETCDPY, tmp_path / "source") as source:
+        for backup in (older, newer):
+            put(source.start(), [backup.stem])
+            source.stop()
+            assert salvage(source.data_dir, backup).code == 0
+    with Cluster(Kind.ETCDPY, tmp_path, 3, NOT_STRICT, steady=True) as cluster:
+        a, b, odd = cluster.members
+        for member, backup in ((a, newer), (b, newer), (odd, older)):
+            member.peers = [f"{one.name}={one.peer_url}" for one in cluster.members]
+            flags = member.arguments()[len(member.kind.command()) :]
+            words = ("snapshot", "restore", str(backup), *flags)
+            assert run_to_end(Kind.ETCDPY, member.directory / "restore", *words)[0] == 0
+        restart_led_by(cluster, a, b)
+        cluster.identify()
+        odd.launch()
+        assert_withdrawn(odd)
+        assert keys_of(cluster.replace(odd)) == {"older", "newer"}
+
+
+def start_with_older_followers(cluster: Cluster) -> None:
+    cluster.members[0].constants |= CAMPAIGN_AT_ONCE
+    for member in cluster.members[1:]:
+        member.sources = unpack_release(FORMAT_5)
+    cluster.start()
+
+
+@pytest.mark.soak
+def test_terms_are_compared_with_a_leader_of_the_previous_release(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *STEADY) as cluster:
+        start_with_older_followers(cluster)
+        lose_writes(cluster, 0)
+        cluster.members[0].launch()
+        assert_withdrawn(cluster.members[0])
+
+
+@pytest.mark.soak
+def test_the_previous_release_gets_a_snapshot_without_the_term_history(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *STEADY, *FEW_ENTRIES) as cluster:
+        start_with_older_followers(cluster)
+        leader, _, lagging = cluster.members
+        lagging.kill()
+        put(leader, AFTER_ROLLBACK)
+        leader.wait_for_log("compacted raft log", 2)
+        cluster.restart()
+        assert keys_of(lagging) == set(AFTER_ROLLBACK)
+        assert "finished applying incoming snapshot" in lagging.log_text()

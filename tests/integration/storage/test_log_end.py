@@ -1,0 +1,93 @@
+"""Real members record the durable end of their log, and do not take its loss for a torn write."""
+
+from pathlib import Path
+
+from etcdpy.store.durable_end import END_NAME, UNKNOWN_END, LogPosition, read_durable_end
+from etcdpy.store.files import OsFiles
+from etcdpy.store.format_file import read_format
+from etcdpy.store.layout import FORMAT_NAME
+from tests.cli.salvage.checking import Contents, check_salvage
+from tests.harness.cluster import Cluster
+from tests.harness.process import Kind, Member, wait_until
+from tests.harness.releases import FORMAT_5, unpack_release
+from tests.integration.campaign import FAST
+from tests.integration.storage.damage import check_rejected, flip, put, records_of, segments_of
+from tests.integration.storage.served import DEADLINE_S
+
+
+def recorded_end(member: Member, segment: Path) -> LogPosition:
+    files = OsFiles()
+    store = read_format(files, str(member.data_dir / FORMAT_NAME))
+    return read_durable_end(files, str(segment.parent), store.store_id).position
+
+
+def test_a_write_survives_damage_to_the_last_record_of_a_follower(tmp_path: Path) -> None:
+    """If the follower dropped the record, it would elect the member that never had it."""
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *FAST) as cluster:
+        put(cluster.start(DEADLINE_S).leader(DEADLINE_S), b"acknowledged", b"by all")
+        leader = cluster.leader(DEADLINE_S)
+        damaged, behind = cluster.followers()
+        behind.kill()
+        put(leader, b"acknowledged", b"by two members")
+        damaged.stop()
+        leader.kill()
+        (segment,) = segments_of(damaged)
+        flip(segment, list(records_of(segment))[-1][-1])
+        behind.launch()
+        check_rejected(damaged, segment)
+        cluster.restart([leader])
+        cluster.replace(damaged)
+        assert len(cluster.running) == 3
+        for member in cluster.running:
+            assert Contents.read(member).keys == {b"acknowledged": b"by two members"}
+
+
+def test_the_end_is_recorded_without_a_shutdown_at_a_low_level_in_a_wal_directory(
+    tmp_path: Path,
+) -> None:
+    wal_dir = tmp_path / "fast disk"
+    with Member(Kind.ETCDPY, tmp_path, "--max-feature-level=4", f"--wal-dir={wal_dir}") as member:
+        put(member.start(DEADLINE_S), b"key", b"value")
+        expected = Contents.read(member)
+        (segment,) = wal_dir.glob("*.segment")
+
+        def is_recorded() -> bool:
+            return recorded_end(member, segment).offset == list(records_of(segment))[-1].stop
+
+        wait_until(is_recorded, DEADLINE_S, "the end is recorded")
+        member.kill()
+        flip(segment, recorded_end(member, segment).offset - 1)
+        check_rejected(member, segment)
+        assert f" FILE --wal-dir '{wal_dir}'" in member.log_text()
+        check_salvage(member, expected, f"--wal-dir={wal_dir}")
+
+
+def test_a_log_that_is_never_synced_has_no_durable_end(tmp_path: Path) -> None:
+    with Member(Kind.ETCDPY, tmp_path, "--unsafe-no-fsync") as member:
+        put(member.start(DEADLINE_S), b"key", b"value")
+        member.stop()
+        assert recorded_end(member, segments_of(member)[0]) == UNKNOWN_END
+
+
+def test_the_previous_release_runs_on_a_repaired_log_and_leaves_its_end_stale(
+    tmp_path: Path,
+) -> None:
+    with Member(Kind.ETCDPY, tmp_path, "--max-feature-level=5", "--snapshot-count=10") as member:
+        current, previous = member.sources, unpack_release(FORMAT_5)
+        member.start(DEADLINE_S)
+        for number in range(15):
+            put(member, b"%d" % number, b"")
+        member.wait_for_log("saved snapshot at index", deadline_s=DEADLINE_S)
+        member.stop()
+        (segment,) = segments_of(member)
+        flip(segment, list(records_of(segment))[1][-1])
+        assert f"repaired {segment.parent}: {segment}" in member.start(DEADLINE_S).log_text()
+        member.stop()
+        end_path = segment.with_name(END_NAME)
+        stale, member.sources = end_path.read_bytes(), previous
+        put(member.start(DEADLINE_S), b"rolled back", b"")
+        expected = Contents.read(member)
+        member.stop()
+        assert (end_path.read_bytes(), len(expected.keys)) == (stale, 16)
+        member.sources = current
+        assert Contents.read(member.start(DEADLINE_S)) == expected

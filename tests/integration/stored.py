@@ -1,0 +1,285 @@
+"""Members that were killed long ago, by a release that is no more: made once, started again since.
+
+Peers listen on unix sockets in the directory that all members are started in, so that what the log
+says of their addresses is true wherever a copy is unpacked.  `data/README.md` says how to make one.
+"""
+
+import base64
+import json
+import sys
+import tarfile
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, TypeVar
+
+from google.protobuf import json_format
+from google.protobuf.message import Message
+
+from etcdpy import CLUSTER_VERSION
+from etcdpy.base.levels import V3_ALARMS
+from etcdpy.base.reported_version import ReportedVersion
+from etcdpy.pb import rpc_pb2 as rpc
+from tests.harness.blocking_client import BlockingClient
+from tests.harness.client import Answer
+from tests.harness.process import ROOT as SOURCES
+from tests.harness.process import Kind, Member, wait_until
+from tests.harness.releases import unpack_release
+from tests.integration.v3_sessions import NOT_CAPABLE
+
+DATA = Path(__file__).with_name("data")
+#: What the members answered last, beside their directories.
+ANSWERS = "answers.json"
+ROOT = "root:pw"
+#: Users with a password each; the second has no role.
+LOGINS = ("ann:a n n", "bob:b")
+QUESTIONS = {
+    "keys": "/v2/keys/?recursive=true&sorted=true&quorum=true",
+    "hidden": "/v2/keys/_hidden/_deeper/key",
+    "users": "/v2/auth/users",
+    "roles": "/v2/auth/roles",
+    "members": "/v2/members",
+}
+_SNAPSHOT_COUNT = 40
+#: Of v3, where nothing was written.
+EMPTY = {"revision": 1, "now": {}, "past": {}, "leases": {}}
+M = TypeVar("M", bound=Message)
+_CENTURY_S = 100 * 365 * 86400
+
+
+class StoredMember(Member):
+    """One of the members `m1`, `m2`, …, that are started in one directory."""
+
+    def __init__(self, directory: Path, number: int, size: int, sources: Path = SOURCES) -> None:
+        self.size = size
+        options = ("--snapshot-count", str(_SNAPSHOT_COUNT), "--max-snapshots", "1")
+        name = f"m{number}"
+        super().__init__(Kind.ETCDPY, directory, *options, name=name, data_dir=directory / name)
+        self.sources = sources
+        self.has_alarms = True
+
+    @property
+    def peer_url(self) -> str:
+        return _peer_url(self.name)
+
+    @property
+    def initial_cluster(self) -> str:
+        names = [f"m{number + 1}" for number in range(self.size)]
+        return ",".join(f"{name}={_peer_url(name)}" for name in names)
+
+    def knows_version(self) -> bool:
+        """Tell whether the cluster has agreed on the version of today's release."""
+        shown = self.ask("GET", "/version").json()
+        return bool(
+            shown["etcdcluster"]
+            == ReportedVersion(shown["etcdserver"]).cluster_version(CLUSTER_VERSION)
+        )
+
+    def ask(self, method: str, path: str, body: Any = None, login: str = ROOT) -> Answer:
+        """Send one request as `login`; a `body` that is no form becomes JSON."""
+        headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
+        if "/auth/" in path and body is not None:
+            body = json.dumps(body)
+        with self.connect() as connection:
+            return connection.request(method, path, body, headers)
+
+    def answers(self) -> dict[str, Any]:
+        """Return all that the member knows, and its index."""
+        found = {name: self.ask("GET", path) for name, path in QUESTIONS.items()}
+        known = {
+            name: json.loads(answer.body, object_hook=_lasting) for name, answer in found.items()
+        }
+        return {**known, "index": found["keys"].index}
+
+    def ask_v3(self, method: str, request: Message, kind: type[M]) -> M:
+        """Make a call of `Service/Method`, again until the cluster's level is raised."""
+        path, message = f"/etcdserverpb.{method}", request.SerializeToString()
+        answers: list[bytes] = []
+        # With v2's authentication on, v3's users and alarms need its root.
+        metadata = [(b"authorization", b"Basic " + base64.b64encode(ROOT.encode()))]
+
+        def is_answered() -> bool:
+            answer = client.call(path, message, metadata=metadata, timeout_s=10.0)
+            assert answer.status.is_ok or answer.status == NOT_CAPABLE, answer
+            answers.append(answer.message)
+            return answer.status.is_ok
+
+        with BlockingClient([self.client_url]) as client:
+            wait_until(is_answered, 30.0, method)
+        return kind.FromString(answers[-1])
+
+    def v3_answers(self) -> dict[str, Any]:
+        """Return what the member knows of v3: its keys, now and as they were, and the leases."""
+        now = self._list_keys(0)
+        revision = now.header.revision
+        if revision == EMPTY["revision"]:
+            return {**EMPTY, "now": _fields(now)}
+        request = rpc.LeaseLeasesRequest()
+        leases = self.ask_v3("Lease/LeaseLeases", request, rpc.LeaseLeasesResponse)
+        past = _fields(self._list_keys(revision // 2))
+        known = {"revision": revision, "now": _fields(now), "past": past, "leases": _fields(leases)}
+        return known | self._v3_users_and_alarms()
+
+    def _v3_users_and_alarms(self) -> dict[str, Any]:
+        """Return what formats 3 and 4 have added, if the member has any of it."""
+        users = self.ask_v3("Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)
+        if not users.users:
+            return {}
+        user, role = rpc.AuthUserGetRequest(name="ann"), rpc.AuthRoleGetRequest(role="apps")
+        responses = {
+            "users": users,
+            "user": self.ask_v3("Auth/UserGet", user, rpc.AuthUserGetResponse),
+            "role": self.ask_v3("Auth/RoleGet", role, rpc.AuthRoleGetResponse),
+            "alarms": rpc.AlarmResponse(),
+        }
+        if self.has_alarms:
+            request = rpc.AlarmRequest()
+            responses["alarms"] = self.ask_v3("Maintenance/Alarm", request, rpc.AlarmResponse)
+        return {name: _fields(response) for name, response in responses.items()}
+
+    def _list_keys(self, revision: int) -> rpc.RangeResponse:
+        request = rpc.RangeRequest(key=b"\0", range_end=b"\0", revision=revision)
+        return self.ask_v3("KV/Range", request, rpc.RangeResponse)
+
+
+def _fields(message: Message) -> dict[str, Any]:
+    """Return a message without what depends on who answers."""
+    message.ClearField("header")
+    return json_format.MessageToDict(message)
+
+
+def _lasting(metadata: dict[str, Any]) -> dict[str, Any]:
+    """Return what is still the same at another time, and after another start."""
+    return {name: value for name, value in metadata.items() if name not in ("ttl", "clientURLs")}
+
+
+def _peer_url(name: str) -> str:
+    return f"unix://{name}:1"
+
+
+def start(directory: Path, size: int, sources: Path = SOURCES) -> Sequence[StoredMember]:
+    """Start all members in `directory`, wherever they left off, and wait until they serve.
+
+    Then they have agreed on the version of their cluster too, which is an entry of the log.
+    """
+    members = [StoredMember(directory, number + 1, size, sources) for number in range(size)]
+    try:
+        for member in members:
+            member.launch()
+        for member in members:
+            member.wait_ready()
+            if sources == SOURCES:
+                wait_until(member.knows_version, 30.0, "the cluster's version")
+    except BaseException:
+        kill(members)
+        raise
+    return members
+
+
+def kill(members: Sequence[StoredMember]) -> None:
+    for member in members:
+        member.kill()
+
+
+def unpack(name: str, directory: Path) -> dict[str, Any]:
+    """Put the members of an archive into `directory`; return what they answered last."""
+    with tarfile.open(DATA / f"{name}.tar.xz") as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since 3.11.4
+        archive.extractall(directory)
+    answers: dict[str, Any] = json.loads((directory / ANSWERS).read_text())
+    return answers
+
+
+def fill(member: StoredMember) -> None:
+    """Write something of every kind, before and after a snapshot."""
+    one, many = "/v2/keys/apps/one", "/v2/keys/apps/many"
+    member.ask("PUT", one, {"value": "1"})
+    member.ask("PUT", one, {"value": "grüße\n\0", "prevValue": "1"})
+    member.ask("PUT", "/v2/keys/apps/long", {"value": "long " * 500})
+    member.ask("PUT", "/v2/keys/apps/empty", {"value": ""})
+    member.ask("PUT", "/v2/keys/dir/in/dir", {"dir": "true"})
+    member.ask("PUT", "/v2/keys/_hidden/_deeper/key", {"value": "not listed"})
+    member.ask("PUT", "/v2/keys/century", {"value": "ttl", "ttl": str(_CENTURY_S)})
+    for path, body in (
+        ("users/root", {"user": "root", "password": ROOT.partition(":")[2]}),
+        ("roles/apps", {"role": "apps", "permissions": {"kv": {"read": ["/*"], "write": []}}}),
+        ("roles/apps", {"role": "apps", "grant": {"kv": {"read": [], "write": ["/apps/*"]}}}),
+        *((f"users/{u}", {"user": u, "password": p}) for u, p in (x.split(":") for x in LOGINS)),
+        ("users/ann", {"user": "ann", "grant": ["apps"]}),
+        ("enable", {}),
+        ("roles/guest", {"role": "guest", "revoke": {"kv": {"read": [], "write": ["/*"]}}}),
+    ):
+        answer = member.ask("PUT", f"/v2/auth/{path}", body)
+        assert answer.status in (200, 201), answer
+    for number in range(_SNAPSHOT_COUNT):
+        member.ask("POST", many, {"value": str(number)}, LOGINS[0])
+    member.ask("DELETE", "/v2/keys/apps/empty")
+    member.ask("PUT", one, {"value": "2", "prevExist": "true"}, LOGINS[0])
+    member.ask("PUT", "/v2/keys/last", {"value": "acknowledged, then killed"})
+
+
+def fill_v3(member: StoredMember) -> None:
+    """Write something of v3, before a snapshot or after one."""
+    grant = rpc.LeaseGrantRequest(TTL=_CENTURY_S)
+    lease = member.ask_v3("Lease/LeaseGrant", grant, rpc.LeaseGrantResponse).ID
+    for number in range(10):
+        request = rpc.PutRequest(key=b"apps/%d" % (number % 4), value=b"\xff\0%d" % number)
+        member.ask_v3("KV/Put", request, rpc.PutResponse)
+    leased = rpc.PutRequest(key=b"leased", value=b"v", lease=lease)
+    member.ask_v3("KV/Put", leased, rpc.PutResponse)
+    deletion = rpc.DeleteRangeRequest(key=b"apps/2", range_end=b"apps/9")
+    deleted = member.ask_v3("KV/DeleteRange", deletion, rpc.DeleteRangeResponse)
+    compaction = rpc.CompactionRequest(revision=deleted.header.revision // 3)
+    member.ask_v3("KV/Compact", compaction, rpc.CompactionResponse)
+
+
+def fill_v3_users(member: StoredMember) -> None:
+    """Add a user with a role, and a value that is larger than a snapshot's block."""
+    permission = {"permType": "READWRITE", "key": b"apps/", "range_end": b"apps0"}
+    for method, request in (
+        ("UserAdd", rpc.AuthUserAddRequest(name="ann", password="a")),
+        ("RoleAdd", rpc.AuthRoleAddRequest(name="apps")),
+        ("RoleGrantPermission", rpc.AuthRoleGrantPermissionRequest(name="apps", perm=permission)),
+        ("UserGrantRole", rpc.AuthUserGrantRoleRequest(user="ann", role="apps")),
+    ):
+        member.ask_v3(f"Auth/{method}", request, getattr(rpc, f"Auth{method}Response"))
+    member.ask_v3("KV/Put", rpc.PutRequest(key=b"large", value=bytes(300_000)), rpc.PutResponse)
+
+
+def fill_v3_values(member: StoredMember) -> None:
+    """Overwrite and delete values that are too large to stay inline in the key index."""
+    for number in range(12):
+        value = b"%d:" % number * (300 + 100 * number)
+        request = rpc.PutRequest(key=b"values/%d" % (number % 5), value=value)
+        member.ask_v3("KV/Put", request, rpc.PutResponse)
+    deletion = rpc.DeleteRangeRequest(key=b"values/4")
+    member.ask_v3("KV/DeleteRange", deletion, rpc.DeleteRangeResponse)
+
+
+def make(path: Path, size: int, commit: str, version: int) -> None:
+    """Archive `size` killed members of the release at `commit`, which writes format `version`."""
+    with tempfile.TemporaryDirectory() as name:
+        directory = Path(name)
+        members = start(directory, size, unpack_release(commit))
+        members[0].has_alarms = version >= V3_ALARMS
+        try:
+            fill_v3_values(members[0])
+            fill_v3(members[0])
+            fill_v3_users(members[0])
+            fill(members[0])
+            fill_v3_values(members[0])
+            fill_v3(members[0])
+            if members[0].has_alarms:
+                alarm = rpc.AlarmRequest(action="ACTIVATE", memberID=1, alarm="NOSPACE")
+                members[0].ask_v3("Maintenance/Alarm", alarm, rpc.AlarmResponse)
+            known = {**members[0].answers(), "v3": members[0].v3_answers()}
+            (directory / ANSWERS).write_text(json.dumps(known))
+        finally:
+            kill(members)
+        with tarfile.open(path, "w:xz", preset=9) as archive:
+            for kept in (ANSWERS, *(member.name for member in members)):
+                archive.add(directory / kept, kept)
+
+
+if __name__ == "__main__":
+    make(Path(sys.argv[1]), int(sys.argv[2]), sys.argv[3], int(sys.argv[4]))

@@ -1,0 +1,294 @@
+"""A member that has lost its disk, or was restored alone, never takes part under its old ID.
+
+Each test goes on with the remedy in the manual, and ends with all acknowledged writes.
+"""
+
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from etcdpy import Client
+from etcdpy.base.levels import LATEST, V3_ENGINE
+from tests.harness.cluster import UNANSWERED, Cluster, ClusterMember
+from tests.harness.metrics import metrics
+from tests.harness.process import LISTEN_MS, Kind, wait_until
+from tests.harness.releases import FORMAT_5, unpack_release
+from tests.integration.campaign import FAST, header
+
+DEADLINE_S = 30.0
+OPTIONS = (*FAST, "--strict-reconfig-check=false")
+KEYS = [f"/key/{number:02}" for number in range(20)]
+REJECTED = "has already been bootstrapped"
+NO_ADMISSION = "too few other members have admitted it"
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def grown(tmp_path: Path) -> Iterator[Cluster]:
+    """A cluster that has grown from one member to three, as kubeadm builds it."""
+    with Cluster(Kind.ETCDPY, tmp_path, 1, *OPTIONS) as cluster:
+        cluster.start()
+        for _ in range(2):
+            cluster.restart([cluster.add()])
+        write_keys(cluster.members[0])
+        yield cluster
+
+
+def write_keys(member: ClusterMember) -> None:
+    with Client(member.client_url, timeout=DEADLINE_S) as client:
+
+        def is_written(key: str) -> bool:
+            with suppress(ConnectionError, TimeoutError):  # it was lost in an election
+                return client.put(key, key) is not None
+            return False
+
+        for key in KEYS:
+            wait_until(lambda: is_written(key), DEADLINE_S, key)  # noqa: B023
+
+
+def keys_of(member: ClusterMember) -> list[str]:
+    with Client(member.client_url, timeout=DEADLINE_S) as client:
+        return [pair.key.decode() for pair in client.get_prefix("/key/")]
+
+
+def wipe(member: ClusterMember) -> None:
+    member.kill()
+    shutil.rmtree(member.data_dir)
+
+
+def start_only(cluster: Cluster, *members: ClusterMember) -> None:
+    """Found the cluster with some of its initial members."""
+    for member in cluster.members:
+        member.peers = [f"{one.name}={one.advertised_peer_url}" for one in cluster.members]
+    cluster.restart(members)
+    cluster.identify()
+
+
+def check_waits(member: ClusterMember, reason: str) -> None:
+    """Check that a member is alive, says why it is not ready, and serves no key."""
+
+    def gives_reason() -> bool:
+        response = member.try_request("GET", "/readyz")
+        return response is not None and response.status == 503 and reason in response.body.decode()
+
+    wait_until(gives_reason, DEADLINE_S, f"/readyz of {member.name} says {reason!r}")
+    assert member.request("GET", "/livez").status == 200
+    with pytest.raises(UNANSWERED):
+        member.request("GET", "/v2/keys/", deadline_s=0.2)
+
+
+def check_rejected(member: ClusterMember) -> None:
+    assert member.wait_exit(DEADLINE_S) == 1
+    assert REJECTED in member.log_text()
+    assert "ready to serve" not in member.log_text()
+    assert "Traceback" not in member.log_text()
+
+
+def add_again(cluster: Cluster, member: ClusterMember) -> None:
+    """Replace a stopped member by one with the same name, URLs and data directory."""
+    cluster.leader()
+    cluster.remove(member)
+    cluster.ask("POST", "/v2/members", {"peerURLs": [member.advertised_peer_url]}, also=(409,))
+    member.id = ""
+    cluster.take_in(member)
+    cluster.restart([member])
+
+
+def save_snapshot(member: ClusterMember, path: Path) -> Path:
+    command = [*member.kind.command()[:-1], "etcdpy.cli.etcdctl", "--endpoints", member.client_url]
+    subprocess.run([*command, "snapshot", "save", path], check=True, capture_output=True)
+    return path
+
+
+def restore(member: ClusterMember, snapshot: Path) -> None:
+    wipe(member)
+    words = [
+        *("snapshot", "restore", snapshot, "--name", member.name, "--data-dir", member.data_dir),
+        *("--initial-advertise-peer-urls", member.peer_url),
+        *("--initial-cluster", member.initial_cluster),
+    ]
+    subprocess.run([*member.kind.command(), *words], check=True, capture_output=True)
+
+
+def test_a_wiped_member_and_a_lagging_one_do_not_serve(cluster: Cluster) -> None:
+    a, b, c = cluster.start().members
+    for member in cluster.members:
+        member.wait_for_log(f" to {LATEST}\n")  # all members are connected
+    c.stop()
+    write_keys(a)
+    a.stop()
+    wipe(b)
+
+    b.launch()
+    check_waits(b, NO_ADMISSION)
+    b.kill()
+    b.launch()  # its directory now exists, but still counts as empty
+    check_waits(b, NO_ADMISSION)
+    c.launch()
+    check_rejected(b)
+    check_waits(c, "waits for a quorum")
+
+    cluster.restart([a])
+    c.wait_ready()
+    add_again(cluster, b)
+    assert [keys_of(member) for member in cluster.members] == [KEYS] * 3
+
+
+def test_a_wiped_first_member_does_not_found_a_second_cluster(grown: Cluster) -> None:
+    a, b, _ = grown.members
+    wipe(a)
+    grown.leader()
+    term = header(b, "x-raft-term")
+    a.constants[LISTEN_MS] = 60_000  # it ends at the first dial, which a busy machine may delay
+
+    a.launch()
+    check_rejected(a)
+    assert header(b, "x-raft-term") == term
+
+    add_again(grown, a)
+    assert [keys_of(member) for member in grown.members] == [KEYS] * 3
+
+
+def test_a_wiped_first_member_stops_serving_when_a_former_peer_arrives(grown: Cluster) -> None:
+    a, b, c = grown.members
+    for member in grown.members:
+        member.kill()
+    wipe(a)
+    grown.restart([a])  # no peer is running, so it cannot know
+
+    grown.restart([b, c])
+    check_waits(a, "members of an earlier cluster know its ID")
+    assert a.request("GET", "/health").status == 503
+    assert metrics(a.client_url)["etcdpy_suspended", ""] == 1
+    assert [keys_of(b), keys_of(c)] == [KEYS] * 2
+    for member in grown.members:
+        member.kill()
+    a.launch()
+    check_waits(a, "members of an earlier cluster know its ID")
+
+    # The operator may keep the new cluster, and is then not asked again.
+    a.kill()
+    a.options = (*OPTIONS, "--force-new-cluster")
+    grown.restart()
+    a.wait_for_log("store ID mismatch")
+    assert keys_of(a) == []
+
+    wipe(a)
+    a.options = OPTIONS
+    add_again(grown, a)
+    assert [keys_of(member) for member in grown.members] == [KEYS] * 3
+
+
+def test_a_member_that_is_restored_alone_is_rejected(cluster: Cluster, tmp_path: Path) -> None:
+    a, b, c = cluster.start().members
+    snapshot = save_snapshot(a, tmp_path / "empty.db")
+    write_keys(a)
+    restore(b, snapshot)
+
+    b.launch()
+    b.wait_for_log("store ID mismatch")
+    for member in (a, c):  # a new leader has forgotten how far the member had come
+        member.kill()
+    cluster.restart([a, c])
+    a.wait_for_log("store ID mismatch")
+    check_waits(b, "waits for a quorum")
+
+    wipe(b)
+    add_again(cluster, b)
+    assert [keys_of(member) for member in cluster.members] == [KEYS] * 3
+
+
+def test_members_can_be_restored_one_by_one(cluster: Cluster, tmp_path: Path) -> None:
+    a, b, c = cluster.start().members
+    write_keys(a)
+    snapshot = save_snapshot(a, tmp_path / "keys.db")
+    restore(a, snapshot)
+    a.launch()
+    a.wait_for_log("store ID mismatch")
+    restore(b, snapshot)
+    cluster.restart([b])
+    restore(c, snapshot)
+    cluster.restart([c])
+    assert [keys_of(member) for member in cluster.members] == [KEYS] * 3
+
+
+def test_a_majority_of_a_new_cluster_serves_v3_when_it_is_ready(cluster: Cluster) -> None:
+    a, b, c = cluster.members
+    start_only(cluster, a, b)
+    with Client(b.client_url, timeout=DEADLINE_S) as client:
+        assert client.get("/key/00") is None
+    assert f"from 1 to {V3_ENGINE}\n" in b.log_text().partition("ready to serve")[0]
+    write_keys(a)
+
+    cluster.restart([c])
+    c.wait_for_log(f"from {V3_ENGINE} to {LATEST}\n")
+    assert keys_of(c) == KEYS
+
+
+def test_a_late_initial_member_needs_a_majority_of_the_others(cluster: Cluster) -> None:
+    a, b, c = cluster.members
+    start_only(cluster, a, b)
+    write_keys(a)
+    a.kill()  # it may be the only one to know that c has run before
+
+    c.launch()
+    c.wait_for_log("waiting for admission")
+    check_waits(c, NO_ADMISSION)
+
+    cluster.restart([a])
+    c.wait_ready()
+    assert keys_of(c) == KEYS
+
+
+def test_a_joining_member_resumes_its_admission_after_a_restart(grown: Cluster) -> None:
+    a, b, c = grown.members
+    d = grown.add()
+    for member in (b, c):
+        member.kill()
+    d.launch()
+    check_waits(d, NO_ADMISSION)
+    d.kill()
+    a.kill()
+
+    d.launch()
+    check_waits(d, NO_ADMISSION)
+    grown.restart([b, c])
+    assert keys_of(d) == KEYS
+
+
+@pytest.mark.parametrize("old_count", [1, 2])
+def test_a_cluster_can_be_founded_together_with_the_previous_release(
+    cluster: Cluster, old_count: int
+) -> None:
+    old = unpack_release(FORMAT_5)
+    a, b, c = cluster.members
+    for member in (c, b)[:old_count]:
+        member.sources = old
+    start_only(cluster, a, b)
+    cluster.restart([c])
+    for member in cluster.members:
+        member.wait_for_log(f" to {V3_ENGINE}\n")
+    write_keys(c)
+
+    a.kill()
+    b.kill()
+    wipe(a)
+    c.send_signal(signal.SIGSTOP)  # paused, so that the first check gets no response
+    a.launch()
+    check_waits(a, NO_ADMISSION)
+    c.send_signal(signal.SIGCONT)
+    check_rejected(a)
+
+    cluster.restart([b])
+    add_again(cluster, a)
+    assert [keys_of(member) for member in cluster.members] == [KEYS] * 3

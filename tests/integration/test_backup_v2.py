@@ -1,0 +1,219 @@
+"""`snapshot save` includes the v2 store for those who may read it, in a file that etcd accepts."""
+
+import json
+import subprocess
+import sys
+from base64 import b64decode
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from etcdpy import Client
+from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.server.restore.snapshot_file_v2 import SavedV2, read_v2
+from tests.harness.certificates import client_context
+from tests.harness.originals import find_original, preferring, version_of
+from tests.harness.process import Kind, Member
+from tests.harness.releases import FORMAT_4, unpack_release
+from tests.harness.secure import Files, SecureMember
+from tests.integration.test_cross_api_auth import FAST_HASHES, basic, etcdctl, http, succeed
+
+pytestmark = [
+    pytest.mark.filterwarnings("ignore::ResourceWarning"),
+    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
+]
+
+V3_ROOT = "--user=root:three"
+OMITTED = "Warning: the snapshot does not contain the keys and users of the v2 API, because"
+
+
+@pytest.fixture(scope="module")
+def source(tmp_path_factory) -> Iterator[Member]:
+    """A member with data and authentication in both APIs. The tests do not write to it."""
+    with Member(Kind.ETCDPY, tmp_path_factory.mktemp("source"), *FAST_HASHES) as member:
+        member.start()
+        lease = succeed(member, "lease", "grant", "9000").split()[1]
+        for words in (
+            *("put a 1", "put b 2", "put a 3", "del b", "compaction 3", f"put c 4 --lease={lease}"),
+            *("role add reader", "role grant-permission reader read a", "user add root:three"),
+        ):
+            succeed(member, *words.split())
+        for query in ("d/k?value=v", "d/_hidden?value=h", "brief?value=t&ttl=9000", "e?dir=true"):
+            assert member.request("PUT", f"/v2/keys/{query}").status == 201
+        assert member.request("POST", "/v2/keys/queue", {"value": "x" * 300_000}).status == 201
+        for words in ("user add root:two", "user add bob:bob", "auth enable"):
+            succeed(member, *words.split(), api="2")
+        succeed(member, "--user=root:two", "auth", "enable")
+        yield member
+
+
+@pytest.fixture(scope="module")
+def backup(source, tmp_path_factory) -> Path:
+    path = tmp_path_factory.mktemp("backup") / "backup.db"
+    outcome = etcdctl(source, V3_ROOT, "snapshot", "save", path, "--v2-user=root:two")
+    assert outcome == (0, f"Snapshot saved at {path}\n", "")
+    return path
+
+
+def v2_of(path: Path) -> SavedV2 | None:
+    with BoltFile(path) as file:
+        return read_v2(file)
+
+
+def file_in(body: bytes) -> bytes:
+    return b"".join(b64decode(json.loads(line)["result"]["blob"]) for line in body.splitlines())
+
+
+def restore_words(member: Member, path: Path) -> list[str]:
+    return [
+        *("snapshot", "restore", str(path), f"--data-dir={member.data_dir}"),
+        *(f"--name={member.name}", f"--initial-cluster={member.initial_cluster}"),
+        f"--initial-advertise-peer-urls={member.peer_url}",
+    ]
+
+
+def restore(member: Member, path: Path) -> str:
+    code, _, log = etcdctl(member, *restore_words(member, path))
+    assert code == 0, log
+    return log
+
+
+def v3_state(member: Member) -> list[object]:
+    def show(words: str) -> object:
+        return json.loads(succeed(member, V3_ROOT, "-w=json", *words.split()))
+
+    history = [show(f"get a z --rev={revision}")["kvs"] for revision in range(3, 7)]
+    (lease,) = show("lease list")["leases"]
+    granted = show(f"lease timetolive {lease['id']:x} --keys")
+    return [
+        *(history, show("get a")["header"]["revision"], etcdctl(member, "get", "a")[0]),
+        *(lease, granted["granted-ttl"], granted["keys"], show("role get reader")["perm"]),
+        *(show("user list")["users"], show("endpoint hashkv")[0]["HashKV"]["hash"]),
+    ]
+
+
+def v2_state(member: Member) -> list[object]:
+    def get(path: str, login: str = "root:two") -> object:
+        answer = http(member, "GET", f"/v2/{path}", authorization=basic(login))
+        hook = lambda node: {**node, "ttl": None, "index": None}  # noqa: E731
+        return answer.status, json.loads(answer.body, object_hook=hook)
+
+    paths = "keys/?recursive=true&sorted=true", "keys/d/_hidden", "keys/d/k?wait=true&waitIndex=1"
+    return [*map(get, (*paths, "auth/users", "auth/roles")), get("auth/users", "bob:bob")]
+
+
+def test_a_restore_brings_back_both_apis(source, backup, tmp_path):
+    with Member(Kind.ETCDPY, tmp_path) as restored:
+        log = restore(restored, backup)
+        assert "I | snapshot: the snapshot has 7 v2 keys and directories" in log
+        restored.start()
+        assert (v2_state(restored), v3_state(restored)) == (v2_state(source), v3_state(source))
+        assert restored.request("GET", "/v2/keys/").index > source.request("GET", "/v2/keys/").index
+        (listed,) = restored.request("GET", "/v2/members").json()["members"]
+        assert listed["peerURLs"] == [restored.peer_url]
+
+
+@pytest.mark.parametrize("line", ["3.4", "3.5"])
+def test_etcd_serves_a_backup_and_it_comes_back_equal(source, backup, tmp_path, line):
+    def run(program: str, *words: object) -> str:
+        return subprocess.check_output([program, *map(str, words)], env={}, text=True, timeout=60)
+
+    again = tmp_path / "again.db"
+    with preferring(line), Member(Kind.ETCD, tmp_path / "etcd") as etcd:
+        ctl = find_original("etcdctl")
+        if not ctl or not version_of(ctl).startswith(line):
+            pytest.skip(f"etcd {line} is not on PATH")
+        utl = ctl if line == "3.4" else find_original("etcdutl")
+        status = "snapshot", "status", backup, "-w=json"
+        assert json.loads(run(utl, *status)) == json.loads(succeed(source, *status))
+        run(utl, *restore_words(etcd, backup))
+        assert v3_state(etcd.start()) == v3_state(source)
+        run(ctl, f"--endpoints={etcd.client_url}", V3_ROOT, "defrag")
+        run(ctl, f"--endpoints={etcd.client_url}", V3_ROOT, "snapshot", "save", again)
+    with Member(Kind.ETCDPY, tmp_path / "back") as back:
+        assert "the v2 keys and users are older than the v3 data" in restore(back, again)
+        back.start()
+        assert (v2_state(back), v3_state(back)) == (v2_state(source), v3_state(source))
+
+
+@pytest.mark.soak
+def test_the_former_release_restores_the_v3_data(source, backup, tmp_path):
+    with Member(Kind.ETCDPY, tmp_path / "old") as old:
+        old.sources = unpack_release(FORMAT_4)
+        words = [sys.executable, "-m", "etcdpy", *restore_words(old, backup)]
+        subprocess.run(words, env=old.environment(), cwd=tmp_path, check=True, timeout=60)
+        assert v3_state(old.start()) == v3_state(source)
+
+
+@pytest.mark.soak
+def test_the_former_release_serves_both_apis_after_a_restore_to_its_level(source, backup, tmp_path):
+    with Member(Kind.ETCDPY, tmp_path / "old") as old:
+        words = [sys.executable, "-m", "etcdpy", *restore_words(old, backup)]
+        subprocess.run(
+            [*words, "--max-feature-level=4"], env=old.environment(), check=True, timeout=60
+        )
+        old.sources = unpack_release(FORMAT_4)
+        assert v2_state(old.start()) == v2_state(source)
+
+
+def test_the_gateway_takes_the_credentials_of_both_apis(source, tmp_path):
+    login = {"name": "root", "password": "three"}
+    token = http(source, "POST", "/v3/auth/authenticate", login).json()["token"]
+    headers = {"Authorization": token, "Grpc-Metadata-V2-Authorization": basic("root:two")}
+    with source.connect() as connection:
+        answer = connection.request("POST", "/v3/maintenance/snapshot", "{}", headers)
+    (tmp_path / "backup.db").write_bytes(file_in(answer.body))
+    assert not v2_of(tmp_path / "backup.db").is_omitted
+
+
+def test_v3s_root_does_not_get_the_v2_data_and_is_warned(source, tmp_path):
+    path = tmp_path / "backup.db"
+    code, _, err = etcdctl(source, V3_ROOT, "snapshot", "save", path)
+    assert code == 0
+    assert err.startswith(OMITTED)
+    assert b"_hidden" not in path.read_bytes()
+    source.wait_for_log("the snapshot omits the v2 keys and users")
+    log = restore(Member(Kind.ETCDPY, tmp_path), path)
+    assert "W | snapshot: the snapshot lacks the v2 keys and users" in log
+
+
+def test_v2s_root_does_not_get_the_v3_data(source, tmp_path):
+    code, _, err = etcdctl(source, "snapshot", "save", tmp_path / "backup.db", "--v2-user=root:two")
+    assert code != 0
+    assert "user name is empty" in err
+
+
+def test_each_client_can_pass_v2s_credentials(tmp_path, caplog):
+    path = tmp_path / "backup.db"
+    with Member(Kind.ETCDPY, tmp_path, *FAST_HASHES) as member:
+        succeed(member.start(), "snapshot", "save", path)
+        assert v2_of(path) is None
+        for words in ("user add root:two", "auth enable"):
+            succeed(member, *words.split(), api="2")
+        for login, is_omitted in (({}, True), ({"user": "root", "password": "two"}, False)):
+            flags = [f"--{name}={value}" for name, value in login.items()]
+            code, _, err = etcdctl(member, *flags, "snapshot", "save", path)
+            assert (code, bool(err), v2_of(path).is_omitted) == (0, is_omitted, is_omitted)
+            caplog.clear()
+            with Client(member.client_url, **login) as client:
+                client.maintenance.snapshot(path)
+            assert ("v2's root user" in caplog.text, v2_of(path).is_omitted) == (is_omitted,) * 2
+            header = basic("root:two") if login else ""
+            answer = http(member, "POST", "/v3/maintenance/snapshot", {}, header)
+            path.write_bytes(file_in(answer.body))
+            assert v2_of(path).is_omitted == is_omitted
+
+
+def test_a_client_certificate_identifies_v2s_root(tmp_path):
+    files, path = Files.make(tmp_path), tmp_path / "backup.db"
+    pairs = {name: files.authority.issue(name, name) for name in ("root", "bob")}
+    tls = client_context(files.authority, pairs["root"])
+    with SecureMember(Kind.ETCDPY, tmp_path, *files.flags(), *FAST_HASHES, tls=tls) as member:
+        user = {"user": "root", "password": "two"}
+        assert http(member.start(), "PUT", "/v2/auth/users/root", user).status == 201
+        assert http(member, "PUT", "/v2/auth/enable").status == 200
+        for name, pair in pairs.items():
+            flags = f"--cacert={files.authority.path}", f"--cert={pair.cert}", f"--key={pair.key}"
+            succeed(member, *flags, "snapshot", "save", path)
+            assert v2_of(path).is_omitted == (name != "root")

@@ -1,0 +1,211 @@
+"""Authentication on one API protects the cluster-wide operations of the other."""
+
+import gc
+import json
+from base64 import b64encode
+from collections.abc import Iterator
+
+import pytest
+
+from etcdpy.cli.etcdctl import etcdctl as command_line
+from etcdpy.cli.etcdctl.v2 import etcdctl as v2_command_line
+from tests.cli.etcdctl.here import run
+from tests.harness.certificates import client_context
+from tests.harness.process import Kind, Member
+from tests.harness.secure import Files, SecureMember
+
+pytestmark = [
+    pytest.mark.filterwarnings("ignore::ResourceWarning"),
+    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
+]
+
+LOG_LEVEL = ("PUT", "/config/local/log", {"Level": "INFO"})
+NEEDS_V2_ROOT = "this request needs the root user of the v2 API"
+NEEDS_V3_ROOT = "this request needs the root user of the v3 API"
+UNUSED_URL = "http://127.0.0.1:1"
+FAST_HASHES = ("--bcrypt-cost", "4")
+
+
+def basic(login):
+    return f"Basic {b64encode(login.encode()).decode()}"
+
+
+def http(member, method, path, body=None, authorization=""):
+    headers = {"Content-Type": "application/json"}
+    if authorization:
+        headers["Authorization"] = authorization
+    with member.connect() as connection:
+        return connection.request(method, path, None if body is None else json.dumps(body), headers)
+
+
+def etcdctl(member, *words, api="3"):
+    """Return the exit code, stdout and stderr."""
+    flags = [f"--endpoints={member.client_url}"]
+    main = (v2_command_line if api == "2" else command_line).main
+    code, out, err = run([*flags, *map(str, words)], {"ETCDCTL_API": api}, b"", "/", main)
+    gc.collect()  # else the socket that is left open is held against a later test
+    return code, out.decode(), err.decode()
+
+
+def succeed(member, *words, api="3"):
+    code, out, err = etcdctl(member, *words, api=api)
+    assert code == 0, (words, err)
+    return out
+
+
+def members_of(member):
+    return http(member, "GET", "/v2/members").json()["members"]
+
+
+@pytest.fixture(scope="module")
+def v3_guarded(tmp_path_factory) -> Iterator[Member]:
+    with Member(Kind.ETCDPY, tmp_path_factory.mktemp("v3"), *FAST_HASHES) as member:
+        member.start()
+        for words in ("user add root:three", "user add bob:bob", "auth enable"):
+            succeed(member, *words.split())
+        yield member
+
+
+@pytest.fixture(scope="module")
+def v2_guarded(tmp_path_factory) -> Iterator[Member]:
+    with Member(Kind.ETCDPY, tmp_path_factory.mktemp("v2"), *FAST_HASHES) as member:
+        member.start()
+        for words in ("user add root:two", "user add bob:bob", "auth enable"):
+            succeed(member, *words.split(), api="2")
+        yield member
+
+
+def token_of(member, name, password):
+    login = {"name": name, "password": password}
+    return http(member, "POST", "/v3/auth/authenticate", login).json()["token"]
+
+
+def test_v3_auth_guards_the_cluster_wide_routes_of_v2(v3_guarded):
+    member = v3_guarded
+    before = members_of(member)
+    own = f"/v2/members/{before[0]['id']}"
+    requests = [
+        ("POST", "/v2/members", {"peerURLs": [UNUSED_URL]}),
+        ("PUT", own, {"peerURLs": [UNUSED_URL]}),
+        ("DELETE", own, None),
+        ("PUT", "/v2/auth/users/root", {"user": "root", "password": "mine"}),
+        ("PUT", "/v2/auth/roles/guest", {"role": "guest"}),
+        ("GET", "/v2/auth/users", None),
+        ("PUT", "/v2/auth/enable", None),
+        LOG_LEVEL,
+    ]
+    others = ["", basic("bob:bob"), basic("root:wrong"), token_of(member, "bob", "bob"), "a.99999"]
+    for request in requests:
+        for authorization in others:
+            answer = http(member, *request, authorization)
+            assert answer.status == 401, (request, authorization)
+            assert NEEDS_V3_ROOT in answer.json()["message"]
+    assert members_of(member) == before
+    assert http(member, "GET", "/v2/auth/enable").json() == {"enabled": False}
+    assert member.request("PUT", "/v2/keys/open", {"value": "1"}).status == 201
+
+
+def test_v3_root_uses_them_by_password_or_token(v3_guarded):
+    member = v3_guarded
+    own = f"/v2/members/{members_of(member)[0]['id']}"
+    token = token_of(member, "root", "three")
+    for authorization in (basic("root:three"), token, f"Bearer {token}"):
+        assert http(member, *LOG_LEVEL, authorization).status == 204
+        assert (
+            http(member, "PUT", own, {"peerURLs": [member.peer_url]}, authorization).status == 204
+        )
+
+
+def test_v2_auth_guards_the_cluster_wide_methods_of_v3(v2_guarded):
+    member = v2_guarded
+    before = members_of(member)
+    own = before[0]["id"]
+    commands = [
+        f"member add other --learner --peer-urls={UNUSED_URL}",
+        f"member update {own} --peer-urls={UNUSED_URL}",
+        f"member promote {own}",
+        f"member remove {own}",
+        f"move-leader {own}",
+        "user add root:mine",
+        "role add root",
+        "auth enable",
+    ]
+    attempts = [*commands, f"--user=bob:bob {commands[0]}", f"--user=root:wrong {commands[0]}"]
+    for words in attempts:
+        code, _, err = etcdctl(member, *words.split())
+        assert (code, NEEDS_V2_ROOT in err) == (1, True), (words, err)
+    for path, body in (
+        ("/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "CORRUPT", "memberID": 1}),
+        ("/v3/maintenance/downgrade", {"version": "3.4"}),
+        ("/v3/cluster/member/add", {"peerURLs": [UNUSED_URL]}),
+    ):
+        answer = http(member, "POST", path, body)
+        assert (answer.status, NEEDS_V2_ROOT in answer.json()["message"]) == (403, True)
+    assert http(member, *LOG_LEVEL).status == 401
+    assert members_of(member) == before
+    for words in ("put k v", "member list", "alarm list", "auth status", "endpoint status"):
+        succeed(member, *words.split())
+
+
+def test_v2_root_uses_them_by_password(v2_guarded):
+    member, root = v2_guarded, "--user=root:two"
+    added = succeed(member, root, "member", "add", "m", "--learner", f"--peer-urls={UNUSED_URL}")
+    assert len(members_of(member)) == 2
+    succeed(member, root, "member", "remove", added.split()[1])
+    assert len(members_of(member)) == 1
+    assert http(member, *LOG_LEVEL, basic("root:two")).status == 204
+    assert http(member, "POST", "/v3/auth/user/list", {}, basic("root:two")).status == 200
+
+
+def test_v3_root_enables_v2_auth_and_each_api_then_has_its_own_root(v3_guarded):
+    member = v3_guarded
+    for words in ("user add root:two", "auth enable"):
+        succeed(member, "--username=root:three", *words.split(), api="2")
+    try:
+        revoke = ("role", "revoke", "guest", "--path", "/*", "--readwrite")
+        succeed(member, "--username=root:two", *revoke, api="2")
+        assert member.request("PUT", "/v2/keys/open", {"value": "2"}).status == 401
+        assert http(member, "GET", "/v2/auth/users", None, basic("root:three")).status == 401
+        assert etcdctl(member, "--user=root:two", "user", "list")[0] != 0
+        succeed(member, "--user=root:three", "user", "list")
+        logins = (basic("root:two"), basic("root:three"), basic("bob:bob"), "")
+        assert [http(member, *LOG_LEVEL, one).status for one in logins] == [204, 204, 401, 401]
+    finally:
+        succeed(member, "--username=root:two", "auth", "disable", api="2")
+
+
+def test_v2_root_enables_v3_auth(v2_guarded):
+    member = v2_guarded
+    for words in ("user add root:three", "auth enable"):
+        succeed(member, "--user=root:two", *words.split())
+    assert etcdctl(member, "get", "k")[0] != 0
+    succeed(member, "--user=root:three", "auth", "disable")
+
+
+def test_a_client_certificate_stands_for_root_in_both_directions(tmp_path):
+    files = Files.make(tmp_path)
+    pairs = {name: files.authority.issue(name, name) for name in ("root", "bob")}
+    ca = files.authority.path
+
+    def ctl(name, api, words):
+        cert, key = pairs[name].cert, pairs[name].key
+        flags = {
+            "2": (f"--ca-file={ca}", f"--cert-file={cert}", f"--key-file={key}"),
+            "3": (f"--cacert={ca}", f"--cert={cert}", f"--key={key}"),
+        }
+        return etcdctl(member, *flags[api], *words.split(), api=api)
+
+    tls = client_context(files.authority, pairs["root"])
+    with SecureMember(Kind.ETCDPY, tmp_path, *files.flags(), *FAST_HASHES, tls=tls) as member:
+        member.start()
+        for first, second, refusal in (("3", "2", NEEDS_V3_ROOT), ("2", "3", NEEDS_V2_ROOT)):
+            if first == "3":
+                assert ctl("root", first, "user add root:pw")[0] == 0
+            assert ctl("root", first, "auth enable")[0] == 0
+            assert refusal in ctl("bob", second, "auth enable")[2]
+            assert http(member, *LOG_LEVEL).status == 204
+            if second == "2":
+                assert ctl("root", second, "user add root:pw")[0] == 0
+            assert ctl("root", second, "auth enable")[0] == 0
+            for api in "23":
+                assert ctl("root", api, "auth disable")[0] == 0

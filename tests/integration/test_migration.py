@@ -1,0 +1,214 @@
+"""A cluster of an earlier release migrates to the newest format, unless that is postponed."""
+
+import shutil
+import subprocess
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from etcdpy.base.levels import DISK_SAFETY, LATEST, V3_ALARMS, V3_ENGINE
+from etcdpy.mvcc import command
+from etcdpy.pb import rpc_pb2 as rpc
+from tests.harness.blocking_client import BlockingClient
+from tests.harness.cluster import Cluster
+from tests.harness.process import ROOT, Kind, Member, run_to_end, wait_until
+from tests.harness.releases import FORMAT_4, FORMAT_5, FORMAT_6, unpack_release
+from tests.integration.campaign import Clients, Round
+from tests.integration.test_upgrade import (
+    DEADLINE_S,
+    OPTIONS,
+    PLAN,
+    SHORT_TAIL,
+    await_words,
+    catch_up,
+    formats,
+    go_on_with,
+    have_done_enough,
+    let_forget,
+    make_cluster,
+)
+from tests.mvcc.session import Session
+from tests.server.restore.test_from_snapshot_file import through_a_file
+
+pytestmark = pytest.mark.timeout(400)
+
+POSTPONED = ("--max-feature-level", "4")
+LENIENT = "--strict-reconfig-check=false"
+RAISED = f"raised the level of the cluster from 4 to {LATEST}"
+#: Too large to be kept inline, so that it is read from a version file.
+VALUE = b"v" * 2000
+
+
+@pytest.fixture(scope="module")
+def old() -> Path:
+    return unpack_release(FORMAT_4)
+
+
+def call(member: Member, method: str, request: bytes) -> bytes:
+    with BlockingClient([member.client_url]) as client:
+        response = client.call(f"/etcdserverpb.KV/{method}", request, timeout_s=DEADLINE_S)
+    assert response.status.is_ok, response
+    return response.message
+
+
+def put(member: Member, key: bytes) -> None:
+    call(member, "Put", rpc.PutRequest(key=key, value=VALUE).SerializeToString())
+
+
+def keys_of(member: Member) -> list[bytes]:
+    request = rpc.RangeRequest(key=b"\0", range_end=b"\0").SerializeToString()
+    found = rpc.RangeResponse.FromString(call(member, "Range", request)).kvs
+    assert all(pair.value == VALUE for pair in found)
+    return [pair.key for pair in found]
+
+
+def await_format(cluster: Cluster, version: int) -> None:
+    wait_until(lambda: formats(cluster) == {version}, DEADLINE_S, f"format {version}")
+
+
+def has_moved(member: Member) -> bool:
+    names = {path.name for path in member.data_dir.iterdir()}
+    return names == {"LOCK", "etcdpy.format", "member"}
+
+
+def restore(member: Member, directory: Path, *options: str) -> None:
+    """Restore a backup with the key `restored` into `directory`, with the member's release."""
+    session, backup = Session(), directory.with_suffix(".db")
+    session.write(command.PUT, rpc.PutRequest(key=b"restored", value=VALUE).SerializeToString())
+    through_a_file(session, backup)
+    words = [
+        *("snapshot", "restore", str(backup), "--skip-hash-check", *options),
+        *("--name", member.name, "--data-dir", str(directory)),
+        *("--initial-advertise-peer-urls", member.peer_url),
+        *("--initial-cluster", member.initial_cluster),
+    ]
+    environment = member.environment()
+    subprocess.run([*member.kind.command(), *words], env=environment, cwd="/", check=True)
+
+
+def check_exits(member: Member, text: str) -> None:
+    member.launch()
+    assert member.wait_exit() == 1
+    assert text in member.log_text()
+    assert "Traceback" not in member.log_text()
+
+
+@pytest.mark.parametrize("goes_back", [1, pytest.param(2, marks=pytest.mark.soak)])
+def test_a_rolling_upgrade_under_load_can_go_back_before_the_last_member(
+    tmp_path: Path, old: Path, goes_back: int
+) -> None:
+    with Clients() as clients, make_cluster(tmp_path, old) as cluster:
+        await_format(cluster.start(), V3_ALARMS)
+        load = Round(cluster, PLAN, clients)
+        load.begin()
+        *others, last = cluster.members
+        go_on_with(ROOT, *others)
+        await_words("saved snapshot at index", others)
+        go_on_with(old, *others[:goes_back])
+        go_on_with(ROOT, *others[:goes_back])
+        assert formats(cluster) == {V3_ALARMS}
+        go_on_with(ROOT, last)
+        await_words(RAISED, cluster.members)
+        assert all(map(has_moved, cluster.members))
+        last.wait_for_log("saved snapshot at index", last.log_text().count("saved snapshot") + 1)
+        last.kill()
+        cluster.restart()
+        wait_until(partial(have_done_enough, clients), DEADLINE_S, "clients of both APIs go on")
+        load.end()
+        last.kill()
+        last.sources = old
+        check_exits(last, f"unknown format version {LATEST}: this program reads versions 1 to 4")
+
+
+@pytest.mark.parametrize(
+    ("commit", "level"),
+    [(FORMAT_6, DISK_SAFETY), pytest.param(FORMAT_5, V3_ENGINE, marks=pytest.mark.soak)],
+)
+def test_an_upgrade_without_a_migration_can_go_back_until_the_level_rises(
+    tmp_path: Path, commit: str, level: int
+) -> None:
+    previous, held = unpack_release(commit), (f"--max-feature-level={level}", "--auto-repair")
+    with Clients() as clients, make_cluster(tmp_path, previous) as cluster:
+        await_format(cluster.start(), level)
+        load = Round(cluster, PLAN, clients)
+        load.begin()
+        for sources, options in ((ROOT, held), (previous, ()), (ROOT, ())):
+            assert formats(cluster) == {level}
+            for member in cluster.members:
+                member.options = (*OPTIONS, *options)
+                go_on_with(sources, member)
+            await_words("saved snapshot at index", cluster.members)
+        await_format(cluster, LATEST)
+        wait_until(partial(have_done_enough, clients), DEADLINE_S, "clients of both APIs go on")
+        load.end()
+
+
+def test_the_flag_postpones_the_migration_and_allows_going_back(tmp_path: Path, old: Path) -> None:
+    with Member(Kind.ETCDPY, tmp_path, *POSTPONED, "--snapshot-count", "3") as member:
+        put(member.start(), b"a")
+        member.wait_for_log("saved snapshot at index")
+        member.kill()
+        member.sources, member.options = old, ()
+        put(member.start(), b"b")
+        member.kill()
+        member.sources = ROOT
+        assert keys_of(member.start()) == [b"a", b"b"]
+        member.wait_for_log(RAISED)
+        member.kill()
+        member.options = POSTPONED
+        check_exits(member, f"is at feature level {LATEST}, above --max-feature-level=4")
+
+
+def test_one_member_holds_the_cluster_and_cannot_join_a_higher_one(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 2, *OPTIONS, LENIENT) as cluster:
+        first, holder = cluster.members
+        holder.options = (*first.options, *POSTPONED)
+        await_format(cluster.start(), V3_ALARMS)
+        holder.options = first.options
+        go_on_with(ROOT, holder)
+        await_words(RAISED, cluster.members)
+
+        joiner = cluster.add()
+        joiner.options = POSTPONED
+        check_exits(joiner, f"it is at feature level {LATEST}, above --max-feature-level=4")
+        assert [path.name for path in joiner.data_dir.iterdir()] == ["LOCK"]
+
+
+def test_a_snapshot_of_level_5_moves_the_directory(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 2, *OPTIONS, *SHORT_TAIL, LENIENT) as cluster:
+        await_format(cluster.start(), LATEST)
+        put(cluster.leader(), b"a")
+        let_forget(cluster.members)
+        joiner = cluster.add()
+        catch_up(joiner, ROOT)
+        assert has_moved(joiner)
+        joiner.kill()
+        assert keys_of(joiner.start()) == [b"a"]
+
+
+def test_swapping_member_restores_and_removing_it_resets(tmp_path: Path) -> None:
+    with Member(Kind.ETCDPY, tmp_path) as member:
+        put(member.start(), b"a")
+        member.kill()
+        restore(member, tmp_path / "restored")
+        shutil.rmtree(member.data_dir / "member")
+        (tmp_path / "restored/member").rename(member.data_dir / "member")
+        assert keys_of(member.start()) == [b"restored"]
+        member.kill()
+        shutil.rmtree(member.data_dir / "member")
+        assert keys_of(member.start()) == []
+
+
+def test_a_restore_with_the_flag_suits_the_older_release(tmp_path: Path, old: Path) -> None:
+    with Member(Kind.ETCDPY, tmp_path) as member:
+        restore(member, member.data_dir, *POSTPONED)
+        member.sources = old
+        assert keys_of(member.start()) == [b"restored"]
+
+
+@pytest.mark.parametrize("level", ["0", str(LATEST + 1)])
+def test_an_unknown_level_is_rejected(tmp_path: Path, level: str) -> None:
+    code, lines = run_to_end(Kind.ETCDPY, tmp_path, "--max-feature-level", level)
+    assert code == 1
+    assert f"--max-feature-level must be from 1 to {LATEST} (set to {level})" in "".join(lines)

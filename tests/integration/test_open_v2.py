@@ -1,0 +1,145 @@
+"""v2's default quota, and the warnings for operators who may not know that v2 is served."""
+
+import pytest
+
+from etcdpy.base.api_warnings import V2_IS_OPEN, V3_IS_OPEN
+from tests.harness.cluster import Cluster
+from tests.harness.process import ROOT, Kind, Member
+from tests.harness.releases import unpack_release
+from tests.integration.test_cross_api_auth import FAST_HASHES, etcdctl, succeed
+
+pytestmark = [
+    pytest.mark.filterwarnings("ignore::ResourceWarning"),
+    pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
+]
+
+#: The last release in which v2 had no default quota.
+WITHOUT_DEFAULT_QUOTA = "dc9be8a"
+QUOTA_BYTES = 100_000
+QUOTA = f"--quota-backend-bytes={QUOTA_BYTES}"
+#: The last commit whose snapshot files lack the v2 data.
+WITHOUT_V2_IN_SNAPSHOTS = "e37c0b3a"
+OLD_FORMAT = "--max-feature-level=4"
+UNLIMITED = "the size of v2's data is not limited"
+
+
+@pytest.fixture(scope="module")
+def release():
+    return unpack_release(WITHOUT_DEFAULT_QUOTA)
+
+
+def is_limited(member):
+    """Fill v2 up to the quota, and return whether the next write is rejected."""
+    member.request("PUT", "/v2/keys/large", {"value": "x" * QUOTA_BYTES})
+    answer = member.request("PUT", "/v2/keys/large", {"value": "x" * QUOTA_BYTES})
+    assert answer.status == 200 or answer.json()["errorCode"] == 120, answer
+    assert member.request("DELETE", "/v2/keys/large").status == 200
+    return answer.status != 200
+
+
+def restart(member, *options, sources=None):
+    member.kill()
+    member.options = options
+    member.sources = sources or ROOT
+    member.start()
+
+
+def test_a_new_cluster_and_its_joiners_limit_v2_by_default(tmp_path, release):
+    with Cluster(Kind.ETCDPY, tmp_path, 1, QUOTA) as cluster:
+        (founder,) = cluster.members
+        founder.options = (QUOTA, OLD_FORMAT)
+        cluster.start()
+        assert is_limited(founder)
+        metrics = founder.request("GET", "/metrics").body.decode()
+        assert f'etcdpy_limit{{flag="quota-bytes"}} {QUOTA_BYTES}' in metrics
+        restart(founder, QUOTA, OLD_FORMAT, "--quota-bytes=0")
+        assert not is_limited(founder)
+        restart(founder, QUOTA, sources=release)  # which still opens the directory
+        assert not is_limited(founder)
+        restart(founder, QUOTA)
+        assert is_limited(founder)
+        joiner = cluster.add().start()
+        assert is_limited(joiner)
+        assert UNLIMITED not in founder.log_text() + joiner.log_text()
+
+
+def test_an_upgraded_cluster_and_its_joiners_stay_unlimited_and_warn(tmp_path, release):
+    with Cluster(Kind.ETCDPY, tmp_path, 1, QUOTA) as cluster:
+        (founder,) = cluster.members
+        founder.sources = release
+        cluster.start()
+        restart(founder, QUOTA, "--quota-bytes=0")
+        assert UNLIMITED not in founder.log_text()
+        restart(founder, QUOTA)
+        for member in (founder, cluster.add().start()):
+            assert not is_limited(member)
+            member.wait_for_log(UNLIMITED)
+
+
+def test_the_former_release_joins_a_new_cluster(tmp_path, release):
+    with Cluster(Kind.ETCDPY, tmp_path, 1, QUOTA) as cluster:
+        cluster.members[0].options = (QUOTA, OLD_FORMAT)
+        cluster.start()
+        joiner = cluster.add()
+        joiner.sources = release
+        assert joiner.start().request("PUT", "/v2/keys/k", {"value": "v"}).status == 201
+
+
+def test_snapshot_save_warns_of_an_older_server_and_the_restored_cluster_is_limited(tmp_path):
+    backup = tmp_path / "backup.db"
+    saved = f"Snapshot saved at {backup}\n"
+    with Member(Kind.ETCDPY, tmp_path / "first") as member:
+        member.sources = unpack_release(WITHOUT_V2_IN_SNAPSHOTS)
+        member.start()
+        assert etcdctl(member, "snapshot", "save", backup) == (0, saved, "")
+        for change, omitted in (
+            ("set k v", "keys"),
+            ("user add root:pw", "keys and users"),
+            ("rm k", "users"),
+        ):
+            succeed(member, *change.split(), api="2")
+            code, out, err = etcdctl(member, "snapshot", "save", backup)
+            assert (code, out) == (0, saved)
+            assert err.startswith(f"Warning: the snapshot does not contain the {omitted} of the v2")
+    with Member(Kind.ETCDPY, tmp_path / "second", QUOTA) as restored:
+        succeed(
+            restored,
+            *("snapshot", "restore", backup, f"--data-dir={restored.data_dir}"),
+            *(f"--name={restored.name}", f"--initial-cluster={restored.initial_cluster}"),
+            f"--initial-advertise-peer-urls={restored.peer_url}",
+        )
+        assert is_limited(restored.start())
+
+
+@pytest.mark.live
+def test_etcdctl_does_not_warn_about_etcd(tmp_path):
+    with Member(Kind.ETCD, tmp_path) as etcd:
+        etcd.start()
+        succeed(etcd, "user", "add", "root:pw", api="2")
+        assert etcdctl(etcd, "auth", "enable", api="2") == (0, "Authentication Enabled\n", "")
+        assert etcdctl(etcd, "snapshot", "save", tmp_path / "backup.db")[::2] == (0, "")
+
+
+def test_the_log_and_etcdctl_warn_while_one_api_is_open(tmp_path):
+    enabled, root = "Authentication Enabled\n", "--user=root:pw"
+    v2_is_open, v3_is_open = f"Warning: {V2_IS_OPEN}.\n", f"Warning: {V3_IS_OPEN}.\n"
+    with Member(Kind.ETCDPY, tmp_path, *FAST_HASHES) as member:
+        member.start()
+        for api in "23":
+            succeed(member, "user", "add", "root:pw", api=api)
+        assert etcdctl(member, "auth", "status")[::2] == (0, "")
+        assert etcdctl(member, "auth", "enable", api="2") == (0, enabled, v3_is_open)
+        assert etcdctl(member, "auth", "status")[2] == v3_is_open
+        member.wait_for_log(V3_IS_OPEN)
+        assert etcdctl(member, root, "auth", "enable") == (0, enabled, "")
+        succeed(member, "--username=root:pw", "auth", "disable", api="2")
+        assert etcdctl(member, root, "auth", "status")[2] == v2_is_open
+        member.wait_for_log(V2_IS_OPEN)
+        succeed(member, root, "auth", "disable")
+        assert etcdctl(member, "auth", "enable") == (0, enabled, v2_is_open)
+        assert member.log_text().count(V3_IS_OPEN) == 1
+        member.kill()
+        member.options = ("--enable-v2=false",)
+        member.launch()
+        member.wait_for_log("ready to serve client requests", deadline_s=30)
+        assert etcdctl(member, root, "auth", "status")[::2] == (0, "")

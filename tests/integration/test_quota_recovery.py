@@ -1,0 +1,142 @@
+"""Real members recover from a full quota after a compaction, with no defrag and no disarm.
+
+Each test waits for the minute in real time. `tests/server/v3/test_quota_alarm.py` uses virtual
+time.
+"""
+
+import re
+import time
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from etcdpy.base.levels import LATEST
+from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.server.v3.quota_alarm import DISARM_AFTER_S
+from tests.conformance.v3.player import Player
+from tests.conformance.v3.rights import Asker
+from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.process import ROOT, Kind, wait_until
+from tests.harness.releases import FORMAT_4, unpack_release
+
+pytestmark = pytest.mark.soak
+
+QUOTA_BYTES = 500_000
+OPTIONS = (
+    f"--quota-backend-bytes={QUOTA_BYTES}",
+    "--snapshot-count=10",
+    "--experimental-snapshot-catchup-entries=2",
+)
+LARGE = {"key": "large", "value": "v" * 100_000}
+NO_SPACE = "8 etcdserver: mvcc: database space exceeded"
+CLEARED = "cleared this member's NOSPACE alarm"
+LOGIN = {"name": "root", "password": "r"}
+DEADLINE_S = DISARM_AFTER_S + 60
+
+
+class Operator:
+    """Sends each request to a given member, as root once authentication is enabled."""
+
+    def __init__(self) -> None:
+        self._has_auth = False
+
+    def enable_auth(self, member: ClusterMember) -> None:
+        self.ask(member, "Auth/UserAdd", **LOGIN)
+        self.ask(member, "Auth/UserGrantRole", user="root", role="root")
+        self.ask(member, "Auth/AuthEnable")
+        self._has_auth = True
+
+    def _log_in(self, player: Player) -> Asker:
+        asker = Asker(player)
+        if self._has_auth:
+            response = rpc.AuthenticateResponse.FromString(asker.ask("Auth/Authenticate", LOGIN))
+            asker.tokens["root"] = response.token
+        return asker
+
+    def ask(self, member: ClusterMember, method: str, **request: Any) -> bytes:
+        with Player(member.client_url) as player:
+            return self._log_in(player).ask(method, request, "root")
+
+    def fill(self, member: ClusterMember) -> None:
+        with Player(member.client_url) as player:
+            asker = self._log_in(player)
+            wait_until(lambda: asker.end("KV/Put", LARGE, "root") == NO_SPACE, 30, "the alarm")
+
+    def status(self, member: ClusterMember) -> Any:
+        return rpc.StatusResponse.FromString(self.ask(member, "Maintenance/Status"))
+
+    def compact(self, member: ClusterMember) -> None:
+        self.ask(member, "KV/Compact", revision=self.status(member).header.revision)
+        wait_until(lambda: self.status(member).dbSize < QUOTA_BYTES / 2, 30, "a smaller dbSize")
+
+    def owners(self, member: ClusterMember) -> set[str]:
+        """Return the IDs of the members that have an alarm."""
+        response = rpc.AlarmResponse.FromString(self.ask(member, "Maintenance/Alarm"))
+        return {f"{alarm.memberID:x}" for alarm in response.alarms}
+
+
+def wait_for_engine_level(member: ClusterMember) -> None:
+    raised = re.compile(rf"raised the level of the cluster from \d to {LATEST}")
+    wait_until(lambda: bool(raised.search(member.log_text())), 30, "the feature level")
+
+
+def take_snapshots(cluster: Cluster, member: ClusterMember) -> None:
+    """Write v2 keys, which NOSPACE allows, until a member's log no longer has the alarms."""
+    count = member.log_text().count("compacted raft log") + 3
+
+    def is_done() -> bool:
+        assert cluster.leader().request("PUT", "/v2/keys/a", {"value": "1"}).status < 300
+        return member.log_text().count("compacted raft log") >= count
+
+    wait_until(is_done, 60, "three snapshots")
+
+
+def test_the_mark_survives_snapshots_restarts_and_elections_with_auth(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, "--bcrypt-cost=4") as cluster:
+        operator, owner = Operator(), cluster.start().leader()
+        manual, other = cluster.followers()
+        wait_for_engine_level(owner)
+        operator.enable_auth(owner)
+        other.stop()
+        operator.fill(owner)
+        for_manual = {"memberID": int(manual.id, 16), "alarm": "NOSPACE"}
+        operator.ask(owner, "Maintenance/Alarm", action="ACTIVATE", **for_manual)
+        take_snapshots(cluster, owner)
+        cluster.restart([other])
+        other.wait_for_log("finished applying incoming snapshot")
+        owner.kill()
+        leader = cluster.leader()
+        cluster.restart([owner])
+
+        began_s = time.monotonic()
+        operator.compact(leader)
+        owner.wait_for_log(CLEARED, deadline_s=DEADLINE_S)
+        assert time.monotonic() - began_s >= DISARM_AFTER_S
+        assert [operator.owners(member) for member in cluster.members] == [{manual.id}] * 3
+        operator.ask(owner, "Maintenance/Alarm", action="DEACTIVATE", **for_manual)
+        operator.ask(owner, "KV/Put", **LARGE)
+
+
+def test_alarms_from_a_cluster_with_an_older_member_stay(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 2, *OPTIONS) as cluster:
+        old, new = cluster.members
+        old.sources = unpack_release(FORMAT_4)
+        cluster.start()
+        operator = Operator()
+        for member in (new, old):
+            operator.fill(member)
+        take_snapshots(cluster, new)
+        new.stop()
+        new.sources = old.sources  # the older release reads the alarms in this release's snapshot
+        cluster.restart([new])
+        assert operator.owners(new) == {old.id, new.id}
+        for member in (new, old):
+            member.stop()
+            member.sources = ROOT
+            cluster.restart([member])
+        wait_for_engine_level(new)
+
+        operator.compact(new)
+        time.sleep(DISARM_AFTER_S + 5)
+        assert operator.owners(new) == {old.id, new.id}

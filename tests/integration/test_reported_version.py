@@ -1,0 +1,102 @@
+"""`--reported-version` changes what clients see, and nothing that members agree on."""
+
+from pathlib import Path
+
+from etcdpy import CLUSTER_VERSION, ETCD_VERSION, PEER_VERSION
+from etcdpy.pb import rpc_pb2 as rpc
+from tests.conformance.v3.player import DEADLINE_S, Player, start
+from tests.conformance.v3.test_newer_releases import ask, failure
+from tests.harness.client import Connection
+from tests.harness.cluster import Cluster
+from tests.harness.process import AS_3_5, Kind, Member, wait_until
+from tests.harness.releases import FORMAT_4, unpack_release
+
+QUOTA = 123_456_789
+
+
+def versions(url: str) -> dict[str, str]:
+    with Connection(url) as connection:
+        return connection.request("GET", "/version").json()
+
+
+def backup(member: Member) -> list[rpc.SnapshotResponse]:
+    with Player(member.client_url) as player:
+        stream, parts = player.open("Maintenance/Snapshot"), []
+        stream.send(rpc.SnapshotRequest())
+        stream.close()
+        while not isinstance(part := stream.receive(), dict):
+            parts.append(part)
+    assert part == {"end": {"code": "OK"}}
+    return parts
+
+
+def check_reports(member: Member, version: str, line: str, storage: str) -> None:
+    """`storage` is empty for a version that lacks the fields of 3.6."""
+    expected = {"etcdserver": version, "etcdcluster": f"{line}.0"}
+    assert versions(member.client_url) == expected | ({"storage": storage} if storage else {})
+    with Player(member.client_url) as player:
+        revision = ask(player, "KV/Put", key=b"a").header.revision
+        status = ask(player, "Maintenance/Status")
+        assert (status.version, status.storageVersion) == (version, storage)
+        assert status.dbSizeQuota == (QUOTA if storage else 0)
+        assert status.HasField("downgradeInfo") == bool(storage)
+        hashed = [ask(player, "Maintenance/HashKV", revision=at).hash_revision for at in (0, 1)]
+        assert hashed == ([revision, 1] if storage else [0, 0])
+        odd = {"key": b"a", "sort_order": 5}
+        rejection = ("INVALID_ARGUMENT", "etcdserver: invalid sort option") if storage else None
+        assert failure(player, "KV/Range", **odd) == rejection
+        nested = [
+            {"request_put": {"key": b"b"}},
+            {"request_txn": {"failure": [{"request_range": odd}]}},
+        ]
+        assert failure(player, "KV/Txn", success=nested) == rejection
+        request = rpc.RangeRequest(key=b"a").SerializeToString()  # served whatever the version
+        part = player.ask("/etcdserverpb.KV/RangeStream", request)
+        assert rpc.RangeStreamResponse.FromString(part).range_response.count == 1
+    parts = backup(member)
+    assert {part.version for part in parts} == {storage}
+    file = b"".join(part.blob for part in parts)
+    assert b"clusterVersion3.5.0" in file  # or etcd 3.5 would refuse to start on it
+    assert b"storageVersion" not in file
+    metrics = member.request("GET", "/metrics").body.decode()
+    labels = 'grpc_method="RangeStream",grpc_service="etcdserverpb.KV",grpc_type="server_stream"'
+    assert f"grpc_server_started_total{{{labels}}} 1" in metrics
+    assert f'etcd_server_version{{server_version="{version}"}} 1' in metrics
+    assert f'etcd_cluster_version{{cluster_version="{line}"}} 1' in metrics
+
+
+def test_a_mixed_cluster_agrees_on_the_version_of_the_released_member(tmp_path: Path) -> None:
+    released = unpack_release(FORMAT_4)
+    flags = (f"--quota-backend-bytes={QUOTA}", "--strict-reconfig-check=false")
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *flags) as cluster:
+        new, modest, old = cluster.members
+        new.options += ("--max-learners=2",)
+        modest.options += (AS_3_5,)
+        old.sources = released
+        for member in (new, modest):  # or they found the cluster at a level that `old` lacks
+            member.constants["etcdpy.cluster.apply.level_upgrade.FOUNDERS_WAIT_S"] = 3600
+        leader = start(cluster).leader()
+        with Player(leader.client_url) as player:  # only the leader proposes a cluster version
+            ask(player, "Maintenance/MoveLeader", targetID=int(new.id, 16))
+        agreed = {"etcdserver": PEER_VERSION, "etcdcluster": CLUSTER_VERSION}
+        for member in cluster.members:
+            wait_until(lambda m=member: versions(m.peer_url) == agreed, DEADLINE_S, "agreement")
+        check_reports(new, ETCD_VERSION, "3.7", "3.7.0")
+        check_reports(modest, "3.5.30", "3.5", "")
+
+        with Player(new.client_url) as player:  # the other two allow only one learner
+            joining = cluster.prepare()
+            for url in (joining.peer_url, "http://127.0.0.1:1"):
+                ask(player, "Cluster/MemberAdd", peerURLs=[url], isLearner=True)
+        for member in cluster.members:
+            with Player(member.client_url) as player:
+                listed = ask(player, "Cluster/MemberList", linearizable=True).members
+                assert sum(one.isLearner for one in listed) == 2, member.name
+
+        # A released member checks the peers' version before it joins.
+        joining.sources = released
+        cluster.take_in(joining)
+        joining.peers = [*joining.peers, "absent=http://127.0.0.1:1"]
+        joining.launch()
+        joining.wait_ready()
+        assert versions(joining.client_url) == versions(old.client_url) == agreed

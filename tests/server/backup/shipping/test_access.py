@@ -1,0 +1,90 @@
+"""A follower finds out that it could not ship before it has to."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from etcdpy.server.backup import access
+from etcdpy.server.backup.archive import Archive
+from etcdpy.server.backup.envelope import read_key_file
+from etcdpy.server.backup.target import BackupError
+from tests.harness.cluster import Cluster
+from tests.harness.process import Kind, wait_until
+from tests.server.backup.shipping.rig import (
+    DEADLINE_S,
+    Backup,
+    metric,
+    put,
+    served,
+    tune,
+    wait_shipped,
+)
+from tests.server.restore.continuous.backups import FIRST, usual_source
+
+
+def test_a_follower_reports_a_share_that_it_lacks_and_ships_once_it_has_it(
+    tmp_path: Path, backup: Backup
+) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 2) as cluster:
+        for member in cluster.members:
+            (mount := tmp_path / f"mount-{member.name}").symlink_to(backup.path)
+            member.options += ("--backup-url", str(mount))
+            tune(member)
+            member.constants.update(
+                {f"{access.__name__}.{n}_S": 0.05 for n in ("RETRY", "INTERVAL")}
+            )
+        cluster.start()
+        put(leader := cluster.leader(), "a", 3)
+        wait_shipped(leader)
+        (follower,) = (member for member in cluster.members if member is not leader)
+        wait_until(lambda: metric(follower, "target_accessible") == 1, DEADLINE_S, "a success")
+
+        (mount := tmp_path / f"mount-{follower.name}").unlink()
+        follower.wait_for_log("lacks the cluster's timeline", deadline_s=DEADLINE_S)
+        assert metric(follower, "target_accessible") == 0
+
+        mount.symlink_to(backup.path)
+        follower.wait_for_log("can use the backup", deadline_s=DEADLINE_S)
+        assert metric(follower, "target_accessible") == 1
+        assert backup.restored() == served(follower)
+
+
+@pytest.mark.interpreted
+@pytest.mark.parametrize(
+    ("fault", "prunes", "is_accessible"),
+    [
+        ("", True, True),
+        ("key", True, False),
+        ("get", True, False),
+        ("put", False, False),
+        ("delete", True, False),
+        ("delete", False, True),
+    ],
+)
+def test_each_permission_that_a_leader_needs_is_tested(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, prunes: bool, is_accessible: bool
+) -> None:
+    def deny(*_: object) -> None:
+        raise BackupError("access is denied")
+
+    archive = usual_source(tmp_path / "backup").archive
+    if fault == "key":
+        (tmp_path / "key").write_text("k" * 32)
+        archive = Archive(archive.target, read_key_file(str(tmp_path / "key")))
+    elif fault:
+        monkeypatch.setattr(archive.target, fault, deny)
+    monkeypatch.setattr(access, "RETRY_S", 0.001)
+
+    async def run() -> bool | None:
+        check = access.AccessCheck(archive, lambda: FIRST, prunes=prunes)
+        check.start()
+        async with asyncio.timeout(DEADLINE_S):
+            while check.is_accessible is None:  # noqa: ASYNC110
+                await asyncio.sleep(0.001)
+        check.stop()
+        return check.is_accessible
+
+    assert asyncio.run(run()) is is_accessible
+    if not fault:
+        assert not list(tmp_path.rglob("access-check-*"))

@@ -1,0 +1,330 @@
+"""`S3Target` with a scripted server: what it sends, and the failures that a real one rarely has."""
+
+import base64
+import hashlib
+import logging
+import subprocess
+import sys
+import threading
+import traceback
+from collections.abc import Iterator
+from http.client import HTTPMessage
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from typing import NamedTuple
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+from botocore.retries.standard import ExponentialBackoff
+from botocore.session import Session
+
+from etcdpy.server.backup import s3
+from etcdpy.server.backup.s3 import ATTEMPTS_MAX, DELETE_COUNT_MAX, S3Target
+from etcdpy.server.backup.target import BackupError, MissingObjectError
+from tests.harness.process import ROOT
+from tests.harness.seaweedfs import s3_environment
+
+TRUNCATED = "<IsTruncated>true</IsTruncated>"
+
+
+class Request(NamedTuple):
+    method: str
+    path: str
+    headers: HTTPMessage
+    body: bytes
+
+
+class Response(NamedTuple):
+    status: int = 200
+    body: str = ""
+    missing_bytes: int = 0  # announced, but not sent
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    server: "Scripted"
+
+    def respond(self) -> None:
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.server.requests.append(Request(self.command, self.path, self.headers, body))
+        response = self.server.responses.pop(0)
+        self.send_response_only(response.status)
+        self.send_header("Content-Length", str(len(response.body) + response.missing_bytes))
+        self.send_header("Connection", "close")
+        self.end_headers()
+        self.wfile.write(response.body.encode())
+
+    do_GET = do_PUT = do_POST = do_DELETE = respond
+
+
+class Scripted(HTTPServer):
+    """Sends `responses` in order, and keeps the requests."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.responses: list[Response] = []
+        self.requests: list[Request] = []
+        self.address = f"127.0.0.1:{self.server_port}"
+
+
+@pytest.fixture
+def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Scripted]:
+    monkeypatch.setattr(ExponentialBackoff, "delay_amount", lambda *_: 0.0)
+    with Scripted() as scripted, s3_environment(f"http://{scripted.address}"):
+        thread = threading.Thread(target=scripted.serve_forever, args=(0.01,))
+        thread.start()
+        yield scripted
+        scripted.shutdown()
+        thread.join()
+        monkeypatch.undo()  # before the environment is restored
+
+
+@pytest.fixture
+def target(server: Scripted) -> S3Target:
+    return S3Target("bucket", "p")
+
+
+def error(status: int, code: str) -> Response:
+    return Response(status, f"<Error><Code>{code}</Code><Message>two\nlines</Message></Error>")
+
+
+def page(*names: str, end: str = "<IsTruncated>false</IsTruncated>") -> Response:
+    rest = "<Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified>"
+    contents = "".join(f"<Contents><Key>p/{name}</Key>{rest}</Contents>" for name in names)
+    return Response(body=f"<ListBucketResult>{contents}{end}</ListBucketResult>")
+
+
+def truncated(token: str) -> str:
+    return f"<IsTruncated>true</IsTruncated><NextContinuationToken>{token}</NextContinuationToken>"
+
+
+def deleted(**codes: str) -> Response:
+    errors = (f"<Error><Key>p/{k}</Key><Code>{code}</Code></Error>" for k, code in codes.items())
+    return Response(body=f"<DeleteResult>{''.join(errors)}</DeleteResult>")
+
+
+def test_opening_a_target_does_not_import_the_library(server: Scripted) -> None:
+    code = (
+        "import sys; from etcdpy.server.backup.opening import open_target; open_target('s3://b/p');"
+        "sys.exit('botocore' in sys.modules)"
+    )
+    subprocess.run([sys.executable, "-c", code], cwd=ROOT, check=True)
+
+
+def test_requests_use_only_what_compatible_servers_support(
+    server: Scripted, target: S3Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("AWS_REGION", "garage")
+    server.responses = [Response(), error(500, "InternalError"), deleted()]
+    target.put("a", b"data")
+    target.delete(["a"])
+    put = server.requests[0]
+    assert (put.path, put.body) == ("/bucket/p/a", b"data")
+    assert [name for name in put.headers if "checksum" in name.lower()] == []
+    assert "/garage/s3/" in put.headers["Authorization"]
+    for request in server.requests:
+        md5 = base64.b64encode(hashlib.md5(request.body).digest()).decode()
+        assert request.headers.get_all("Content-MD5") == [md5]
+
+
+def test_retries_are_limited(server: Scripted, target: S3Target) -> None:
+    server.responses = [error(503, "SlowDown")] * (2 * ATTEMPTS_MAX - 1) + [Response()]
+    with pytest.raises(BackupError) as caught:
+        target.put("a", b"data")
+    expected = "cannot write s3://bucket/p/a: the server responded with SlowDown two lines"
+    assert (str(caught.value), len(server.requests)) == (expected, ATTEMPTS_MAX)
+    target.put("a", b"data")
+    assert server.requests[-1].body == b"data"
+
+
+def test_a_long_error_message_is_cut(server: Scripted, target: S3Target) -> None:
+    server.responses = [error(400, "Long" * 1000)]
+    with pytest.raises(BackupError, match=r"responded with (Long){50}$"):
+        target.get("a")
+
+
+def test_an_interrupted_download_is_repeated(server: Scripted, target: S3Target) -> None:
+    server.responses = [Response(200, "da", 2)] * (2 * ATTEMPTS_MAX - 1) + [Response(200, "data")]
+    with pytest.raises(BackupError, match="sent an incomplete response"):
+        target.get("a")
+    assert target.get("a") == b"data"
+
+
+def test_a_listing_fetches_each_page_when_it_is_needed(server: Scripted, target: S3Target) -> None:
+    server.responses = [
+        page("f/", "f/1", end=truncated("a")),
+        page(end=truncated("b")),
+        page("f/2"),
+    ]
+    listing = target.list_objects("f")
+    assert (next(listing).name, len(server.requests)) == ("f/1", 1)
+    assert [found.name for found in listing] == ["f/2"]
+    assert "continuation-token=b" in server.requests[-1].path
+
+
+def test_a_faulty_listing_is_an_error(server: Scripted, target: S3Target) -> None:
+    for responses, cause in (
+        ([page(end=truncated(""))], "incomplete"),
+        ([page("f/", end=truncated(""))] * 2, "incomplete"),
+        ([page(end=truncated("a"))] * 2, "incomplete"),
+        ([Response(body="<html>a web server</html>")], "incomplete"),
+        ([page("f/2", "f/1")], "not sorted"),
+    ):
+        server.responses = responses
+        with pytest.raises(BackupError, match=f"cannot list s3://bucket/p/f.*{cause}"):
+            list(target.list_objects("f"))
+
+
+def test_deletes_are_batched_and_report_single_objects(server: Scripted, target: S3Target) -> None:
+    server.responses = [deleted(a="NoSuchKey"), deleted(b="AccessDenied", c="AccessDenied")]
+    with pytest.raises(BackupError, match="p/b and 1 more objects: access is denied"):
+        target.delete(["a"] * DELETE_COUNT_MAX + ["b", "c"])
+    assert [request.body.count(b"<Key>") for request in server.requests] == [DELETE_COUNT_MAX, 2]
+
+
+def test_a_server_without_batch_deletes_gets_single_ones(
+    server: Scripted, target: S3Target
+) -> None:
+    for rejection in (
+        error(501, "NotImplemented"),
+        error(400, "InvalidArgument"),  # Google Cloud Storage
+        error(400, "MalformedXML"),  # Ceph with a lower limit for a batch
+        error(405, "MethodNotAllowed"),
+        Response(405, "<html><body>405 Not Allowed<hr></body></html>"),  # a reverse proxy
+    ):
+        server.responses = [rejection, error(404, "NoSuchKey"), Response(204)]
+        target.delete(["a", "b"])
+        expected = [("DELETE", "/bucket/p/a"), ("DELETE", "/bucket/p/b")]
+        assert [request[:2] for request in server.requests[-2:]] == expected
+
+
+def test_single_deletes_end_at_the_first_failure(server: Scripted, target: S3Target) -> None:
+    server.responses = [error(400, "InvalidArgument"), Response(204), error(403, "AccessDenied")]
+    with pytest.raises(BackupError, match="remove s3://bucket/p/b: access is denied"):
+        target.delete(["a", "b", "c"])
+
+
+def test_replaced_credentials_are_read_after_any_rejection(
+    server: Scripted, target: S3Target, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    path = tmp_path / "credentials"
+    monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(path))
+    monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    monkeypatch.delenv("AWS_SECRET_ACCESS_KEY")
+    rejections = [
+        [error(401, "Unauthorized")] * 2,  # Cloudflare R2
+        [Response(401)] * 2,
+        [error(403, "InvalidTokenId")] * 2,  # MinIO
+        [error(400, "TokenRefreshRequired")] * 2,
+        [deleted(a="AccessDenied")],
+        [deleted(a="InternalError")],
+    ]
+    for number, responses in enumerate(rejections):
+        path.write_text(f"[default]\naws_access_key_id=key{number}\naws_secret_access_key=dummy\n")
+        server.responses = responses
+        with pytest.raises(BackupError):
+            target.delete(["a"])
+        assert f"Credential=key{number}/" in server.requests[-1].headers["Authorization"]
+
+
+def test_a_throttled_request_is_repeated(
+    server: Scripted, target: S3Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(s3, "THROTTLED_DELAY_S", 0.0)
+    server.responses = [error(429, "TooManyRequests"), Response(408), Response(body="data")]
+    assert target.get("a") == b"data"
+    server.responses = [error(429, "TooManyRequests")] * ATTEMPTS_MAX
+    with pytest.raises(BackupError, match="TooManyRequests"):
+        target.delete(["a"])
+    assert len(server.requests) == 2 * ATTEMPTS_MAX
+
+
+def test_the_404_of_a_proxy_is_not_a_missing_object(server: Scripted, target: S3Target) -> None:
+    """Retention removes the chunks of a checkpoint that is missing."""
+    server.responses = [Response(404, "404 page not found")]
+    with pytest.raises(BackupError, match="404 Not Found") as caught:
+        target.get("a")
+    assert not isinstance(caught.value, MissingObjectError)
+
+
+def test_a_proxy_that_limits_uploads_is_named(server: Scripted, target: S3Target) -> None:
+    server.responses = [Response(413, "<html>Request Entity Too Large<hr></html>")]
+    with pytest.raises(BackupError, match="limits the size of requests"):
+        target.put("a", b"data")
+
+
+@pytest.mark.parametrize(
+    "first",
+    [[page("f/1", end=truncated(""))], [error(501, "NotImplemented"), page("f/1", end=TRUNCATED)]],
+)
+def test_a_server_without_continuation_tokens_is_listed_with_markers(
+    server: Scripted, target: S3Target, first: list[Response]
+) -> None:
+    server.responses = [*first, page("f/2", end=TRUNCATED), page("f/3")]
+    assert [found.name for found in target.list_objects("f", "f/0")] == ["f/1", "f/2", "f/3"]
+    queries = [parse_qs(urlsplit(request.path).query) for request in server.requests[1:]]
+    markers = [["p/f/0"], ["p/f/1"], ["p/f/2"]][-len(queries) :]
+    assert [query["marker"] for query in queries] == markers
+    assert not any("list-type" in query for query in queries)
+
+
+def test_no_such_key_is_an_empty_listing_only_if_the_bucket_can_be_listed(
+    server: Scripted, target: S3Target
+) -> None:
+    server.responses = [error(404, "NoSuchKey"), page("other")]
+    assert list(target.list_objects("f")) == []
+    server.responses = [error(404, "NoSuchKey")] * 2
+    with pytest.raises(BackupError, match="AWS_ENDPOINT_URL must not contain the bucket"):
+        target.list_folders()
+    server.responses = [page("f/1", end=truncated("a")), error(404, "NoSuchKey")]
+    with pytest.raises(BackupError, match="cannot list"):
+        list(target.list_objects("f"))
+
+
+def test_a_silent_or_absent_server_is_named(
+    server: Scripted, target: S3Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(s3, "READ_TIMEOUT_S", 0.02)
+    server.shutdown()
+    with pytest.raises(BackupError, match=f"{server.address} did not respond in time"):
+        target.get("a")
+    server.server_close()
+    with pytest.raises(
+        BackupError, match=f"connect to http://{server.address}: connection refused"
+    ):
+        target.get("a")
+
+
+def test_credentials_that_appear_later_are_found(server: Scripted, target: S3Target) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Session, "get_credentials", lambda _: None)
+        with pytest.raises(BackupError, match="no credentials were found: set AWS_ACCESS_KEY_ID"):
+            target.get("a")
+    server.responses = [Response(body="data")]
+    assert target.get("a") == b"data"
+
+
+@pytest.mark.parametrize(
+    ("variable", "value", "cause"),
+    [
+        ("AWS_SESSION_TOKEN", "hush", "access is denied"),
+        ("AWS_SESSION_TOKEN", "hush\n", "line breaks"),
+        ("AWS_ENDPOINT_URL", "user:hush@{address}", "check AWS_ENDPOINT_URL"),
+    ],
+)
+def test_errors_and_debug_logs_show_no_secret(
+    server: Scripted,
+    target: S3Target,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    *,
+    variable: str,
+    value: str,
+    cause: str,
+) -> None:
+    caplog.set_level(logging.DEBUG)
+    monkeypatch.setenv(variable, value.format(address=server.address))
+    server.responses = [error(403, "AccessDenied")]
+    with pytest.raises(BackupError, match=cause) as caught:
+        target.get("a")
+    assert "hush" not in "".join(traceback.format_exception(caught.value)) + caplog.text

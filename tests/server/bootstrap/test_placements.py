@@ -1,0 +1,79 @@
+"""Wherever the data directory and the log are put, and whatever folders are there beforehand: what
+a first start accepts each later one does, and it has what was written.
+"""
+
+from pathlib import Path
+
+import pytest
+
+from etcdpy.server.bootstrap.member_or_proxy import should_run_as_proxy
+from etcdpy.server.settings.config import Config
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.files import OsFiles
+from tests.server.member.test_member import put, run, running
+
+#: Data directory and `--wal-dir`; `alias` leads to `d`, and `deep/alias` to `w`.
+PLACEMENTS = [
+    ("d", ""),
+    ("d/", "d/wal/"),
+    ("d", "d"),
+    ("d", "alias"),
+    ("d", "d/member"),
+    ("d", "d/member/wal"),
+    ("d", "d/member/snap"),
+    ("d", "d/member/snap/db"),
+    ("d", "d/proxy"),
+    ("d", "d/proxy/cluster"),
+    ("d", "d/snap"),
+    ("d", "d/snapshots"),
+    ("d", "d/fixtures/peer"),
+    ("alias", "alias/member/wal"),
+    ("d", "w"),
+    ("d", "deep/alias"),
+    ("w/d", "w"),
+    ("w/member", "w"),
+    ("w/wal", "w"),
+    ("./d/../w", "d/./member//wal"),
+]
+#: Mount points, and what an image may bring.
+FOLDERS = ["lost+found", "member/snap", "member/wal", "proxy", "snap", "snapshots", "wal"]
+
+
+@pytest.fixture(autouse=True)
+def places(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name in ("d", "w", "deep"):
+        Path(name).mkdir()
+    Path("alias").symlink_to("d")
+    Path("deep/alias").symlink_to("../w")
+
+
+def write_and_restart(data: str, wal: str) -> None:
+    config = Config(data_dir=data, wal_dir=wal)
+
+    async def test() -> None:
+        assert not should_run_as_proxy(config)
+        async with running(Path(data), wal_dir=wal) as member:
+            await member.v2.propose(put(member, "a"))
+        assert not should_run_as_proxy(config)
+        async with running(Path(data), wal_dir=wal) as member:
+            found = member.v2.get(b"/1/a", is_recursive=False, is_sorted=False)
+            assert found.node.value == b"v"
+
+    run(test)
+
+
+@pytest.mark.parametrize(("data", "wal"), PLACEMENTS)
+def test_a_restart_has_what_was_written(data: str, wal: str) -> None:
+    write_and_restart(data, wal)
+    data_dir = DataDir.open(OsFiles(), data, wal)
+    assert set(data_dir.unknown_files) <= {"fixtures"}, "the log's place is none"
+    data_dir.close()
+
+
+@pytest.mark.parametrize(("data", "wal"), [("d", ""), ("d", "d/member/wal"), ("d", "w")])
+def test_folders_that_were_there_are_no_obstacle(data: str, wal: str) -> None:
+    for place in ("d", "w"):
+        for name in FOLDERS:
+            Path(place, name).mkdir(parents=True)
+    write_and_restart(data, wal)

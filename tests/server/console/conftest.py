@@ -1,0 +1,1 @@
+from tests.server.console.browser import chromium, page, pages  # noqa: F401

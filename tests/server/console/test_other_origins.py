@@ -1,0 +1,131 @@
+"""In a real browser, a page from another origin or a rebound name cannot use the client port."""
+
+import ssl
+import threading
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import TYPE_CHECKING
+
+import pytest
+
+from etcdpy.testing import Etcd
+from tests.server.console.browser import REBOUND_NAME, Pages
+from tests.server.console.requests import send
+
+if TYPE_CHECKING:
+    from playwright.sync_api import Page
+
+#: Writes one key in each way that a page has, and returns the ways that gave it a response.
+WRITE = """async (url) => {
+    const put = (name) => JSON.stringify({key: btoa(name)});
+    const post = (path, options) => fetch(url + path, {method: "POST", ...options})
+        .then((response) => response.ok, () => false);
+    const custom = {"X-Etcdpy-Console": "1"};
+    const grpc = (type) => ({
+        headers: {"Content-Type": type}, body: new Uint8Array([0, 0, 0, 0, 3, 10, 1, 103]),
+    });
+    const frame = Object.assign(document.createElement("iframe"), {name: "target"});
+    document.body.append(frame);
+    const form = document.body.appendChild(document.createElement("form"));
+    Object.assign(form, {method: "POST", action: url + "/v2/keys/form", target: "target"});
+    await new Promise((resolve) => { frame.onload = resolve; form.submit(); });
+    await post("/v3/kv/put", {mode: "no-cors", body: put("blind")});
+    await post("/ui/api/v3/kv/put", {mode: "no-cors", body: put("blind console")});
+    await post("/etcdserverpb.KV/Put", {mode: "no-cors", ...grpc("text/plain; application/grpc")});
+    const results = {
+        v2: await post("/v2/keys/fetch", {method: "PUT"}),
+        v3: await post("/v3/kv/put", {body: put("fetch")}),
+        console: await post("/ui/api/v3/kv/put", {headers: custom, body: put("console")}),
+        grpc: await post("/etcdserverpb.KV/Put", grpc("application/grpc")),
+        websocket: await new Promise((resolve) => {
+            const socket = new WebSocket(url.replace("http", "ws") + "/v3/kv/put");
+            socket.onopen = () => socket.send(put("websocket"));
+            socket.onmessage = () => resolve(true);
+            socket.onclose = () => resolve(false);
+        }),
+    };
+    return Object.keys(results).filter((name) => results[name]);
+}"""
+
+
+class EmptyPage(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.send_response(200)
+        self.send_header("Content-Type", "text/html")
+        self.end_headers()
+        self.wfile.write(b"<!doctype html><body><a href='/'>link</a>")
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@pytest.fixture(scope="module")
+def other_origin() -> Iterator[str]:
+    with ThreadingHTTPServer(("127.0.0.1", 0), EmptyPage) as server:
+        thread = threading.Thread(target=server.serve_forever, args=(0.02,))
+        thread.start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+        thread.join()
+
+
+def open_at(pages: Pages, url: str, etcd: Etcd) -> "Page":
+    page = pages.open(origins=(etcd.client_url,), ignore_https_errors=True)
+    page.goto(url)
+    return page
+
+
+def stored(etcd: Etcd) -> set[str]:
+    v3 = {pair.key.decode() for pair in etcd.client.get_prefix("")}
+    tls = ssl.create_default_context(cafile=etcd.ca_file) if etcd.ca_file else None
+    root = send(etcd.client_url, "GET", "/v2/keys", tls=tls).json()["node"]
+    return v3 | {node["key"] for node in root.get("nodes", ())}
+
+
+@pytest.mark.parametrize("tls", [False, pytest.param(True, marks=pytest.mark.soak)])
+def test_a_page_from_another_origin_changes_nothing(
+    pages: Pages, other_origin: str, tls: bool
+) -> None:
+    with Etcd(enable_console=True, tls=tls) as etcd:
+        page = open_at(pages, other_origin, etcd)
+        assert page.evaluate(WRITE, etcd.client_url) == []
+        assert stored(etcd) == set()
+        page.evaluate("(url) => { document.links[0].href = url; }", f"{etcd.client_url}/ui")
+        with page.expect_response(f"{etcd.client_url}/ui/") as opened:
+            page.get_by_role("link").click()
+        assert opened.value.status == 200
+        page.wait_for_url(f"{etcd.client_url}/ui/**")  # its scripts load while the member runs
+
+
+def test_a_page_that_is_named_in_cors_may_use_the_apis(pages: Pages, other_origin: str) -> None:
+    """This also shows that the writes which the other tests expect to fail can succeed."""
+    with Etcd(enable_console=True, cors=other_origin) as etcd:
+        page = open_at(pages, other_origin, etcd)
+        assert page.evaluate(WRITE, etcd.client_url) == ["v2", "v3", "websocket"]
+        assert stored(etcd) == {"/form", "/fetch", "blind", "fetch", "websocket"}
+
+
+def test_a_page_on_a_rebound_name_changes_nothing(pages: Pages) -> None:
+    with Etcd(enable_console=True) as etcd:
+        rebound = f"http://{REBOUND_NAME}:{etcd.port}"
+        # Any document of that origin stands in for the page that was loaded before the rebinding.
+        page = open_at(pages, f"{rebound}/version", etcd)
+        assert page.evaluate(WRITE, rebound) == []
+        assert stored(etcd) == set()
+        assert page.goto(f"{rebound}/ui/").status == 421
+
+
+@pytest.mark.soak
+def test_the_policy_blocks_markup_and_the_fixture_notices(pages: Pages, other_origin: str) -> None:
+    with Etcd(enable_console=True) as etcd:
+        page = pages.open()
+        page.goto(other_origin)
+        page.evaluate("(url) => fetch(url).catch(() => {})", etcd.client_url)
+        page.goto(f"{etcd.client_url}/ui/")
+        with page.context.expect_event("weberror"):
+            page.evaluate("setTimeout(() => { document.body.innerHTML = '<b>text</b>'; })")
+        while len(pages.problems) < 3:
+            page.wait_for_timeout(20)
+    kinds = {problem.partition(":")[0] for problem in pages.problems}
+    assert kinds == {"request to another origin", "CSP violation", "page error"}
+    pages.problems.clear()

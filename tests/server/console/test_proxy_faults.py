@@ -1,0 +1,123 @@
+"""The console explains what a real nginx in front of it rejects, and recovers from rate limits."""
+
+import shutil
+import socket
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from etcdpy.testing import Etcd
+from tests.acceptance.test_reverse_proxies import NGINX
+from tests.harness.ports import free_port
+from tests.harness.process import wait_until
+from tests.server.console.browser import TIMEOUT_S, screenshot
+from tests.server.console.keys_page import KeysPage
+
+pytest.importorskip("playwright")
+from playwright.sync_api import Page, expect
+
+pytestmark = [
+    pytest.mark.soak,
+    pytest.mark.etcd(enable_console=True, host_whitelist="proxy.test,127.0.0.1"),
+]
+
+SERVER = """
+server {{
+    listen 127.0.0.1:{port};
+    location /default/ {{ proxy_pass {member}/; }}
+    location /portless/ {{ proxy_pass {member}/; proxy_set_header Host $host; }}
+    location /broken/ {{ proxy_pass {member}/; proxy_set_header Host $http_host; }}
+    location /broken/ui/lib/ {{ return 404; }}
+    location / {{
+        proxy_pass {member};
+        proxy_set_header Host $http_host;
+        proxy_buffering off;
+        client_max_body_size 2k;
+    }}
+}}
+"""
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@contextmanager
+def nginx(etcd: Etcd, directory: Path) -> Iterator[str]:
+    """Yield the URL of an nginx. Its name is not local, so browsers send no `Sec-Fetch-Site`."""
+    program = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
+    if program is None:
+        pytest.skip("needs nginx: apt-get install nginx")
+    port, path = free_port(), directory / "nginx.conf"
+    server = SERVER.format(port=port, member=etcd.client_url)
+    path.write_text(NGINX.format(directory=directory, server=server))
+    with subprocess.Popen([program, "-e", "stderr", "-c", path]) as process:
+        try:
+            wait_until(lambda: is_listening(port), TIMEOUT_S, "nginx listens")
+            yield f"http://proxy.test:{port}"
+        finally:
+            process.kill()
+
+
+def test_a_page_that_cannot_start_gives_the_reason(etcd: Etcd, page: Page, tmp_path: Path) -> None:
+    etcd.client.put("k", "value")
+    with nginx(etcd, tmp_path) as url:
+        for mount, host in (("default", f"127.0.0.1:{etcd.port}"), ("portless", "proxy.test")):
+            page.goto(f"{url}/{mount}/ui/")
+            expect(page.get_by_role("alert")).to_contain_text(f'its Host header is "{host}"')
+            expect(page.get_by_role("alert")).to_contain_text("proxy_set_header Host $http_host;")
+        for theme in ("light", "dark"):
+            page.emulate_media(color_scheme=theme)
+            screenshot(page, f"startup-{theme}")
+        page.goto(f"{url}/broken/ui/")
+        expect(page.get_by_role("alert")).to_contain_text("could not be loaded")
+        page.goto(f"{url}/ui/#/keys")  # the advice works
+        expect(KeysPage(page, etcd).names).to_have_text(["k"])
+        expect(page.locator("#startup")).to_have_count(0)
+
+
+def test_the_pages_of_a_proxy_are_described(etcd: Etcd, page: Page, tmp_path: Path) -> None:
+    etcd.client.put("k", "value")
+    keys, alert = KeysPage(page, etcd), page.locator(".keys-detail").get_by_role("alert")
+    with nginx(etcd, tmp_path) as url:
+        page.goto(f"{url}/ui/#/keys?key=aw==")
+        keys.edit("x" * 3000)
+        keys.click("Save")
+        expect(alert).to_contain_text("too large for a proxy")
+        expect(alert).not_to_contain_text("<")
+        keys.editor.fill("small")
+        for status, text in ((504, "HTTP 504"), (403, "HTTP 403"), (200, "may need a new login")):
+            page.route(
+                "**/kv/txn",
+                lambda route, _, status=status: route.fulfill(status=status, body="<html>A page"),
+            )
+            keys.click("Save")
+            expect(alert).to_contain_text(text)
+            expect(alert).not_to_contain_text("<")
+        page.unroute("**/kv/txn")
+        keys.click("Save")
+        expect(keys.value).to_have_text("small")
+
+
+def test_the_tree_loads_and_follows_under_a_rate_limit(page: Page) -> None:
+    with Etcd(enable_console=True, client_rate_limit=1) as etcd:
+        etcd.client.put("/a/b/c", "value")
+        keys = KeysPage(page, etcd).open()
+        expect(keys.names).to_have_text(["/", "a/", "b/", "c"])
+        etcd.client.put("/a/b/d", "value")
+        expect(keys.names).to_have_text(["/", "a/", "b/", "c", "d"])
+
+
+def test_a_folder_that_failed_loads_again_although_nothing_changes(etcd: Etcd, page: Page) -> None:
+    for key in ("a/1", "b/2"):
+        etcd.client.put(key, "value")
+    keys = KeysPage(page, etcd).open()
+    for _ in range(3):
+        page.wait_for_event("request", lambda request: request.post_data == "{}")
+    page.route("**/kv/range", lambda route: route.fulfill(status=503, body="<html>"), times=1)
+    keys.row("b/").click()
+    expect(keys.names).to_have_text(["a/", "b/", "2"])

@@ -1,0 +1,267 @@
+"""Tokens: whose they are, how long they count, and what is none."""
+
+import asyncio
+import subprocess
+import sys
+import time
+from pathlib import Path
+from typing import Any
+
+import jwt
+import pytest
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    PublicFormat,
+)
+
+from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.errors import ConfigError, EtcdError
+from etcdpy.mvcc.auth.users import Login, User
+from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.pb.errors import V3Error
+from etcdpy.server.credentials import passwords
+from etcdpy.server.credentials.password_service import PasswordService
+from etcdpy.server.credentials.signed_tokens import SignedTokens, VerifyOnlyError
+from etcdpy.server.credentials.simple_tokens import SimpleTokens, TokenIdentity, digest_of
+from etcdpy.server.credentials.tokens import NoTokens, Tokens, open_tokens
+from etcdpy.server.settings.flags.tokens import TokenOptions
+from tests.harness.certificates import Authority
+
+BOB = TokenIdentity(b"bob", 0)
+SINCE = 5
+SINCE_TERM = 2
+
+
+class Rig:
+    """Tokens of a member where bob has had his password since entry 3."""
+
+    def __init__(self) -> None:
+        self.now_s = 0.0
+        self.keys = KVStateMachine()
+        self.keys.store.users.by_name[b"bob"] = User(b"bob", b"", 3, has_no_password=False)
+        self.tokens = SimpleTokens(self.keys, 10, lambda: self.now_s, SINCE, SINCE_TERM)
+
+    def log_in(self, letters: bytes, index: int, term: int = SINCE_TERM) -> None:
+        self.keys.store.users.logins.append(Login(digest_of(letters), b"bob", index, term))
+        self.keys.notify_watchers()
+
+
+def test_peeking_at_a_token_does_not_extend_its_life() -> None:
+    rig = Rig()
+    rig.log_in(b"token", 7)
+    rig.now_s += 9
+    assert [rig.tokens.peek(each) for each in (b"token.7", b"token.8", b"x.7")] == [
+        b"bob",
+        b"",
+        b"",
+    ]
+    rig.now_s += 1
+    assert (rig.tokens.peek(b"token.7"), rig.tokens.find(b"token.7")) == (b"", None)
+
+
+def test_a_token_counts_for_a_while_after_its_last_use() -> None:
+    rig = Rig()
+    for letters in (b"used", b"idle"):
+        rig.log_in(letters, 7)
+    for _ in range(3):
+        rig.now_s += 9
+        assert rig.tokens.find(b"used.7") == BOB
+    assert rig.tokens.find(b"idle.7") is None
+    rig.now_s += 10
+    assert rig.tokens.find(b"used.7") is None
+
+
+def test_another_one_does_not_end_it() -> None:
+    rig = Rig()
+    rig.log_in(b"letters", 7)
+    for other in (b"letters", b"letters.8", b"letters.7.7", b"letters.", b"x.7", b"", b".7"):
+        assert rig.tokens.find(other) is None
+    assert rig.tokens.find(b"letters.7") == BOB
+
+
+def test_what_a_restart_reads_again_is_no_login() -> None:
+    rig = Rig()
+    rig.log_in(b"letters", SINCE)
+    assert rig.tokens.find(b"letters.5") is None
+
+
+def test_a_login_that_replaces_the_tail_of_the_log_is_new() -> None:
+    rig = Rig()
+    rig.log_in(b"replayed", SINCE - 1, SINCE_TERM - 1)
+    rig.log_in(b"new", SINCE, SINCE_TERM + 1)
+    assert rig.tokens.find(b"replayed.4") is None
+    assert rig.tokens.find(b"new.5") == BOB
+
+
+def test_a_new_password_ends_it() -> None:
+    rig = Rig()
+    rig.log_in(b"letters", 7)
+    rig.keys.store.users.by_name[b"bob"].since = 8
+    assert rig.tokens.find(b"letters.7") is None
+
+
+def test_tokens_differ() -> None:
+    tokens = {Rig().tokens.generate() for _ in range(10)}
+    assert len(tokens) == 10
+    assert {len(token) for token in tokens} == {16}
+
+
+def pems(key: Any) -> tuple[bytes, bytes]:
+    """Return a private key and its public one."""
+    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    public = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
+    return private, public
+
+
+RSA = pems(rsa.generate_private_key(65537, 2048))
+SECRET = b"s" * 64, b""
+KEYS = {
+    **{f"{kind}{bits}": RSA for kind in ("RS", "PS") for bits in (256, 384, 512)},
+    "ES256": pems(ec.generate_private_key(ec.SECP256R1())),
+    "ES384": pems(ec.generate_private_key(ec.SECP384R1())),
+    "ES512": pems(ec.generate_private_key(ec.SECP521R1())),
+    **dict.fromkeys(("HS256", "HS384", "HS512"), SECRET),
+}
+
+
+@pytest.mark.parametrize("algorithm", KEYS)
+def test_whoever_has_the_key_knows_whose_a_signed_token_is(algorithm: str) -> None:
+    private, public = KEYS[algorithm]
+    tokens = SignedTokens(algorithm, private, public, None)
+    token = tokens.sign(b"b\xc3\xb6b", 7)
+    assert tokens.find(token.encode()) == TokenIdentity(b"b\xc3\xb6b", 7)
+    claims = jwt.decode(token, options={"verify_signature": False})
+    assert set(claims) == {"exp", "revision", "username"}
+    assert 295 <= claims["exp"] - time.time() <= 300
+    assert tokens.find(token[:-9].encode()) is None
+    if public:
+        readers = SignedTokens(algorithm, b"", public, None)
+        assert readers.find(token.encode()) == TokenIdentity(b"b\xc3\xb6b", 7)
+        with pytest.raises(VerifyOnlyError):
+            readers.sign(b"bob", 7)
+
+
+@pytest.mark.parametrize(
+    "claims",
+    [
+        {},
+        {"username": "bob"},
+        {"username": 5, "revision": 7},
+        {"username": "bob", "revision": "7"},
+        {"username": "bob", "revision": 0},
+        {"username": "bob", "revision": 1e300},
+        {"username": "bob", "revision": 7, "exp": 1},
+    ],
+    ids=repr,
+)
+def test_a_token_that_says_too_little_or_is_old_is_none(claims: dict[str, Any]) -> None:
+    tokens = SignedTokens("HS256", *SECRET, None)
+    assert tokens.find(jwt.encode(claims, SECRET[0], "HS256").encode()) is None
+
+
+def test_a_token_of_another_algorithm_is_none() -> None:
+    tokens = SignedTokens("HS256", *SECRET, 60.0)
+    claims = {"username": "bob", "revision": 7}
+    assert tokens.find(jwt.encode(claims, SECRET[0], "HS512").encode()) is None
+    assert tokens.find(jwt.encode(claims, "", "none").encode()) is None
+
+
+def test_keys_that_are_none_are_refused() -> None:
+    with pytest.raises(ConfigError, match="not valid for RS256"):
+        SignedTokens("RS256", b"x", b"", None)
+    with pytest.raises(ConfigError, match="not valid for ES256"):
+        SignedTokens("ES256", b"", RSA[1], None)
+
+
+def test_a_certificate_alone_verifies_tokens(tmp_path: Path) -> None:
+    ours, other = (Authority(tmp_path).issue(name) for name in ("ours", "other"))
+    verifier = SignedTokens("ES256", b"", ours.cert.read_bytes(), None)
+    for pair, expected in ((ours, TokenIdentity(b"bob", 3)), (other, None)):
+        token = SignedTokens("ES256", pair.key.read_bytes(), b"", None).sign(b"bob", 3)
+        assert verifier.find(token.encode()) == expected
+    forged = SignedTokens("HS256", ours.cert.read_bytes(), b"", None).sign(b"bob", 3)
+    assert verifier.find(forged.encode()) is None
+
+
+def test_pyjwt_is_not_loaded_until_it_is_used() -> None:
+    code = "import sys, etcdpy.server.credentials.tokens; sys.exit('jwt' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0
+
+
+def test_a_token_is_valid_only_between_its_times() -> None:
+    tokens, now_s = SignedTokens("HS256", *SECRET, None), int(time.time())
+
+    def is_valid(**times: object) -> bool:
+        token = jwt.encode({"username": "bob", "revision": 3, **times}, SECRET[0], "HS256")
+        return tokens.find(token.encode()) is not None
+
+    assert is_valid()
+    assert is_valid(exp=now_s + 600, nbf=now_s, iat=now_s)
+    for name, value in (("exp", now_s), ("nbf", now_s + 600), ("iat", now_s + 600), ("exp", None)):
+        assert not is_valid(**{name: value}), name
+
+
+def opened(options: TokenOptions) -> Tokens:
+    return open_tokens(options, KVStateMachine(), 0, lambda: 0.0, since=0, since_term=0)
+
+
+def test_keys_come_from_files(tmp_path: Path) -> None:
+    private, public, empty = tmp_path / "a", tmp_path / "b", tmp_path / "c"
+    private.write_bytes(RSA[0])
+    public.write_bytes(RSA[1])
+    empty.write_bytes(b"")
+    tokens = opened(TokenOptions("jwt", "RS256", f"{private}", f"{public}"))
+    assert isinstance(tokens, SignedTokens)
+    with pytest.raises(ConfigError, match="missing key data"):
+        opened(TokenOptions("jwt", "HS256", f"{empty}", f"{public}"))
+    with pytest.raises(ConfigError, match="invalid auth options"):
+        opened(TokenOptions("jwt", "HS256", f"{tmp_path}/d"))
+
+
+def test_without_tokens_nobody_logs_in() -> None:
+    assert isinstance(opened(TokenOptions("simple")), SimpleTokens)
+    tokens = opened(TokenOptions(""))
+    assert isinstance(tokens, NoTokens)
+    assert tokens.find(b"x") is None
+    with pytest.raises(V3Error):
+        tokens.sign(b"root", 1)
+
+
+class Answers:
+    """What was told of passwords."""
+
+    def __init__(self) -> None:
+        self.told: list[object] = []
+
+    def set_result(self, result: object, /) -> None:
+        self.told.append(result)
+
+    def set_exception(self, error: EtcdError, /) -> None:
+        self.told.append(error.code)
+
+
+def test_services_are_called_back_about_passwords(monkeypatch: pytest.MonkeyPatch) -> None:
+    answers = Answers()
+
+    async def told(count: int) -> None:
+        while len(answers.told) < count:  # noqa: ASYNC110 - what is called back has no event
+            await asyncio.sleep(0.001)
+
+    async def ask() -> None:
+        secrets = PasswordService(4)
+        secrets.hash("pw", answers)
+        await told(1)
+        hashed = str(answers.told[0]).encode()
+        assert hashed.startswith(b"$2a$04$")
+        for count, (stored, password) in enumerate(((hashed, "pw"), (hashed, "x"), (b"", "")), 2):
+            secrets.check(stored, password, answers)
+            await told(count)
+        monkeypatch.setattr(passwords, "WAITING_MAX", 0)
+        secrets.hash("pw", answers)
+        await told(5)
+
+    asyncio.run(ask())
+    assert answers.told[1:] == [True, False, False, RAFT_INTERNAL]

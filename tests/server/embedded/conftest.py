@@ -1,0 +1,31 @@
+import gc
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from etcdpy import Server
+from tests.server.embedded.rig import take_census
+
+
+@pytest.fixture(scope="package", autouse=True)
+def _shared_descriptors_are_open() -> None:
+    """libuv opens a pipe for the whole process when the first loop is created."""
+    with Server(unsafe_no_fsync=True):
+        gc.collect()
+
+
+@pytest.fixture(autouse=True)
+def _nothing_is_left(
+    tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[None]:
+    """Every test also checks that no thread, descriptor or temporary file outlives its servers."""
+    temporary: Path = tmp_path_factory.mktemp("temporary")
+    monkeypatch.setattr(tempfile, "tempdir", str(temporary))
+    before = take_census()
+    yield
+    after = take_census()
+    assert after.threads <= before.threads
+    assert after.descriptors_count <= before.descriptors_count
+    assert not list(temporary.iterdir())

@@ -1,0 +1,250 @@
+"""A real single-member `Replica`, with its threads, on a simulated disk and without sockets."""
+
+import asyncio
+import copy
+import threading
+from collections.abc import AsyncIterator, Callable, Coroutine
+from contextlib import asynccontextmanager
+from functools import wraps
+from random import Random
+from typing import Any
+
+from etcdpy.base.errors import FatalError
+from etcdpy.base.idle_time import IdleTime
+from etcdpy.base.levels import V3_ENGINE
+from etcdpy.cluster.apply import level as levels
+from etcdpy.cluster.membership.clocks import WallClock
+from etcdpy.consensus.messages import Role
+from etcdpy.mvcc import command as commands
+from etcdpy.mvcc.engine.version_file import index_name, versions_name
+from etcdpy.mvcc.machine import NUMBER as KEYS
+from etcdpy.pb.base import Request
+from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
+from etcdpy.server.bootstrap.bootstrap import InitialState, start_up
+from etcdpy.server.engine.loading import read_manifest
+from etcdpy.server.member.replica import Replica, ReplicaCallbacks
+from etcdpy.server.settings.config import Config
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.snapshot_reader import SnapshotReader
+from tests.store.simulated_files import SimulatedFiles
+
+DEADLINE_S = 30.0
+DATA = "/data"
+VERSIONS = "/data/member/versions"
+
+
+def in_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
+    """Run an asynchronous test in its own event loop."""
+
+    @wraps(test)
+    def run(*arguments: Any, **keywords: Any) -> None:
+        asyncio.run(test(*arguments, **keywords))
+
+    return run
+
+
+class Disk:
+    """Makes a simulated disk safe for threads.
+
+    `before(operation, path)` runs first, outside the lock, so it may block or raise OSError.
+    """
+
+    def __init__(self, files: SimulatedFiles | None = None) -> None:
+        self.files = files or SimulatedFiles(Random(1))
+        self.files.on_operation = None
+        self.before: Callable[[str, str], None] | None = None
+        self.is_cache_cold = False
+        self.mutex = threading.RLock()
+
+    def __getattr__(self, operation: str) -> Callable[..., Any]:
+        def call(*arguments: Any) -> Any:
+            if operation == "read_cached" and self.is_cache_cold:
+                return None
+            if (before := self.before) is not None and arguments:
+                opened = self.files._handles.get(arguments[0])
+                before(operation, opened[1] if opened else str(arguments[0]))
+            with self.mutex:
+                return getattr(self.files, operation)(*arguments)
+
+        return call
+
+    def killed(self) -> SimulatedFiles:
+        """Return a copy of the disk as a killed process would leave it."""
+        after = SimulatedFiles(Random(1))
+        with self.mutex:
+            after.root = copy.deepcopy(self.files.root)
+        return after
+
+    def block(self, operation: str, part: str) -> "Gate":
+        """Block an operation on the paths that contain `part`, until the gate is opened."""
+        gate = Gate(operation, part)
+        self.before = gate.enter
+        return gate
+
+    @property
+    def open_paths(self) -> list[str]:
+        return [path for _, path in self.files._handles.values()]
+
+
+class Gate:
+    """Holds the threads that reach one kind of operation."""
+
+    def __init__(self, operation: str, part: str) -> None:
+        self.is_reached = False
+        self._operation, self._part = operation, part
+        self._opened = threading.Event()
+
+    def enter(self, operation: str, path: str) -> None:
+        if operation == self._operation and self._part in path:
+            self.is_reached = True
+            assert self._opened.wait(DEADLINE_S)
+
+    def open(self) -> None:
+        self._opened.set()
+
+
+class Rig:
+    """A running member. Its engine ticks only during `until`."""
+
+    def __init__(self, disk: Disk, config: Config, start: InitialState) -> None:
+        self.disk = disk
+        self.start = start
+        self.failures: list[FatalError] = []
+        self.replica = Replica(
+            config,
+            start,
+            None,
+            WallClock(),
+            IdleTime(),
+            fail=self.failures.append,
+            suspend=lambda _: None,
+        )
+        self.runner = self.replica.engine_runner
+        self.keys = self.replica.kv_machine
+        self.storage = self.replica.storage
+
+    async def until(self, condition: Callable[[], object], *, ticks: bool = True) -> None:
+        async with asyncio.timeout(DEADLINE_S):
+            while not condition():
+                assert not self.failures
+                if ticks:
+                    self.replica.keys_sweeper.resume()
+                    self.runner.tick()
+                await asyncio.sleep(0.001)
+
+    def propose(self, kind: int, request: Request) -> "asyncio.Future[Any]":
+        command, result = commands.Command(kind, request), asyncio.Future()
+        self.replica.proposer.propose(KEYS, command, command.encode(), result)
+        return result
+
+    def put(self, key: bytes, size: int) -> "asyncio.Future[Any]":
+        return self.propose(commands.PUT, PutRequest(key, Random(key).randbytes(size)))
+
+    async def fill(self, prefix: bytes, count: int, size: int) -> None:
+        await asyncio.gather(*[self.put(b"%s%03d" % (prefix, at), size) for at in range(count)])
+
+    async def delete(self, prefix: bytes) -> None:
+        await self.propose(commands.DELETE_RANGE, DeleteRangeRequest(prefix, prefix + b"\xff"))
+
+    async def compact(self) -> None:
+        await self.propose(commands.COMPACT, CompactionRequest(self.keys.store.revision))
+
+    async def raise_level(self, level: int) -> None:
+        command = levels.LevelUpgrade(level, self.replica.driver.status.term)
+        self.replica.proposer.propose_without_result(levels.NUMBER, levels.encode(command))
+        await self.until(lambda: self.replica.level.has(level), ticks=False)
+
+    async def begin_snapshot(self) -> None:
+        await self.until(lambda: not self.is_taking_snapshot, ticks=False)
+        self.replica.request_snapshot()
+
+    async def snapshot(self) -> None:
+        await self.begin_snapshot()
+        index = self.storage.snapshot_meta().index
+        await self.until(lambda: self.storage.snapshot_meta().index > index, ticks=False)
+        await self.until(lambda: not self.is_taking_snapshot, ticks=False)
+
+    @property
+    def is_taking_snapshot(self) -> bool:
+        return self.replica.snapshotter.is_running
+
+    def version_names(self) -> set[str]:
+        with self.disk.mutex:
+            try:
+                return set(self.disk.files.names(VERSIONS))
+            except FileNotFoundError:
+                return set()
+
+    def store_names(self) -> set[str]:
+        """Return the names of the files that the store uses."""
+        return names_of({file.number for file in self.keys.store.engine.files})
+
+    def snapshot_levels(self) -> list[int]:
+        """Return the feature level of each snapshot, newest first."""
+        with self.disk.mutex:
+            return [level for level, _ in self._read_snapshots()]
+
+    def snapshot_names(self) -> set[str]:
+        """Return the names of the files in the two newest snapshots."""
+        return set().union(*[names for _, names in self._read_snapshots()[:2]])
+
+    def _read_snapshots(self) -> list[tuple[int, set[str]]]:
+        snapshots, found = self.storage.snapshots, []
+        for each in snapshots.listing().snapshots:
+            with SnapshotReader(snapshots.files, each.path, snapshots.store_id) as reader:
+                numbers = {state.number for state in read_manifest(reader)}
+                found.append((reader.level, names_of(numbers)))
+        return found
+
+    async def release_files(self) -> None:
+        """Wait until a rewrite has happened and only the store's files are left."""
+        await self.until(
+            lambda: (
+                self.runner.rewriter.rewritten_bytes and self.version_names() == self.store_names()
+            )
+        )
+
+
+def names_of(numbers: set[int]) -> set[str]:
+    return {name(number) for number in numbers for name in (index_name, versions_name)}
+
+
+@asynccontextmanager
+async def running(disk: Disk, level: int = V3_ENGINE, **settings: Any) -> AsyncIterator[Rig]:
+    """Start a member, replay its log and raise the feature level to at least `level`."""
+    config = Config(data_dir=DATA, **settings)
+    data_dir = DataDir.open(disk, DATA)
+    try:
+        rig = Rig(disk, config, await start_up(config, data_dir))
+        replica, status = rig.replica, rig.replica.driver.status
+        replica.start(ReplicaCallbacks(lambda _: True, lambda: None, lambda _: None))
+        try:
+            while status.role is not Role.LEADER:
+                assert not rig.failures
+                replica.driver.campaign()
+                await asyncio.sleep(0.001)
+            await rig.until(lambda: status.is_current, ticks=False)
+            if not replica.level.has(level):
+                await rig.raise_level(level)
+            replica.snapshotter.start()
+            yield rig
+        finally:
+            replica.stop_sweeping()
+            await replica.transport.stop()
+            await replica.stop()
+    finally:
+        data_dir.close()
+
+
+async def add_sparse_file(rig: Rig, name: bytes, kept_count: int = 1) -> None:
+    """Write a file of which everything under `gone` is about to die, and end it."""
+    await rig.fill(b"gone" + name, 4, 100_000)
+    await rig.fill(b"kept" + name, kept_count, 50_000)
+    await rig.snapshot()
+    rig.keys.store.engine.files[-1].is_sealed = True
+
+
+async def discard_gone(rig: Rig) -> None:
+    await rig.delete(b"gone")
+    await rig.compact()
+    await rig.until(lambda: rig.keys.sweeper.is_done, ticks=False)

@@ -1,0 +1,252 @@
+"""A member whose state differs is reported, rebuilt or named in an alarm."""
+
+from functools import partial
+
+import pytest
+
+from etcdpy import Client
+from etcdpy.base.levels import SELF_HEALING
+from etcdpy.server.healing.change_checksums import WINDOW_ENTRIES
+from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of, write_keys
+from tests.harness.metrics import metrics
+from tests.harness.process import ROOT, wait_until
+from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
+from tests.integration.storage.test_salvage import forge
+from tests.server.healing.states import (
+    FEW_ENTRIES,
+    assert_equal_states,
+    forge_snapshot,
+    set_v2,
+    v2_values,
+)
+
+CHECKS = "etcdpy.server.healing.consistency."
+
+
+def make_cluster(path, *options, count=3):
+    """Return a cluster that compares often, and that waits for a slow member's report."""
+    cluster = HealingCluster(path, count, *options)
+    for member in cluster.members:
+        member.constants |= {CHECKS + "INTERVAL_S": 0.1, CHECKS + "UNDECIDED_S": DEADLINE_S}
+    return cluster
+
+
+def is_logged(cluster, text):
+    """Search the members' logs, including those of their earlier processes."""
+    return any(text in member.log_path.read_text() for member in cluster.members)
+
+
+def withheld_count(cluster, action):
+    name = ("etcdpy_repair_actions_withheld_total", action)
+    return sum(metrics(member.client_url).get(name, 0) for member in cluster.running)
+
+
+def alarms_of(member):
+    with Client(member.client_url, timeout=DEADLINE_S) as client:
+        return [f"{alarm.member_id:x}" for alarm in client.maintenance.alarms()]
+
+
+def diverge(cluster, member, key):
+    """Give `member` another v2 value, and make a write depend on it."""
+    set_v2(member, key, "<right>")
+    saved_count = member.log_text().count("saved snapshot")
+    while member.log_text().count("saved snapshot") < saved_count + 2:
+        write_keys(member, KEYS[:5])
+    member.stop()
+    forge_snapshot(member, b"<right>", b"<wrong>")
+    cluster.restart()
+    assert v2_values(member)[key] == "<wrong>"
+
+
+def swap(cluster, key):
+    path = f"/v2/keys{key}?prevValue=%3Cright%3E&value=swapped"
+    cluster.ask("PUT", path, also=(404, 412))
+
+
+def refresh(cluster, key):
+    """Write each member's own value again, which leaves the totals equal."""
+    cluster.ask("PUT", f"/v2/keys{key}?refresh=true&ttl=3600")
+
+
+def test_the_minority_is_only_reported_without_the_flag_and_rebuilt_with_it(tmp_path):
+    with make_cluster(tmp_path, *FEW_ENTRIES) as cluster:
+        for member in cluster.members:
+            member.options = tuple(one for one in member.options if one != "--auto-repair")
+        a, _, c = cluster.start().members
+        diverge(cluster, c, "/a")
+        swap(cluster, "/a")
+        wait_until(lambda: withheld_count(cluster, "rebuild"), DEADLINE_S, "the report")
+        assert is_logged(cluster, f"the state of member {c.id} differs")
+        assert (v2_values(c)["/a"], alarms_of(a)) == ("<wrong>", [])
+
+        for member in cluster.members:
+            member.stop()
+            member.options += ("--auto-repair",)
+        for member in cluster.members:
+            member.launch()
+        c.wait_for_log("fetched the snapshot", deadline_s=DEADLINE_S)
+        assert v2_values(c)["/a"] == "swapped"
+        assert_equal_states(cluster)
+        assert cluster.listed()[c.name]["id"] == c.id
+        assert not (c.data_dir / "member" / "rebuild").exists()
+
+
+def test_a_member_whose_log_differs_too_is_named_in_the_alarm_and_keeps_its_data(tmp_path):
+    with make_cluster(tmp_path) as cluster:
+        a, _, c = cluster.start().members
+        with Client(a.client_url, timeout=DEADLINE_S) as client:
+            client.put("other", "<right>")
+        keys_of(c)
+        c.stop()
+        forge(c, b"<right>", b"<wrong>")
+        c.launch()
+        wait_until(lambda: is_logged(cluster, "raising the CORRUPT"), DEADLINE_S, "the alarm")
+        wait_until(lambda: alarms_of(a) == [c.id], DEADLINE_S, "the alarm names the member")
+        assert is_logged(cluster, "their logs differ too")
+        with Client(c.client_url, timeout=DEADLINE_S) as client:
+            assert client.get("other").value == b"<wrong>"
+
+        c.kill()
+        c.data_dir.rename(tmp_path / "kept")
+        c.launch()
+        wait_until(lambda: cluster.count_actions("promote"), DEADLINE_S, "the replacement")
+        with Client(a.client_url, timeout=DEADLINE_S) as client:
+            client.maintenance.disarm()
+        cluster.wait_for_voters(cluster.members, but=c.id)
+        assert_equal_states(cluster)
+
+
+@pytest.mark.soak
+def test_a_diverged_leader_rebuilds_itself_after_a_value_is_refreshed(tmp_path):
+    with make_cluster(tmp_path, *FEW_ENTRIES) as cluster:
+        c = cluster.start().members[2]
+        diverge(cluster, c, "/a")
+        for _ in range(WINDOW_ENTRIES):  # the window of the restart is not compared
+            set_v2(c, "/b", "value")
+        while (leader := cluster.leader()) is not c:
+            with Client(leader.client_url, timeout=DEADLINE_S) as client:
+                client.maintenance.move_leader(int(c.id, 16))
+        refresh(cluster, "/a")
+        c.wait_for_log("fetched the snapshot", deadline_s=DEADLINE_S)
+        assert f"rebuilding member {c.id}" in c.log_text()
+        assert_equal_states(cluster)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("count", [2, 3], ids=["no majority", "releases differ"])
+def test_the_alarm_is_raised_if_no_state_is_known_to_be_right(tmp_path, count):
+    with make_cluster(tmp_path, *FEW_ENTRIES, count=count) as cluster:
+        first, last = cluster.members[0], cluster.members[-1]
+        if count == 2:
+            for member in cluster.members:
+                member.constants[CHECKS + "UNDECIDED_S"] = 0
+        else:
+            last.constants[CHECKS + "__version__"] = "another"
+        diverge(cluster.start(), last, "/a")
+        swap(cluster, "/a")
+        wait_until(lambda: is_logged(cluster, "raising the CORRUPT"), DEADLINE_S, "the alarm")
+        named = "0" if count == 2 else last.id
+        wait_until(lambda: alarms_of(first) == [named], DEADLINE_S, "the alarm names the member")
+        assert v2_values(last)["/a"] == "<wrong>"
+
+        cluster.remove(last, through=[first])  # while it still counts towards the quorum
+        last.kill()
+        replacement = cluster.add()
+        cluster.restart()
+        with Client(first.client_url, timeout=DEADLINE_S) as client:
+            client.maintenance.disarm()
+        assert v2_values(replacement)["/a"] == "swapped"
+        assert_equal_states(cluster)
+
+
+@pytest.mark.soak
+def test_a_member_that_was_alone_is_compared_once_it_has_peers(tmp_path):
+    with make_cluster(tmp_path, *FEW_ENTRIES, count=1) as cluster:
+        (first,) = cluster.start().members
+        set_v2(first, "/a", "<right>")
+        second = cluster.add()
+        cluster.restart()
+        diverge(cluster, second, "/a")
+        for _ in range(WINDOW_ENTRIES):
+            set_v2(first, "/b", "value")
+        assert not is_logged(cluster, "divergence")
+        refresh(cluster, "/a")
+        wait_until(lambda: is_logged(cluster, "no majority agrees"), DEADLINE_S, "the report")
+        set_v2(first, "/a", "<right>")
+        assert_equal_states(cluster)
+
+
+@pytest.mark.soak
+def test_an_upgrade_with_authentication_and_failed_writes_causes_no_report(tmp_path):
+    with make_cluster(tmp_path, "--snapshot-count=40") as cluster:
+        settings = [(member.options, member.constants) for member in cluster.members]
+        for member, release in zip(cluster.members, (FORMAT_5, FORMAT_6), strict=False):
+            member.sources, member.constants = unpack_release(release), {}
+            member.options = cluster.options
+        cluster.restart()
+        write_keys(cluster.members[0])
+        with Client(cluster.client_urls, timeout=DEADLINE_S) as client:
+            for name in ("root", "guest"):
+                client.auth.add_user(name, "secret")
+            client.auth.grant_role("root", "root")
+            client.auth.enable()
+
+        def write(member):
+            login = partial(Client, member.client_url, password="secret", timeout=DEADLINE_S)
+            with login(user="root") as root, login(user="guest") as guest:
+                root.auth.add_role(f"role{root.put('key', 'value').revision}")
+                for number in range(20):
+                    root.put(f"key{number}", "value", lease=root.lease(1))
+                    with pytest.raises(Exception, match="permission denied"):
+                        guest.put("key", "denied")
+                    with pytest.raises(Exception, match="lease not found"):
+                        root.put("key", "value", lease=5)
+                    swap(cluster, "/missing")
+                root.delete_prefix("key1")
+
+        for member, (options, constants) in zip(cluster.members, settings, strict=True):
+            write(member)
+            member.stop()
+            member.sources, member.options, member.constants = ROOT, options, constants
+            cluster.restart()
+        wait_until(lambda: is_logged(cluster, f"6 to {SELF_HEALING}\n"), DEADLINE_S, "the upgrade")
+        for member in cluster.members:
+            write(member)
+        with Client(cluster.client_urls, user="root", password="secret") as client:
+            client.auth.disable()
+        assert not is_logged(cluster, "divergence")
+
+        # The checks were running.
+        diverge(cluster, member, "/a")
+        swap(cluster, "/a")
+        member.wait_for_log("fetched the snapshot", deadline_s=DEADLINE_S)
+        assert_equal_states(cluster)
+
+
+@pytest.mark.soak
+def test_restarts_snapshots_compactions_and_leases_cause_no_report(tmp_path):
+    with make_cluster(tmp_path, "--snapshot-count=150", FEW_ENTRIES[1]) as cluster:
+        for member in cluster.start().members * 2:
+            member.kill()
+            writer = cluster.leader()
+            with Client(writer.client_url, timeout=DEADLINE_S) as client:
+                lease = client.lease(2)
+                for number in range(150):
+                    client.put(f"/leased/{number % 20}", "x" * 10 * number, lease=lease)
+                    writer.request("PUT", f"/v2/keys/t{number % 20}", {"value": "x", "ttl": "1"})
+                    if number == 100:
+                        client.compact(client.put("last", "x").revision)
+                        member.launch()
+                lease.revoke()
+            member.wait_ready()
+        wait_until(lambda: not v2_values(writer), DEADLINE_S, "the v2 keys expire")
+        assert_equal_states(cluster)
+        assert not is_logged(cluster, "divergence")
+
+        # Once the last key has expired, the checks add nothing to the log.
+        def read_index():
+            return metrics(writer.client_url)["etcdpy_raft_log_last_index", ""]
+
+        index = read_index()
+        with pytest.raises(Exception, match="the log grows"):
+            wait_until(lambda: read_index() != index, 2.5, "the log grows")

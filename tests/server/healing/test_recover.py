@@ -1,0 +1,268 @@
+"""`etcdpy recover` brings back a cluster that has lost its quorum, in one command."""
+
+import io
+import json
+import re
+import secrets
+import subprocess
+from contextlib import redirect_stderr, redirect_stdout
+from unittest.mock import patch
+
+import pytest
+
+from etcdpy import Client, CompactedError
+from etcdpy.base.levels import DISK_SAFETY, LATEST, V3_ENGINE
+from etcdpy.cli.common import command
+from etcdpy.cli.recover.command import COMMAND
+from etcdpy.server.restore.continuous.bump import BUMP_STEP
+from etcdpy.store import recover_files
+from etcdpy.store.files import OsFiles
+from etcdpy.store.recover_files import Request, Step
+from tests.cli.etcdctl.here import run as etcdctl
+from tests.harness.certificates import Authority
+from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.healing import (
+    DEADLINE_S,
+    KEYS,
+    TIMERS,
+    HealingCluster,
+    keys_of,
+    wait_for_reason,
+    wipe,
+    write_keys,
+)
+from tests.harness.process import Kind, wait_until
+from tests.harness.shipping import wait_until_shipped
+
+ACCEPT = "--accept-data-loss"
+#: A survey must not take a member for lost because the machine is busy.
+CONSTANTS = {
+    "etcdpy.server.healing.recovery.POLL_S": 0.05,
+    "etcdpy.server.healing.recovery.TIMEOUT_S": 30,
+}
+#: A survivor needs a moment to notice that the others are gone.
+PASSING = ("if it has only just failed", "the cluster has changed")
+
+
+def run(member, *words, typed=""):
+    """Run a command as `kubectl exec` would, with none of the member's flags."""
+    done = subprocess.run(
+        [*Kind.ETCDPY.command(), *words],
+        env=member.environment(),
+        input=typed,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        timeout=DEADLINE_S,
+        check=False,
+    )
+    return done.returncode, done.stdout
+
+
+def run_here(_member, *words, typed=""):
+    """Like `run` for `recover`, but without the cost of a process."""
+    output, stdin = io.StringIO(), io.TextIOWrapper(io.BytesIO(typed.encode()))
+    with redirect_stdout(output), redirect_stderr(output), patch("sys.stdin", stdin):
+        return command.run(COMMAND, words, lambda _flags: None), output.getvalue()
+
+
+def recover(member, *flags, typed="", runner=run_here):
+    results = []
+
+    def is_settled():
+        results.append(runner(member, "recover", str(member.data_dir), *flags, typed=typed))
+        return not any(text in results[-1][1] for text in PASSING)
+
+    wait_until(is_settled, DEADLINE_S, "the survivor notices that the others are gone")
+    return results[-1]
+
+
+def wait_until_status_names_the_command(member):
+    words = ["cluster", "status", "--dial-timeout=500ms", "--command-timeout=500ms"]
+
+    def is_named():
+        _, out, err = etcdctl(words, {"ETCDCTL_ENDPOINTS": member.client_url}, b"", "/")
+        return b"run 'etcdpy recover' on a survivor" in out + err
+
+    wait_until(is_named, DEADLINE_S, "the status names the command")
+
+
+def start(cluster):
+    for member in cluster.members:
+        member.constants |= CONSTANTS
+    return cluster.start().members
+
+
+def exchange(member, request):
+    """Do one step of the command, and return the member's reply."""
+    recover_files.send(OsFiles(), request)
+    return wait_for_reply(member, request)
+
+
+def wait_for_reply(member, request):
+    path = str(member.data_dir)
+    wait_until(lambda: not recover_files.find_requests(OsFiles(), path), DEADLINE_S, "a reply")
+    return recover_files.take_reply(OsFiles(), request)
+
+
+def test_two_of_three_disks_are_lost(tmp_path):
+    backup = tmp_path / "backup"
+    with HealingCluster(tmp_path, 3, f"--backup-url={backup}", size=3) as cluster:
+        a, b, c = cluster.members
+        a.options += (f"--audit-log={a.directory / 'audit.log'}",)
+        start(cluster)
+        code, output = recover(a, ACCEPT, "--confirm-stopped=m2,m3")
+        assert (code, "nothing to recover" in output or "is a quorum" in output) == (1, True)
+        with Client(a.client_url, timeout=DEADLINE_S) as client:
+            revision = client.get_prefix("/key/").revision
+        wait_until_shipped(cluster.members, DEADLINE_S)
+        old_timelines = {path.name for path in backup.glob("2*")}
+        for member in (b, c):
+            wipe(member)
+        for member in (b, c):
+            member.launch()
+        wait_for_reason(b, "run 'etcdpy recover' on a survivor")
+        wait_until_status_names_the_command(a)
+
+        code, output = recover(a, typed="yes\n")
+        assert (code, output.split()[-1]) == (1, ACCEPT)
+        assert re.search(r"m2 \(voter \w+\): lost: it has no usable data", output)
+        for flags, typed in [((), ""), (("--confirm-stopped=m2",), "yes\n")]:
+            code, output = recover(a, ACCEPT, *flags, typed=typed)
+            assert (code, output.split()[-1]) == (1, "--confirm-stopped=m2,m3")
+        assert "recovering" not in a.log_text()
+
+        own_id, pid = a.id, a.pid
+        code, output = recover(a, ACCEPT, typed="yes\n", runner=run)
+        assert (code, f"with the data of revision {revision}." in output) == (0, True)
+        cluster.wait_for_voters(cluster.members)
+        assert (a.id, a.pid) == (own_id, pid)
+        assert [keys_of(member) for member in cluster.members] == 3 * [KEYS]
+        with Client(b.client_url, timeout=DEADLINE_S) as client:
+            assert client.get_prefix("/key/").revision > revision + BUMP_STEP
+            with (
+                pytest.raises(CompactedError),
+                client.watch_prefix("/key/", start_revision=revision + 1) as watch,
+            ):
+                next(watch)
+        assert c.request("GET", "/v2/keys/").index > BUMP_STEP
+        assert cluster.count_actions("recover") == 1
+        audit = a.directory / "audit.log"
+        wait_until(lambda: '"recover"' in audit.read_text(), DEADLINE_S, "the audit record")
+        wait_until_shipped(cluster.members, DEADLINE_S)
+        assert {path.name for path in backup.glob("2*")} > old_timelines
+        assert not [*a.data_dir.glob("recover.*")]
+        assert "Traceback" not in cluster.log_tail()
+        assert "invalid file" not in a.log_text()
+
+
+def test_lost_members_that_return_rejoin_and_keep_the_writes_that_only_they_have(tmp_path):
+    with HealingCluster(tmp_path, 3) as cluster:
+        a, b, c = start(cluster)
+        assert keys_of(a) == KEYS
+        a.kill()
+        write_keys(b, ["/key/lost"])
+        assert keys_of(c) == [*KEYS, "/key/lost"]
+        for member in (b, c):
+            member.kill()
+
+        # A confirmation does not outlast the process that made the survey.
+        a.launch()
+        request = Request(str(a.data_dir), secrets.token_hex(8), Step.SURVEY)
+        assert exchange(a, request).lost == ("m2", "m3")
+        wait_until_status_names_the_command(a)
+        a.kill()
+        a.launch()
+        assert "run the command again" in exchange(a, request._replace(step=Step.CONFIRM)).problem
+
+        assert recover(a, ACCEPT, "--confirm-stopped=m2,m3")[0] == 0
+        a.kill()
+        cluster.restart([a])
+        write_keys(a, ["/key/new"])
+        for member in (b, c):
+            member.launch()
+        cluster.wait_for_voters(cluster.members, but=b.id)
+        for member in (b, c):
+            assert keys_of(member) == [*KEYS, "/key/new"]
+            member.wait_for_log("may have writes that this cluster lacks")
+        old_data, saved = b.data_dir / "member" / "set-aside" / "1", tmp_path / "saved.db"
+        assert f"keys: {len(KEYS) + 1}\n" in run(b, "salvage", str(old_data), str(saved))[1]
+
+
+@pytest.mark.parametrize(
+    "level", [LATEST, *(pytest.param(n, marks=pytest.mark.soak) for n in (V3_ENGINE, DISK_SAFETY))]
+)
+def test_one_of_two_voters_has_every_write_and_needs_no_repair_flags(tmp_path, level):
+    with Cluster(Kind.ETCDPY, tmp_path, 2, *TIMERS, f"--max-feature-level={level}") as cluster:
+        a, b = start(cluster)
+        write_keys(a)
+        b.kill()
+        code, output = recover(a, "--confirm-stopped", "m2")
+        assert code == 0
+        assert "No acknowledged write will be lost." in output
+        assert "etcdctl member add" in output
+        a.wait_ready()
+        assert keys_of(a) == KEYS
+        assert [one["id"] for one in a.request("GET", "/v2/members").json()["members"]] == [a.id]
+        assert "nothing to recover" in recover(a, "--confirm-stopped", "m2")[1]
+        b.launch()
+        assert b.wait_exit(DEADLINE_S) == 0
+        assert "permanently removed" in b.log_text()
+        a.stop()
+        assert "shutting down" in a.log_text()
+        assert run(a, "verify", str(a.data_dir))[0] == 0
+
+
+@pytest.mark.soak
+def test_a_survivor_that_the_corrupt_alarm_names_is_not_chosen(tmp_path):
+    with Cluster(Kind.ETCDPY, tmp_path, 2, *TIMERS) as cluster:
+        a, b = start(cluster)
+        write_keys(a)
+        alarm = {"action": "ACTIVATE", "memberID": str(int(a.id, 16)), "alarm": "CORRUPT"}
+        assert a.request("POST", "/v3/maintenance/alarm", json.dumps(alarm).encode()).status == 200
+        b.kill()
+        wait_until(lambda: "may have diverged;" in recover(a)[1], DEADLINE_S, "the refusal")
+        a.kill()
+        b.launch()
+        assert recover(b, ACCEPT, "--confirm-stopped=m1")[0] == 0
+        b.wait_ready()
+        assert keys_of(b) == KEYS
+
+
+@pytest.mark.soak
+def test_the_survivor_with_the_most_recent_log_recovers_with_tls_and_auth(tmp_path, monkeypatch):
+    https = property(lambda member: f"https://127.0.0.1:{member.peer_port}")
+    monkeypatch.setattr(ClusterMember, "peer_url", https)
+    authority = Authority(tmp_path)
+    flags = (*authority.issue("peer").flags("peer-"), f"--peer-trusted-ca-file={authority.path}")
+    with HealingCluster(tmp_path, 5, *flags, "--peer-client-cert-auth") as cluster:
+        behind, ahead, *lost = start(cluster)
+        behind.kill()
+        write_keys(ahead, ["/key/later"])
+        root = {"user": "root", "password": "secret", "timeout": DEADLINE_S}
+        with Client(ahead.client_url, timeout=DEADLINE_S) as client:
+            client.auth.add_user("root", "secret")
+            client.auth.add_role("root")
+            client.auth.grant_role("root", "root")
+            client.auth.enable()
+        for member in lost:
+            wipe(member)
+        ahead.kill()  # a leader could still send its log
+        ahead.launch()
+        behind.launch()
+        for member in (ahead, behind):
+            member.wait_for_log("listening for peers")
+        confirmed = (ACCEPT, "--confirm-stopped=m3,m4,m5")
+        wait_until(lambda: behind.look("/livez") and ahead.look("/livez"), DEADLINE_S, "probes")
+        code, output = recover(behind, *confirmed)
+        assert (code, "m2 has a more recent log; run the command there" in output) == (1, True)
+        assert recover(ahead, *confirmed)[0] == 0
+        wait_until(lambda: "recovered the cluster" in ahead.log_text(), DEADLINE_S, "the start")
+        with Client(ahead.client_url, **root) as client:
+            assert client.auth.status().is_enabled
+            client.auth.disable()
+        for member in lost:
+            member.launch()
+        cluster.wait_for_voters(cluster.members, but=behind.id)
+        assert [keys_of(member) for member in cluster.members] == 5 * [[*KEYS, "/key/later"]]
+        behind.wait_for_log("deleted the data that was set aside")  # the cluster has all of it

@@ -1,0 +1,230 @@
+"""The scrubber of one member on a simulated disk: what it repairs, its pace and its schedule."""
+
+import errno
+import json
+import time
+from collections.abc import Callable
+
+import pytest
+
+from etcdpy.cluster.membership.journal import Action
+from etcdpy.mvcc.engine.version_file import index_name, versions_name
+from etcdpy.server.engine.scrubbing import STEP_BYTES
+from etcdpy.server.healing import scrubber
+from etcdpy.store.damage import RepairKind
+from tests.server.engine.rig import DATA, VERSIONS, Disk, Rig, discard_gone, in_loop, running
+from tests.server.engine.test_damage import KEY, LARGE, damage_value, flip, locate
+
+POSITION = f"{DATA}/member/scrub.json"
+
+
+@pytest.fixture(autouse=True)
+def _without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("START_DELAY_S", "PAUSE_PER_MIB_S", "PAUSE_FACTOR"):
+        monkeypatch.setattr(scrubber, name, 0)
+    monkeypatch.setattr(scrubber, "_POLL_S", 0.001)
+    monkeypatch.setattr("etcdpy.server.engine.retention.RELEASE_INTERVAL_S", 0)
+
+
+async def scrub(rig: Rig) -> None:
+    rig.replica.scrubber.tick()
+    await rig.until(lambda: rig.replica.scrubber.stats.completed_s)
+
+
+async def fill(rig: Rig) -> None:
+    await rig.put(KEY, len(LARGE))
+    await rig.put(b"gone", 1000)
+    await rig.snapshot()
+    await discard_gone(rig)
+    await rig.snapshot()
+    await rig.put(b"last", 1000)
+
+
+def note_reads(disk: Disk, then: Callable[[str], None] = lambda _: None) -> list[str]:
+    """Return a list that receives each file that the scrubber reads."""
+    paths: list[str] = []
+
+    def note(operation: str, path: str) -> None:
+        if operation == "read_uncached" and path not in paths:
+            paths.append(path)
+            then(path)
+
+    disk.before = note
+    return paths
+
+
+def _path(rig: Rig, name: Callable[[int], str]) -> str:
+    return f"{VERSIONS}/{name(rig.keys.store.engine.files[0].number)}"
+
+
+def _snapshot(rig: Rig, age: int) -> str:
+    return rig.storage.snapshots.listing().snapshots[age].path
+
+
+def _segment(rig: Rig) -> tuple[str, int]:
+    segment, end = rig.storage.durable_segments()[-1]
+    return segment.path, end - 1
+
+
+#: The kind of repair, and the path and offset of the damage. Without an offset, the file is lost.
+DAMAGE: dict[str, tuple[RepairKind, Callable[[Rig], tuple[str, int | None]]]] = {
+    "value": (RepairKind.VERSION, lambda rig: (locate(rig)[0], 1000)),
+    "compacted value": (RepairKind.VERSION, lambda rig: (locate(rig)[0], locate(rig, 1)[1] + 99)),
+    "lost values": (RepairKind.VERSION, lambda rig: (_path(rig, versions_name), None)),
+    "index": (RepairKind.INDEX, lambda rig: (_path(rig, index_name), 50)),
+    "lost index": (RepairKind.INDEX, lambda rig: (_path(rig, index_name), None)),
+    "newest snapshot": (RepairKind.SNAPSHOT, lambda rig: (_snapshot(rig, 0), 100)),
+    "previous snapshot": (RepairKind.SNAPSHOT, lambda rig: (_snapshot(rig, 1), 10)),
+    "segment header": (RepairKind.WAL, lambda rig: (_segment(rig)[0], 30)),
+    "last frame": (RepairKind.WAL, _segment),
+    "lost segment": (RepairKind.WAL, lambda rig: (_segment(rig)[0], None)),
+}
+
+
+@pytest.mark.parametrize("damage", DAMAGE)
+@in_loop
+async def test_after_a_pass_a_restart_finds_no_damage(damage: str) -> None:
+    disk, (kind, find) = Disk(), DAMAGE[damage]
+    async with running(disk) as rig:
+        await fill(rig)
+        digest, (path, offset) = rig.keys.digest(), find(rig)
+        if offset is None:
+            disk.files.remove(path)
+        else:
+            flip(disk, path, offset)
+        await scrub(rig)
+        await rig.until(lambda: not (rig.runner.is_shrinking_log or rig.is_taking_snapshot))
+        assert rig.start.data_dir.repairs == {kind: 1}
+        action = Action.REPAIR_VALUE if damage == "value" else Action.REPAIR_FILE
+        assert rig.replica.journal.counts == {action: 1}
+    disk.files.remove(POSITION)
+    async with running(disk) as rig:
+        await scrub(rig)
+        assert (rig.keys.digest(), rig.start.data_dir.repairs) == (digest, {})
+        assert rig.replica.scrubber.stats.failure_count == 0
+
+
+@in_loop
+async def test_damage_that_the_page_cache_hides_is_repaired(monkeypatch, caplog) -> None:
+    disk = Disk()
+    async with running(disk) as rig:
+        await fill(rig)
+        path, read = locate(rig)[0], disk.files.read
+
+        def read_disk(handle: int, offset: int, length: int) -> bytes:
+            data = read(handle, offset, length)
+            return data.replace(LARGE, bytes(len(LARGE))) if path in disk.open_paths else data
+
+        monkeypatch.setattr(disk.files, "read_uncached", read_disk, raising=False)
+        monkeypatch.setattr(rig.storage, "durable_segments", list)
+        await scrub(rig)
+        assert "restored it from memory" in caplog.text
+
+
+@in_loop
+async def test_what_cannot_be_repaired_is_reported_and_the_pass_goes_on(monkeypatch) -> None:
+    def fail(path: str) -> None:
+        if path.endswith(".snapshot"):
+            raise OSError(errno.EMFILE, "Too many open files")
+
+    monkeypatch.setattr("etcdpy.store.storage.Storage.segment_paths", lambda _: [])
+    async with running(Disk(), value_cache_bytes=0) as rig:
+        await fill(rig)
+        damage_value(rig)
+        paths, snapshots = note_reads(rig.disk, fail), rig.storage.snapshots.listing().snapshots
+        await scrub(rig)
+        assert rig.replica.scrubber.stats.failure_count == len(snapshots)
+        assert (len(rig.runner.directory.unreadable), rig.start.data_dir.repairs) == (1, {})
+        assert paths[-1].endswith(".segment")
+
+
+@in_loop
+async def test_large_frames_are_read_at_the_pace_and_leave_the_cache_alone(monkeypatch) -> None:
+    pauses_s: list[float] = []
+
+    async def pause(_: object, duration_s: float) -> None:
+        pauses_s.append(duration_s)
+        await original(_, duration_s if duration_s == scrubber.IDLE_S else 0)
+
+    original = scrubber.Scrubber._pause
+    monkeypatch.setattr(scrubber.Scrubber, "_pause", pause)
+    monkeypatch.setattr(scrubber, "PAUSE_PER_MIB_S", 1)
+    disk = Disk()
+    async with running(disk) as rig:
+        for key in (b"first", b"second"):
+            await rig.put(key, STEP_BYTES + 1)
+        await rig.snapshot()
+    async with running(disk) as rig:
+        await scrub(rig)
+        stats, total_s = rig.replica.scrubber.stats, sum(s for s in pauses_s if s < scrubber.IDLE_S)
+        assert stats.read_bytes > 4 * STEP_BYTES
+        assert total_s == pytest.approx(stats.read_bytes / 2**20)
+        assert (rig.keys.store.engine.cache.size_bytes, rig.start.data_dir.repairs) == (0, {})
+
+
+@in_loop
+async def test_restarts_neither_starve_nor_repeat_a_pass() -> None:
+    disk = Disk()
+    async with running(disk) as rig:
+        for key in (b"first", b"second", b"third"):
+            await rig.put(key, 1000)
+            await rig.snapshot()
+            rig.keys.store.engine.files[-1].is_sealed = True
+        await rig.snapshot()
+    finished: list[str] = []
+    completed_s = 0
+
+    def stop_at_second(_: str) -> None:
+        if len([one for one in paths if not one.endswith(".index")]) == 2:
+            raise scrubber._StoppedError
+
+    while not completed_s:  # each run is stopped in its second file
+        async with running(disk) as rig:
+            paths, stats = note_reads(disk, stop_at_second), rig.replica.scrubber.stats
+            rig.replica.scrubber.tick()
+            job = rig.replica.scrubber._job
+            await rig.until(lambda job=job, stats=stats: stats.completed_s or not job.is_running)
+            finished.append(next(path for path in paths if not path.endswith(".index")))
+            completed_s = stats.completed_s
+    assert len(set(finished)) == len(finished)
+    assert [path.rpartition(".")[2] for path in finished].count("versions") == 3
+    assert finished[-1].endswith(".segment")
+
+
+WEEK_S = scrubber.PASS_INTERVAL_S
+
+
+@pytest.mark.parametrize(
+    ("change", "is_due"),
+    [
+        ({"age_s": WEEK_S - 3600}, False),
+        ({"age_s": WEEK_S + 1}, True),
+        ({"age_s": -2 * WEEK_S}, True),
+        ({"store_id": "00"}, True),
+        ({"stage": 9}, True),
+        ({"below": []}, True),
+    ],
+)
+@in_loop
+async def test_a_pass_is_due_after_a_week_or_without_a_valid_record(
+    monkeypatch, change: dict[str, object], is_due: bool
+) -> None:
+    pauses_s: list[float] = []
+
+    async def pause(self: scrubber.Scrubber, duration_s: float) -> None:
+        pauses_s.append(duration_s)
+        await original(self, duration_s)
+
+    disk = Disk()
+    async with running(disk) as rig:
+        await scrub(rig)
+    record = json.loads(disk.files.peek(POSITION)) | change
+    record["completed_s"] = int(time.time() - record.pop("age_s", 0))
+    disk.files.poke(POSITION, json.dumps(record).encode())
+    original = scrubber.Scrubber._pause
+    monkeypatch.setattr(scrubber.Scrubber, "_pause", pause)
+    async with running(disk) as rig:
+        rig.replica.scrubber.tick()
+        await rig.until(lambda: scrubber.IDLE_S in pauses_s)
+        stats = rig.replica.scrubber.stats
+        assert (stats.read_bytes > 0, stats.completed_s > 0) == (is_due, True)

@@ -1,0 +1,233 @@
+"""One member on a simulated disk, whose peers are played by the test."""
+
+import asyncio
+import struct
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from etcdpy.base.errors import PeerError, UnreadableVersionError
+from etcdpy.base.levels import DISK_SAFETY, SELF_HEALING
+from etcdpy.cluster.peers.transport import PeerTransport
+from etcdpy.mvcc import command as commands
+from etcdpy.mvcc.watch.groups import WITH_PREV_KV, Watcher
+from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.pb.interval import KeyInterval
+from etcdpy.pb.requests import read_put
+from etcdpy.server.engine.reader import THREADS_MAX
+from etcdpy.server.healing.value_exchange import SERVED_MAX, Kind
+from tests.server.engine.rig import Disk, Rig, add_sparse_file, discard_gone, in_loop, running
+from tests.server.engine.test_damage import KEY, LARGE, compare, damage_value, flip, get, locate
+
+HEADER = struct.Struct(">5sBQq")
+ABSENT = 0
+KEEPING_PUT = rpc.PutRequest(key=KEY, ignore_value=True).SerializeToString()
+
+
+class Peers:
+    """Stands in for the transport's streams. `replies` says what each peer does with a query."""
+
+    def __init__(self, rig: Rig, version: bytes) -> None:
+        self.rig = rig
+        self.version = version  # the intact one
+        self.levels = {2: SELF_HEALING, 3: SELF_HEALING}
+        self.replies: dict[int, tuple[Kind, bytes]] = {}
+        self.asked: list[int] = []
+        self.received: list[tuple[Kind, bytes]] = []
+
+    def listed(self) -> list[Any]:
+        return [
+            SimpleNamespace(member_id=i, level=n, is_unknown=False) for i, n in self.levels.items()
+        ]
+
+    def deliver(self, sender: int, kind: Kind, number: int, revision: int, data: bytes) -> None:
+        message = HEADER.pack(b"value", kind, number, revision) + data
+        self.rig.replica.transport.on_service_message(sender, message)
+
+    def send(self, to: int, message: bytes) -> bool:
+        _, kind, number, revision = HEADER.unpack_from(message)
+        if kind != Kind.QUERY:
+            self.received.append((Kind(kind), message[HEADER.size :]))
+            return True
+        self.asked.append(to)
+        if to in self.replies:
+            reply, data = self.replies[to]
+            asyncio.get_running_loop().call_soon(self.deliver, to, reply, number, revision, data)
+        return True
+
+    async def query(self, key: bytes, revision: int) -> tuple[Kind, bytes]:
+        self.deliver(2, Kind.QUERY, 1, revision, key)
+        await self.rig.until(lambda: self.received)
+        return self.received.pop()
+
+    async def until(self, condition: Any) -> None:
+        await self.rig.until(lambda: self.rig.replica.tick() or condition())
+
+
+@asynccontextmanager
+async def with_peers() -> AsyncIterator[Peers]:
+    """Yield the peers of a member that has the value of `KEY` only in its first version file."""
+    async with running(Disk(), value_cache_bytes=0) as rig:
+        await rig.put(KEY, len(LARGE))
+        peers = Peers(rig, rig.keys.store.find(KEY, 2))
+        await rig.snapshot()
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("etcdpy.store.storage.Storage.segment_paths", lambda _: [])
+            patch.setattr("etcdpy.server.healing.value_exchange.REPLY_TIMEOUT_S", 60)
+            patch.setattr("etcdpy.server.healing.value_exchange.RETRY_S_MAX", 0.01)
+            patch.setattr(PeerTransport, "peers", property(lambda _: peers.listed()))
+            patch.setattr(rig.replica.transport, "send_service_message", peers.send)
+            yield peers
+
+
+@in_loop
+async def test_a_copy_must_match_the_checksum_or_another_copy(caplog) -> None:
+    async with with_peers() as peers:
+        rig, right = peers.rig, (Kind.FOUND, peers.version)
+        path, offset, _ = locate(rig)
+        intact = rig.disk.files.peek(path)
+        damage_value(rig)
+        peers.replies = {2: (Kind.FOUND, peers.version[:-1] + b"x"), 3: (Kind.FOUND, b"\xff" * 9)}
+        with pytest.raises(UnreadableVersionError):
+            await get(rig)
+        assert "(2 has a copy that cannot be verified, 3 has" in caplog.text
+        peers.replies[3] = right
+        await peers.until(lambda: not rig.runner.directory.unreadable)
+        assert (rig.disk.files.crash(0.0).peek(path), await get(rig)) == (intact, LARGE)
+
+        damage_value(rig)
+        flip(rig.disk, path, offset, 0xFF)
+        with pytest.raises(UnreadableVersionError):
+            await get(rig)
+        peers.replies[2] = right
+        await peers.until(lambda: rig.disk.files.peek(path) == intact)
+
+        flip(rig.disk, path, offset, 0xFF)  # the stored value is the second copy
+        peers.replies[3] = (Kind.LACKING, b"")
+        await peers.until(lambda: not rig.runner.directory.unreadable)
+        assert await get(rig) == LARGE
+
+
+def _watched_put(rig: Rig) -> "asyncio.Future[Any]":
+    rig.keys.hub.watch(Watcher(KeyInterval(KEY), 0, WITH_PREV_KV), rig.keys.store)
+    return rig.put(KEY, 10)
+
+
+WRITES = {
+    "comparison": lambda rig: compare(rig, "GREATER", b""),
+    "ignore_value": lambda rig: rig.propose(commands.PUT, read_put(KEEPING_PUT)),
+    "watcher": _watched_put,
+}
+
+
+@pytest.mark.parametrize("write", WRITES)
+@in_loop
+async def test_apply_waits_for_an_absent_or_lagging_peer(write: str, caplog) -> None:
+    async with with_peers() as peers:
+        rig, driver = peers.rig, peers.rig.replica.driver
+        damage_value(rig)
+        peers.levels[2], peers.replies = ABSENT, {3: (Kind.LATER, b"")}
+        outcome = WRITES[write](rig)
+        await rig.until(lambda: driver.advance(10) or driver.status.is_apply_stuck)
+        assert "waiting for a peer's copy (2 is unreachable, 3 is not ready)" in caplog.text
+        with pytest.raises(UnreadableVersionError):  # a client does not wait
+            await get(rig) if write != "watcher" else rig.keys.store.find(KEY, 2)
+        peers.replies[3] = (Kind.FOUND, peers.version)
+        await peers.until(outcome.done)
+        assert (outcome.result().revision, driver.status.is_apply_stuck) == (3, False)
+
+
+@pytest.mark.parametrize("level", [ABSENT, DISK_SAFETY])
+@in_loop
+async def test_apply_stops_the_member_if_no_peer_can_help(level: int, monkeypatch) -> None:
+    if level == ABSENT:
+        monkeypatch.setattr("etcdpy.server.engine.repair.PATIENCE_S", 0)
+    async with with_peers() as peers:
+        damage_value(peers.rig)
+        peers.levels[2], peers.replies = level, {3: (Kind.LACKING, b"")}
+        outcome = compare(peers.rig, "GREATER", b"")
+        await peers.rig.until(lambda: peers.rig.failures)
+        outcome.cancel()
+        assert ("cannot apply entry" in str(peers.rig.failures[0]), peers.asked) == (True, [3])
+
+
+@in_loop
+async def test_a_decided_comparison_does_not_count_as_stuck() -> None:
+    async with with_peers() as peers:
+        rig, driver = peers.rig, peers.rig.replica.driver
+        damage_value(rig)
+        peers.levels = {2: ABSENT}
+        for _ in range(2):  # the second finds the damage known
+            assert (await compare(rig, "EQUAL", LARGE)).succeeded
+        for _ in range(50):
+            driver.advance(10)
+            await asyncio.sleep(0)
+        assert not driver.status.is_apply_stuck
+
+
+@in_loop
+async def test_a_rewrite_resumes_after_a_late_repair(caplog) -> None:
+    async with with_peers() as peers:
+        rig = peers.rig
+        await add_sparse_file(rig, b"first")
+        damage_value(rig)
+        peers.levels = {2: ABSENT}
+        await discard_gone(rig)
+        await rig.until(lambda: "is not released yet" in caplog.text)
+        peers.levels, peers.replies = {2: SELF_HEALING}, {2: (Kind.FOUND, peers.version)}
+        await peers.until(lambda: rig.runner.rewriter.rewritten_bytes)
+        assert await get(rig) == LARGE
+
+
+@in_loop
+async def test_a_member_serves_only_the_intact_version_of_that_revision() -> None:
+    async with with_peers() as peers:
+        rig, lacking, compacted = peers.rig, (Kind.LACKING, b""), (Kind.COMPACTED, b"")
+        await rig.put(b"queued", 1000)
+        await rig.compact()
+        assert await peers.query(KEY, 2) == (Kind.FOUND, peers.version)
+        assert await peers.query(b"queued", 3) == (Kind.FOUND, rig.keys.store.find(b"queued", 3))
+        assert await peers.query(KEY, 4) == (Kind.LATER, b"")
+        for key, revision in ((KEY, 3), (KEY, -1), (b"missing", 2), (b"", 0)):
+            assert await peers.query(key, revision) == compacted
+        damage_value(rig)
+        assert (await peers.query(KEY, 2), peers.asked) == (lacking, [])
+        await rig.put(KEY, 1000)
+        await rig.compact()
+        assert await peers.query(KEY, 2) == compacted
+
+
+@in_loop
+async def test_a_member_serves_a_peer_while_all_its_readers_wait_for_that_peer() -> None:
+    async with with_peers() as peers:
+        rig = peers.rig
+        await rig.fill(b"more", THREADS_MAX + 1, 1000)
+        await rig.snapshot()
+        for position in range(1, THREADS_MAX + 2):
+            path, offset, size = locate(rig, position)
+            flip(rig.disk, path, offset + size - 1)
+        reads = [asyncio.ensure_future(get(rig, b"more%03d" % at)) for at in range(THREADS_MAX)]
+        await rig.until(lambda: peers.asked)
+        assert await peers.query(KEY, 2) == (Kind.FOUND, peers.version)
+        assert await peers.query(b"more%03d" % THREADS_MAX, 3 + THREADS_MAX) == (Kind.LACKING, b"")
+        for read in reads:
+            assert read.cancel()
+        await asyncio.wait(reads)
+
+
+@in_loop
+async def test_queries_are_limited_and_malformed_messages_rejected() -> None:
+    async with with_peers() as peers:
+        gate = peers.rig.disk.block("read", ".versions")
+        for _ in range(SERVED_MAX + 1):
+            peers.deliver(2, Kind.QUERY, 1, 2, KEY)
+        assert peers.received == [(Kind.LATER, b"")]
+        gate.open()
+        await peers.rig.until(lambda: len(peers.received) > SERVED_MAX)
+        for message in (b"value", HEADER.pack(b"value", 9, 0, 0)):
+            with pytest.raises(PeerError):
+                peers.rig.replica.transport.on_service_message(2, message)
+        peers.deliver(2, Kind.FOUND, 0, 2, b"not asked for")

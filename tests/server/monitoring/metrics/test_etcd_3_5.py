@@ -1,0 +1,70 @@
+"""Every metric of etcd 3.5 is shown in the same form, or `docs/differences.md` says that it is not.
+
+Dashboards and alert rules can name no others.  `etcd_3_5.txt` is the `/metrics` of 3.5.16 after
+each kind of request: name, type, labels.
+"""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from etcdpy.server.monitoring.metrics.member import METRICS
+from tests.style.files import ROOT
+
+FAMILIES = {metric.name: metric for metric in METRICS}
+LINES = Path(__file__).with_name("etcd_3_5.txt").read_text().splitlines()
+THEIRS = {name: (kind, set(labels)) for name, kind, *labels in map(str.split, LINES)}
+_LISTED = re.compile(r"`((?:etcd|go|grpc|process|promhttp)_[a-z0-9_]*)(…?)`")
+
+#: What etcd's own mixin asks for, and dashboards of Google's, Alibaba's and Baidu's clouds: it is
+#: there, whatever is said in the list.
+ASKED_FOR = {
+    "etcd_debugging_mvcc_db_total_size_in_bytes",
+    "etcd_debugging_mvcc_keys_total",
+    "etcd_disk_backend_commit_duration_seconds",
+    "etcd_disk_wal_fsync_duration_seconds",
+    "etcd_mvcc_db_total_size_in_bytes",
+    "etcd_mvcc_db_total_size_in_use_in_bytes",
+    "etcd_network_client_grpc_received_bytes_total",
+    "etcd_network_client_grpc_sent_bytes_total",
+    "etcd_network_peer_received_bytes_total",
+    "etcd_network_peer_round_trip_time_seconds",
+    "etcd_network_peer_sent_bytes_total",
+    "etcd_network_peer_sent_failures_total",
+    "etcd_server_has_leader",
+    "etcd_server_is_leader",
+    "etcd_server_leader_changes_seen_total",
+    "etcd_server_proposals_applied_total",
+    "etcd_server_proposals_committed_total",
+    "etcd_server_proposals_failed_total",
+    "etcd_server_proposals_pending",
+    "etcd_server_quota_backend_bytes",
+    "grpc_server_handled_total",
+    "grpc_server_handling_seconds",
+    "grpc_server_started_total",
+    "process_resident_memory_bytes",
+}
+
+
+def not_there(name: str) -> bool:
+    """Tell whether the list of differences has a metric, by its name or how that begins."""
+    page = (ROOT / "docs" / "differences.md").read_text()
+    _, _, listed = page.partition("### Metrics that etcdpy does not export")
+    rows = listed.partition("\n### ")[0].split("\n| ")
+    return any(
+        name.startswith(begin) if dots else name == begin
+        for row in rows
+        for begin, dots in _LISTED.findall(row.partition(" | ")[0])
+    )
+
+
+@pytest.mark.parametrize("name", THEIRS)
+def test_a_metric_of_etcd_is_there_or_listed(name: str) -> None:
+    assert (name in FAMILIES) != not_there(name)
+    if name in FAMILIES:
+        assert (FAMILIES[name].kind, set(FAMILIES[name].labels)) == THEIRS[name]
+
+
+def test_what_dashboards_and_alerts_ask_for_is_there() -> None:
+    assert set(FAMILIES) >= ASKED_FOR

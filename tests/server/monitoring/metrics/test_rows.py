@@ -1,0 +1,38 @@
+"""The list of metrics keeps Prometheus' rules for names, and etcd's where they are etcd's."""
+
+import re
+from typing import Any
+
+from etcdpy.server.monitoring.metrics.engine import ENGINE
+from etcdpy.server.monitoring.metrics.etcd import ETCD
+from etcdpy.server.monitoring.metrics.exposition import Kind, Metric
+from etcdpy.server.monitoring.metrics.own import ETCDPY
+from tests.harness.together import together
+
+ALL = [*ETCD, *ETCDPY]
+_NAME = re.compile(r"[a-z][a-z0-9_]*")
+
+
+def test_no_name_is_taken_twice() -> None:
+    assert len({row.name for row in ALL}) == len(ALL)
+
+
+@together("family", ALL)
+def test_a_family_is_complete(family: Metric[Any]) -> None:
+    assert _NAME.fullmatch(family.name)
+    assert family.help
+    assert (family.buckets is not None) == (family.kind is Kind.HISTOGRAM)
+    assert len(set(family.labels)) == len(family.labels)
+
+
+@together("family", (*ETCDPY, *ENGINE))
+def test_a_metric_of_ours_is_known_by_its_name(family: Metric[Any]) -> None:
+    assert family.name.startswith("etcdpy_")
+    assert family.name.endswith("_total") == (family.kind is Kind.COUNTER)
+    assert family.help.endswith(".")
+
+
+@together("family", ETCD)
+def test_a_metric_of_etcd_is_shown_to_everybody(family: Metric[Any]) -> None:
+    assert re.match(r"etcd_|process_|os_", family.name)
+    assert not family.is_extensive

@@ -1,0 +1,105 @@
+"""Who may get the report from a real member, and which rows it has then."""
+
+import http.client
+import json
+from contextlib import closing
+
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.pb.snapshot_v2 import v2_metadata
+from etcdpy.server.monitoring.report.access import V3Access, Viewer
+from etcdpy.testing import Etcd
+from tests.cli.etcdctl.here import run
+from tests.server.monitoring.report.reports import call, fetch, wait_for
+
+USERS = {"root": "r3", "ann": "a3"}
+ROOT, ANN, V2_ROOT = (b"root", b"r3"), (b"ann", b"a3"), (b"root", b"r2")
+
+
+def v2(url, method, path, body=None, user=()):
+    headers = {"Authorization": v2_metadata(*user)[0][1]} if user else {}
+    with closing(http.client.HTTPConnection(url.removeprefix("http://"))) as connection:
+        connection.request(method, f"/v2/{path}", body and json.dumps(body), headers)
+        return connection.getresponse().status
+
+
+def enable_v2_auth(url, admin=()):
+    """Enable v2 authentication, with a guest who may read only /open/."""
+    assert v2(url, "PUT", "auth/users/root", {"user": "root", "password": "r2"}, admin) == 201
+    guest = {"role": "guest", "permissions": {"kv": {"read": ["/open/*"]}}}
+    assert v2(url, "PUT", "auth/roles/guest", guest, admin) == 201
+    assert v2(url, "PUT", "auth/enable", user=admin) == 200
+
+
+def rows_of(report):
+    users = {f"{row['api']} {row['name']}" for row in report["clients"] if row["kind"] == "user"}
+    return users | {f"{row['api']} {row['prefix']}" for row in report["prefixes"]}
+
+
+def check_rows(url, make_requests, expected, **credentials):
+    """The rows cover only the last two seconds, so requests are made before each report."""
+
+    def has_rows(report):
+        make_requests()
+        return rows_of(report) >= expected
+
+    report = wait_for(url, has_rows, **credentials)
+    assert rows_of(report) - {"v2 ", "v3 ", "v2 /"} == expected
+    return report
+
+
+def top(url, *words):
+    code, out, err = run(["top", "-w", "json", *words], {"ETCDCTL_ENDPOINTS": url}, b"", "/")
+    return json.loads(out)["v2_user"] if code == 0 else err.decode()
+
+
+def test_only_an_operator_sees_the_hidden_directories_of_an_open_v2_api():
+    ann = Viewer(V3Access(has_auth=True, user=b"ann", sees_all=False))
+    assert ann.can_see_prefix("v2", b"/app/")
+    assert not ann.can_see_prefix("v2", b"/app/_secret/")
+    assert Viewer().can_see_prefix("v2", b"/app/_secret/")
+
+
+def test_with_v3_authentication_and_then_with_both():
+    with Etcd(users=USERS, permissions={"ann": {"/ann/": "readwrite"}}) as etcd:
+        url, ann = etcd.client.endpoints[0], etcd.connect(user="ann")
+        assert call(url).status == (Code.UNAUTHENTICATED, "etcdserver: user name is empty")
+        assert call(url, v2_user=V2_ROOT).status.code == Code.UNAUTHENTICATED
+        assert call(url, token=b"x.1").status.text == "etcdserver: invalid auth token"
+        assert call(url, user=ROOT, limit=-1).status.code == Code.INVALID_ARGUMENT
+        enable_v2_auth(url, ROOT)
+
+        def requests():
+            v2(url, "GET", "keys/shut/a", user=V2_ROOT)
+            etcd.client.get("/secret/a")
+            ann.get("/ann/a")
+
+        own, v2_rows = {"v3 ann", "v3 /ann/"}, {"v2 root", "v2 /shut/"}
+        v3_rows = own | {"v3 root", "v3 /secret/"}
+        report = check_rows(url, requests, v3_rows | v2_rows, user=ROOT, v2_user=V2_ROOT)
+        assert (report["is_complete"], report["v2_user"]) == (True, "root")
+        check_rows(url, requests, v3_rows, user=ROOT)
+        check_rows(url, requests, v2_rows, v2_user=V2_ROOT)
+        report = check_rows(url, requests, own, user=ANN)
+        assert (report["is_complete"], len(report["clients"])) == (False, 1)
+        assert report["totals"]["requests_per_s"] > report["clients"][0]["requests_per_s"]
+        assert top(url, "--user=root:r3") == ""
+        assert top(url, "--user=root:r3", "--v2-user=root:r2") == "root"
+        assert "did not accept --v2-user" in top(url, "--user=root:r3", "--v2-user=root:r3")
+
+
+def test_with_only_v2_authentication():
+    with Etcd() as etcd:
+        url = etcd.client.endpoints[0]
+        assert fetch(url)["v2_user"] is None
+        enable_v2_auth(url)
+
+        def requests():
+            for directory in ("shut", "open"):
+                v2(url, "GET", f"keys/{directory}/a", user=V2_ROOT)
+            etcd.client.get("/app/a")
+
+        everything = {"v3 /app/", "v2 /open/", "v2 /shut/", "v2 root"}
+        check_rows(url, requests, everything, v2_user=V2_ROOT)
+        check_rows(url, requests, {"v3 /app/", "v2 /open/"})
+        check_rows(url, requests, {"v3 /app/"}, v2_user=(b"root", b"wrong"))
+        assert top(url, "--user=root:r2") == "root"

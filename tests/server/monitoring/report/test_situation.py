@@ -1,0 +1,95 @@
+"""What the report says about each member, and what it tells an operator to do."""
+
+import pytest
+
+from etcdpy.cluster.peers.protocol import Cause
+from etcdpy.server.monitoring.report.collector import OLDER_RELEASE, UNREACHABLE
+from etcdpy.server.monitoring.report.sample import Joiner, Readiness, Wait
+from etcdpy.server.monitoring.report.situation import HIDDEN_REASON, Part, describe_situation
+from etcdpy.tree.members import Member
+from tests.server.monitoring.report.samples import merge, sample
+
+LEADER, FOLLOWER = sample(role="leader"), sample()
+SUSPENDED = FOLLOWER._replace(readiness=Readiness("its log conflicts", True))
+
+
+def part(number, outcome=FOLLOWER, failure=None, **fields):
+    return Part(Member(number, (f"http://m{number}",), f"m{number}", **fields), outcome, failure)
+
+
+def learner(number, outcome=FOLLOWER):
+    return part(number, outcome, is_learner=True, is_managed=True)
+
+
+def explain(*others, size=0, leader=LEADER, is_operator=True):
+    """Describe a cluster of a leader, a follower and `others`."""
+    parts = [part(1, leader), part(2), *others]
+    return describe_situation(parts, leader, size, is_operator=is_operator)
+
+
+@pytest.mark.parametrize(
+    ("third", "size", "wait", "state", "detail", "advice"),
+    [
+        (part(3), 3, "", "voting", "", ""),
+        (part(3, sample(leader_id=0)), 0, "", "voting", "has no leader", ""),
+        (part(3, OLDER_RELEASE), 0, "", "unknown", OLDER_RELEASE, ""),
+        (part(3, UNREACHABLE), 0, "", "down", UNREACHABLE, "member remove 3"),
+        (part(3, UNREACHABLE), 3, "not connected", "down", "not connected", "same --join"),
+        (part(3, UNREACHABLE, (Cause.NOT_ADMITTED, "why")), 3, "x", "waiting", "why", ""),
+        (part(3, SUSPENDED), 0, "", "suspended", "its log conflicts", "remedy that m3 gives"),
+        (learner(3), 3, "catching up", "learning", "catching up", ""),
+        (learner(3), 2, "standby", "standby", "ready to take over", ""),
+        (learner(3, UNREACHABLE), 2, "not connected", "down", "not connected", ""),
+        (part(3, is_learner=True), 0, "", "learning", "is not promoted automatically", "promote 3"),
+        (part(3), 5, "", "voting", "", "2 short of its size"),
+        (part(3), 1, "", "voting", "", "cluster resize 1 MEMBER"),
+    ],
+)
+def test_a_member_has_a_state_and_advice_only_if_a_person_must_act(
+    *, third, size, wait, state, detail, advice
+):
+    found = explain(third, size=size, leader=LEADER._replace(waits=[Wait(3, wait)]))
+    assert (found.members[3]["state"], found.members[3]["detail"]) == (state, detail)
+    assert [advice in text for text in found.advice] == ([True] if advice else [])
+
+
+def test_each_standby_covers_one_silent_voter():
+    down = [part(number, UNREACHABLE) for number in (4, 5)]
+    (advice,) = explain(part(3), *down, learner(6), size=5).advice
+    assert advice.startswith("Start or reconnect m5.")
+
+
+def test_without_a_quorum_no_member_is_to_be_removed():
+    (advice,) = explain(part(3, UNREACHABLE), part(4, UNREACHABLE)).advice
+    assert "start or reconnect m3, m4" in advice
+    assert "etcdpy recover" in advice
+
+
+def test_a_joiner_is_shown_once_with_the_reason_of_the_leader():
+    joiners = [Joiner("m3", "http://m3", "too many repairs"), Joiner("x", "http://x", "it is full")]
+    asked = FOLLOWER._replace(joiners=[one._replace(reason="ask the leader") for one in joiners])
+    found = explain(part(3, UNREACHABLE), part(4, asked), leader=LEADER._replace(joiners=joiners))
+    assert found.members[3] == {
+        "is_learner": False,
+        "state": "waiting",
+        "detail": joiners[0].reason,
+    }
+    assert found.joiners == [joiners[1]._asdict()]
+
+
+def test_text_from_peers_is_escaped_and_only_an_operator_sees_strangers_and_dial_errors():
+    leader = LEADER._replace(joiners=[Joiner("a\x1b[2J", "http://\u202e", "b\n")])
+    down = Part(Member(3, (), "c\x9b"), UNREACHABLE, (Cause.UNREACHABLE, "d\x07"))
+    found = explain(down, leader=leader)
+    assert found.joiners == [
+        {"name": r"a\x1b[2J", "peer_url": r"http://\u202e", "reason": r"b\x0a"}
+    ]
+    assert found.members[3]["detail"] == r"unreachable (d\x07)"
+    assert r"c\u009b" in found.advice[0]
+    found = explain(down, leader=leader, is_operator=False)
+    assert found.joiners == [{"name": "", "peer_url": "", "reason": HIDDEN_REASON}]
+    assert found.members[3]["detail"] == UNREACHABLE
+
+
+def test_a_suspended_member_is_not_healthy():
+    assert [one["is_healthy"] for one in merge(LEADER, SUSPENDED)["members"]] == [True, False]

@@ -1,0 +1,76 @@
+"""What the system tells of this process is what it tells others of it."""
+
+import resource
+import socket
+import time
+from pathlib import Path
+
+import psutil
+import pytest
+
+from etcdpy.server.monitoring import process_stats
+
+
+def test_memory_and_start_are_those_that_the_system_shows() -> None:
+    judge = psutil.Process()
+    resident, virtual = process_stats.find_resident_bytes(), process_stats.find_virtual_bytes()
+    assert resident == pytest.approx(judge.memory_info().rss, rel=0.2)
+    assert virtual == pytest.approx(judge.memory_info().vms, rel=0.2)
+    started_s = process_stats.find_start_s()
+    assert started_s == pytest.approx(judge.create_time(), abs=2)
+    assert started_s is not None
+    assert started_s < time.time()
+
+
+def test_the_start_does_not_move(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Whoever counts restarts counts its changes; clocks are set, and read one after the other."""
+    first = process_stats.find_start_s()
+    now_s = time.time()
+    monkeypatch.setattr(time, "time", lambda: now_s + 100)
+    assert process_stats.find_start_s() == first
+
+
+@pytest.mark.parametrize("uptime", [None, "12.34 5.00"])
+def test_neither_start_nor_memory_depends_on_the_uptime_that_is_shown(
+    uptime: str | None, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    """It is a container's own under lxcfs, and not there with `ProcSubset=pid`."""
+    own = tmp_path / "self"
+    own.mkdir()
+    (own / "stat").write_bytes(Path("/proc/self/stat").read_bytes())
+    if uptime is not None:
+        (tmp_path / "uptime").write_text(uptime)
+    monkeypatch.setattr(process_stats, "_PROC", own)
+    process_stats.find_start_s.cache_clear()
+    assert process_stats.find_resident_bytes() is not None
+    assert process_stats.find_start_s() == pytest.approx(psutil.Process().create_time(), abs=2)
+
+
+def test_an_open_descriptor_is_counted() -> None:
+    before = process_stats.find_descriptor_count()
+    with socket.socket():
+        after = process_stats.find_descriptor_count()
+    assert before is not None
+    assert after == before + 1
+
+
+def test_processor_time_goes_forward() -> None:
+    before_s = process_stats.cpu_s()
+    sum(range(100_000))
+    assert process_stats.cpu_s() > before_s
+
+
+def test_limits_are_the_systems() -> None:
+    assert process_stats.descriptors_max() == resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    limit = resource.getrlimit(resource.RLIMIT_AS)[0]
+    assert process_stats.virtual_bytes_max() == (2**64 - 1 if limit < 0 else limit)
+
+
+def test_a_system_without_proc_leaves_figures_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(process_stats, "_PROC", Path("/nonexistent/self"))
+    monkeypatch.setattr(process_stats, "_DESCRIPTORS", "/nonexistent/fd")
+    process_stats.find_start_s.cache_clear()
+    assert process_stats.find_resident_bytes() is None
+    assert process_stats.find_start_s() is None
+    process_stats.find_start_s.cache_clear()
+    assert process_stats.find_descriptor_count() is None

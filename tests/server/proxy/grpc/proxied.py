@@ -1,0 +1,176 @@
+"""A gRPC proxy before a member, all in one loop and without a socket.
+
+The member's services are the real ones over a `SmallBackend`; `Members` is replaced by one that
+counts what the member is asked, and loses it when a test says so.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+from google.protobuf.message import Message
+
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.http.grpc.client import Stream
+from etcdpy.http.grpc.client_connection import CallResult, ClientCall, Status
+from etcdpy.http.grpc.local import InProcessServer, LocalClient
+from etcdpy.http.grpc.server import GrpcLimits
+from etcdpy.http.http2.hpack import Field
+from etcdpy.pb import kv_pb2, rpc_pb2
+from etcdpy.server.proxy.grpc.cluster import Registry
+from etcdpy.server.proxy.grpc.members import Cluster, OpenCall
+from etcdpy.server.proxy.grpc.namespace import Namespace
+from etcdpy.server.proxy.grpc.services import ProxyState
+from etcdpy.server.proxy.grpc.services import methods_of as methods_of_proxy
+from etcdpy.server.v3.services import methods_of
+from tests.server.v3.backend import SmallBackend
+
+A = TypeVar("A", bound=Message)
+DEADLINE_S = 5.0
+
+
+class OneMember:
+    """A `Cluster` of one; `asked` counts calls by method."""
+
+    def __init__(self) -> None:
+        self.backend = SmallBackend()
+        loop = asyncio.get_running_loop()
+        self._port = InProcessServer(methods_of(self.backend, loop), GrpcLimits(), loop)
+        self._client = self._port.connect()
+        self.asked = Counter[str]()
+        self.left_count = 0
+        self.is_gone = False  # calls with several messages cannot even begin
+
+    def lose(self) -> None:
+        """End the connection to it; the next call finds it again."""
+        self._client.close()
+        self._client = self._port.connect()
+
+    async def call(
+        self,
+        path: str,
+        message: bytes,
+        *,
+        metadata: Sequence[Field] = (),
+        timeout_s: float | None = None,
+    ) -> CallResult:
+        self.asked[path.rpartition("/")[2]] += 1
+        return await self._client.call(path, message, metadata=metadata, timeout_s=timeout_s)
+
+    async def open(self, path: str, *, metadata: Sequence[Field] = ()) -> Stream:
+        self.asked[path.rpartition("/")[2]] += 1
+        if self.is_gone:
+            return Stream(None, ClientCall.failed(Status(Code.UNAVAILABLE, "nobody there")))
+        return self._client.open(path, metadata=metadata)
+
+    def fail_over(self, stream: OpenCall) -> None:
+        self.left_count += 1
+
+
+class Proxied:
+    """A proxy and its clients; `keys_*` are what a client without a token asks."""
+
+    def __init__(self, namespace: bytes = b"", registry_prefix: str = "") -> None:
+        self.member = OneMember()
+        cluster: Cluster = Namespace(self.member, namespace) if namespace else self.member
+        self.shared = ProxyState(cluster)
+        self.registry = Registry(cluster, registry_prefix, "proxy:1", 10)
+        loop = asyncio.get_running_loop()
+        self.methods = methods_of_proxy(self.shared, self.registry)
+        self.port = InProcessServer(self.methods, GrpcLimits(), loop)
+        self.client = self.port.connect()
+
+    async def ask(self, method: str, request: Message, kind: type[A], *metadata: Field) -> A:
+        """Return the answer to a call of `Service/Method`."""
+        message = request.SerializeToString()
+        answer = await self.client.call(f"/etcdserverpb.{method}", message, metadata=metadata)
+        assert answer.status.is_ok, answer.status
+        return kind.FromString(answer.message)
+
+    async def guard(self, *names: str) -> dict[str, Field]:
+        """Turn authentication on; return what proves to be each user.  Only `root` may do much."""
+        for name in names:
+            user = rpc_pb2.AuthUserAddRequest(name=name, password="p")
+            await self.ask("Auth/UserAdd", user, rpc_pb2.AuthUserAddResponse)
+        role = rpc_pb2.AuthRoleAddRequest(name="root")
+        await self.ask("Auth/RoleAdd", role, rpc_pb2.AuthRoleAddResponse)
+        grant = rpc_pb2.AuthUserGrantRoleRequest(user="root", role="root")
+        await self.ask("Auth/UserGrantRole", grant, rpc_pb2.AuthUserGrantRoleResponse)
+        on = rpc_pb2.AuthEnableRequest()
+        await self.ask("Auth/AuthEnable", on, rpc_pb2.AuthEnableResponse)
+        proofs = {}
+        for name in names:
+            login = rpc_pb2.AuthenticateRequest(name=name, password="p")
+            answer = await self.ask("Auth/Authenticate", login, rpc_pb2.AuthenticateResponse)
+            proofs[name] = b"token", answer.token.encode()
+        return proofs
+
+    async def put(self, key: bytes, value: bytes = b"", lease: int = 0) -> int:
+        """Set a key; return the revision."""
+        request = rpc_pb2.PutRequest(key=key, value=value, lease=lease)
+        return (await self.ask("KV/Put", request, rpc_pb2.PutResponse)).header.revision
+
+    async def put_behind(self, key: bytes, value: bytes = b"") -> None:
+        """Set a key as somebody who does not come through the proxy."""
+        message = rpc_pb2.PutRequest(key=key, value=value).SerializeToString()
+        assert (await self.member.call("/etcdserverpb.KV/Put", message)).status.is_ok
+
+    async def get(self, key: bytes, end: bytes = b"", **wishes: int) -> list[tuple[bytes, bytes]]:
+        """Return keys with their values."""
+        request = rpc_pb2.RangeRequest(key=key, range_end=end, **wishes)
+        answer = await self.ask("KV/Range", request, rpc_pb2.RangeResponse)
+        return [(pair.key, pair.value) for pair in answer.kvs]
+
+
+class Watching:
+    """A client's call of Watch."""
+
+    def __init__(self, client: LocalClient, *metadata: Field) -> None:
+        self.stream = client.open("/etcdserverpb.Watch/Watch", metadata=metadata)
+
+    async def begin(self, key: bytes, end: bytes = b"", **wishes: object) -> rpc_pb2.WatchResponse:
+        """Begin a watch; return the answer to that."""
+        create = rpc_pb2.WatchCreateRequest(key=key, range_end=end, **wishes)  # type: ignore[arg-type]
+        self.send(create_request=create)
+        return await self.hear()
+
+    def send(self, **request: object) -> None:
+        self.stream.send(rpc_pb2.WatchRequest(**request).SerializeToString())  # type: ignore[arg-type]
+
+    async def hear(self) -> rpc_pb2.WatchResponse:
+        """Return the next answer."""
+        async with asyncio.timeout(DEADLINE_S):
+            message = await self.stream.receive()
+        assert message is not None, self.stream.status
+        return rpc_pb2.WatchResponse.FromString(message)
+
+    async def events(self, count: int) -> list[str]:
+        """Return the next events, as `KEY=VALUE`, or `-KEY` for a deletion."""
+        found: list[str] = []
+        while len(found) < count:
+            found += map(shown, (await self.hear()).events)
+        return found
+
+
+def shown(event: kv_pb2.Event) -> str:
+    """Return an event as a word."""
+    key = event.kv.key.decode()
+    return f"-{key}" if event.type == kv_pb2.Event.DELETE else f"{key}={event.kv.value.decode()}"
+
+
+def run(test: Callable[[], Awaitable[None]]) -> None:
+    """Run what a test does on a loop of its own."""
+
+    async def bounded() -> None:
+        async with asyncio.timeout(4 * DEADLINE_S):
+            await test()
+
+    asyncio.run(bounded())
+
+
+async def until(condition: Callable[[], bool]) -> None:
+    """Let others go on until something holds."""
+    async with asyncio.timeout(DEADLINE_S):
+        while not condition():  # noqa: ASYNC110 - nobody would set an event
+            await asyncio.sleep(0.001)

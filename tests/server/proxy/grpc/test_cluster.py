@@ -1,0 +1,91 @@
+"""Clients are told of proxies, which know each other by keys with a lease."""
+
+import asyncio
+import json
+from unittest.mock import AsyncMock
+
+import pytest
+
+from etcdpy.pb import rpc_pb2
+from etcdpy.server.proxy.grpc import cluster
+from etcdpy.server.proxy.grpc.cluster import Registry
+from tests.server.proxy.grpc.proxied import Proxied, run, until
+
+
+async def addresses(proxied: Proxied) -> list[str]:
+    """Return what a client takes for the members."""
+    request = rpc_pb2.MemberListRequest()
+    answer = await proxied.ask("Cluster/MemberList", request, rpc_pb2.MemberListResponse)
+    return [url for member in answer.members for url in member.clientURLs]
+
+
+def test_alone_a_proxy_is_the_only_member() -> None:
+    async def test() -> None:
+        assert await addresses(Proxied()) == ["proxy:1"]
+
+    run(test)
+
+
+def test_proxies_of_a_prefix_are_listed_for_as_long_as_they_are_there() -> None:
+    async def test() -> None:
+        proxied = Proxied(registry_prefix="proxies")
+        assert await addresses(proxied) == ["proxy:1"]  # nobody is registered yet
+        other = Registry(proxied.shared.cluster, "proxies", "proxy:2", 10)
+        staying = [asyncio.create_task(one.run()) for one in (proxied.registry, other)]
+        while len(await addresses(proxied)) < 2:
+            pass
+        (_, value), _ = await proxied.get(b"proxies/", b"proxies0")
+        said = json.loads(value)
+        assert (said["Op"], said["Addr"], *json.loads(said["Metadata"])) == (0, "proxy:1", "name")
+        await proxied.put(b"proxies/strange", b"no such thing")
+        assert await addresses(proxied) == ["proxy:1", "proxy:2"]
+        staying[1].cancel()
+        await asyncio.wait(staying[1:])
+        assert await addresses(proxied) == ["proxy:1"]
+        staying[0].cancel()
+        await asyncio.wait(staying[:1])
+
+    run(test)
+
+
+def test_a_proxy_whose_lease_is_gone_registers_anew(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cluster, "RETRY_DELAY_S", 0.01)
+    monkeypatch.setattr(cluster, "RENEWALS_PER_TTL", 10_000)
+
+    async def test() -> None:
+        proxied = Proxied(registry_prefix="proxies")
+        staying = asyncio.create_task(proxied.registry.run())
+        for _ in range(2):
+            while not (leases := await leases_of(proxied)):
+                pass
+            request = rpc_pb2.LeaseRevokeRequest(ID=leases[0])
+            await proxied.ask("Lease/LeaseRevoke", request, rpc_pb2.LeaseRevokeResponse)
+        while not await proxied.get(b"proxies/proxy:1"):
+            pass
+        staying.cancel()
+        await asyncio.wait([staying])
+
+    run(test)
+
+
+def test_a_proxy_whose_member_is_silent_registers_anew(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cluster, "RETRY_DELAY_S", 0.01)
+
+    async def test() -> None:
+        proxied = Proxied()
+        # A watch that nobody has asked for is a call that is never answered.
+        silent = proxied.client.open("/etcdserverpb.Watch/Watch")
+        monkeypatch.setattr(silent, "send", lambda *_, **__: None)
+        monkeypatch.setattr(proxied.member, "open", AsyncMock(return_value=silent))
+        staying = asyncio.create_task(Registry(proxied.member, "proxies", "proxy:1", 1).run())
+        await until(lambda: proxied.member.asked["LeaseGrant"] == 2)
+        staying.cancel()
+        await asyncio.wait([staying])
+
+    run(test)
+
+
+async def leases_of(proxied: Proxied) -> list[int]:
+    request = rpc_pb2.LeaseLeasesRequest()
+    answer = await proxied.ask("Lease/LeaseLeases", request, rpc_pb2.LeaseLeasesResponse)
+    return [lease.ID for lease in answer.leases]

@@ -1,0 +1,146 @@
+"""Serializable reads are answered from memory until a write through the proxy; others never are."""
+
+import asyncio
+
+import pytest
+
+from etcdpy.pb import rpc_pb2
+from etcdpy.pb.interval import KeyInterval
+from etcdpy.server.proxy.grpc import cache
+from etcdpy.server.proxy.grpc.cache import CacheKey, RangeCache
+from tests.server.proxy.grpc.proxied import Proxied, Watching, run
+
+
+def test_a_read_is_remembered_until_its_keys_are_written_here() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        await proxied.put(b"a", b"1")
+        assert await proxied.get(b"a") == [(b"a", b"1")]  # also for those that take an old one
+        await proxied.put_behind(b"a", b"2")
+        await proxied.put(b"b")
+        before = proxied.member.asked["Range"]
+        assert await proxied.get(b"a", serializable=True) == [(b"a", b"1")]
+        assert proxied.member.asked["Range"] == before
+        assert await proxied.get(b"a") == [(b"a", b"2")]
+        await proxied.put(b"a", b"3")
+        assert await proxied.get(b"a", serializable=True) == [(b"a", b"3")]
+
+    run(test)
+
+
+@pytest.mark.parametrize("branch", ["success", "failure"])
+def test_what_a_transaction_may_have_changed_is_asked_anew(branch: str) -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        await proxied.put(b"a", b"1")
+        assert len(await proxied.get(b"a", b"c", serializable=True)) == 1
+        put = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"b"))
+        inner = rpc_pb2.RequestOp(request_txn=rpc_pb2.TxnRequest(success=[put]))
+        request = rpc_pb2.TxnRequest(**{branch: [inner]})
+        if branch == "failure":
+            request.compare.add(key=b"a", version=9, target=rpc_pb2.Compare.VERSION)
+        await proxied.ask("KV/Txn", request, rpc_pb2.TxnResponse)
+        assert len(await proxied.get(b"a", b"c", serializable=True)) == 2
+        delete = rpc_pb2.DeleteRangeRequest(key=b"\0", range_end=b"\0")
+        await proxied.ask("KV/DeleteRange", delete, rpc_pb2.DeleteRangeResponse)
+        assert await proxied.get(b"a", b"c", serializable=True) == []
+
+    run(test)
+
+
+def test_what_a_watch_has_told_of_is_not_shown_as_it_was_before() -> None:
+    """Whoever wrote it: a client that hears of a change, and reads, sees the change."""
+
+    async def test() -> None:
+        proxied = Proxied()
+        watching = Watching(proxied.client)
+        await watching.begin(b"a", b"b")
+        assert await proxied.get(b"a", serializable=True) == []
+        await proxied.put_behind(b"a", b"1")
+        assert await watching.events(1) == ["a=1"]
+        assert await proxied.get(b"a", serializable=True) == [(b"a", b"1")]
+
+    run(test)
+
+
+def test_a_lease_that_is_revoked_takes_all_answers_with_it() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        grant = rpc_pb2.LeaseGrantRequest(TTL=60, ID=7)
+        await proxied.ask("Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
+        await proxied.put(b"a", lease=7)
+        assert len(await proxied.get(b"a", serializable=True)) == 1
+        revoke = rpc_pb2.LeaseRevokeRequest(ID=7)
+        await proxied.ask("Lease/LeaseRevoke", revoke, rpc_pb2.LeaseRevokeResponse)
+        assert await proxied.get(b"a", serializable=True) == []
+
+    run(test)
+
+
+def question_of(name: bytes) -> CacheKey:
+    return None, name
+
+
+def keep(answers: RangeCache, name: bytes, answer: bytes = b"1234") -> None:
+    answers.store(answers.add_pending(question_of(name), KeyInterval(name)), answer, 0)
+
+
+@pytest.mark.parametrize("written", [KeyInterval(b"a"), KeyInterval(b"Z", b"b")])
+def test_an_answer_that_was_under_way_during_a_write_is_not_kept(written: KeyInterval) -> None:
+    answers = RangeCache()
+    intervals = [KeyInterval(b"a"), KeyInterval(b"a", b"c"), KeyInterval(b"b")]
+    awaited = [answers.add_pending((None, bytes((n,))), each) for n, each in enumerate(intervals)]
+    answers.invalidate(written)
+    for entry in awaited:
+        answers.store(entry, b"answer", 0)
+        answers.discard_pending(entry)
+    found = [answers.find(entry.cache_key, 0) for entry in awaited]
+    assert found == [None, None, b"answer"]
+
+
+def test_memory_is_bounded_and_the_oldest_answers_go_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cache, "BYTES_MAX", 10)
+    answers = RangeCache()
+    keep(answers, b"a")
+    keep(answers, b"b")
+    assert answers.find(question_of(b"a"), 0) == b"1234"
+    keep(answers, b"c")
+    found = [answers.find(question_of(name), 0) for name in (b"a", b"b", b"c")]
+    assert found == [b"1234", None, b"1234"]
+    answers.invalidate(KeyInterval(b"a", b"z"))
+    assert len(answers) == 0
+    for name in (b"long a", b"long b"):  # questions take memory too
+        keep(answers, name)
+    assert len(answers) == 1
+
+
+def test_compaction_ends_what_shows_older_revisions() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        for value in (b"1", b"2", b"3"):
+            await proxied.put(b"a", value)
+        assert await proxied.get(b"a", revision=2, serializable=True) == [(b"a", b"1")]
+        request = rpc_pb2.CompactionRequest(revision=3)
+        await proxied.ask("KV/Compact", request, rpc_pb2.CompactionResponse)
+        message = rpc_pb2.RangeRequest(key=b"a", revision=2, serializable=True)
+        path = "/etcdserverpb.KV/Range"
+        refused = await proxied.client.call(path, message.SerializeToString())
+        assert "required revision has been compacted" in refused.status.text
+
+    run(test)
+
+
+def test_callers_do_not_see_each_others_answers() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        await proxied.put(b"a")
+        assert len(await proxied.get(b"a", serializable=True)) == 1
+        before = proxied.member.asked["Range"]
+        request = rpc_pb2.RangeRequest(key=b"a", serializable=True)
+        token = (b"token", b"x.1")
+        await asyncio.gather(
+            *(proxied.ask("KV/Range", request, rpc_pb2.RangeResponse, token) for _ in range(2))
+        )
+        assert proxied.member.asked["Range"] == before + 2
+
+    run(test)

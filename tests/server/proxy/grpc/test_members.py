@@ -1,0 +1,169 @@
+"""Calls go to a member that serves; what may have been done is never asked for again."""
+
+import asyncio
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import closing
+
+import pytest
+
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.client.core import aio as module
+from etcdpy.client.core import balancer
+from etcdpy.client.core.aio import AsyncChannel
+from etcdpy.client.core.options import ChannelOptions
+from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.client_connection import TIMED_OUT, CallResult
+from etcdpy.http.grpc.methods import Method, RpcError
+from etcdpy.http.grpc.server import GrpcConfig
+from tests.http.server import ServerThread
+from tests.server.proxy.grpc.proxied import DEADLINE_S, until
+
+GET = "/etcdserverpb.KV/Range"
+PUT = "/etcdserverpb.KV/Put"
+
+
+class Moody(Method):
+    """Answers with its name, or says that it is not available; counts."""
+
+    def __init__(self, name: bytes) -> None:
+        self.name = name
+        self.is_ill = False
+        self.asked_count = 0
+
+    def on_message(self, call: Call, message: bytes) -> None:
+        self.asked_count += 1
+        if self.is_ill:
+            raise RpcError(Code.UNAVAILABLE, "etcdserver: request timed out")
+        call.reply(self.name)
+
+
+class Place:
+    """A server with one method at two paths."""
+
+    def __init__(self, name: bytes) -> None:
+        self.method = Moody(name)
+        paths = (GET.encode(), PUT.encode())
+        self.thread = ServerThread(grpc=GrpcConfig(dict.fromkeys(paths, self.method)))
+
+    @property
+    def address(self) -> str:
+        return f"127.0.0.1:{self.thread.port}"
+
+
+@pytest.fixture
+def places() -> Iterator[list[Place]]:
+    found = [Place(b"one"), Place(b"two")]
+    with found[0].thread, found[1].thread:
+        yield found
+
+
+@pytest.fixture(autouse=True)
+def in_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep a busy machine from letting the second endpoint overtake the first."""
+    monkeypatch.setattr(balancer, "DIAL_STAGGER_S", DEADLINE_S)
+
+
+@pytest.fixture
+def on_silence(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], None]:
+    """Shorten health checks until one has timed out, so that a healthy member has enough time."""
+    monkeypatch.setattr(module, "RESPONSE_TIMEOUT_S", 0.1)
+    return lambda _: monkeypatch.setattr(module, "RESPONSE_TIMEOUT_S", DEADLINE_S)
+
+
+def ask(endpoints: list[str], *paths: str, **options: int) -> list[CallResult]:
+    """Return the answers to calls that are made one after the other."""
+
+    async def run() -> list[CallResult]:
+        members = AsyncChannel(endpoints, None, ChannelOptions(**options))
+        try:
+            return [await members.call(path, b"message") for path in paths]
+        finally:
+            await members.close()
+
+    return asyncio.run(run())
+
+
+def test_one_member_is_kept_for_as_long_as_it_serves(places: list[Place]) -> None:
+    answers = ask([place.address for place in places], GET, PUT, GET, PUT)
+    assert [answer.message for answer in answers] == [b"one"] * 4
+
+
+def test_a_read_is_repeated_elsewhere_and_a_write_is_not(places: list[Place]) -> None:
+    first, second = (place.method for place in places)
+    first.is_ill = True
+    endpoints = [place.address for place in places]
+    answers = ask(endpoints, GET, PUT)
+    assert [answer.message for answer in answers] == [b"two", b"two"]
+    assert first.asked_count == 1
+    refused, done = ask(endpoints, PUT, PUT)
+    assert (refused.status.code, refused.status.text) == (14, "etcdserver: request timed out")
+    assert done.message == b"two"  # whoever comes next does not meet the same member
+    assert (first.asked_count, second.asked_count) == (2, 3)
+
+
+def test_a_write_goes_elsewhere_if_its_member_could_not_be_reached(places: list[Place]) -> None:
+    with closing(socket.socket()) as nobody:
+        nobody.bind(("127.0.0.1", 0))
+        gone = f"127.0.0.1:{nobody.getsockname()[1]}"
+        (answer,) = ask([gone, places[0].address], PUT)
+    assert answer.message == b"one"
+
+
+def test_nobody_is_waited_for_only_for_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "RETRY_WINDOW_S", 0.1)
+    with closing(socket.socket()) as nobody:
+        nobody.bind(("127.0.0.1", 0))
+        (answer,) = ask([f"127.0.0.1:{nobody.getsockname()[1]}"], PUT)
+    assert answer.status.code == Code.UNAVAILABLE
+    assert "connection refused" in answer.status.text
+
+
+def test_a_member_that_is_silent_is_left_once_somebody_has_waited_in_vain(
+    places: list[Place], on_silence: Callable[[str], None]
+) -> None:
+    async def run(silent: str) -> None:
+        members = AsyncChannel([silent, places[0].address], on_silence=on_silence)
+        waiting = asyncio.create_task(members.call(GET, b""))  # for as long as it takes
+        assert (await members.call(PUT, b"", timeout_s=0.05)).status == TIMED_OUT
+        assert (await asyncio.wait_for(waiting, 10)).message == b"one"
+        assert (await members.call(PUT, b"")).message == b"one"
+        await members.close()
+
+    with closing(socket.create_server(("127.0.0.1", 0))) as silent:
+        asyncio.run(run(f"127.0.0.1:{silent.getsockname()[1]}"))
+
+
+def test_messages_are_bounded_both_ways(places: list[Place]) -> None:
+    endpoints = [places[0].address]
+    (answer,) = ask(endpoints, PUT, sent_bytes_max=6)
+    expected = "trying to send message larger than max (7 vs. 6)"
+    assert (answer.status.code, answer.status.text) == (Code.RESOURCE_EXHAUSTED, expected)
+    (answer,) = ask(endpoints, PUT, received_bytes_max=2)
+    assert answer.status.code == Code.RESOURCE_EXHAUSTED
+
+
+def test_endpoints_can_be_replaced(places: list[Place]) -> None:
+    async def run() -> None:
+        members = AsyncChannel([places[0].address])
+        assert (await members.call(GET, b"")).message == b"one"
+        await members.replace([places[1].address])
+        assert (await members.call(GET, b"")).message == b"two"
+        await members.close()
+
+    asyncio.run(run())
+
+
+def test_a_member_is_left_whose_dial_takes_longer_than_callers_wait(
+    places: list[Place], on_silence: Callable[[str], None]
+) -> None:
+    async def run(silent: str) -> None:
+        members = AsyncChannel([silent, places[0].address], on_silence=on_silence)
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(members.call(GET, b""), 0.05)
+        await until(lambda: members.endpoints[0] != silent)
+        assert (await members.call(GET, b"")).message == b"one"
+        await members.close()
+
+    with closing(socket.create_server(("127.0.0.1", 0))) as silent:  # no handshake ends there
+        asyncio.run(run(f"https://127.0.0.1:{silent.getsockname()[1]}"))

@@ -1,0 +1,96 @@
+"""Behind a prefix clients see their keys and nothing else, in every call that has keys."""
+
+import pytest
+
+from etcdpy.pb import lock_pb2, rpc_pb2
+from etcdpy.server.proxy.grpc.namespace import KeyPrefixer
+from etcdpy.server.v3.concurrency.lock import lock_methods
+from tests.server.proxy.grpc.proxied import Proxied, Watching, run
+
+
+def test_reads_writes_and_leases_have_the_prefix_at_the_member_only() -> None:
+    async def test() -> None:
+        proxied = Proxied(b"p/")
+        await proxied.put_behind(b"a")
+        await proxied.put_behind(b"p0")  # just behind the prefix
+        lease = rpc_pb2.LeaseGrantRequest(TTL=60, ID=7)
+        await proxied.ask("Lease/LeaseGrant", lease, rpc_pb2.LeaseGrantResponse)
+        await proxied.put(b"a", b"1", lease=7)
+        await proxied.put(b"b", b"2")
+        assert await proxied.get(b"\0", b"\0") == [(b"a", b"1"), (b"b", b"2")]
+        assert await proxied.get(b"a", b"b") == [(b"a", b"1")]
+        question = rpc_pb2.LeaseTimeToLiveRequest(ID=7, keys=True)
+        told = await proxied.ask("Lease/LeaseTimeToLive", question, rpc_pb2.LeaseTimeToLiveResponse)
+        assert list(told.keys) == [b"a"]
+        delete = rpc_pb2.DeleteRangeRequest(key=b"a", range_end=b"\0", prev_kv=True)
+        gone = await proxied.ask("KV/DeleteRange", delete, rpc_pb2.DeleteRangeResponse)
+        assert [pair.key for pair in gone.prev_kvs] == [b"a", b"b"]
+        assert len(proxied.member.backend.kv_machine.store.live) == 2
+
+    run(test)
+
+
+def test_transactions_are_changed_at_every_depth() -> None:
+    async def test() -> None:
+        proxied = Proxied(b"p/")
+        await proxied.put(b"a", b"1")
+        put = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"b", prev_kv=True))
+        get = rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=b"a", range_end=b"\0"))
+        inner = rpc_pb2.RequestOp(request_txn=rpc_pb2.TxnRequest(success=[put, get]))
+        request = rpc_pb2.TxnRequest(success=[inner])
+        request.compare.add(key=b"a", target=rpc_pb2.Compare.VALUE, value=b"1")
+        answer = await proxied.ask("KV/Txn", request, rpc_pb2.TxnResponse)
+        assert answer.succeeded
+        shown = answer.responses[0].response_txn.responses[1].response_range.kvs
+        assert [pair.key for pair in shown] == [b"a", b"b"]
+
+    run(test)
+
+
+def test_watches_hear_of_their_own_keys_by_their_own_names() -> None:
+    async def test() -> None:
+        proxied = Proxied(b"p/")
+        watching = Watching(proxied.client)
+        await watching.begin(b"", b"\0", prev_kv=True)
+        await proxied.put_behind(b"a", b"other")
+        await proxied.put(b"a", b"1")
+        await proxied.put(b"a", b"2")
+        assert await watching.events(1) == ["a=1"]
+        (event,) = (await watching.hear()).events
+        assert (event.kv.key, event.prev_kv.key, event.prev_kv.value) == (b"a", b"a", b"1")
+
+    run(test)
+
+
+def test_locks_lie_in_the_namespace_too() -> None:
+    async def test() -> None:
+        proxied = Proxied(b"p/")
+        proxied.methods |= lock_methods(proxied.port)
+        request = lock_pb2.LockRequest(name=b"l").SerializeToString()
+        answer = await proxied.client.call("/v3lockpb.Lock/Lock", request)
+        assert lock_pb2.LockResponse.FromString(answer.message).key.startswith(b"l/")
+        everything = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0").SerializeToString()
+        found = await proxied.member.call("/etcdserverpb.KV/Range", everything)
+        (pair,) = rpc_pb2.RangeResponse.FromString(found.message).kvs
+        assert pair.key.startswith(b"p/l/")
+
+    run(test)
+
+
+def test_an_empty_key_is_refused_as_by_the_member() -> None:
+    async def test() -> None:
+        proxied = Proxied(b"p/")
+        for method in ("Put", "Range", "DeleteRange"):
+            refused = await proxied.client.call(f"/etcdserverpb.KV/{method}", b"")
+            assert refused.status.text == "etcdserver: key is not provided"
+
+    run(test)
+
+
+@pytest.mark.parametrize(
+    ("prefix", "end"), [(b"p/", b"p0"), (b"p\xff", b"q"), (b"\xff\xff", b"\0")]
+)
+def test_everything_ends_behind_the_last_key_with_the_prefix(prefix: bytes, end: bytes) -> None:
+    request = rpc_pb2.RangeRequest(key=b"a", range_end=b"\0")
+    KeyPrefixer(prefix).add(request)
+    assert (request.key, request.range_end) == (prefix + b"a", end)

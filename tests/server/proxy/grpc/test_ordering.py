@@ -1,0 +1,74 @@
+"""With `--experimental-serializable-ordering` no read shows an older state than an earlier one."""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Any
+
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.http.grpc.client_connection import CallResult, Status
+from etcdpy.pb import rpc_pb2
+from etcdpy.server.proxy.grpc.ordering import OrderedCluster
+
+GET = "/etcdserverpb.KV/Range"
+
+
+class Uneven:
+    """Members, each of which is at a revision of its own."""
+
+    def __init__(self, *revisions: int) -> None:
+        self.endpoints: Sequence[str] = [f"m{revision}:1" for revision in revisions]
+        self._revisions = list(revisions)
+
+    async def call(self, path: str, message: bytes, **_: Any) -> CallResult:
+        header = rpc_pb2.ResponseHeader(revision=self._revisions[0])
+        return CallResult(Status(0), rpc_pb2.RangeResponse(header=header).SerializeToString())
+
+    def fail_over_current(self) -> None:
+        self._revisions.append(self._revisions.pop(0))
+
+
+def revisions_of(members: Uneven, reads_count: int) -> list[int]:
+    """Return what reads show, each of which is first asked of the next member; -1: refused."""
+
+    async def run() -> list[int]:
+        ordered, shown = OrderedCluster(members), []  # type: ignore[arg-type]
+        for _ in range(reads_count):
+            answer = await ordered.call(GET, b"")
+            is_ok = answer.status.is_ok
+            assert is_ok or answer.status.code == Code.UNAVAILABLE
+            header = rpc_pb2.RangeResponse.FromString(answer.message).header
+            shown.append(header.revision if is_ok else -1)
+            members.fail_over_current()
+        return shown
+
+    return asyncio.run(run())
+
+
+def test_a_member_that_is_behind_is_passed_over() -> None:
+    assert revisions_of(Uneven(5, 7, 6), 4) == [5, 7, 7, 7]
+
+
+def test_if_all_are_behind_the_read_fails() -> None:
+    members = Uneven(7)
+
+    async def run() -> Status:
+        ordered = OrderedCluster(members)  # type: ignore[arg-type]
+        await ordered.call(GET, b"")
+        members._revisions = [6]
+        return (await ordered.call(GET, b"")).status
+
+    status = asyncio.run(run())
+    assert (status.code, "no cluster members" in status.text) == (Code.UNAVAILABLE, True)
+
+
+def test_a_read_that_writes_overtake_is_not_behind() -> None:
+    class Busy(Uneven):
+        async def call(self, path: str, message: bytes, **_: Any) -> CallResult:
+            answer = await super().call(path, message)
+            if path == GET:
+                self._revisions[0] += 1
+                await ordered.call("/etcdserverpb.KV/Put", b"")
+            return answer
+
+    ordered = OrderedCluster(Busy(7))  # type: ignore[arg-type]
+    assert asyncio.run(ordered.call(GET, b"")).status.is_ok

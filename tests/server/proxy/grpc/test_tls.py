@@ -1,0 +1,54 @@
+"""TLS on both sides: members see the proxy's certificate, the proxy sees its clients'."""
+
+import ssl
+from pathlib import Path
+
+from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
+from tests.harness.client import Connection
+from tests.harness.process import Kind, run_to_end
+from tests.harness.proxy import GrpcProxy
+from tests.harness.secure import Files, SecureMember
+
+pytestmark = LEAVES_SOCKETS
+
+
+class SecureProxy(GrpcProxy):
+    """A proxy whose clients speak TLS, asked with the certificate that `tls` has."""
+
+    tls: ssl.SSLContext
+
+    @property
+    def client_url(self) -> str:
+        return f"https://{self.address}"
+
+    def connect(self, *, deadline_s: float = 10.0) -> Connection:
+        return Connection(self.client_url, deadline_s, self.tls)
+
+
+def test_certificates_are_shown_and_asked_for(tmp_path: Path) -> None:
+    files = Files.make(tmp_path / "files")
+    authority = str(files.authority.path)
+    named, nameless = files.client, files.authority.issue("nameless")
+    clients = ("--cacert", authority, "--cert", str(named.cert), "--key", str(named.key))
+    with SecureMember(Kind.ETCDPY, tmp_path / "m", *files.flags(), tls=files.context()) as member:
+        dialing = ("--cacert", authority, "--cert", str(nameless.cert), "--key", str(nameless.key))
+        listening = (*files.server.flags(), f"--trusted-ca-file={authority}")
+        proxy = SecureProxy(Kind.ETCDPY, tmp_path / "proxy", [member.start()], *dialing, *listening)
+        proxy.tls = files.context()
+        with proxy:
+            ctl = Etcdctl(proxy.start())
+            assert ctl(*clients, "put", "a", "1") == "OK\n"
+            assert ctl(*clients, "get", "a") == "a\n1\n"
+            assert b"etcd_server_has_leader 1" in proxy.request("GET", "/metrics").body
+            refused = ctl("--cacert", authority, "--command-timeout=1s", "get", "a", code=2)
+            assert "the server requires a trusted client certificate" in refused
+
+
+def test_a_certificate_that_names_a_user_is_not_shown_to_members(tmp_path: Path) -> None:
+    """Clients without a token would have that user's rights."""
+    files = Files.make(tmp_path / "files")
+    words = ("--cert", str(files.client.cert), "--key", str(files.client.key))
+    listen = ("--listen-addr", "127.0.0.1:0")
+    code, lines = run_to_end(Kind.ETCDPY, tmp_path, "grpc-proxy", "start", *listen, *words)
+    assert code == 1
+    assert lines[-1] == f"cert has non empty Common Name (client): {files.client.cert}"

@@ -1,0 +1,427 @@
+"""Many clients' watches are one at the member, and each client hears what it would hear there.
+
+Source: spec/v3/watch.md.
+"""
+
+import asyncio
+
+import pytest
+
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.http.grpc.client_connection import STREAM_WINDOW, CallResult, Status
+from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.pb import rpc_pb2
+from etcdpy.server.credentials.simple_tokens import SimpleTokens
+from etcdpy.server.proxy.grpc import shared_watches
+from etcdpy.server.proxy.grpc.shared_watches import WAITING_BYTES_MAX
+from etcdpy.server.v3.backend import RequestLimits, TimeSettings
+from tests.server.proxy.grpc.proxied import Proxied, Watching, run, until
+
+PROGRESS = rpc_pb2.WatchProgressRequest()
+
+
+def test_a_hundred_watches_of_one_range_are_one_at_the_member() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        watching = [Watching(proxied.client) for _ in range(100)]
+        for each in watching:
+            created = await each.begin(b"a", b"b")
+            assert (created.created, created.header.revision) == (True, 1)
+        await proxied.put(b"a1", b"x")
+        for each in watching:
+            assert await each.events(1) == ["a1=x"]
+        assert proxied.member.asked["Watch"] == 1
+        assert (proxied.shared.watches.count, proxied.shared.watches.watchers_count) == (1, 100)
+        for each in watching:
+            each.stream.cancel()
+        await until(lambda: proxied.shared.watches.count == 0)
+
+    run(test)
+
+
+def test_who_comes_later_hears_nothing_of_what_was_acknowledged_before() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        first, second = Watching(proxied.client), Watching(proxied.client)
+        await first.begin(b"a")
+        revision = await proxied.put(b"a", b"1")
+        assert (await second.begin(b"a")).header.revision == revision
+        await proxied.put(b"a", b"2")
+        assert await first.events(2) == ["a=1", "a=2"]
+        assert await second.events(1) == ["a=2"]
+        assert proxied.member.asked["Watch"] == 1
+
+    run(test)
+
+
+def test_filters_and_former_values_are_each_clients_own() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        await proxied.put(b"a", b"1")
+        kinds = rpc_pb2.WatchCreateRequest
+        plain, former, puts, deletions = (Watching(proxied.client) for _ in range(4))
+        await plain.begin(b"a")
+        await former.begin(b"a", prev_kv=True)
+        await puts.begin(b"a", filters=[kinds.NODELETE])
+        await deletions.begin(b"a", filters=[kinds.NOPUT], prev_kv=True)
+        await proxied.put(b"a", b"2")
+        request = rpc_pb2.DeleteRangeRequest(key=b"a")
+        await proxied.ask("KV/DeleteRange", request, rpc_pb2.DeleteRangeResponse)
+        await proxied.put(b"a", b"3")
+        heard = [(await plain.hear()).events[0] for _ in range(3)]
+        assert not any(event.HasField("prev_kv") for event in heard)
+        heard = [(await former.hear()).events[0] for _ in range(3)]
+        assert [event.prev_kv.value for event in heard] == [b"1", b"2", b""]
+        assert await puts.events(2) == ["a=2", "a=3"]
+        (deletion,) = (await deletions.hear()).events
+        assert deletion.prev_kv.value == b"2"
+        assert proxied.member.asked["Watch"] == 1
+
+    run(test)
+
+
+def test_who_begins_in_the_past_hears_all_of_it_and_then_shares() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        present, past = Watching(proxied.client), Watching(proxied.client)
+        await present.begin(b"a", b"b")
+        for number in range(5):
+            await proxied.put(b"a%d" % number)
+        assert len(await present.events(5)) == 5
+        await past.begin(b"a", b"b", start_revision=3)
+        assert await past.events(4) == ["a1=", "a2=", "a3=", "a4="]
+        await until(lambda: proxied.shared.watches.count == 1)
+        await proxied.put(b"a9")
+        assert await past.events(1) == await present.events(1) == ["a9="]
+        assert proxied.member.asked["Watch"] == 2
+
+    run(test)
+
+
+def test_a_member_that_is_lost_costs_no_event_and_tells_none_twice() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        watching = [Watching(proxied.client) for _ in range(3)]
+        for each in watching:
+            await each.begin(b"a", b"b")
+        for number in range(20):
+            await proxied.put_behind(b"a%d" % number)
+            if number % 5 == 3:
+                proxied.member.lose()
+                await asyncio.sleep(0.001 * number)
+        for each in watching:
+            assert await each.events(20) == [f"a{number}=" for number in range(20)]
+        assert proxied.member.left_count > 0
+
+    run(test)
+
+
+def test_compaction_ends_those_watches_that_miss_something() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        for _ in range(5):
+            await proxied.put(b"a")
+        compaction = rpc_pb2.CompactionRequest(revision=4)
+        await proxied.ask("KV/Compact", compaction, rpc_pb2.CompactionResponse)
+        watching = Watching(proxied.client)
+        assert (await watching.begin(b"a", start_revision=2)).created
+        end = await watching.hear()
+        assert (end.canceled, end.compact_revision, end.watch_id) == (True, 4, 0)
+        assert (await watching.begin(b"a", start_revision=4)).watch_id == 1
+        assert len(await watching.events(3)) == 3
+
+    run(test)
+
+
+def test_progress_is_told_when_it_is_asked_for_and_when_a_member_tells_it() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        proxied.member.backend.times = TimeSettings(progress_s=0.05)
+        asking, waiting = Watching(proxied.client), Watching(proxied.client)
+        await asking.begin(b"a")
+        await asking.begin(b"c")
+        await waiting.begin(b"a", progress_notify=True)
+        revision = 0
+        for _ in range(3):
+            revision = await proxied.put(b"b")
+        asking.send(progress_request=PROGRESS)
+        told = await asking.hear()
+        assert (told.watch_id, told.header.revision, len(told.events)) == (-1, revision, 0)
+        told = await waiting.hear()
+        while told.header.revision < revision:  # the member has said it between the writes too
+            told = await waiting.hear()
+        assert (told.watch_id, told.header.revision, len(told.events)) == (0, revision, 0)
+
+    run(test)
+
+
+def test_progress_is_told_once_though_a_watch_ends_meanwhile() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        watching = Watching(proxied.client)
+        await watching.begin(b"a")
+        await watching.begin(b"b")
+        watching.send(progress_request=PROGRESS)
+        watching.send(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=1))
+        told = [await watching.hear() for _ in range(2)]
+        assert sorted((one.watch_id, one.canceled) for one in told) == [(-1, False), (1, True)]
+        watching.send(progress_request=PROGRESS)
+        assert (await watching.hear()).watch_id == -1
+        await proxied.put(b"a")
+        assert await watching.events(1) == ["a="]
+
+    run(test)
+
+
+def test_ids_cancellation_and_refusals_are_those_of_a_member() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        watching = Watching(proxied.client)
+        assert (await watching.begin(b"a")).watch_id == 0
+        assert (await watching.begin(b"b", watch_id=7)).watch_id == 7
+        refused = await watching.begin(b"c", watch_id=7)
+        assert (refused.watch_id, refused.created, refused.canceled) == (-1, True, True)
+        assert "duplicate watch ID" in refused.cancel_reason
+        assert "range is empty" in (await watching.begin(b"c", b"b")).cancel_reason
+        watching.send(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=7))
+        ended = await watching.hear()
+        assert (ended.watch_id, ended.canceled) == (7, True)
+        await proxied.put(b"b")
+        await proxied.put(b"a", b"1")
+        assert await watching.events(1) == ["a=1"]
+
+    run(test)
+
+
+def test_a_client_that_does_not_read_leaves_and_hears_all_once_it_does() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        slow, quick = Watching(proxied.port.connect()), Watching(proxied.client)
+        await slow.begin(b"a")
+        await quick.begin(b"a")
+        proxied.member.backend.limits = RequestLimits(write_bytes=1 << 20)
+        value = bytes(200_000)
+        count = (2 * STREAM_WINDOW + 2 * WAITING_BYTES_MAX) // len(value)
+        for _ in range(count):
+            await proxied.put_behind(b"a", value)
+        await quick.events(count)
+        assert proxied.shared.watches.watchers_count == 1
+        assert len(await slow.events(count)) == count
+        await until(lambda: proxied.shared.watches.watchers_count == 2)
+
+    run(test)
+
+
+@pytest.mark.interpreted
+def test_slow_clients_share_a_memory_limit_and_miss_nothing(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("etcdpy.server.v3.watch.memory.TOTAL_SENDING_BYTES_MAX", 4_000_000)
+
+    async def test() -> None:
+        proxied = Proxied()
+        proxied.member.backend.limits = RequestLimits(write_bytes=1 << 20)
+        values = [f"{number}" + "v" * 200_000 for number in range(30)]
+        for value in values:
+            await proxied.put_behind(b"a", value.encode())
+        clients = [Watching(proxied.port.connect()) for _ in range(3)]
+        for client in clients:
+            await client.begin(b"a", start_revision=2)
+        await until(lambda: proxied.shared.watches.memory.total.sending.size_bytes > 0)
+        for client in clients:
+            assert await client.events(30) == [f"a={value}" for value in values]
+        await until(lambda: not proxied.shared.watches.memory.users)
+
+    run(test)
+
+
+@pytest.mark.interpreted
+def test_requests_beyond_the_limit_wait(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcdpy.server.proxy.grpc.watch.REQUESTS_MAX", 2)
+
+    async def test() -> None:
+        stream = Proxied().client.open("/etcdserverpb.Watch/Watch")
+        for _ in range(10):
+            stream.send(rpc_pb2.WatchRequest(create_request={"key": b"a"}).SerializeToString())
+        answers = [
+            rpc_pb2.WatchResponse.FromString(await stream.receive() or b"") for _ in range(10)
+        ]
+        assert [answer.watch_id for answer in answers] == list(range(10))
+
+    run(test)
+
+
+def test_a_watch_needs_the_right_of_its_own_client() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        proofs = await proxied.guard("root", "ann")
+        assert not (await Watching(proxied.client, proofs["root"]).begin(b"a")).canceled
+        refused = await Watching(proxied.client, proofs["ann"]).begin(b"a")
+        assert "permission denied" in refused.cancel_reason
+        refused = await Watching(proxied.client).begin(b"a")
+        assert "user name is empty" in refused.cancel_reason
+        assert proxied.member.asked["Watch"] == 1
+
+    run(test)
+
+
+def test_clients_whose_token_has_ended_come_back_with_another_one() -> None:
+    """A shared watch goes on with one of their tokens, and members forget those."""
+
+    async def test() -> None:
+        proxied = Proxied()
+        proofs = await proxied.guard("root")
+        watching = [Watching(proxied.port.connect(), proofs["root"]) for _ in range(2)]
+        for each in watching:
+            await each.begin(b"a")
+        backend = proxied.member.backend
+        backend.tokens = SimpleTokens(KVStateMachine(), 300, lambda: 0.0, 0)
+        proxied.member.lose()
+        for each in watching:
+            assert await each.stream.receive() is None
+            assert each.stream.status is not None
+            assert each.stream.status.code == Code.UNAVAILABLE
+        assert proxied.shared.watches.count == 0
+
+    run(test)
+
+
+def test_only_those_who_want_a_leader_hear_that_there_is_nobody(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(shared_watches, "NO_LEADER_TIMEOUT_S", 0.05)
+
+    async def test() -> None:
+        proxied = Proxied()
+        patient = Watching(proxied.client)
+        strict = Watching(proxied.client, (b"hasleader", b"true"))
+        for each in (patient, strict):
+            await each.begin(b"a")
+        proxied.member.is_gone = True
+        proxied.member.lose()
+        assert await strict.stream.receive() is None
+        assert strict.stream.status == Status(Code.UNAVAILABLE, "etcdserver: no leader")
+        await proxied.put(b"a", b"1")
+        proxied.member.is_gone = False
+        assert await patient.events(1) == ["a=1"]
+
+    run(test)
+
+
+def test_progress_does_not_pass_an_event_that_is_being_told(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(shared_watches, "DELIVERY_BATCH_MAX", 1)
+
+    async def test() -> None:
+        proxied = Proxied()
+        crowd, last = Watching(proxied.client), Watching(proxied.client)
+        for _ in range(100):
+            await crowd.begin(b"a")
+        await last.begin(b"a")
+        proxied.member.is_gone = True  # so progress waits for the next watch, until that ends
+        await last.begin(b"b")
+        for each in (last, crowd):
+            each.send(progress_request=PROGRESS)
+        await crowd.hear()
+        revision = await proxied.put(b"a")
+        await crowd.events(1)
+        last.send(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=1))
+        told = await last.hear()
+        assert (told.watch_id, told.header.revision) == (-1, revision - 1)
+        assert await last.events(1) == ["a="]
+
+    run(test)
+
+
+def test_a_watch_from_a_negative_revision_costs_nobody_the_history() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        revision = await proxied.put(b"a", b"1")
+        odd, past = Watching(proxied.client), Watching(proxied.client)
+        assert (await odd.begin(b"a", start_revision=-1)).canceled
+        await past.begin(b"a", start_revision=revision)
+        await proxied.put(b"a", b"2")
+        assert await past.events(2) == ["a=1", "a=2"]
+
+    run(test)
+
+
+def test_progress_is_reported_on_an_idle_cluster() -> None:
+    """A member would not respond if the shared watch started at a revision that is yet to come."""
+
+    async def test() -> None:
+        proxied = Proxied()
+        revision = await proxied.put(b"a")
+        watching = Watching(proxied.client)
+        await watching.begin(b"a")
+        for _ in range(2):
+            watching.send(progress_request={})
+            assert (await watching.hear()).header.revision == revision
+            proxied.member.lose()
+
+    run(test)
+
+
+def test_a_write_just_before_the_shared_watch_opens_is_not_lost() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        watching = Watching(proxied.client)
+        await watching.begin(b"a")
+        await until(lambda: proxied.shared.watches.opened_count == 1)
+        proxied.member.is_gone = True
+        proxied.member.lose()
+        await proxied.put_behind(b"a", b"1")
+        proxied.member.is_gone = False
+        await proxied.put_behind(b"a", b"2")
+        assert await watching.events(2) == ["a=1", "a=2"]
+
+    run(test)
+
+
+def test_a_new_watch_hears_a_cluster_that_was_restored_to_an_older_revision() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        proxied.shared.watches.observe_revision(1000)  # of the cluster as it was
+        watching = Watching(proxied.client)
+        assert (await watching.begin(b"a")).header.revision == 1
+        await proxied.put(b"a", b"1")
+        assert await watching.events(1) == ["a=1"]
+
+    run(test)
+
+
+@pytest.mark.parametrize("has_leader", [True, False])
+def test_a_member_that_is_behind_is_no_restored_cluster(
+    has_leader: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        revision, ask = await proxied.put(b"a"), proxied.member.call
+
+        async def ask_behind(path: str, message: bytes, **_: object) -> CallResult:
+            if rpc_pb2.RangeRequest.FromString(message).serializable:
+                old = rpc_pb2.RangeResponse(header=rpc_pb2.ResponseHeader(revision=1))
+                return CallResult(Status(Code.OK), old.SerializeToString())
+            return await ask(path, message) if has_leader else CallResult(Status(Code.UNAVAILABLE))
+
+        monkeypatch.setattr(proxied.member, "call", ask_behind)
+        assert (await Watching(proxied.client).begin(b"a")).header.revision == revision
+
+    run(test)
+
+
+def test_the_watches_of_a_stream_are_closed_in_slices() -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        watching, watches = Watching(proxied.client), proxied.shared.watches
+        for _ in range(600):
+            watching.send(create_request={"key": b"a"})
+        for _ in range(600):
+            await watching.hear()
+        watching.stream.cancel()
+        while before := watches.watchers_count:
+            await asyncio.sleep(0)
+            assert before - watches.watchers_count <= 200
+
+    run(test)

@@ -1,0 +1,78 @@
+"""The bump in place gives the store that `snapshot restore --bump-revision` builds by copying."""
+
+from contextlib import suppress
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.levels import LATEST, V3_ALARMS
+from etcdpy.mvcc.alarms import Alarms
+from etcdpy.mvcc.engine.scanning import read_batches
+from etcdpy.mvcc.snapshot.rows import totals_of
+from etcdpy.mvcc.snapshot.shipping import ShipmentReader, pack_batch
+from etcdpy.mvcc.store import Store
+from etcdpy.pb.errors import V3Error
+from etcdpy.server.restore.continuous.bump import begin_new_history, bump_store, far_above
+from etcdpy.tree.command import Command, CommandKind
+from etcdpy.tree.tree import Tree, apply
+from tests.mvcc.chance import Chance
+from tests.mvcc.disk import MemoryDisk
+from tests.mvcc.hashes import hash_of
+from tests.mvcc.session import Session
+from tests.server.restore.test_from_snapshot_file import WRITES, history, through_a_file
+from tests.sizes.round_trips import contents, finished
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_it_agrees_with_the_bump_of_a_snapshot_restore(seed: int, tmp_path: Path) -> None:
+    ours, theirs, disk = history(seed), Session(), MemoryDisk(Random(seed), miss_probability=0)
+    finished(ours.keys.end_sweep())
+    theirs.keys = through_a_file(ours, tmp_path / "file", 1000)
+    disk.restart(ours.keys)
+    store = ours.keys.store
+    bump_store(store, theirs.keys.store.revision)
+    assert store.size_bytes == theirs.keys.store.size_bytes
+
+    transfer = ShipmentReader(store.first, totals_of(store))
+    states = [file.state(file.end) for file in store.engine.files]
+    batches = read_batches(disk.blocking, states)
+    sent = [transfer.read(shipment) for batch in batches for shipment in pack_batch(batch)]
+    assert sum(len(batch.serials) for batch in sent) == len(store.live)
+
+    chance = Chance(seed)
+    for level in (LATEST, V3_ALARMS, LATEST):
+        disk.restart(ours.keys, level)
+        store = ours.keys.store
+        assert contents(store) == contents(theirs.keys.store)
+        assert hash_of(ours, store.revision) == hash_of(theirs, store.revision)
+        store.alarms, theirs.keys.store.alarms = Alarms(), Alarms()
+        for _ in range(10):
+            chance.revision, chance.compacted = store.revision, store.compacted
+            kind, draw = chance.random.choice(WRITES)
+            request = draw(chance).SerializeToString()
+            for session in (ours, theirs):
+                with suppress(V3Error):
+                    session.write(kind, request)
+
+
+def test_v2_watchers_of_any_old_index_are_told_that_it_is_cleared() -> None:
+    tree, revision = Tree(), far_above(7)
+    apply(tree, Command(CommandKind.SET, 0, b"/1/a", b"x"))
+    begin_new_history(Store(), tree, revision)
+    assert tree.index == revision == 2 * 10**9
+    for since in (1, 2, 10**9):
+        with pytest.raises(EtcdError, match="history has been cleared"):
+            tree.history.scan(b"/1/a", is_recursive=False, since=since, index=tree.index)
+
+
+def test_alarms_and_signed_tokens_do_not_survive() -> None:
+    store = Store()
+    store.alarms.active.add((1, 5))
+    store.users.is_enabled, store.users.revision = True, 5
+    begin_new_history(store, Tree(), far_above(1))
+    assert store.alarms.find() == []
+    for issued_at in (5, 9):
+        with pytest.raises(V3Error, match="revision of auth store is old"):
+            store.users.permissions_of(b"root", issued_at)

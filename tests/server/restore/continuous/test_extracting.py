@@ -1,0 +1,149 @@
+"""Reading one range of keys gives what the cluster had, without holding the other keys."""
+
+from random import Random
+
+import pytest
+
+from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.base.levels import LATEST, V3_ENGINE
+from etcdpy.mvcc import command
+from etcdpy.mvcc.encoded_kv import decode_kv
+from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.pb.interval import KeyInterval
+from etcdpy.server.backup.envelope import read_key_file
+from etcdpy.server.restore.continuous import extracting
+from etcdpy.server.restore.continuous.extracting import Source, V2Node, open_v2, open_v3
+from etcdpy.server.restore.continuous.sparse import Scope
+from etcdpy.server.restore.continuous.times import format_time_ms
+from etcdpy.tree import command as v2
+from etcdpy.tree import machine as tree_machine
+from tests.server.restore.continuous import backups
+
+KEYS = [b"%c/%d" % (letter, number) for letter in b"abcd" for number in range(6)]
+
+
+def apply_v2(cluster, kind, path, **fields):
+    fields = {"now_ns": 0, **fields}
+    cluster.apply(tree_machine.NUMBER, v2.encode(v2.Command(kind, path=b"/1" + path, **fields)))
+
+
+def write_randomly(cluster, random, count):
+    """Apply commands whose effect on the revision or on `b/` depends on other keys."""
+
+    def put():
+        lease = random.choice([0, 0, 0, 0, 1, 2])
+        value = random.randbytes(random.choice([1, 600]))
+        return rpc.PutRequest(key=random.choice(KEYS), value=value, lease=lease)
+
+    def span():
+        low, high = sorted(random.sample(KEYS, 2))
+        return {"key": low, "range_end": random.choice([b"", high, low[:1] + b"0"])}
+
+    def txn():
+        compare = rpc.Compare(**span(), result=rpc.Compare.GREATER, version=random.randrange(2))
+        return rpc.TxnRequest(
+            compare=[compare],
+            success=[{"request_put": put()}],
+            failure=[{"request_delete_range": span()}],
+        )
+
+    draws = [(command.PUT, put)] * 10 + [
+        (command.TXN, txn),
+        (command.PUT, lambda: rpc.PutRequest(key=random.choice(KEYS), ignore_value=True)),
+        *[(command.DELETE_RANGE, lambda: rpc.DeleteRangeRequest(**span()))] * 3,
+        (command.LEASE_GRANT, lambda: rpc.LeaseGrantRequest(ID=random.randint(1, 2), TTL=9)),
+        (command.LEASE_REVOKE, lambda: rpc.LeaseRevokeRequest(ID=random.randint(1, 2))),
+        (command.COMPACT, lambda: rpc.CompactionRequest(revision=cluster.store.revision - 3)),
+    ]
+    for _ in range(count):
+        kind, draw = random.choice(draws)
+        cluster.apply_v3(kind, draw())
+
+
+def expected_at(cluster, index, prefix):
+    pairs = map(decode_kv, cluster.contents[index]["keys"])
+    return [(p.key, p.value, p.lease, p.mod_revision) for p in pairs if p.key.startswith(prefix)]
+
+
+@pytest.mark.parametrize(
+    ("seed", "level"),
+    [(0, V3_ENGINE - 1), (1, LATEST), (2, LATEST)]
+    + [pytest.param(seed, LATEST, marks=pytest.mark.soak) for seed in range(3, 100)],
+)
+def test_a_range_is_exact_at_each_kind_of_point(tmp_path, seed, level):
+    cluster, random = backups.Source(tmp_path, level=level), Random(seed)
+    write_randomly(cluster, random, 80)
+    cluster.checkpoint()
+    for _ in range(4):
+        write_randomly(cluster, random, 15)
+        cluster.ship()
+    url, revisions = str(tmp_path), cluster.revisions
+    for index, source in [
+        (80, Source(url, index=80)),
+        (97, Source(url, time=format_time_ms(cluster.time_ms(97)))),
+        (revisions.index(revisions[120]), Source(url, revision=revisions[120])),
+        (140, Source(url)),
+    ]:
+        with open_v3(source, b"b/", b"b0") as found:
+            assert (found.index, found.revision) == (index, revisions[index])
+            assert list(found.keys()) == list(found.keys()) == expected_at(cluster, index, b"b/")
+
+
+def test_keys_that_no_command_depends_on_are_not_held(tmp_path):
+    cluster = backups.Source(tmp_path)
+    for number in range(100):
+        cluster.put(b"%c/%d" % (b"ac"[number % 2], number), b"")
+        if number == 50:
+            cluster.checkpoint()
+    cluster.put(b"b/1", b"wanted")
+    for _ in range(2):  # only the first creates a revision
+        cluster.apply_v3(command.DELETE_RANGE, rpc.DeleteRangeRequest(key=b"a/", range_end=b"a0"))
+    cluster.ship()
+    scope = Scope(KeyInterval(b"b/", b"b0"), has_v2=False)
+    with extracting._open_state(Source(str(tmp_path)), scope) as state:
+        assert state.store.revision == cluster.store.revision
+        assert (len(state.store.live), len(state.store.tombstones)) == (2, 1)
+
+
+def test_v2_nodes_come_parents_first_with_hidden_ones_and_expiry(tmp_path):
+    cluster, later_ns = backups.Source(tmp_path), 2 * 10**18
+    apply_v2(cluster, v2.CommandKind.SET, b"/app/z/_hidden", value=b"1")
+    cluster.checkpoint()
+    apply_v2(cluster, v2.CommandKind.SET, b"/app/empty", is_dir=True, expiration_ns=later_ns)
+    apply_v2(cluster, v2.CommandKind.SET, b"/apple", value=b"2")
+    cluster.ship()
+    nodes = [
+        V2Node("/app", None, 0),
+        V2Node("/app/empty", None, later_ns),
+        V2Node("/app/z", None, 0),
+        V2Node("/app/z/_hidden", b"1", 0),
+        V2Node("/apple", b"2", 0),
+    ]
+    for path, expected in {"app/": nodes[:4], "/": nodes, "/apple": nodes[4:], "/no": []}.items():
+        with open_v2(Source(str(tmp_path)), path) as found:
+            assert list(found.keys()) == expected
+
+
+def test_encryption_timelines_and_damage_are_handled_as_in_a_restore(tmp_path, capsys):
+    url, key_file = tmp_path / "backup", tmp_path / "key"
+    key_file.write_text("ab" * 32)
+    key_file.chmod(0o600)
+    key = read_key_file(str(key_file))
+    cluster = backups.usual_source(url, key=key)
+    backups.add_timeline(url, backups.START_MS, 40, key)
+
+    def read(**fields):
+        with open_v3(Source(str(url), **fields), b"\0", b"\0") as found:
+            return list(found.keys())
+
+    chosen = {"timeline": backups.FIRST, "key_file": str(key_file)}
+    with pytest.raises(ConfigError, match="choose one with --timeline"):
+        read(index=35, key_file=str(key_file))
+    with pytest.raises((ConfigError, FatalError), match="--backup-key-file"):
+        read(index=35, timeline=backups.FIRST)
+    backups.damage(backups.paths_in(url, "checkpoints")[-1])
+    assert read(index=35, **chosen) == expected_at(cluster, 35, b"")
+    backups.damage(backups.paths_in(url, "log")[-1])
+    with pytest.raises(FatalError, match=f"use: --timeline {backups.FIRST} --index 40"):
+        read(**chosen)
+    assert capsys.readouterr().out == ""

@@ -1,0 +1,203 @@
+"""A store that went through etcd's file is the store that it was: at any revision, and by its hash.
+
+Whether the real tools read and write such files alike: tests/conformance/v3/test_snapshot.py.
+"""
+
+import random
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.base.levels import V3_ALARMS
+from etcdpy.cli.etcdctl.commands.storage.snapshot_hash import hash_file
+from etcdpy.mvcc import command
+from etcdpy.mvcc.alarms import CORRUPT, NOSPACE
+from etcdpy.mvcc.compaction import compact
+from etcdpy.mvcc.etcd_layout import stored_entries, stored_sizes
+from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.mvcc.store import Store
+from etcdpy.mvcc.work_budget import WorkBudget
+from etcdpy.pb.errors import V3Error
+from etcdpy.server.restore.snapshot_file_v3 import INVALID_BACKUP_ERRORS, BackupReader
+from etcdpy.server.v3.maintenance.snapshot_file import buckets_of, sizes_of
+from tests.base.test_bolt import file_of, write
+from tests.mvcc.chance import Chance
+from tests.mvcc.disk import MemoryDisk
+from tests.mvcc.hashes import hash_of
+from tests.mvcc.session import Session
+from tests.server.v3.backend import SmallBackend
+
+WRITES = (
+    (command.PUT, Chance.put),
+    (command.PUT, Chance.put),
+    (command.DELETE_RANGE, Chance.delete_range),
+    (command.TXN, Chance.txn),
+    (command.COMPACT, Chance.compact),
+    (command.LEASE_GRANT, Chance.grant),
+    (command.LEASE_REVOKE, Chance.revoke),
+)
+
+
+def history(seed: int) -> Session:
+    """Return what is left of a random history."""
+    session, chance = Session(), Chance(seed)
+    for _ in range(chance.random.choice([0, 3, 60])):
+        kind, draw = chance.random.choice(WRITES)
+        request = draw(chance)
+        with suppress(V3Error):
+            session.write(kind, request.SerializeToString())
+        store = session.keys.store
+        chance.revision, chance.compacted = store.revision, store.compacted
+        if chance.is_so(0.2):
+            session.keys.sweeper.sweep(5)
+    if chance.is_so(0.2):
+        session.keys.store.alarms.active = {(NOSPACE, 2**63 + 5), (CORRUPT, 0)}
+    return session
+
+
+def versions_at(store: Store, revision: int) -> list[bytes]:
+    return [store.engine.load(entry) for entry in store.page(b"", None, revision, 100).kvs]
+
+
+def through_a_file(session: Session, path: Path, bump: int = 0) -> KVStateMachine:
+    """Save a store and make another one of it."""
+    backend = SmallBackend()
+    backend.kv_machine = session.keys
+    path.write_bytes(file_of(buckets_of(backend), sizes_of(backend)))
+    keys = KVStateMachine()
+    with BoltFile(path) as file:
+        keys.replace(BackupReader(file, 7, bump).read().store)
+    return keys
+
+
+@pytest.mark.parametrize("seed", range(150))
+def test_any_history_comes_back(seed: int, tmp_path: Path) -> None:
+    before, after = history(seed), Session()
+    after.keys = through_a_file(before, tmp_path / "file")
+    old, new = before.keys.store, after.keys.store
+    assert (new.revision, new.compacted) == (old.revision, old.compacted)
+    for revision in range(max(1, old.compacted), old.revision + 1):
+        assert versions_at(new, revision) == versions_at(old, revision)
+    assert hash_of(after, new.revision) == hash_of(before, old.revision)
+    assert new.alarms.find() == old.alarms.find()
+    leases = [{(one.id, one.ttl_s) for one in store.leases} for store in (old, new)]
+    assert leases[0] == leases[1]
+    assert {one.granted_index for one in new.leases} <= {7}
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_no_revision_is_given_twice_where_it_is_bumped(seed: int, tmp_path: Path) -> None:
+    before, after = history(seed), Session()
+    after.keys = through_a_file(before, tmp_path / "file", 1000)
+    old, new = before.keys.store, after.keys.store
+    bumped = 1000 + (old.revision if old.revision > 1 else 0)  # etcd counts from the last entry
+    assert new.revision == new.compacted == bumped
+    assert versions_at(new, new.revision) == versions_at(old, old.revision)
+    new.alarms.active = set()
+    after.write(command.PUT, b"\x0a\x01a")
+    assert new.revision == bumped + 1
+
+
+@pytest.mark.parametrize("seed", range(60))
+def test_the_hash_of_a_file_is_the_hash_of_its_store(seed: int, tmp_path: Path) -> None:
+    session, path = history(seed), tmp_path / "file"
+    through_a_file(session, path)
+    store = session.keys.store
+    for revision in range(max(1, store.compacted), store.revision + 1):
+        assert hash_file(path, revision) == (hash_of(session, revision), revision, store.compacted)
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_the_sizes_in_the_engines_tables_are_those_of_the_entries(
+    seed: int, tmp_path: Path
+) -> None:
+    """Revisions and value sizes cross the limits at which their varints get longer."""
+    source, session, disk = random.Random(seed), Session(), MemoryDisk(random.Random(seed))
+    session.keys = through_a_file(history(seed), tmp_path / "file", source.choice([100, 16_350]))
+    store = session.keys.store
+    bumped = store.revision
+    for _ in range(60):
+        key = b"k" * source.choice([1, 2, 3, 121, 122, 123, 124, 600])
+        if source.random() < 0.4 and store.live.find(key) is not None:
+            store.delete(key)
+        else:
+            store.put(key, bytes(source.choice([0, 110, 16_360]) + source.randrange(20)), 0)
+        store.commit()
+        if source.random() < 0.1:
+            compact(store, source.randint(store.compacted + 1, store.revision))
+            session.keys.sweeper.sweep(source.choice([0, 1_000_000]))
+        if source.random() < 0.3:
+            disk.flush(store.engine, is_sealed=source.random() < 0.5)
+            if source.random() < 0.3:
+                disk.rewrite(store)
+    found, sizes = (
+        [
+            item
+            for part in read(store, store.revision, store.compacted, WorkBudget(), bumped)
+            for item in part or ()
+        ]
+        for read in (stored_entries, stored_sizes)
+    )
+    assert sizes == [(len(key), len(value)) for key, value in found]
+
+
+def test_a_backup_is_measured_without_reading_its_values() -> None:
+    store, disk = Store(), MemoryDisk(random.Random(0))
+    for number in range(50):
+        store.put(b"%d" % number, bytes(2000), 0)
+        store.commit()
+    disk.flush(store.engine)
+    disk.data.clear()
+    parts = stored_sizes(store, store.revision, store.compacted, WorkBudget())
+    assert sum(len(part or ()) for part in parts) == 50
+
+
+def test_a_bump_that_an_earlier_release_did_not_record_is_in_the_backup(tmp_path: Path) -> None:
+    path, first, second = tmp_path / "file", Session(), Session()
+    first.write(command.PUT, b"\x0a\x01a")
+    second.keys = through_a_file(first, path, 1000)
+    assert through_a_file(second, path, 5).store.revision == 1007
+    with BoltFile(path) as file:
+        assert [int.from_bytes(key[:8]) for key, _ in file.items(b"key")] == [2, 1002]
+
+
+def test_a_bump_counts_from_the_compaction_if_no_entry_is_as_new(tmp_path: Path) -> None:
+    """Earlier releases saved such a file after a bump, and etcd 3.4 does after a deletion."""
+    path, compacted = tmp_path / "file", (1002).to_bytes(8) + b"_" + bytes(8)
+    path.write_bytes(write({b"key": [], b"meta": [(b"finishedCompactRev", compacted)]}))
+    with BoltFile(path) as file:
+        store, bumped = BackupReader(file, 7, 5).read()
+    assert store.revision == store.compacted == bumped == 1007
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_a_snapshot_after_a_bump_keeps_the_restored_revision(seed: int, tmp_path: Path) -> None:
+    session, again = Session(), KVStateMachine()
+    session.keys = keys = through_a_file(history(seed), tmp_path / "file", 1000)
+    keys.store.alarms.active = set()
+    bumped = keys.store.revision
+    restored = versions_at(keys.store, bumped)
+    session.write(command.DELETE_RANGE, b"\x0a\x01\0\x12\x01\0")
+    session.write(command.PUT, b"\x0a\x01a")
+    capture, restorer = keys.capture(V3_ALARMS), again.restorer()
+    for row in (*capture.live_rows(), *capture.final_rows(), *capture.closing_rows()):
+        restorer.feed(row)
+    again.replace(restorer.finish())
+    assert versions_at(again.store, bumped) == restored
+    assert again.digest() == keys.digest()
+
+
+def test_a_damaged_file_is_refused_and_nothing_else_happens(tmp_path: Path) -> None:
+    session, path, source = history(5), tmp_path / "file", random.Random(1)
+    session.write(command.PUT, b"\x0a\x01a")
+    through_a_file(session, path)
+    whole = path.read_bytes()
+    for _ in range(300):
+        data = bytearray(whole)
+        for _ in range(source.choice([1, 4])):
+            data[source.randrange(len(data))] = source.randrange(256)
+        path.write_bytes(data[: source.choice([len(data), source.randrange(1, len(data))])])
+        with suppress(*INVALID_BACKUP_ERRORS), BoltFile(path) as file:
+            BackupReader(file, 7).read()

@@ -1,0 +1,54 @@
+"""When a log file is put aside: the document of a flag, and what etcd 3.5.16 refuses of it."""
+
+import pytest
+
+from etcdpy.base.errors import ConfigError
+from etcdpy.server.settings.config import Config
+from etcdpy.server.settings.flags.rotation import DEFAULT_ROTATION, LogRotation, parse_rotation
+
+
+def test_the_default_is_etcds() -> None:
+    assert parse_rotation(DEFAULT_ROTATION) == LogRotation() == parse_rotation("{}")
+    assert LogRotation().size_bytes_max == 100 * 1024 * 1024
+
+
+def test_days_and_megabytes_are_understood() -> None:
+    text = '{"maxsize": 2, "maxage": 3, "maxbackups": 4, "localtime": true, "compress": true}'
+    assert parse_rotation(text) == LogRotation(2 * 1024 * 1024, 3 * 86400, 4, True, True)
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("x", "improperly formatted log rotation config: "),
+        ("[]", "invalid log rotation config: "),
+        (
+            '{"maxsize": "1"}',
+            "invalid log rotation config: json: cannot unmarshal string into Go struct field"
+            " logRotationConfig.Logger.maxsize of type int",
+        ),
+        ('{"maxsize": true}', "invalid log rotation config: json: cannot unmarshal bool"),
+        ('{"compress": 1}', "invalid log rotation config: json: cannot unmarshal number"),
+    ],
+)
+def test_what_is_no_such_document_is_refused(text: str, reason: str) -> None:
+    with pytest.raises(ConfigError) as refused:
+        parse_rotation(text)
+    assert str(refused.value).startswith(reason)
+
+
+@pytest.mark.parametrize(
+    ("outputs", "logger"),
+    [
+        (("default",), "capnslog"),
+        (("stdout",), "capnslog"),
+        (("/var/log/etcd.log",), "zap"),
+        (("stderr", "a.log"), "zap"),
+        (("systemd/journal",), "zap"),
+    ],
+)
+def test_a_list_of_outputs_that_plain_text_cannot_have_means_json(
+    outputs: tuple[str, ...], logger: str
+) -> None:
+    assert Config(log_outputs=outputs).logger == logger
+    assert Config(log_outputs=outputs, logger="capnslog").logger == "capnslog"

@@ -1,0 +1,170 @@
+"""Permissions that are checked before a proposal, or at each renewal: spec/v3/auth.md section 4.
+
+`tests/conformance/v3/test_rights.py` has the result of each call for each kind of user.
+"""
+
+import pytest
+
+from etcdpy.base.machine import EntryPosition
+from etcdpy.http.acceptor import ConnectionInfo
+from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
+from etcdpy.mvcc.command import ALARM, COMPACT, LEASE_GRANT, LEASE_REVOKE, Command
+from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
+from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.pb.requests import CompactionRequest
+from etcdpy.server.credentials.signed_tokens import SignedTokens
+from etcdpy.server.v3.backend import RequestLimits
+from tests.server.v3.auth.test_service import Lagging, log_in
+from tests.server.v3.backend import SmallBackend
+from tests.server.v3.caller import Caller
+
+ANONYMOUS = 3, "etcdserver: user name is empty"
+DENIED = 7, "etcdserver: permission denied"
+NO_SPACE = 8, "etcdserver: mvcc: database space exceeded"
+KEEP_ALIVE = "Lease/LeaseKeepAlive"
+
+
+class Guarded:
+    """A member with auth enabled.  `user` may write `a`, which has lease 1; `z` has lease 2."""
+
+    def __init__(self, backend: SmallBackend | None = None) -> None:
+        self.backend = backend or SmallBackend()
+        caller = self.caller = Caller(self.backend)
+        for lease, key in ((1, b"a"), (2, b"z")):
+            self.do("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=lease, TTL=60))
+            self.do("KV/Put", rpc.PutRequest(key=key, lease=lease))
+        self.do("Auth/UserAdd", rpc.AuthUserAddRequest(name="user", password="pw"))
+        self.do("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="a"))
+        grant = rpc.AuthRoleGrantPermissionRequest(name="a", perm={"permType": 1, "key": b"a"})
+        self.do("Auth/RoleGrantPermission", grant)
+        self.do("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="user", role="a"))
+        self.root = "token", log_in(caller)
+        login = rpc.AuthenticateRequest(name="user", password="pw")
+        self.user = "token", caller.call("Auth/Authenticate", login, rpc.AuthenticateResponse).token
+
+    def do(self, method, request, *fields):
+        assert self.caller.status(self.caller.open(method, request, *fields)) == (0, "")
+
+    def renewals(self, *fields):
+        """Open a keep-alive stream."""
+        return self.caller.begin(f"/etcdserverpb.{KEEP_ALIVE}", *fields)
+
+    def renew(self, stream, *leases):
+        for lease in leases:
+            message = rpc.LeaseKeepAliveRequest(ID=lease).SerializeToString()
+            self.caller.send(stream, message, is_last=False)
+        self.caller.turn()
+
+    def renewed(self, stream):
+        return [rpc.LeaseKeepAliveResponse.FromString(m).ID for m in self.caller.messages(stream)]
+
+
+def test_renewals_before_a_rejected_one_are_answered_and_later_ones_are_not_made() -> None:
+    member = Guarded()
+    stream = member.renewals(member.user)
+    member.backend.is_held = True
+    member.renew(stream, 1, 2, 1)
+    assert stream not in member.caller.ended
+    member.backend.is_held = False
+    member.backend.make_current()
+    member.caller.turn()
+    assert (member.renewed(stream), member.caller.status(stream)) == ([1], DENIED)
+
+
+@pytest.mark.parametrize(
+    ("method", "change"),
+    [
+        ("Auth/RoleRevokePermission", rpc.AuthRoleRevokePermissionRequest(role="a", key=b"a")),
+        ("KV/Put", rpc.PutRequest(key=b"other", lease=1)),
+    ],
+)
+def test_each_renewal_is_authorized_again(method, change) -> None:
+    member = Guarded()
+    stream = member.renewals(member.user)
+    member.renew(stream, 1)
+    member.do(method, change, member.root)
+    member.renew(stream, 1)
+    assert (member.renewed(stream), member.caller.status(stream)) == ([1], DENIED)
+
+
+def test_rejected_renewals_do_not_keep_a_lease_from_expiring() -> None:
+    member = Guarded()
+    for _ in range(7):
+        assert member.caller.refusal(KEEP_ALIVE, rpc.LeaseKeepAliveRequest(ID=2)) == ANONYMOUS
+        member.do(KEEP_ALIVE, rpc.LeaseKeepAliveRequest(ID=1), member.user)
+        member.caller.pass_time(10)
+    assert [lease.id for lease in member.backend.kv_machine.store.leases] == [1]
+
+
+def test_root_renews_with_a_signed_token_from_before_the_last_change() -> None:
+    backend = SmallBackend()
+    backend.tokens = SignedTokens("HS256", b"k" * 32, b"", None)
+    member = Guarded(backend)
+    member.do("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="b"), member.root)
+    renewal = rpc.LeaseKeepAliveRequest(ID=1)
+    member.do(KEEP_ALIVE, renewal, member.root)
+    refusal = member.caller.refusal(KEEP_ALIVE, renewal, member.user)
+    assert refusal == (3, "etcdserver: revision of auth store is old")
+
+
+@pytest.mark.parametrize(
+    ("method", "message"),
+    [
+        ("KV/Compact", rpc.CompactionRequest(revision=1)),
+        ("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=60)),
+        (KEEP_ALIVE, rpc.LeaseKeepAliveRequest(ID=1)),
+        ("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=1)),
+        ("Lease/LeaseLeases", rpc.LeaseLeasesRequest()),
+        ("Cluster/MemberList", rpc.MemberListRequest()),
+        ("Maintenance/Alarm", rpc.AlarmRequest()),
+        ("Maintenance/Alarm", rpc.AlarmRequest(action="DEACTIVATE")),
+    ],
+)
+def test_a_member_that_lags_waits_for_the_login(method, message) -> None:
+    member = Lagging()
+    stream = member.caller.open(method, message, member.field)
+    assert stream not in member.caller.ended
+    member.catch_up()
+    assert member.caller.status(stream) == (0, "")
+    assert len(member.caller.messages(stream)) == 1
+
+
+def test_a_certificate_without_a_common_name_is_not_a_user() -> None:
+    """A gRPC proxy presents such a certificate for all its anonymous clients."""
+    backend = Guarded().backend
+    caller = Caller(backend, arrival=ConnectionInfo(certificate_names=("",)))
+    assert caller.refusal("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=60)) == ANONYMOUS
+    assert caller.refusal("KV/Compact", rpc.CompactionRequest(revision=1)) == ANONYMOUS
+
+
+def test_log_entries_without_a_user_apply_as_they_always_did() -> None:
+    """Earlier releases proposed them for anonymous clients, and members propose them themselves."""
+    keys = Guarded().backend.kv_machine
+    store = keys.store
+
+    def apply(kind, request):
+        keys.apply(keys.decode(Command(kind, request).encode()), EntryPosition(100, 2, 4))
+
+    apply(COMPACT, CompactionRequest(2))
+    apply(LEASE_GRANT, LeaseGrant(3, 60))
+    assert (store.compacted, len(store.leases)) == (2, 3)
+    apply(LEASE_REVOKE, LeaseRevoke(3))
+    apply(ALARM, AlarmRequest(5, NOSPACE, is_on=True))
+    assert (len(store.leases), store.alarms.find()) == (2, [(NOSPACE, 5)])
+
+
+def test_only_a_permitted_write_raises_nospace_and_nested_puts_count() -> None:
+    backend = SmallBackend()
+    backend.limits = RequestLimits(keys_bytes=30_000)
+    member = Guarded(backend)
+    caller = member.caller
+
+    def nested(key):
+        put = {"request_put": {"key": key, "value": b"x" * 15_000}}
+        return rpc.TxnRequest(success=[{"request_txn": {"failure": [put]}}])
+
+    assert caller.refusal("KV/Txn", nested(b"a")) == ANONYMOUS
+    assert caller.refusal("KV/Txn", nested(b"z"), member.user) == DENIED
+    assert not backend.kv_machine.store.alarms.active
+    assert caller.refusal("KV/Txn", nested(b"a"), member.user) == NO_SPACE
+    assert backend.kv_machine.store.alarms.find() == [(NOSPACE, backend.member_id)]

@@ -1,0 +1,169 @@
+"""Auth's calls, where others have to have their turn before a client is known."""
+
+from base64 import b64encode
+
+import pytest
+
+from etcdpy.http.acceptor import ConnectionInfo
+from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.server.credentials.password_service import Waiter
+from etcdpy.server.credentials.signed_tokens import SignedTokens
+from tests.server.v3.backend import SmallBackend
+from tests.server.v3.caller import Caller
+from tests.server.v3.stream import Stream
+
+INVALID = 16, "etcdserver: invalid auth token"
+AUTH = {"name": "root", "password": "pw"}
+
+
+def log_in(caller: Caller) -> str:
+    """Make the user root, turn authentication on, and return a token."""
+    caller.call("Auth/UserAdd", rpc.AuthUserAddRequest(**AUTH), rpc.AuthUserAddResponse)
+    grant = rpc.AuthUserGrantRoleRequest(user="root", role="root")
+    caller.call("Auth/UserGrantRole", grant, rpc.AuthUserGrantRoleResponse)
+    caller.call("Auth/AuthEnable", rpc.AuthEnableRequest(), rpc.AuthEnableResponse)
+    answer = caller.call(
+        "Auth/Authenticate", rpc.AuthenticateRequest(**AUTH), rpc.AuthenticateResponse
+    )
+    return answer.token
+
+
+class Lagging:
+    """A member that has not applied the last login yet."""
+
+    def __init__(self) -> None:
+        self.backend = SmallBackend()
+        self.caller = Caller(self.backend)
+        self.field = ("token", log_in(self.caller))
+        self._tokens = self.backend.tokens
+        self.backend.tokens = SmallBackend().tokens  # which know of no login
+        self.backend.raft.applied -= 1
+        self.backend.is_held = True
+
+    def catch_up(self) -> None:
+        self.backend.raft.applied += 1
+        self.backend.tokens = self._tokens
+        self.backend.is_held = False
+        self.backend.make_current()
+        self.caller.turn()
+
+
+def test_a_login_elsewhere_is_waited_for() -> None:
+    member = Lagging()
+    stream = member.caller.open("KV/Put", rpc.PutRequest(key=b"a"), member.field)
+    assert stream not in member.caller.ended
+    member.catch_up()
+    assert member.caller.answer(rpc.PutResponse, stream).header.revision == 2
+
+
+def test_a_token_of_no_login_is_not_waited_for_twice() -> None:
+    member = Lagging()
+    stream = member.caller.open("KV/Put", rpc.PutRequest(key=b"a"), ("token", "x.999"))
+    member.catch_up()
+    assert member.caller.status(stream) == INVALID
+    refusal = member.caller.refusal("KV/Put", rpc.PutRequest(key=b"a"), ("token", "x.1"))
+    assert refusal == INVALID
+
+
+def test_before_all_members_know_users_there_are_none() -> None:
+    backend = SmallBackend()
+    backend.supports_v3_users = False
+    refusal = Caller(backend).refusal("Auth/UserList", rpc.AuthUserListRequest())
+    assert refusal == (14, "etcdserver: not capable")
+
+
+def test_a_password_changed_while_it_is_checked_lets_nobody_in() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    token = log_in(caller)
+    backend.is_held = True
+    stream = caller.open("Auth/Authenticate", rpc.AuthenticateRequest(**AUTH))
+    backend.make_current()
+    (login,) = backend.proposed
+    backend.proposed, backend.is_held = [], False
+    change = rpc.AuthUserChangePasswordRequest(name="root", password="new")
+    caller.call(
+        "Auth/UserChangePassword", change, rpc.AuthUserChangePasswordResponse, ("token", token)
+    )
+    backend.proposed = [login]
+    backend.apply()
+    caller.turn()
+    assert caller.status(stream)[0] == 3
+
+
+def test_watches_wait_for_a_login_in_order() -> None:
+    member = Lagging()
+    watch = Stream(member.caller, "Watch/Watch", rpc.WatchResponse, member.field)
+    for key in (b"a", b"b"):
+        watch.send(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=key)))
+    assert not watch.hear()
+    member.catch_up()
+    answers = watch.hear()
+    assert [each.watch_id for each in answers] == [0, 1]
+    assert all(each.created and not each.canceled for each in answers)
+
+
+@pytest.mark.parametrize(
+    ("name", "of_keys", "of_users"),
+    [
+        ("root", None, None),
+        ("ghost", (7, "etcdserver: permission denied"), (9, "etcdserver: user name not found")),
+        ("", (7, "etcdserver: permission denied"), (3, "etcdserver: user name is empty")),
+    ],
+)
+def test_a_certificate_stands_for_the_user_that_it_names(
+    name: str, of_keys: tuple[int, str] | None, of_users: tuple[int, str] | None
+) -> None:
+    backend = SmallBackend()
+    log_in(Caller(backend))
+    caller = Caller(backend, arrival=ConnectionInfo(certificate_names=(name, "authority")))
+    backend.tokens = SmallBackend().tokens
+    for method, request, expected in (
+        ("KV/Range", rpc.RangeRequest(key=b"a"), of_keys),
+        ("KV/Put", rpc.PutRequest(key=b"a"), of_keys),
+        ("Auth/UserList", rpc.AuthUserListRequest(), of_users),
+        ("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="r"), of_users),
+    ):
+        assert caller.status(caller.open(method, request)) == (expected or (0, ""))
+        # A token is not replaced by it.
+        assert caller.refusal(method, request, ("token", "x.1")) == INVALID
+
+
+def test_no_token_is_signed_for_a_password_changed_while_it_is_checked(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    backend = SmallBackend()
+    backend.tokens = SignedTokens("HS256", b"k" * 32, b"", None)
+    caller = Caller(backend)
+    field = ("token", log_in(caller))
+    checked: list[Waiter] = []
+    monkeypatch.setattr(backend.secrets, "check", lambda _h, _p, waiter: checked.append(waiter))
+    stream = caller.open("Auth/Authenticate", rpc.AuthenticateRequest(**AUTH))
+    change = rpc.AuthUserChangePasswordRequest(name="root", password="new")
+    caller.call("Auth/UserChangePassword", change, rpc.AuthUserChangePasswordResponse, field)
+    checked[0].set_result(True)
+    caller.turn()
+    assert caller.status(stream)[0] == 3
+
+
+def test_a_new_password_may_come_hashed() -> None:
+    """As seen of etcd 3.5.16."""
+    caller, method = Caller(SmallBackend()), "Auth/UserChangePassword"
+    field = ("token", log_in(caller))
+    change = rpc.AuthUserChangePasswordRequest(name="root", hashedPassword="$no base64")
+    text = "auth: authentication failed, password was given for no password user"
+    assert caller.refusal(method, change, field) == (2, text)
+    change.hashedPassword = b64encode(b"hash of new").decode()
+    caller.call(method, change, rpc.AuthUserChangePasswordResponse, field)
+    login = rpc.AuthenticateRequest(name="root", password="new")
+    assert caller.call("Auth/Authenticate", login, rpc.AuthenticateResponse).token
+
+
+@pytest.mark.parametrize("method", ["Defragment", "Hash", "HashKV", "Snapshot"])
+def test_an_operators_login_elsewhere_is_waited_for(method: str) -> None:
+    member = Lagging()
+    known = member.caller.open(f"Maintenance/{method}", b"", member.field)
+    unknown = member.caller.open(f"Maintenance/{method}", b"", ("token", "x.999"))
+    member.catch_up()
+    assert member.caller.status(known) == (0, "")
+    assert member.caller.status(unknown) == (2, "auth: invalid auth token")

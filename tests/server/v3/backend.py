@@ -1,0 +1,156 @@
+"""A member of one, without log, network and disk: the smallest backend of the services.
+
+Commands wait until `apply`, reads until `make_current`, so that a test decides what happens between
+a call and its answer.
+"""
+
+from collections.abc import Callable, Sequence
+
+from etcdpy import CLUSTER_VERSION
+from etcdpy.base.errors import EtcdError
+from etcdpy.base.machine import EntryPosition, Progress
+from etcdpy.base.reported_version import ReportedVersion
+from etcdpy.cluster.apply.applier import Outcome
+from etcdpy.http.usage.deletions import DeletionLog
+from etcdpy.mvcc.command import Command
+from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.server.credentials.password_service import Waiter as PasswordWaiter
+from etcdpy.server.credentials.simple_tokens import SimpleTokens
+from etcdpy.server.credentials.tokens import Tokens
+from etcdpy.server.v3.backend import RequestLimits, Retention, TimeSettings
+from etcdpy.server.v3.quota import DbSize
+from etcdpy.tree.members import Member
+
+CLUSTER_ID = 0xC1
+MEMBER_ID = 0xA1
+
+
+class Raft:
+    """Where it stands in a log that is not there."""
+
+    def __init__(self, backend: "SmallBackend") -> None:
+        self._backend = backend
+        self.term = 2
+        self.term_start_index = 0
+        self.leader_id = MEMBER_ID
+        self.commit = self.applied = 4
+
+    @property
+    def has_applied_term_start(self) -> bool:
+        return self.leader_id == self._backend.member_id and self.applied >= self.term_start_index
+
+
+class Nobody:
+    """Who waits for what nobody waits for."""
+
+    def done(self) -> bool:
+        return True
+
+    def set_result(self, result: object, /) -> None: ...
+
+    def set_exception(self, error: EtcdError, /) -> None: ...
+
+
+class OpenSecrets:
+    """Hashes passwords to something that everybody can read, at once."""
+
+    def hash(self, password: str, waiter: PasswordWaiter, /) -> None:
+        waiter.set_result(f"hash of {password}")
+
+    def check(self, hashed: bytes, password: str, waiter: PasswordWaiter, /) -> None:
+        waiter.set_result(hashed == f"hash of {password}".encode())
+
+
+class SmallBackend:
+    """Applies what is proposed, when it is told to."""
+
+    def __init__(self, slice_keys: int = 500) -> None:
+        self.cluster_id = CLUSTER_ID
+        self.member_id = MEMBER_ID
+        self.raft = Raft(self)
+        self.kv_machine = KVStateMachine(slice_keys=slice_keys)
+        self.limits = RequestLimits(operations=3, write_bytes=1000, message_bytes=100_000)
+        self.times = TimeSettings()
+        self.retention = Retention()
+        self.supports_v3 = self.supports_v3_users = self.supports_v3_alarms = True
+        self.supports_automatic_alarms = True
+        self.deletions = DeletionLog()
+        self.tokens: Tokens = SimpleTokens(self.kv_machine, 300, lambda: 0.0, 0)
+        self.secrets = OpenSecrets()
+        self.is_learner = False
+        self.is_serving = True
+        self.cluster_version = CLUSTER_VERSION
+        self.reported = ReportedVersion()
+        self.size = DbSize(self.kv_machine)
+        self.refusal: EtcdError | None = None
+        self.is_held = False  # commands and reads wait
+        self.proposed: list[tuple[Command, Outcome]] = []
+        self.reading: list[Outcome] = []
+        self.repeated: list[tuple[float, Callable[[], None]]] = []
+        self.notes: list[tuple[int, bytes]] = []  # to other members
+        self.caught_up: set[int] = set()
+        self.take_note: Callable[[int, bytes], None] = lambda _member, _note: None
+
+    def propose(self, command: Command, waiter: Outcome) -> None:
+        if self.refusal is not None:
+            raise self.refusal
+        self.proposed.append((command, waiter))
+        if not self.is_held:
+            self.apply()
+
+    def apply(self) -> None:
+        """Apply what waits, each from its bytes."""
+        proposed, self.proposed = self.proposed, []
+        for command, waiter in proposed:
+            self.raft.applied = self.raft.commit = self.raft.commit + 1
+            place = EntryPosition(self.raft.applied, self.raft.term, 4)
+            decoded = self.kv_machine.decode(command.encode())
+            result: object = Progress.UNFINISHED
+            try:
+                while isinstance(result, Progress):
+                    result = self.kv_machine.apply(decoded, place)
+            except EtcdError as error:
+                waiter.set_exception(error)
+            else:
+                waiter.set_result(result)
+            self.kv_machine.notify_watchers()
+
+    def propose_internal(self, command: Command) -> None:
+        self.propose(command, Nobody())
+
+    def repeat(self, interval_s: float, action: Callable[[], None]) -> None:
+        self.repeated.append((interval_s, action))
+
+    def send_service_message(self, member_id: int, note: bytes) -> bool:
+        self.notes.append((member_id, note))
+        return True
+
+    def set_service_message_handler(self, take: Callable[[int, bytes], None]) -> None:
+        self.take_note = take
+
+    def linearize(self, waiter: Outcome) -> None:
+        if self.refusal is not None:
+            raise self.refusal
+        self.reading.append(waiter)
+        if not self.is_held:
+            self.make_current()
+
+    def make_current(self) -> None:
+        """Let the reads that wait go on."""
+        reading, self.reading = self.reading, []
+        for waiter in reading:
+            if not waiter.done():
+                waiter.set_result(self.raft.applied)
+                assert waiter.done()  # or the member takes it for one that was never answered
+
+    def after_compaction(self, call_back: Callable[[], None]) -> None:
+        self.kv_machine.sweeper.sweep(1_000_000)
+        call_back()
+
+    def is_caught_up(self, member_id: int) -> bool:
+        return member_id in self.caught_up
+
+    bumped_revision = 0
+
+    def members(self) -> Sequence[Member]:
+        return [Member(MEMBER_ID, ("http://127.0.0.1:2380",), "m1", ("http://127.0.0.1:2379",))]

@@ -1,0 +1,71 @@
+"""A client of the services over a `SmallBackend`: protobuf's messages on h2's frames."""
+
+from collections.abc import Callable
+from time import perf_counter
+from typing import TypeVar
+
+from google.protobuf.message import Message
+
+from etcdpy.http.acceptor import PLAIN, ConnectionInfo
+from etcdpy.http.usage.origin import NO_ORIGIN, Origin
+from etcdpy.server.v3.services import methods_of
+from tests.http.grpc.client import Client
+from tests.server.v3.backend import SmallBackend
+
+M = TypeVar("M", bound=Message)
+
+
+class Caller(Client):
+    """Calls a member's services; `turn` runs its loop."""
+
+    def __init__(
+        self,
+        backend: SmallBackend,
+        clock: Callable[[], float] = perf_counter,
+        arrival: ConnectionInfo = PLAIN,
+        origin: Origin = NO_ORIGIN,
+    ) -> None:
+        """`clock` tells for how long the loop is kept from others."""
+        super().__init__(info=arrival, origin=origin)
+        self.methods.update(methods_of(backend, self.loop, clock))
+        for interval_s, action in backend.repeated:
+            self._repeat(interval_s, action)
+
+    def _repeat(self, interval_s: float, action: Callable[[], None]) -> None:
+        def run() -> None:
+            self.loop.call_later(interval_s, run)
+            action()
+
+        self.loop.call_later(interval_s, run)
+
+    def pass_time(self, time_s: float) -> None:
+        """Let time pass, and all hear what has come of that."""
+        self.loop.pass_time(time_s)
+        self.turn()
+
+    def timers(self) -> int:
+        """Return how many timers wait."""
+        return sum(not timer.is_cancelled for _, timer in self.loop.later)
+
+    def open(self, method: str, request: Message | bytes, *fields: tuple[str, str]) -> int:
+        """Make a call of `Service/Method` and return its stream."""
+        data = request if isinstance(request, bytes) else request.SerializeToString()
+        return self.ask(f"/etcdserverpb.{method}", data, *fields)
+
+    def answer(self, kind: type[M], stream: int) -> M:
+        """Return the answer that a call has got."""
+        assert self.status(stream) == (0, "")
+        (data,) = self.messages(stream)
+        return kind.FromString(data)
+
+    def call(self, method: str, request: Message, kind: type[M], *fields: tuple[str, str]) -> M:
+        """Make a call and return its answer."""
+        return self.answer(kind, self.open(method, request, *fields))
+
+    def refusal(
+        self, method: str, request: Message | bytes, *fields: tuple[str, str]
+    ) -> tuple[int, str]:
+        """Make a call and return the status with which it has failed."""
+        stream = self.open(method, request, *fields)
+        assert not self.messages(stream)
+        return self.status(stream)

@@ -1,0 +1,1 @@
+"""Tests of `etcdpy.server.v3.concurrency`."""

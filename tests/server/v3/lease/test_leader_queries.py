@@ -1,0 +1,211 @@
+"""What only the leader knows of leases, asked on another member."""
+
+import pytest
+
+from etcdpy.base.errors import EtcdError, PeerError
+from etcdpy.mvcc.command import LEASE_GRANT, Command
+from etcdpy.mvcc.lease.requests import LeaseGrant
+from etcdpy.server.v3.lease.leader_queries import LeaderQueries
+from etcdpy.server.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
+from tests.http.grpc.client import Loop
+from tests.server.v3.backend import Nobody, SmallBackend
+
+
+class Reply:
+    """Who waits."""
+
+    def __init__(self) -> None:
+        self.left: TimeLeft | None = None
+        self.error = ""
+        self.is_over = False
+
+    def done(self) -> bool:
+        return self.is_over
+
+    def set_result(self, left: TimeLeft, /) -> None:
+        assert self.left is None
+        self.left = left
+
+    def set_exception(self, error: EtcdError, /) -> None:
+        self.error = error.cause.decode()
+
+
+class Member(SmallBackend):
+    """One of two, whose notes arrive when the other's turn comes, unless the link is cut."""
+
+    def __init__(self, member_id: int, loop: Loop, boot: int = 0) -> None:
+        super().__init__()
+        self.member_id = member_id
+        self.raft.leader_id = 1
+        self.lessor = Lessor(self, loop)
+        self.times = self.times._replace(request_s=7.0)
+        self.lease_times = LeaderQueries(self, self.lessor, loop, boot=boot)
+
+    def ask(self, *, is_renewal: bool = True) -> Reply:
+        reply = Reply()
+        ask = self.lease_times.renew if is_renewal else self.lease_times.time_to_live
+        ask(7, reply)
+        return reply
+
+
+class Pair:
+    """Two members and their time; the first leads."""
+
+    def __init__(self) -> None:
+        self.loop = Loop()
+        self.members = {number: Member(number, self.loop) for number in (1, 2)}
+        self.one, self.two = self.members.values()
+        self.is_cut = False
+        self.note_count = 0
+
+    def grant(self, id_: int, ttl_s: int) -> None:
+        for member in self.members.values():
+            member.propose(Command(LEASE_GRANT, LeaseGrant(id_, ttl_s)), Nobody())
+
+    def elect(self, leader_id: int) -> None:
+        for member in self.members.values():
+            member.raft.leader_id = leader_id
+            member.raft.term += 1
+
+    def turn(self) -> None:
+        """Let all be said and done that there is."""
+        while self.loop.turn() or any(member.notes for member in self.members.values()):
+            for number, member in self.members.items():
+                notes, member.notes = member.notes, []
+                for to, note in notes:
+                    self.note_count += 1
+                    if not self.is_cut:
+                        self.members[to].take_note(number, note)
+
+    def pass_time(self, time_s: float) -> None:
+        for _ in range(round(time_s * 10)):
+            self.loop.pass_time(0.1)
+            self.turn()
+
+
+def test_what_a_follower_is_asked_the_leader_answers() -> None:
+    pair = Pair()
+    pair.grant(7, 50)
+    pair.pass_time(9.9)
+    asking, renewing = pair.two.ask(is_renewal=False), pair.two.ask()
+    pair.turn()
+    assert (asking.left, renewing.left) == (TimeLeft(40, 50), TimeLeft(50, 50))
+    assert pair.note_count == 2  # both together, there and back
+    pair.grant(8, 50)
+    pair.one.kv_machine.store.leases.remove(7)
+    gone = pair.two.ask()
+    pair.turn()
+    assert gone.left == NO_LEASE
+
+
+def test_the_leader_answers_once_it_is_sure_that_it_leads() -> None:
+    pair = Pair()
+    pair.grant(7, 50)
+    pair.one.is_held = True
+    reply = pair.two.ask()
+    pair.turn()
+    assert reply.left is None
+    pair.one.make_current()
+    pair.turn()
+    assert reply.left == TimeLeft(50, 50)
+
+
+def test_who_does_not_lead_any_more_says_so_and_the_next_leader_is_asked() -> None:
+    pair = Pair()
+    pair.grant(7, 50)
+    pair.one.raft.leader_id = 0
+    reply = pair.two.ask()
+    pair.turn()
+    assert reply.left is None
+    pair.elect(2)
+    pair.pass_time(0.2)
+    assert reply.left == TimeLeft(50, 50)
+
+
+def test_a_leader_that_can_not_prove_it_is_asked_again() -> None:
+    pair = Pair()
+    pair.grant(7, 50)
+    pair.one.refusal = EtcdError(300, b"etcdserver: request timed out")
+    replies = [pair.one.ask(), pair.two.ask()]
+    pair.turn()
+    assert [reply.left for reply in replies] == [None, None]
+    pair.one.refusal = None
+    pair.pass_time(0.2)
+    assert [reply.left for reply in replies] == [TimeLeft(50, 50)] * 2
+
+
+def test_a_question_that_got_lost_is_asked_again_and_answered_once() -> None:
+    pair = Pair()
+    pair.grant(7, 50)
+    pair.is_cut = True
+    reply = pair.two.ask()
+    pair.turn()
+    pair.is_cut = False
+    pair.one.is_held = True
+    pair.pass_time(3)  # twice more
+    pair.one.make_current()
+    pair.pass_time(1)
+    assert reply.left == TimeLeft(50, 50)
+
+
+@pytest.mark.parametrize(
+    ("leader_id", "words"), [(0, "etcdserver: no leader"), (1, "etcdserver: request timed out")]
+)
+def test_nobody_waits_for_ever(leader_id: int, words: str) -> None:
+    pair = Pair()
+    pair.elect(leader_id)
+    pair.is_cut = True
+    reply, given_up = pair.two.ask(), pair.two.ask()
+    pair.pass_time(1)
+    given_up.is_over = True
+    pair.pass_time(5.5)
+    assert reply.error == ""
+    pair.pass_time(1)
+    assert (reply.error, given_up.error) == (words, "")
+
+
+@pytest.mark.parametrize("note", [b"x", bytes(25), bytes(24)])
+def test_a_note_that_is_none(note: bytes) -> None:
+    with pytest.raises(PeerError):
+        Pair().one.take_note(2, note)
+
+
+def test_an_answer_to_an_earlier_start_is_not_taken_for_one_to_this_start() -> None:
+    pair = Pair()
+    pair.grant(7, 10)
+    pair.two.lease_times.renew(8, Reply())  # there is no such lease
+    pair.loop.turn()
+    restarted = pair.members[2] = Member(2, pair.loop, boot=2**63 - 1)
+    restarted.notes = pair.two.notes  # still on their way
+    reply = restarted.ask()
+    pair.turn()
+    assert reply.left == TimeLeft(10, 10)
+
+
+@pytest.mark.parametrize("member_id", [1, 2])
+def test_a_lease_does_not_expire_while_its_renewal_waits_for_a_stalled_disk(member_id: int) -> None:
+    pair = Pair()
+    pair.grant(7, 3)
+    pair.pass_time(1.0)
+    pair.one.is_held = True
+    reply = pair.members[member_id].ask()
+    for _ in range(10):
+        pair.pass_time(0.5)
+        pair.one.lessor.poll()
+    assert not pair.one.proposed
+    pair.one.make_current()
+    pair.turn()
+    assert reply.left == TimeLeft(3, 3)
+    pair.pass_time(3.1)
+    pair.one.lessor.poll()
+    assert len(pair.one.proposed) == 1
+
+
+def test_a_waiting_renewal_delays_expiry_by_at_most_the_request_timeout() -> None:
+    pair = Pair()
+    pair.grant(7, 3)
+    pair.one.is_held = True
+    pair.one.ask()
+    pair.pass_time(3.1 + pair.one.times.request_s)
+    pair.one.lessor.poll()
+    assert len(pair.one.proposed) == 1

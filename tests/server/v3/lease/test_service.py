@@ -1,0 +1,447 @@
+"""Lease's calls, from frames to frames, on a member that leads; time passes when a test says so."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from etcdpy.base.errors import EtcdError
+from etcdpy.mvcc.command import LEASE_CHECKPOINT, PUT, Command
+from etcdpy.mvcc.encoded_kv import key_of
+from etcdpy.mvcc.lease.requests import LeaseCheckpoint
+from etcdpy.mvcc.lease.state import Lease
+from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.pb.requests import read_put
+from etcdpy.server.v3.lease import lessor, service
+from tests.server.v3.backend import Nobody, SmallBackend
+from tests.server.v3.caller import Caller
+from tests.server.v3.stream import Stream
+
+
+class Renting(Caller):
+    """A client of leases."""
+
+    def grant(self, id_: int, ttl_s: int) -> rpc.LeaseGrantResponse:
+        request = rpc.LeaseGrantRequest(ID=id_, TTL=ttl_s)
+        return self.call("Lease/LeaseGrant", request, rpc.LeaseGrantResponse)
+
+    def left(self, id_: int, **options: Any) -> rpc.LeaseTimeToLiveResponse:
+        request = rpc.LeaseTimeToLiveRequest(ID=id_, **options)
+        return self.call("Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse)
+
+    def ids(self) -> list[int]:
+        answer = self.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse)
+        return [each.ID for each in answer.leases]
+
+
+class Renewing(Stream[rpc.LeaseKeepAliveResponse]):
+    """A stream of renewals."""
+
+    def __init__(self, caller: Caller, *fields: tuple[str, str]) -> None:
+        super().__init__(caller, "Lease/LeaseKeepAlive", rpc.LeaseKeepAliveResponse, *fields)
+
+    def renew(self, *ids: int) -> None:
+        for id_ in ids:
+            self.send(rpc.LeaseKeepAliveRequest(ID=id_))
+
+    def told(self) -> list[tuple[int, int]]:
+        return [(each.ID, each.TTL) for each in self.hear()]
+
+
+def attach(backend: SmallBackend, id_: int, *keys: bytes) -> None:
+    for key in keys:
+        message = rpc.PutRequest(key=key, lease=id_).SerializeToString()
+        backend.propose(Command(PUT, read_put(message), message), Nobody())
+
+
+def test_ids_and_times_as_granted() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    assert [caller.grant(id_, ttl_s).TTL for id_, ttl_s in ((1, 1), (2, -5), (-7, 10))] == [
+        2,
+        2,
+        10,
+    ]
+    drawn = caller.grant(0, 60)
+    assert drawn.ID > 0
+    assert sorted(caller.ids()) == sorted([1, 2, -7, drawn.ID])
+    for id_, ttl_s, refusal in (
+        (1, 10, (9, "etcdserver: lease already exists")),
+        (1, 9_000_000_001, (11, "etcdserver: too large lease TTL")),
+    ):
+        request = rpc.LeaseGrantRequest(ID=id_, TTL=ttl_s)
+        assert caller.refusal("Lease/LeaseGrant", request) == refusal
+    backend.times = backend.times._replace(election_s=5.0)
+    assert caller.grant(3, 1).TTL == 8
+
+
+def test_what_is_left_and_the_keys() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 100)
+    attach(backend, 1, b"b", b"a")
+    caller.pass_time(10.5)
+    found = caller.left(1, keys=True)
+    assert (found.TTL, found.grantedTTL, sorted(found.keys)) == (89, 100, [b"a", b"b"])
+    assert not caller.left(1).keys
+    missing = caller.left(99, keys=True)
+    assert (missing.ID, missing.TTL, missing.grantedTTL) == (99, -1, 0)
+
+
+def test_the_list_begins_with_the_next_to_end() -> None:
+    caller = Renting(SmallBackend())
+    for id_, ttl_s in ((1, 300), (2, 100), (3, 150)):
+        caller.grant(id_, ttl_s)
+    assert caller.ids() == [2, 3, 1]
+    caller.pass_time(90)
+    stream = Renewing(caller)
+    stream.renew(2)
+    assert caller.ids() == [3, 2, 1]
+
+
+def test_a_revocation_takes_the_keys() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 100)
+    attach(backend, 1, b"b", b"a")
+    request = rpc.LeaseRevokeRequest(ID=1)
+    revoked = caller.call("Lease/LeaseRevoke", request, rpc.LeaseRevokeResponse)
+    assert revoked.header.revision == 4
+    assert not backend.kv_machine.store.live
+    gone = (5, "etcdserver: requested lease not found")
+    assert caller.refusal("Lease/LeaseRevoke", request) == gone
+
+
+def test_renewals_are_answered_in_order_to_the_last() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 50)
+    stream = Renewing(caller)
+    backend.is_held = True
+    stream.renew(1, 99, 1)
+    stream.send(rpc.LeaseKeepAliveRequest(), is_last=True)
+    assert stream.told() == []
+    backend.make_current()
+    assert stream.told() == [(1, 50), (99, 0), (1, 50), (0, 0)]
+    assert stream.status == (0, "")
+
+
+def test_a_lease_ends_never_early_and_soon_with_its_keys() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 2)
+    caller.grant(2, 3)
+    attach(backend, 1, b"a")
+    attach(backend, 2, b"b")
+    caller.pass_time(1.9)
+    stream = Renewing(caller)
+    stream.renew(2)
+    assert caller.ids() == [1, 2]
+    caller.pass_time(0.7)
+    assert caller.ids() == [2]
+    assert list(map(key_of, backend.kv_machine.store.live.page(b"", None, 9))) == [b"b"]
+    caller.pass_time(2.2)
+    assert caller.ids() == [2]
+    caller.pass_time(0.7)
+    assert caller.ids() == []
+
+
+def test_a_lease_that_is_up_is_not_renewed() -> None:
+    """Its client hears so when the keys are gone, though their revocation takes a while."""
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 2)
+    caller.grant(2, 50)
+    caller.pass_time(2.0 - 0.1)
+    backend.is_held = True
+    caller.pass_time(0.2)
+    stream = Renewing(caller)
+    stream.renew(1, 2)
+    backend.make_current()
+    backend.make_current()  # what has to wait for the log is asked on its own
+    caller.pass_time(1.0)
+    assert stream.told() == []
+    assert len(backend.proposed) == 1
+    backend.apply()
+    assert stream.told() == [(1, 0), (2, 50)]
+
+
+def test_a_revocation_that_got_lost_is_proposed_again() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 2)
+    backend.is_held = True
+    caller.pass_time(2.6)
+    assert len(backend.proposed) == 1
+    backend.proposed.clear()
+    caller.pass_time(2.0)
+    assert not backend.proposed
+    backend.is_held = False
+    caller.pass_time(2.0)
+    assert caller.ids() == []
+
+
+def test_many_that_end_together_go_a_few_at_a_time() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    for id_ in range(1, 1_001):
+        caller.grant(id_, 2)
+    caller.pass_time(1.9)
+    counts = []
+    while backend.kv_machine.store.leases:
+        before = len(backend.kv_machine.store.leases)
+        caller.pass_time(lessor.PAUSE_S)
+        counts.append(before - len(backend.kv_machine.store.leases))
+    assert max(counts) <= 2 * lessor.PROPOSALS_PER_SLICE
+    assert len(counts) * lessor.PAUSE_S < 2.0
+
+
+def lose_leadership(backend: SmallBackend) -> None:
+    backend.raft.leader_id = 0
+
+
+def be_elected_anew(backend: SmallBackend) -> None:
+    backend.raft.term += 1
+
+
+def test_a_new_leader_begins_anew() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 10)
+    caller.pass_time(8)
+    be_elected_anew(backend)
+    assert caller.left(1).TTL == 11  # an election time-out more
+    caller.pass_time(10.9)
+    assert caller.ids() == [1]
+    caller.pass_time(0.7)
+    assert caller.ids() == []
+
+
+def test_lease_time_starts_when_the_first_entry_of_the_term_is_applied() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 5)
+    backend.raft.term_start_index = backend.raft.applied + 100
+    be_elected_anew(backend)
+    caller.grant(2, 5)  # as if it were replayed
+    caller.pass_time(30)
+    assert caller.ids() == [1, 2]
+    backend.raft.applied = backend.raft.commit = backend.raft.term_start_index
+    caller.pass_time(5.9)
+    assert caller.ids() == [1, 2]
+    caller.pass_time(1.2)
+    assert caller.ids() == []
+
+
+def test_lease_time_starts_when_the_leader_accepts_clients() -> None:
+    backend = SmallBackend()
+    backend.is_serving = False
+    caller = Renting(backend)
+    caller.grant(1, 5)
+    stream = Renewing(caller)  # stands for the renewals that other members forward
+    stream.renew(1)
+    assert stream.told() == [(1, 5)]
+    caller.pass_time(30)
+    assert caller.ids() == [1]
+    backend.is_serving = True
+    caller.pass_time(5.9)
+    assert caller.ids() == [1]
+    caller.pass_time(1.2)
+    assert caller.ids() == []
+
+
+def test_a_checkpoint_that_a_later_entry_resets_does_not_shorten_a_lease() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 1000)
+    backend.raft.term_start_index = backend.raft.applied + 2
+    be_elected_anew(backend)
+    backend.propose_internal(Command(LEASE_CHECKPOINT, LeaseCheckpoint(1, 0, 0, 3)))
+    caller.pass_time(1)
+    backend.propose_internal(Command(LEASE_CHECKPOINT, LeaseCheckpoint(1, 0, 0, 0)))
+    assert caller.left(1).TTL == 1001
+
+
+def test_a_new_leader_knows_what_was_kept_of_a_long_lease() -> None:
+    backend = SmallBackend()
+    backend.times = backend.times._replace(checkpoint_s=300.0)
+    caller = Renting(backend)
+    caller.grant(1, 1000)
+    caller.grant(2, 200)
+    caller.pass_time(290)
+    assert caller.ids() == [1]
+    be_elected_anew(backend)
+    assert caller.left(1).TTL == 1001  # nothing was kept yet
+    caller.pass_time(310)
+    be_elected_anew(backend)
+    assert pytest.approx(701, abs=1) == caller.left(1).TTL
+    stream = Renewing(caller)
+    stream.renew(1)
+    assert stream.told() == [(1, 1000)]
+    caller.pass_time(100)
+    be_elected_anew(backend)
+    assert caller.left(1).TTL == 1001
+
+
+def test_whole_seconds_that_are_kept_end_no_lease_early() -> None:
+    """An election time-out of less than a second does not make up for what is cut off."""
+    backend = SmallBackend()
+    backend.times = backend.times._replace(election_s=0.1, checkpoint_s=3.2)
+    caller = Renting(backend)
+    caller.pass_time(0.3)
+    caller.grant(1, 10)
+    caller.pass_time(3.3)  # 6.8 s are left when that is kept
+    be_elected_anew(backend)
+    assert caller.left(1).TTL == 7  # the new leader counts from here on
+    caller.pass_time(6.5)
+    assert caller.ids() == [1]
+    caller.pass_time(2.0)
+    assert caller.ids() == []
+
+
+def test_a_long_lease_is_renewed_only_once_the_log_has_forgotten_what_was_left() -> None:
+    backend = SmallBackend()
+    backend.times = backend.times._replace(checkpoint_s=300.0)
+    caller = Renting(backend)
+    caller.grant(1, 1000)
+    caller.pass_time(310)
+    stream = Renewing(caller)
+    backend.is_held = True
+    stream.renew(1)
+    backend.make_current()
+    backend.make_current()  # what has to wait for the log is asked on its own
+    assert stream.told() == []
+    (proposal,) = backend.proposed
+    backend.proposed.clear()
+    proposal[1].set_exception(EtcdError(300, b"etcdserver: request timed out"))
+    backend.refusal = EtcdError(121, b"etcdserver: too many requests")
+    caller.pass_time(0.2)
+    assert stream.told() == []
+    backend.refusal, backend.is_held = None, False
+    caller.pass_time(0.2)
+    assert stream.told() == [(1, 1000)]
+    assert caller.left(1).TTL == 999
+
+
+def test_what_is_kept_while_a_lease_is_renewed_is_forgotten_too() -> None:
+    backend = SmallBackend()
+    backend.times = backend.times._replace(checkpoint_s=300.0)
+    caller = Renting(backend)
+    caller.grant(1, 1000)
+    caller.pass_time(599)
+    stream = Renewing(caller)
+    backend.is_held = True
+    stream.renew(1)
+    backend.make_current()
+    backend.make_current()  # what has to wait for the log is asked on its own
+    caller.pass_time(3)  # what is left is kept again, behind the renewal in the log
+    assert len(backend.proposed) == 2
+    backend.is_held = False
+    backend.apply()
+    caller.turn()
+    assert stream.told() == [(1, 1000)]
+    be_elected_anew(backend)
+    assert pytest.approx(1001, abs=1) == caller.left(1).TTL
+
+
+def test_who_does_not_lead_ends_nothing_and_keeps_nothing() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 2)
+    lose_leadership(backend)
+    caller.pass_time(10)
+    assert caller.ids() == [1]
+
+
+def test_what_a_deposed_leader_has_judged_does_not_count() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 2)
+    backend.is_held = True
+    caller.pass_time(2.6)
+    be_elected_anew(backend)
+    backend.is_held = False
+    backend.apply()
+    assert caller.ids() == [1]
+
+
+@pytest.mark.parametrize("change", [lose_leadership, be_elected_anew])
+def test_who_waits_for_a_lease_to_go_asks_the_next_leader(
+    change: Callable[[SmallBackend], None],
+) -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    caller.grant(1, 2)
+    backend.is_held = True
+    caller.pass_time(2.6)
+    stream = Renewing(caller)
+    stream.renew(1)
+    backend.make_current()
+    change(backend)
+    backend.proposed.clear()
+    backend.is_held = False
+    caller.pass_time(1.0)
+    if not backend.raft.leader_id:
+        assert stream.told() == []
+        backend.raft.leader_id = backend.member_id
+        backend.raft.term += 1
+        caller.pass_time(1.0)
+    assert stream.told() == [(1, 2)]
+
+
+def test_without_a_leader_there_is_no_answer_in_time() -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    lose_leadership(backend)
+    stream = Renewing(caller)
+    stream.renew(1)
+    asking = caller.open("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=1))
+    caller.pass_time(6.8)
+    assert not caller.ended & {asking, stream.number}
+    caller.pass_time(0.4)
+    assert caller.status(asking) == stream.status == (14, "etcdserver: no leader")
+
+
+@pytest.mark.interpreted
+def test_renewals_beyond_the_limit_wait_and_are_answered(monkeypatch: pytest.MonkeyPatch) -> None:
+    backend = SmallBackend()
+    caller = Renting(backend)
+    backend.is_held = True
+    monkeypatch.setattr(service, "RENEWALS_MAX", 3)
+    stream = Renewing(caller)
+    stream.renew(1, 2, 3, 4)
+    assert caller.server._sender.unread_bytes > 0
+    backend.is_held = False
+    backend.make_current()
+    assert [answer.ID for answer in stream.hear()] == [1, 2, 3, 4]
+
+
+def test_a_message_that_is_none_ends_the_stream() -> None:
+    stream = Renewing(Caller(SmallBackend()))
+    stream.send(b"\x08\x85")
+    text = "grpc: failed to unmarshal the received message: unexpected EOF"
+    assert stream.status == (13, text)
+
+
+def test_equal_leases_out_of_a_backup_end() -> None:
+    """All of those count as granted by one entry."""
+    backend = SmallBackend()
+    for id_ in (1, 2, 3):
+        backend.kv_machine.store.leases.add(Lease(id_, 5, 1))
+    backend.kv_machine.notify_watchers()
+    caller = Renting(backend)
+    caller.pass_time(4.0)
+    assert caller.ids() == [1, 2, 3]
+    caller.pass_time(4.0)
+    assert not caller.ids()
+
+
+def test_a_lease_that_one_batch_grants_and_revokes_counts_as_both() -> None:
+    backend = SmallBackend()
+    Renting(backend)
+    leases, metrics = backend.kv_machine.store.leases, backend.kv_machine.metrics
+    for id_ in (1, 2):
+        leases.add(Lease(id_, 5, 1))
+    leases.remove(1)
+    backend.kv_machine.notify_watchers()
+    assert (metrics.granted_count, metrics.revoked_count, metrics.expired_count) == (2, 1, 0)

@@ -1,0 +1,109 @@
+"""A backup and a checksum are of one state, whenever a received snapshot or a compaction comes.
+
+Source: spec/v3/lessons.md, 36 and 37.
+"""
+
+from collections.abc import Callable
+from itertools import count
+
+import pytest
+
+from etcdpy.base.go.grpc_codes import Code
+from etcdpy.mvcc.compaction import compact
+from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.mvcc.store import Store
+from etcdpy.mvcc.work_budget import KEYS_PER_SLICE
+from etcdpy.server.v3.maintenance.snapshot import STALL_S
+from tests.server.v3.backend import SmallBackend
+from tests.server.v3.caller import Caller
+
+
+def receive(keys: KVStateMachine) -> None:
+    keys.replace(Store(keys.store.revision + 1))
+
+
+def forget(keys: KVStateMachine) -> None:
+    compact(keys.store, keys.store.revision)
+    keys.sweeper.sweep(1_000_000)
+
+
+def answer(
+    method: str, turns: int, disturb: Callable[[KVStateMachine], None]
+) -> tuple[list[bytes], bool]:
+    """Disturb a call after so many slices; return its answer, and whether it was at work still."""
+    backend = SmallBackend()
+    for number in range(3 * KEYS_PER_SLICE):
+        backend.kv_machine.store.put(b"%d" % (number % 7), b"", 0)
+        backend.kv_machine.store.commit()
+    caller = Caller(backend, count().__next__)  # each slice takes a whole turn
+    stream = caller.begin(f"/etcdserverpb.Maintenance/{method}")
+    caller.send(stream, b"")
+    caller.send_out()
+    for _ in range(turns):
+        caller.loop.turn()
+    is_at_work = bool(caller.loop.due)
+    disturb(backend.kv_machine)
+    caller.turn()
+    assert caller.status(stream) == (0, "")
+    return caller.messages(stream), is_at_work
+
+
+@pytest.mark.parametrize("disturb", [receive, forget])
+@pytest.mark.parametrize("method", ["Snapshot", "Hash", "HashKV"])
+def test_maintenance_answers_of_the_state_that_it_began_with(
+    method: str, disturb: Callable[[KVStateMachine], None]
+) -> None:
+    expected, is_at_work = answer(method, 0, lambda _: None)
+    turns = 0
+    while is_at_work:
+        found, is_at_work = answer(method, turns, disturb)
+        assert found == expected, turns
+        turns += 1 + turns // 2
+    assert turns > 3
+
+
+def stalled_backup() -> tuple[KVStateMachine, Caller, int]:
+    """Begin a backup whose client keeps its connection alive but opens no window."""
+    backend = SmallBackend()
+    for _ in range(20):
+        backend.kv_machine.store.put(b"key", bytes(100_000), 0)
+        backend.kv_machine.store.commit()
+    caller = Caller(backend)
+    caller.is_reading = False
+    return backend.kv_machine, caller, caller.open("Maintenance/Snapshot", b"")
+
+
+def read_on(caller: Caller, stream: int, size_bytes: int) -> None:
+    caller.h2.increment_flow_control_window(size_bytes)
+    caller.h2.increment_flow_control_window(size_bytes, stream)
+    caller.turn()
+
+
+@pytest.mark.parametrize("disturb", [receive, forget])
+def test_a_stalled_backup_is_aborted_once_it_keeps_history_from_being_freed(
+    disturb: Callable[[KVStateMachine], None],
+) -> None:
+    keys, caller, stream = stalled_backup()
+    store = keys.store
+    disturb(keys)
+    caller.pass_time(STALL_S - 1)
+    assert store.readers_count == 1
+    caller.pass_time(2)
+    assert store.readers_count == 0
+    read_on(caller, stream, 10_000_000)
+    code, text = caller.status(stream)
+    assert code == Code.ABORTED
+    assert "the client stopped reading" in text
+
+
+def test_a_backup_may_stall_without_a_compaction_and_be_slow_with_one() -> None:
+    keys, caller, stream = stalled_backup()
+    for _ in range(3):
+        caller.pass_time(STALL_S)
+    read_on(caller, stream, 400_000)
+    forget(keys)
+    while stream not in caller.ended:
+        caller.pass_time(STALL_S - 1)
+        read_on(caller, stream, 400_000)
+    assert caller.status(stream) == (0, "")
+    assert keys.store.readers_count == 0

@@ -1,0 +1,80 @@
+"""The Snapshot method freezes the v2 store together with the v3 data, and always releases it."""
+
+from itertools import count
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from etcdpy.base.bolt.reader import BoltFile
+from etcdpy.pb.messages.maintenance import SnapshotResponse
+from etcdpy.server.restore.snapshot_file_v2 import read_v2
+from etcdpy.server.restore.snapshot_file_v3 import last_revision
+from etcdpy.tree.command import Command, CommandKind
+from etcdpy.tree.tree import Tree, apply
+from tests.server.v3.backend import SmallBackend
+from tests.server.v3.caller import Caller
+
+PATH = "/etcdserverpb.Maintenance/Snapshot"
+
+
+class Rig:
+    """A member that writes each value to both stores, and whose jobs take one step per turn."""
+
+    def __init__(self, value_count: int) -> None:
+        self.backend, self.tree = SmallBackend(), Tree()
+        self.caller = Caller(self.backend, count().__next__)
+        self.source = SimpleNamespace(tree=self.tree, has_auth=lambda: False)
+        self.caller.methods[PATH.encode()].v2 = self.source
+        for _ in range(value_count):
+            self.write()
+
+    def write(self) -> None:
+        store, key = self.backend.kv_machine.store, b"/1/%d" % (self.tree.index % 50)
+        apply(self.tree, Command(CommandKind.SET, 0, key, bytes(5000)))
+        store.put(key, b"", 0)
+        store.commit()
+
+    def begin(self) -> int:
+        stream = self.caller.begin(PATH)
+        self.caller.send(stream, b"")
+        self.caller.send_out()
+        return stream
+
+    def finish(self, stream: int, path: Path) -> BoltFile:
+        self.caller.turn()
+        assert self.caller.status(stream) == (0, "")
+        parts = map(SnapshotResponse.read, self.caller.messages(stream))
+        path.write_bytes(b"".join(part.blob for part in parts))
+        return BoltFile(path)
+
+
+def test_both_stores_are_saved_at_one_moment(tmp_path: Path) -> None:
+    rig = Rig(10)
+    stream = rig.begin()
+    for _ in range(20):
+        rig.caller.loop.turn()
+        rig.write()
+    assert rig.tree.old_values.is_wanted
+    with rig.finish(stream, tmp_path / "backup.db") as file:
+        assert read_v2(file).tree.index == last_revision(file) - 1 < rig.tree.index
+    assert not rig.tree.old_values.is_wanted
+
+
+def test_authentication_that_is_enabled_after_the_check_protects_the_data(tmp_path: Path) -> None:
+    rig = Rig(1)
+    rig.source.has_auth = iter([False, True]).__next__
+    with rig.finish(rig.begin(), tmp_path / "backup.db") as file:
+        assert read_v2(file).is_omitted
+
+
+@pytest.mark.parametrize("is_measured", [False, True])
+def test_a_cancelled_call_releases_the_tree(is_measured: bool) -> None:
+    rig = Rig(100)
+    rig.caller.is_reading = False
+    stream = rig.begin()
+    (rig.caller if is_measured else rig.caller.loop).turn()
+    assert rig.tree.old_values.is_wanted
+    rig.caller.h2.reset_stream(stream)
+    rig.caller.turn()
+    assert not rig.tree.old_values.is_wanted

@@ -1,0 +1,51 @@
+"""Stream: a call of several messages, as its client has it, over a `Caller`."""
+
+from typing import Generic, TypeVar
+
+from google.protobuf.message import Message
+
+from tests.server.v3.caller import Caller
+
+M = TypeVar("M", bound=Message)
+
+
+class Stream(Generic[M]):
+    """One call of `Service/Method` whose answers are of one kind."""
+
+    def __init__(
+        self, caller: Caller, method: str, kind: type[M], *fields: tuple[str, str]
+    ) -> None:
+        self.caller = caller
+        self.number = caller.begin(f"/etcdserverpb.{method}", *fields)
+        self._kind = kind
+        self._heard = 0
+
+    def send(self, request: Message | bytes, *, is_last: bool = False) -> None:
+        """Send a message and let the server have it."""
+        data = request if isinstance(request, bytes) else request.SerializeToString()
+        self.caller.send(self.number, data, is_last=is_last)
+        self.caller.turn()
+
+    def hear(self) -> list[M]:
+        """Return the answers that have come since this was last asked."""
+        self.caller.turn()
+        messages = self.caller.messages(self.number)
+        new, self._heard = messages[self._heard :], len(messages)
+        return [self._kind.FromString(message) for message in new]
+
+    @property
+    def status(self) -> tuple[int, str]:
+        """How it has ended."""
+        self.caller.turn()
+        return self.caller.status(self.number)
+
+    def cancel(self) -> None:
+        """End the call from the client's side."""
+        self.caller.h2.reset_stream(self.number)
+        self.caller.turn()
+
+    def take(self, size_bytes: int) -> None:
+        """Let the server send so much more, where the client does not read by itself."""
+        self.caller.h2.increment_flow_control_window(size_bytes, self.number)
+        self.caller.h2.increment_flow_control_window(size_bytes)
+        self.caller.turn()

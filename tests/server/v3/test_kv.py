@@ -1,0 +1,300 @@
+"""KV's calls, from frames to frames, over a member without log and network."""
+
+from itertools import count
+from typing import Any
+
+import pytest
+from google.protobuf.message import Message
+
+from etcdpy.base.error_texts import RAFT_INTERNAL, TOO_MANY_REQUESTS
+from etcdpy.base.errors import EtcdError
+from etcdpy.mvcc.work_budget import KEYS_PER_SLICE
+from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.pb.wire import length_delimited
+from etcdpy.server.v3.responses import PIECE_BYTES
+from etcdpy.server.v3.scheduler import ITERATION_BUDGET_S
+from tests.server.v3.backend import CLUSTER_ID, MEMBER_ID, SmallBackend
+from tests.server.v3.caller import Caller
+
+FOO = rpc.RangeRequest(key=b"foo")
+OWN_FOO = rpc.RangeRequest(key=b"foo", serializable=True)
+ALL = rpc.RangeRequest(key=b"\0", range_end=b"\0")
+HAS_LEADER = ("hasleader", "true")
+TIMED_OUT = b"etcdserver: request timed out"
+
+WRITES: list[tuple[str, Message]] = [
+    ("KV/Put", rpc.PutRequest(key=b"foo")),
+    ("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"foo")),
+    ("KV/Compact", rpc.CompactionRequest(revision=1)),
+    (
+        "KV/Txn",
+        rpc.TxnRequest(success=[rpc.RequestOp(request_put=rpc.PutRequest(key=b"foo"))]),
+    ),
+]
+
+
+def put(key: bytes, value: bytes = b"", **options: bool) -> rpc.PutRequest:
+    return rpc.PutRequest(key=key, value=value, **options)
+
+
+def reading(*requests: rpc.RangeRequest) -> rpc.TxnRequest:
+    """Return a transaction that only reads."""
+    return rpc.TxnRequest(success=[rpc.RequestOp(request_range=each) for each in requests])
+
+
+def test_a_put_and_its_key() -> None:
+    caller = Caller(SmallBackend())
+    answer = caller.call("KV/Put", put(b"foo", b"bar"), rpc.PutResponse)
+    header = answer.header
+    assert (header.cluster_id, header.member_id, header.raft_term) == (CLUSTER_ID, MEMBER_ID, 2)
+    assert header.revision == 2
+    assert not answer.HasField("prev_kv")
+    found = caller.call("KV/Range", FOO, rpc.RangeResponse)
+    assert (found.count, found.more, found.header) == (1, False, header)
+    assert [(kv.key, kv.value, kv.mod_revision) for kv in found.kvs] == [(b"foo", b"bar", 2)]
+    missing = caller.call("KV/Range", rpc.RangeRequest(key=b"f"), rpc.RangeResponse)
+    assert missing == rpc.RangeResponse(header=header)
+    former = caller.call("KV/Put", put(b"foo", prev_kv=True), rpc.PutResponse)
+    assert former.prev_kv == found.kvs[0]
+
+
+def test_one_key_is_shown_as_a_range_of_it_is() -> None:
+    """The quick way and the general one are one."""
+    caller = Caller(SmallBackend())
+    for value in (b"1", b"2"):
+        caller.call("KV/Put", put(b"foo", value), rpc.PutResponse)
+    options: list[dict[str, Any]] = [
+        {},
+        {"revision": 2},
+        {"revision": -1},
+        {"limit": 1},
+        {"keys_only": True},
+        {"count_only": True},
+        {"min_mod_revision": 4},
+        {"max_mod_revision": 2},
+        {"min_create_revision": 3},
+        {"max_create_revision": 1},
+    ]
+    for option in options:
+        one = rpc.RangeRequest(key=b"foo", **option)
+        some = rpc.RangeRequest(key=b"foo", range_end=b"fop", **option)
+        assert caller.call("KV/Range", one, rpc.RangeResponse) == caller.call(
+            "KV/Range", some, rpc.RangeResponse
+        )
+
+
+def test_a_linearizable_read_waits_and_sees_what_came_before_its_leave() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    backend.is_held = True
+    waiting = [caller.open("KV/Range", FOO), caller.open("KV/Txn", reading(FOO, OWN_FOO))]
+    is_there = rpc.TxnRequest(compare=[rpc.Compare(key=b"foo", result="GREATER", target="CREATE")])
+    comparing = caller.open("KV/Txn", is_there)
+    at_once = [
+        caller.open("KV/Range", OWN_FOO),
+        caller.open("KV/Txn", reading(OWN_FOO)),
+        caller.open("KV/Txn", rpc.TxnRequest()),
+    ]
+    assert not caller.ended & {*waiting, comparing}
+    assert caller.ended >= set(at_once)
+    writing = caller.open("KV/Put", put(b"foo"))
+    backend.apply()
+    backend.make_current()
+    caller.turn()
+    assert caller.answer(rpc.PutResponse, writing).header.revision == 2
+    assert caller.answer(rpc.RangeResponse, waiting[0]).count == 1
+    responses = caller.answer(rpc.TxnResponse, waiting[1]).responses
+    assert [response.response_range.count for response in responses] == [1, 1]
+    assert caller.answer(rpc.TxnResponse, comparing).succeeded
+
+
+def test_a_transaction_that_only_reads_is_no_command() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    caller.call("KV/Txn", reading(FOO), rpc.TxnResponse)
+    assert backend.raft.applied == 4
+    nested = rpc.TxnRequest(success=[rpc.RequestOp(request_txn=reading(FOO))])
+    caller.call("KV/Txn", nested, rpc.TxnResponse)
+    assert backend.raft.applied == 5
+
+
+def test_a_large_answer_is_drawn_as_its_client_takes_it() -> None:
+    backend = SmallBackend(slice_keys=10)
+    caller = Caller(backend)
+    value = b"x" * 900
+    for number in range(200):
+        caller.call("KV/Put", put(b"%03d" % number, value), rpc.PutResponse)
+    caller.is_reading = False
+    stream = caller.open("KV/Range", ALL)
+    assert 0 < len(caller.data[stream]) < 65_536  # a window
+    assert stream not in caller.ended
+    deleting = rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0", prev_kv=True)
+    gone = Caller(backend).call("KV/DeleteRange", deleting, rpc.DeleteRangeResponse)
+    caller.is_reading = True
+    caller.h2.increment_flow_control_window(1_000_000, stream)
+    caller.h2.increment_flow_control_window(1_000_000)
+    caller.turn()
+    found = caller.answer(rpc.RangeResponse, stream)
+    assert found.ByteSize() > 5 * PIECE_BYTES
+    assert [kv.key for kv in found.kvs] == [b"%03d" % number for number in range(200)]
+    assert list(gone.prev_kvs) == list(found.kvs)
+    assert gone.deleted == found.count == 200
+
+
+def test_others_are_served_while_everything_is_read() -> None:
+    backend = SmallBackend()
+    for number in range(10 * KEYS_PER_SLICE):
+        backend.kv_machine.store.put(b"%05d" % number, b"", 0)
+    backend.kv_machine.store.commit()
+    looks = count()
+    caller = Caller(
+        backend, lambda: next(looks) * ITERATION_BUDGET_S
+    )  # each slice takes a turn's time
+    streams = [caller.begin("/etcdserverpb.KV/Range") for _ in range(3)]
+    for stream in streams:
+        caller.send(stream, ALL.SerializeToString())
+    caller.send_out()
+    for revision in range(3, 13):
+        caller.loop.turn()
+        caller.send(caller.begin("/etcdserverpb.KV/Put"), put(b"foo").SerializeToString())
+        caller.send_out()
+        assert backend.kv_machine.store.revision == revision
+    assert not caller.ended
+    caller.turn()
+    for stream in streams:
+        answer = caller.answer(rpc.RangeResponse, stream)
+        assert answer.count == 10 * KEYS_PER_SLICE + (answer.header.revision > 2)
+
+
+def test_a_client_that_is_gone_costs_no_further_slice() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    for number in range(1_100):
+        backend.kv_machine.store.put(b"%04d" % number, b"", 0)
+    backend.kv_machine.store.commit()
+    backend.is_held = True
+    stream = caller.open("KV/Range", ALL)
+    caller.h2.reset_stream(stream)
+    caller.turn()
+    (waiter,) = backend.reading
+    assert waiter.done()
+
+
+def test_a_physical_compaction_is_answered_when_the_past_is_gone() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    for _ in range(3):
+        caller.call("KV/Put", put(b"foo"), rpc.PutResponse)
+    request = rpc.CompactionRequest(revision=4, physical=True)
+    assert caller.call("KV/Compact", request, rpc.CompactionResponse).header.revision == 4
+    assert backend.kv_machine.sweeper.is_done
+    compacted = (11, "etcdserver: mvcc: required revision has been compacted")
+    assert caller.refusal("KV/Compact", request) == compacted
+    assert caller.refusal("KV/Range", rpc.RangeRequest(key=b"foo", revision=3)) == compacted
+
+
+@pytest.mark.parametrize(("method", "request_"), [*WRITES, ("KV/Range", FOO)])
+def test_who_can_not_serve_says_so_to_every_call(method: str, request_: Message) -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    backend.raft.leader_id = 0
+    caller.call(method, request_, rpc.PutResponse)  # any answer begins with a header
+    assert caller.refusal(method, request_, HAS_LEADER) == (14, "etcdserver: no leader")
+    backend.is_learner = True
+    refusal = (14, "etcdserver: rpc not supported for learner")
+    assert caller.refusal(method, request_, HAS_LEADER) == refusal
+    backend.supports_v3 = False
+    assert caller.refusal(method, request_, HAS_LEADER) == (14, "etcdserver: not capable")
+    assert caller.refusal(method, b"\xff")[0] == 13  # but first it has to be a message
+
+
+def test_a_learner_shows_its_own_state() -> None:
+    backend = SmallBackend()
+    backend.is_learner = True
+    Caller(backend).call("KV/Range", OWN_FOO, rpc.RangeResponse)
+
+
+def test_what_no_store_would_do_is_refused_at_once() -> None:
+    caller = Caller(SmallBackend())
+    no_key = (3, "etcdserver: key is not provided")
+    for kind, method in (
+        (rpc.RangeRequest, "Range"),
+        (rpc.PutRequest, "Put"),
+        (rpc.DeleteRangeRequest, "DeleteRange"),
+    ):
+        assert caller.refusal(f"KV/{method}", kind()) == no_key
+    long = reading(FOO, FOO, FOO, FOO)
+    too_many = (3, "etcdserver: too many operations in txn request")
+    assert caller.refusal("KV/Txn", long) == too_many
+    deep = b""
+    for _ in range(200):
+        deep = length_delimited(b"\x12", length_delimited(b"\x22", deep))
+    assert caller.refusal("KV/Txn", deep) == too_many
+    too_large = (3, "etcdserver: request is too large")
+    assert caller.refusal("KV/Put", put(b"foo", b"x" * 980)) == too_large
+    caller.call("KV/Put", put(b"foo", b"x" * 970), rpc.PutResponse)
+    wrong = "grpc: error unmarshalling request: proto: wrong wireType = 0 for field Key"
+    assert caller.refusal("KV/Range", b"\x08\x01") == (13, wrong)
+
+
+@pytest.mark.parametrize(("method", "request_"), [*WRITES, ("KV/Range", FOO)])
+def test_a_member_that_refuses(method: str, request_: Message) -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    backend.refusal = EtcdError(TOO_MANY_REQUESTS, b"etcdserver: too many requests")
+    assert caller.refusal(method, request_) == (8, "etcdserver: too many requests")
+    backend.refusal = EtcdError(RAFT_INTERNAL, b"etcdserver: server stopped")
+    assert caller.refusal(method, request_) == (14, "etcdserver: server stopped")
+
+
+@pytest.mark.parametrize(
+    ("leaders", "status"),
+    [
+        ((MEMBER_ID, MEMBER_ID), (14, TIMED_OUT.decode())),
+        ((MEMBER_ID, 0), (14, TIMED_OUT.decode())),
+        ((0, MEMBER_ID), (14, TIMED_OUT.decode())),
+        ((0, 0), (4, "context deadline exceeded")),  # nobody can have done it
+    ],
+)
+def test_a_write_that_nobody_knows_of_in_time(
+    leaders: tuple[int, int], status: tuple[int, str]
+) -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    backend.is_held = True
+    backend.raft.leader_id, later = leaders
+    stream = caller.open("KV/Put", put(b"foo"))
+    backend.raft.leader_id = later
+    ((_, waiter),) = backend.proposed
+    assert not waiter.done()
+    waiter.set_exception(EtcdError(RAFT_INTERNAL, TIMED_OUT))
+    caller.turn()
+    assert caller.status(stream) == status
+    assert waiter.done()
+
+
+def test_a_read_that_nobody_knows_to_be_current_in_time() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    backend.is_held = True
+    stream = caller.open("KV/Range", FOO)
+    backend.reading[0].set_exception(EtcdError(RAFT_INTERNAL, TIMED_OUT))
+    caller.turn()
+    assert caller.status(stream) == (14, TIMED_OUT.decode())
+
+
+@pytest.mark.interpreted
+def test_an_error_of_our_own_ends_the_call_and_nothing_else(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    backend.is_held = True
+    writing, reading_ = caller.open("KV/Put", put(b"foo")), caller.open("KV/Range", ALL)
+    ((_, waiter),) = backend.proposed
+    waiter.set_result(None)
+    backend.kv_machine.store = None  # type: ignore[assignment]
+    backend.make_current()
+    caller.turn()
+    assert caller.status(writing) == caller.status(reading_) == (13, "internal error")
+    assert "unexpected error in the handler" in caplog.text

@@ -1,0 +1,90 @@
+"""KeysSweeper: what was compacted goes in slices, and who waits for it hears of the end."""
+
+from etcdpy.mvcc.command import COMPACT, DELETE_RANGE, PUT, Command
+from etcdpy.mvcc.compaction import compact
+from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.pb.base import Request
+from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
+from etcdpy.server.v3.compaction_runner import (
+    CHANGES_PER_SLICE,
+    PAUSE_S,
+    SHRINK_BYTES,
+    CompactionRunner,
+)
+from etcdpy.server.v3.quota import EMPTY_BYTES
+from tests.http.grpc.client import Loop
+from tests.server.v3.backend import SmallBackend
+
+
+def test_the_past_goes_in_slices() -> None:
+    keys, loop = KVStateMachine(), Loop()
+    sweeper = CompactionRunner(keys, loop.call_later)
+    told: list[int] = []
+    sweeper.when_done(lambda: told.append(0))
+    sweeper.on_applied()
+    assert told == [0]
+    assert not loop.later
+    for _ in range(2 * CHANGES_PER_SLICE):
+        keys.store.put(b"foo", b"", 0)
+        keys.store.commit()
+    compact(keys.store, keys.store.revision)
+    sweeper.on_applied()
+    sweeper.when_done(lambda: told.append(1))
+    assert len(loop.later) == 1
+    loop.pass_time(PAUSE_S)
+    assert told == [0]
+    loop.pass_time(2 * PAUSE_S)
+    assert told == [0, 1]
+    assert not loop.later
+
+
+def test_what_is_left_at_a_stop_stays() -> None:
+    keys, loop = KVStateMachine(), Loop()
+    sweeper = CompactionRunner(keys, loop.call_later)
+    sweeper.stop()
+    for _ in range(2):
+        keys.store.put(b"foo", b"", 0)
+        keys.store.commit()
+    compact(keys.store, 3)
+    sweeper.on_applied()
+    sweeper.stop()
+    loop.pass_time(1.0)
+    assert not keys.sweeper.is_done
+
+
+def test_the_size_falls_once_the_last_reader_finishes_without_a_new_entry() -> None:
+    keys, loop = KVStateMachine(), Loop()
+    sweeper = CompactionRunner(keys, loop.call_later)
+    for _ in range(100):
+        keys.store.put(b"foo", b"v" * 400, 0)
+        keys.store.commit()
+    keys.store.pin(2)
+    compact(keys.store, keys.store.revision)
+    sweeper.on_applied()
+    loop.pass_time(1.0)
+    assert sweeper.size.in_use > 40_000
+    keys.store.unpin(2)
+    sweeper.resume()
+    loop.pass_time(1.0)
+    assert sweeper.size.in_use == EMPTY_BYTES
+
+
+def test_freed_memory_is_reported_after_a_deletion_and_after_its_compaction() -> None:
+    backend, loop = SmallBackend(), Loop()
+    keys, value = backend.kv_machine, bytes(SHRINK_BYTES // 4)
+    sweeper = CompactionRunner(keys, loop.call_later)
+    freed: list[int] = []
+    sweeper.on_freed = freed.append
+
+    def apply(kind: int, request: Request) -> list[int]:
+        backend.propose_internal(Command(kind, request))
+        sweeper.on_applied()
+        loop.pass_time(1.0)
+        return [size_bytes // len(value) for size_bytes in freed]
+
+    for key in b"abcde":
+        assert apply(PUT, PutRequest(bytes([key]), value)) == []
+    for key in b"abc":
+        assert apply(DELETE_RANGE, DeleteRangeRequest(bytes([key]))) == []
+    assert apply(DELETE_RANGE, DeleteRangeRequest(b"d")) == [4]
+    assert apply(COMPACT, CompactionRequest(keys.store.revision)) == [4, 4]

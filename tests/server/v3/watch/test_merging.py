@@ -1,0 +1,136 @@
+"""Several revisions in one response: the same events in the same order, within the size limit."""
+
+from collections import defaultdict
+from random import Random
+
+import pytest
+
+from etcdpy.base.levels import V3_ENGINE
+from etcdpy.base.machine import UNFINISHED, EntryPosition
+from etcdpy.mvcc import command
+from etcdpy.mvcc.command import Command
+from etcdpy.mvcc.watch.synced import MERGED_BYTES_MAX
+from etcdpy.pb.requests import DeleteRangeRequest, PutRequest
+from etcdpy.server.v3.watch.dispatcher import CROWD_MIN, PAUSE_MAX_S
+from etcdpy.server.v3.watch.memory import BACKLOG_BYTES_MAX
+from tests.server.v3.backend import SmallBackend
+from tests.server.v3.caller import Caller
+from tests.server.v3.watch.test_load import send_creates
+from tests.server.v3.watch.test_service import Watching, put
+
+
+def apply(backend: SmallBackend, change: Command) -> None:
+    """Apply a command without notifying the watchers, as within a batch of entries."""
+    while backend.kv_machine.apply(change, EntryPosition(1, 1, V3_ENGINE)) is UNFINISHED:
+        pass
+
+
+def random_change(random: Random) -> Command:
+    key = random.choice([b"a", b"b", b"c"])
+    if random.random() < 0.2:
+        return Command(command.DELETE_RANGE, DeleteRangeRequest(key, random.choice([b"", b"d"])))
+    return Command(command.PUT, PutRequest(key, b"v" * random.choice([0, 100, 600, 20_000])))
+
+
+def events_by_watch(seed: int, *, is_batched: bool) -> dict[int, list[bytes]]:
+    """Make random changes and create random watches; return the events of each watch."""
+    random, backend = Random(seed), SmallBackend()
+    stream = Watching(Caller(backend))
+    for _ in range(12):
+        stream.create(
+            random.choice([b"a", b"b"]),
+            range_end=random.choice([b"", b"d"]),
+            prev_kv=random.random() < 0.5,
+            filters=random.choice([[], [], [0], [1]]),
+            fragment=random.random() < 0.3,
+            start_revision=random.choice([0, backend.kv_machine.store.revision + 3]),
+        )
+        for _ in range(random.randrange(1, 8)):
+            apply(backend, random_change(random))
+            if not is_batched:
+                backend.kv_machine.notify_watchers()
+        backend.kv_machine.notify_watchers()
+    found = defaultdict(list)
+    for response in stream.hear():
+        for event in response.events:
+            assert event.kv.mod_revision <= response.header.revision
+            found[response.watch_id].append(event.SerializeToString())
+    return found
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_batches_deliver_the_same_events_as_single_entries(seed: int) -> None:
+    assert events_by_watch(seed, is_batched=True) == events_by_watch(seed, is_batched=False)
+
+
+def test_a_batch_is_split_between_revisions_at_the_size_limit() -> None:
+    backend = SmallBackend()
+    stream = Watching(Caller(backend))
+    stream.create()
+    stream.hear()
+    for _ in range(5):
+        apply(backend, Command(command.PUT, PutRequest(b"a", b"v" * (MERGED_BYTES_MAX // 3))))
+    backend.kv_machine.notify_watchers()
+    assert [(each.header.revision, len(each.events)) for each in stream.hear()] == [
+        (3, 2),
+        (5, 2),
+        (6, 1),
+    ]
+
+
+def test_a_new_watch_and_a_progress_request_in_the_middle_of_a_batch() -> None:
+    backend = SmallBackend()
+    stream, change = Watching(Caller(backend)), Command(command.PUT, PutRequest(b"a", b""))
+    stream.create()
+    apply(backend, change)
+    stream.create()
+    apply(backend, change)
+    stream.ask_progress()
+    assert stream.told() == [(0, []), (1, []), (0, [2]), (0, [3]), (1, [3]), (-1, [])]
+
+
+def paused_crowd() -> tuple[SmallBackend, Watching]:
+    """Return a stream of many watches that have received revision 2, while revision 3 waits."""
+    backend = SmallBackend()
+    stream = Watching(Caller(backend))
+    send_creates(stream, [{"key": b"a"}] * CROWD_MIN + [{"key": b"b"}])
+    stream.hear()
+    put(backend, b"a", b"a")
+    assert stream.told() == [(id_, [2]) for id_ in range(CROWD_MIN)]
+    return backend, stream
+
+
+def test_a_crowd_that_is_behind_pauses_to_collect_events() -> None:
+    backend, stream = paused_crowd()
+    put(backend, b"a")
+    stream.caller.pass_time(PAUSE_MAX_S)
+    assert stream.told() == [(id_, [3, 4]) for id_ in range(CROWD_MIN)]
+    put(backend, b"a")
+    assert len(stream.told()) == CROWD_MIN
+
+
+def test_no_other_watch_and_no_progress_request_waits_for_a_pause() -> None:
+    backend, stream = paused_crowd()
+    put(backend, b"b")
+    assert stream.told()[-2:] == [(CROWD_MIN - 1, [3]), (CROWD_MIN, [4])]
+    _, stream = paused_crowd()
+    stream.ask_progress()
+    assert stream.told()[-2:] == [(CROWD_MIN - 1, [3]), (-1, [])]
+
+
+def test_large_events_queue_up_to_a_limit_before_the_watch_is_blocked() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    stream = Watching(caller)
+    stream.create()
+    stream.hear()
+    caller.is_reading = False
+    put(backend, *[b"a"] * 5, value=b"v" * 100_000)
+    assert backend.kv_machine.metrics.blocked_count == 0
+    put(backend, *[b"a"] * 10, value=b"v" * 100_000)
+    (call,) = caller.server._sender.calls.values()
+    assert backend.kv_machine.metrics.blocked_count == 1
+    assert call.waiting_bytes <= BACKLOG_BYTES_MAX + 100  # and the last response's header
+    caller.is_reading = True
+    stream.take(10_000_000)
+    assert [revision for _, each in stream.told() for revision in each] == list(range(2, 17))

@@ -1,0 +1,344 @@
+"""Watch's calls, from frames to frames: what each client hears, and when it is too slow for it."""
+
+from collections import defaultdict
+from itertools import chain, count
+from typing import Any
+
+import pytest
+
+from etcdpy.mvcc.store import Store
+from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.server.v3.watch import dispatcher
+from etcdpy.server.v3.watch.service import WatchStream
+from tests.server.v3.backend import SmallBackend
+from tests.server.v3.caller import Caller
+from tests.server.v3.stream import Stream
+
+WATCH = "Watch/Watch"
+HAS_LEADER = ("hasleader", "true")
+
+
+class Watching(Stream[rpc.WatchResponse]):
+    """A stream of Watch."""
+
+    def __init__(self, caller: Caller, *fields: tuple[str, str]) -> None:
+        super().__init__(caller, WATCH, rpc.WatchResponse, *fields)
+
+    def create(self, key: bytes = b"a", **options: Any) -> None:
+        self.send(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=key, **options)))
+
+    def drop(self, id_: int) -> None:
+        self.send(rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=id_)))
+
+    def ask_progress(self) -> None:
+        self.send(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
+
+    def told(self) -> list[tuple[int, list[int]]]:
+        """Return the ids and revisions of the events that have come; of all else only the id."""
+        return [(each.watch_id, [e.kv.mod_revision for e in each.events]) for each in self.hear()]
+
+
+def put(backend: SmallBackend, *keys: bytes, value: bytes = b"") -> None:
+    """Write keys, each in a revision of its own."""
+    store = backend.kv_machine.store
+    for key in keys:
+        store.put(key, value, 0)
+        backend.kv_machine.hub.end_revision(store)
+        store.commit()
+        backend.kv_machine.notify_watchers()
+
+
+def test_many_watches_on_a_stream() -> None:
+    backend = SmallBackend()
+    stream = Watching(Caller(backend))
+    stream.create()
+    stream.create(b"b", watch_id=7)
+    stream.create(b"a", range_end=b"c")
+    created = stream.hear()
+    assert [(each.watch_id, each.created, each.header.revision) for each in created] == [
+        (0, True, 1),
+        (7, True, 1),
+        (1, True, 1),
+    ]
+    put(backend, b"a", b"b", b"c")
+    assert sorted(stream.told()) == [(0, [2]), (1, [2]), (1, [3]), (7, [3])]
+    stream.drop(1)
+    stream.drop(1)
+    (canceled,) = stream.hear()
+    assert (canceled.watch_id, canceled.canceled, canceled.header.revision) == (1, True, 4)
+    put(backend, b"a")
+    assert stream.told() == [(0, [5])]
+
+
+def test_refusals_end_neither_the_stream_nor_its_watches() -> None:
+    backend = SmallBackend()
+    stream = Watching(Caller(backend))
+    stream.create(watch_id=3)
+    stream.hear()
+    stream.create(watch_id=3)
+    stream.create(b"b", range_end=b"a")
+    assert [(e.watch_id, e.created, e.canceled, e.cancel_reason) for e in stream.hear()] == [
+        (-1, True, True, "mvcc: duplicate watch ID provided on the WatchStream"),
+        (-1, True, True, "mvcc: watcher range is empty"),
+    ]
+    put(backend, b"a")
+    assert stream.told() == [(3, [2])]
+
+
+def test_a_message_that_is_none_ends_the_stream_and_its_watches() -> None:
+    backend = SmallBackend()
+    stream = Watching(Caller(backend))
+    stream.create()
+    stream.send(b"\x0a\x05")
+    text = "grpc: failed to unmarshal the received message: unexpected EOF"
+    assert stream.status == (13, text)
+    put(backend, b"a")
+    assert not backend.kv_machine.hub.has_batches
+
+
+def test_history_then_what_happens() -> None:
+    backend = SmallBackend()
+    put(backend, b"a", b"b", b"a")
+    stream = Watching(Caller(backend))
+    stream.create(start_revision=2)
+    stream.create(start_revision=6)
+    assert stream.told() == [(0, []), (0, [2, 4]), (1, [])]
+    put(backend, b"a", b"a")
+    assert sorted(stream.told()) == [(0, [5]), (0, [6]), (1, [6])]
+
+
+def test_what_is_compacted_is_told_once_and_keeps_its_id() -> None:
+    backend = SmallBackend()
+    put(backend, b"a", b"a", b"a")
+    backend.kv_machine.store.compacted = 4
+    stream = Watching(Caller(backend))
+    stream.create(start_revision=2)
+    stream.create(start_revision=4)
+    created, ended, *others = stream.hear()
+    assert created.created
+    assert (ended.canceled, ended.compact_revision, ended.header.revision) == (True, 4, 0)
+    assert [len(each.events) for each in others] == [0, 1]
+    stream.ask_progress()  # a watch that has ended is none that has heard all
+    stream.create(watch_id=0)
+    assert [each.watch_id for each in stream.hear()] == [2]
+    stream.drop(0)
+    stream.ask_progress()
+    assert [(each.watch_id, each.canceled) for each in stream.hear()] == [(0, True), (-1, False)]
+
+
+def test_a_client_that_does_not_read_has_a_position_and_no_queue() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    stream = Watching(caller)
+    stream.create()
+    stream.create(b"a", prev_kv=True)
+    stream.hear()
+    caller.is_reading = False
+    for _ in range(300):
+        put(backend, b"a", value=b"x" * 1_000)
+    caller.turn()
+    (call,) = caller.server._sender.calls.values()
+    assert 0 < call.waiting_bytes < 10_000
+    assert backend.kv_machine.hub._synced.is_idle
+    caller.is_reading = True
+    stream.take(10_000_000)
+    heard: dict[int, list[int]] = {0: [], 1: []}
+    answers = stream.told()
+    for id_, revisions in answers:
+        heard[id_] += revisions
+    assert heard == {0: list(range(2, 302)), 1: list(range(2, 302))}
+    assert len(answers) < 200  # what had to wait came at once
+    put(backend, b"a")
+    assert sorted(stream.told()) == [(0, [302]), (1, [302])]
+
+
+def test_a_client_that_reads_too_late_hears_that_history_is_gone() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    stream = Watching(caller)
+    stream.create()
+    caller.is_reading = False
+    for _ in range(100):
+        put(backend, b"a", value=b"x" * 1_000)
+    caller.turn()
+    backend.kv_machine.store.compacted = 90
+    caller.is_reading = True
+    stream.take(10_000_000)
+    *events, last = stream.hear()
+    assert (last.canceled, last.compact_revision) == (True, 90)
+    assert [e.kv.mod_revision for each in events for e in each.events] == list(
+        range(2, len(events) + 1)
+    )
+
+
+def test_progress_is_told_after_all_before_it() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    stream = Watching(caller)
+    stream.ask_progress()
+    assert not stream.hear()  # there is no watch
+    stream.create(key=b"other")
+    others = Watching(caller)
+    for number in range(dispatcher.WATCHERS_PER_SLICE * 3):
+        others.create(watch_id=number + 1)
+    stream.create()
+    stream.hear()
+    put(backend, b"a")
+    stream.ask_progress()
+    assert stream.told() == [(1, [2]), (-1, [])]
+
+
+@pytest.mark.interpreted
+def test_those_who_can_not_be_told_in_time_hear_of_several_revisions_at_once(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(dispatcher, "WAITING_MAX", 3)
+    backend = SmallBackend()
+    caller = Caller(backend)
+    streams = [Watching(caller) for _ in range(5)]
+    for stream in streams:
+        stream.create()
+        stream.hear()
+    put(backend, *[b"a"] * 50)
+    for stream in streams:
+        heard = [revisions for _, revisions in stream.told()]
+        assert len(heard) < 50
+        assert list(chain.from_iterable(heard)) == list(range(2, 52))
+
+
+def test_a_crowd_that_waits_for_its_turn_hears_at_once_what_has_come_meanwhile() -> None:
+    backend, crowd = SmallBackend(), 3 * dispatcher.WATCHERS_PER_SLICE
+    stream = Watching(Caller(backend))
+    for _ in range(crowd):
+        stream.create(b"a")
+        stream.create(b"b")
+    stream.hear()
+    put(backend, *[b"a"] * 4, b"b", b"b", *[b"a"] * 3)
+    heard = defaultdict(list)
+    for answer in stream.hear():
+        assert answer.header.revision == answer.events[-1].kv.mod_revision
+        heard[answer.watch_id].append([event.kv.mod_revision for event in answer.events])
+    assert [heard[id_] for id_ in range(2 * crowd)] == [
+        [[2], [3, 4, 5, 8, 9, 10]],
+        [[6, 7]],
+    ] * crowd
+
+
+def test_progress_by_time_for_who_asked_and_heard_nothing() -> None:
+    backend = SmallBackend()
+    backend.times = backend.times._replace(progress_s=10.0)
+    caller = Caller(backend)
+    timers = caller.timers()
+    stream = Watching(caller)
+    stream.create(progress_notify=True)
+    stream.create(b"b")
+    stream.hear()
+    caller.loop.pass_time(11.0)
+    assert stream.told() == [(0, [])]
+    put(backend, b"a")
+    stream.hear()
+    caller.loop.pass_time(11.0)
+    assert stream.told() == []
+    caller.loop.pass_time(11.0)
+    assert [(each.watch_id, each.header.revision) for each in stream.hear()] == [(0, 2)]
+    stream.cancel()
+    assert caller.timers() == timers
+
+
+def test_large_answers_in_parts_or_not() -> None:
+    backend = SmallBackend()
+    size = backend.limits.message_bytes
+    for _ in range(3):
+        put(backend, b"a", value=b"x" * (size // 2))
+    stream = Watching(Caller(backend))
+    stream.create(start_revision=2)
+    stream.create(start_revision=2, fragment=True)
+    stream.create(start_revision=4, fragment=True)
+    heard = [(e.watch_id, e.fragment, len(e.events)) for e in stream.hear() if e.events]
+    assert heard == [(0, False, 3), (1, True, 1), (1, True, 1), (1, False, 1), (2, False, 1)]
+
+
+def test_without_a_leader_only_who_requires_one_is_told() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    plain, strict = Watching(caller), Watching(caller, HAS_LEADER)
+    for stream in (plain, strict):
+        stream.create()
+    backend.raft.leader_id = 0
+    caller.loop.pass_time(2.5)
+    backend.raft.leader_id = 1  # an election
+    caller.loop.pass_time(1.0)
+    backend.raft.leader_id = 0
+    caller.loop.pass_time(2.5)
+    assert strict.number not in caller.ended
+    caller.loop.pass_time(1.0)
+    assert strict.status == (14, "etcdserver: no leader")
+    late = Watching(caller, HAS_LEADER)
+    late.create()
+    assert late.status == (14, "etcdserver: no leader")
+    put(backend, b"a")
+    assert plain.told() == [(0, []), (0, [2])]
+
+
+def test_a_received_snapshot_is_gone_on_with() -> None:
+    """None hears anything twice, or from before its start; what is not there any more is told."""
+    backend = SmallBackend()
+    put(backend, b"a")
+    stream = Watching(Caller(backend))
+    stream.create()
+    stream.create(start_revision=6)
+    stream.hear()
+    received = Store()
+    for _ in range(5):
+        received.put(b"a", b"", 0)
+        received.commit()
+    backend.kv_machine.replace(received)
+    assert stream.told() == [(0, [3, 4, 5, 6]), (1, [6])]
+    later = Store(10)
+    later.compacted = 10
+    backend.kv_machine.replace(later)
+    assert [(each.canceled, each.compact_revision) for each in stream.hear()] == [(True, 10)] * 2
+
+
+def test_what_belongs_to_a_stream_ends_with_it() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    for start in (0, 1, 99):
+        stream = Watching(caller)
+        stream.create(start_revision=start)
+        stream.cancel()
+    assert backend.kv_machine.hub._synced.is_idle
+    assert not backend.kv_machine.hub.has_unsynced
+
+
+@pytest.mark.parametrize("is_asked", [True, False])
+def test_progress_does_not_overtake_history_that_is_read_while_it_waits(is_asked: bool) -> None:
+    backend = SmallBackend()
+    caller = Caller(backend, count().__next__)  # each slice takes a whole turn
+    stream, others = Watching(caller), Watching(caller)
+    stream.create(b"b", progress_notify=True)
+    for _ in range(4 * dispatcher.WATCHERS_PER_SLICE):
+        others.create()
+    stream.hear()
+    own = caller.server._sender.calls[stream.number.to_bytes(4, "big")].state
+    assert isinstance(own, WatchStream)
+    put(backend, b"a")
+    create = rpc.WatchCreateRequest(key=b"a", start_revision=2, progress_notify=True)
+    own.handle_request(rpc.WatchRequest(create_request=create))
+    if is_asked:
+        own.handle_request(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
+    else:
+        own._on_progress_timer()
+    assert stream.told() == [(1, []), (1, [2]), (-1 if is_asked else 0, [])]
+
+
+def test_an_election_is_not_added_to_an_earlier_time_without_a_leader() -> None:
+    backend = SmallBackend()
+    caller = Caller(backend)
+    for leaderless_s, is_ended in ((3.5, True), (1.5, False)):
+        backend.raft.leader_id = 1
+        stream = Watching(caller, HAS_LEADER)
+        stream.create()
+        backend.raft.leader_id = 0
+        caller.pass_time(leaderless_s)
+        assert (stream.number in caller.ended) == is_ended

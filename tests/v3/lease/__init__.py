@@ -1,1 +1,0 @@
-"""Tests of `etcdpy.v3.lease`."""
