@@ -3,6 +3,7 @@
 #   make run                        a member on 127.0.0.1:2379, data in ./default.etcd
 #   make cluster                    the three members of the Procfile, on 2379, 22379 and 32379
 #   make run ARGS='--name a'        a member with extra flags
+#   make unit                       the tests that start no process, in under a minute
 #   make test ARGS='tests/tree -x'  selected tests
 #   make test PYTHON=python3.13     all tests on another Python version
 #   make simulate SEEDS=10000 TIME=600  up to SEEDS seeds; start none after TIME seconds
@@ -35,6 +36,8 @@ endif
 VERSIONS := 3.11 3.12 3.13 3.14
 QUICK := tests/base tests/cli/serve tests/cli/test_main.py tests/http/tls tests/server/bootstrap \
     tests/server/member tests/server/proxy/tcp_gateway tests/server/settings
+# The suites of `make unit`.
+UNIT := $(addprefix tests/,base cluster consensus mvcc pb server/settings server/v2 server/v3 tree)
 BIN := $(VENV)/bin
 RUN_STAMP := $(VENV)/.ready-to-run
 DEV_STAMP := $(VENV)/.ready-to-develop
@@ -71,7 +74,7 @@ test quick bench soak acceptance: export PATH := $(abspath $(REFERENCE)):$(PATH)
 test: export GOMAXPROCS := 1
 
 .PHONY: run cluster test others quick check bench soak acceptance simulate mutants wheel clean
-.PHONY: reference docs release
+.PHONY: reference docs release unit
 
 run: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	@echo 'for etcdctl in another shell: export PATH="$(abspath $(BIN)):$$PATH"'
@@ -91,6 +94,10 @@ cluster: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 test: $(DEV_STAMP) $(BUILT)
 	$(IN) $(PYTEST) -n $(JOBS) --dist worksteal -m "not soak and not acceptance" $(ARGS)
 	@$(if $(ARGS)$(COMPILED)$(filter-out file,$(origin PYTHON)),,$(MAKE) --no-print-directory others)
+
+unit: $(DEV_STAMP)
+	$(PYTEST) -n auto --dist worksteal -p tests.harness.no_processes -rfE -m "not soak and not live" \
+	    $(UNIT) $(ARGS)
 
 # Run the quick suites on every other Python version found on the PATH.
 others:

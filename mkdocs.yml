@@ -98,7 +98,6 @@ nav:
   - Development:
       - repository/CONTRIBUTING.md
       - developing.md
-      - security-tests.md
       - architecture.md
       - storage-engine.md
       - spec/README.md

@@ -186,7 +186,7 @@ def test_nothing_names_a_folder_of_one_machine() -> None:
 
 
 def test_every_attack_in_the_table_is_tried_by_a_test_that_exists() -> None:
-    text = (ROOT / "docs" / "security-tests.md").read_text()
+    text = (ROOT / "tests" / "security.md").read_text()
     rows = [line for line in text.splitlines() if line.startswith("| ") and "| Test |" not in line]
     named = [re.findall(r"`(test_\w+)`", row.rpartition(" | ")[2]) for row in rows]
     assert named
