@@ -19,7 +19,7 @@ from tests.harness.ports import free_port
 from tests.harness.process import Kind, wait_until
 from tests.harness.proxy import GrpcProxy
 from tests.harness.secure import Files, SecureMember
-from tests.server.proxy.v2.test_tls import SecureProxy
+from tests.harness.secure_v2_proxy import SecureProxy
 
 pytest_plugins = ("tests.harness.plugin",)
 

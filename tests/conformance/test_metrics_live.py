@@ -20,7 +20,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.reference import Trait, lacks
 from tests.http.rawsocket import request
-from tests.server.monitoring.metrics.test_etcd_3_5 import THEIRS
+from tests.server.monitoring.metrics.etcd_3_5 import THEIRS
 
 pytestmark = [
     pytest.mark.etcd_3_4,

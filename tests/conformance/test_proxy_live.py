@@ -12,7 +12,7 @@ import pytest
 from tests.conformance.rawhttp import Wire
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import Proxy
-from tests.server.proxy.v2.test_relay import ask
+from tests.harness.raw_http import ask
 
 DEADLINE_S = 20.0
 

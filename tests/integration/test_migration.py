@@ -14,6 +14,7 @@ from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
 from tests.harness.process import ROOT, Kind, Member, run_to_end, wait_until
 from tests.harness.releases import FORMAT_4, FORMAT_5, FORMAT_6, unpack_release
+from tests.harness.snapshot_files import through_a_file
 from tests.integration.campaign import Clients, Round
 from tests.integration.test_upgrade import (
     DEADLINE_S,
@@ -29,7 +30,6 @@ from tests.integration.test_upgrade import (
     make_cluster,
 )
 from tests.mvcc.session import Session
-from tests.server.restore.test_from_snapshot_file import through_a_file
 
 pytestmark = pytest.mark.timeout(400)
 

@@ -7,8 +7,8 @@ import pytest
 from etcdpy.consensus.messages import ConfState, SnapshotMeta
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.tree import Tree
+from tests.harness.start_up import Start
 from tests.integration.recovered import find_faults
-from tests.server.bootstrap.test_start_up import Start
 from tests.simulation.disk import save_snapshot
 from tests.tree import writes
 from tests.tree.rows import rows

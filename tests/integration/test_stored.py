@@ -18,9 +18,9 @@ from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings.config import Config
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import UnsyncedFiles
+from tests.harness.local_member import ANY_PORT, put, run, until
 from tests.harness.process import wait_until
 from tests.integration.stored import EMPTY, LOGINS, StoredMember, kill, start, unpack
-from tests.server.member.test_member import ANY_PORT, put, run, until
 
 NEW = "/v2/keys/apps/new"
 MIGRATED = {"LOCK", "etcdpy.format", "member"}

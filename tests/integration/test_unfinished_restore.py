@@ -12,8 +12,8 @@ from tests.cli.etcdctl import here
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.test_snapshot import keys_of
 from tests.harness.process import Kind, Limits, Member, ServerError, tied
+from tests.harness.snapshot_files import through_a_file
 from tests.mvcc.session import Session
-from tests.server.restore.test_from_snapshot_file import through_a_file
 
 KEY_COUNT = 100
 

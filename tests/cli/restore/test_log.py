@@ -19,8 +19,8 @@ from tests.cli.etcdctl import here
 from tests.cli.restore.test_commands import etcdctl, etcdpy
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.shipping import key_flag, wait_for_checkpoints, wait_until_shipped
+from tests.harness.v2_commands import apply_v2
 from tests.server.restore.continuous import backups
-from tests.server.restore.continuous.test_extracting import apply_v2
 
 # etcdctl leaves its connections to the end of its process, which is the test's process here.
 pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning")

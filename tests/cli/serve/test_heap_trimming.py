@@ -11,7 +11,7 @@ import pytest
 
 from etcdpy.cli.serve import heap_trimming
 from etcdpy.cli.serve.heap_trimming import SLOW_S, STEP_BYTES, HeapTrimmer, find_malloc_trim
-from tests.server.member.test_member import run, until
+from tests.harness.local_member import run, until
 
 
 class Heap:

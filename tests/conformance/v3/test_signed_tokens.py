@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.rights import Asker
 from tests.harness.process import Kind, Member
-from tests.server.credentials.test_tokens import pems
+from tests.harness.token_keys import pems
 
 OLD = "3 etcdserver: revision of auth store is old"
 #: In this order: who asks for what, and how it ends.

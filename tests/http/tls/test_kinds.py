@@ -29,10 +29,10 @@ from tests.harness.client import Connection
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Kind, tied, wait_until
 from tests.harness.secure import UNANSWERED, SecureCluster, SecureMember
+from tests.harness.secure_grpc_proxy import SecureProxy
 from tests.http.server import ServerThread
 from tests.http.tls import kinds
 from tests.http.tls.kinds import CA, Case, issue, leaf
-from tests.server.proxy.grpc.test_tls import SecureProxy
 
 DEADLINE_S = 30.0
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]

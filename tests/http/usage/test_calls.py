@@ -6,7 +6,7 @@ from etcdpy.http.grpc.client_connection import CallResult, Status
 from etcdpy.http.usage.clients import Client
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.http.usage.metered import ME, MeteredCaller
-from tests.server.v3.auth.test_service import log_in
+from tests.server.v3.auth.logins import log_in
 from tests.server.v3.stream import Stream
 
 LIMITED = (8, "etcdserver: too many requests")

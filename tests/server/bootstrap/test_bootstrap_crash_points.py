@@ -9,7 +9,7 @@ from etcdpy.consensus.messages import Entry, HardState
 from etcdpy.server.bootstrap.bootstrap import start_up
 from etcdpy.server.settings.config import Config
 from etcdpy.store.datadir import DataDir
-from tests.server.restore.test_restore_crash_points import new_disk
+from tests.server.restore.disks import new_disk
 from tests.store.helpers import DATA, log_of
 from tests.store.interruptions import interrupted
 from tests.store.simulated_files import SimulatedFiles

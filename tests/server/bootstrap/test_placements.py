@@ -10,7 +10,7 @@ from etcdpy.server.bootstrap.member_or_proxy import should_run_as_proxy
 from etcdpy.server.settings.config import Config
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
-from tests.server.member.test_member import put, run, running
+from tests.harness.local_member import put, run, running
 
 #: Data directory and `--wal-dir`; `alias` leads to `d`, and `deep/alias` to `w`.
 PLACEMENTS = [

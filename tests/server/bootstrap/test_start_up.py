@@ -1,6 +1,5 @@
 """What a member starts with, on real files: a new cluster, a restart, and a start cut short."""
 
-import asyncio
 from pathlib import Path
 from typing import Any
 
@@ -16,52 +15,15 @@ from etcdpy.consensus.messages import (
     HardState,
     SnapshotMeta,
 )
-from etcdpy.server.bootstrap.bootstrap import InitialState, start_up
-from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
 from etcdpy.store.storage import Storage
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.members import Member
 from etcdpy.tree.tree import Tree
 from tests.harness.fake_peer import CLUSTER_ID, FakePeer, row
+from tests.harness.start_up import Start
 from tests.simulation.disk import save_snapshot
 from tests.tree import writes
 from tests.tree.rows import rows
-
-
-class Start:
-    """A start of a member in `path`, and its end.
-
-    `peer` is what the others answer meanwhile; its URL stands for `PEER` in `initial_cluster`.
-    """
-
-    def __init__(self, path: Path, peer: FakePeer | None = None, **settings: object) -> None:
-        self._settings = {"data_dir": str(path / "data"), **settings}
-        self._peer = peer
-        self.data_dir = DataDir.open(OsFiles(), str(self._settings["data_dir"]))
-        try:
-            self.found: InitialState = asyncio.run(self._start())
-        except BaseException:
-            self.data_dir.close()
-            raise
-
-    async def _start(self) -> InitialState:
-        if self._peer is None:
-            return await start_up(Config(**self._settings), self.data_dir)
-        async with self._peer as peer:
-            cluster = str(self._settings["initial_cluster"]).replace("PEER", peer.url)
-            for fields in peer.members:
-                fields["peerURLs"] = [url.replace("PEER", peer.url) for url in fields["peerURLs"]]
-            settings = {**self._settings, "initial_cluster": cluster}
-            return await start_up(Config(**settings), self.data_dir)
-
-    def __enter__(self) -> InitialState:
-        return self.found
-
-    def __exit__(self, *_: object) -> None:
-        self.found.storage.close()
-        self.data_dir.close()
 
 
 def entries_of(storage: Storage) -> list[Entry]:

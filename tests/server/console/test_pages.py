@@ -20,6 +20,7 @@ from etcdpy.base.levels import LATEST
 from etcdpy.server.healing.join_protocol import JOIN_PATH, JoinRequest
 from etcdpy.testing import Etcd, EtcdCluster
 from tests.server.console.browser import DESKTOP, PHONE, Pages, screenshot
+from tests.server.console.hostile_text import HOSTILE_PREFIX, MARKUP, assert_is_plain_text_that_fits
 from tests.server.console.requests import send
 
 if TYPE_CHECKING:
@@ -27,9 +28,7 @@ if TYPE_CHECKING:
 
 expect = pytest.importorskip("playwright.sync_api").expect
 
-MARKUP = "<img src=x>"
 HOSTILE_USER = f"{MARKUP}\u202e\x1b[2J" + "long" * 40
-HOSTILE_PREFIX = f"/{MARKUP}/\u202e>>>?/"
 HEALTHY = "The cluster is healthy"
 
 
@@ -41,12 +40,6 @@ def log_in(page: "Page", user: str, password: str) -> None:
 
 def go_to(page: "Page", title: str) -> None:
     page.get_by_role("navigation").get_by_role("link", name=title).click()
-
-
-def assert_is_plain_text_that_fits(page: "Page") -> None:
-    assert page.locator("img").count() == 0
-    assert not re.search("[\u202e\x1b]", page.locator("body").text_content() or "")
-    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
 
 
 @contextmanager

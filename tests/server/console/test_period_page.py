@@ -6,9 +6,9 @@ import pytest
 
 from etcdpy.testing import Etcd
 from tests.server.console.browser import Pages, screenshot
-from tests.server.console.test_pages import HOSTILE_PREFIX, assert_is_plain_text_that_fits
+from tests.server.console.hostile_text import HOSTILE_PREFIX, assert_is_plain_text_that_fits
 from tests.server.monitoring.report.reports import wait_for
-from tests.server.monitoring.report.test_period import fill
+from tests.server.monitoring.report.writes import fill
 
 expect = pytest.importorskip("playwright.sync_api").expect
 

@@ -10,12 +10,6 @@ from typing import Any
 import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
-from cryptography.hazmat.primitives.serialization import (
-    Encoding,
-    NoEncryption,
-    PrivateFormat,
-    PublicFormat,
-)
 
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import ConfigError, EtcdError
@@ -29,6 +23,7 @@ from etcdpy.server.credentials.simple_tokens import SimpleTokens, TokenIdentity,
 from etcdpy.server.credentials.tokens import NoTokens, Tokens, open_tokens
 from etcdpy.server.settings.flags.tokens import TokenOptions
 from tests.harness.certificates import Authority
+from tests.harness.token_keys import pems
 
 BOB = TokenIdentity(b"bob", 0)
 SINCE = 5
@@ -107,13 +102,6 @@ def test_tokens_differ() -> None:
     tokens = {Rig().tokens.generate() for _ in range(10)}
     assert len(tokens) == 10
     assert {len(token) for token in tokens} == {16}
-
-
-def pems(key: Any) -> tuple[bytes, bytes]:
-    """Return a private key and its public one."""
-    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    public = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
-    return private, public
 
 
 RSA = pems(rsa.generate_private_key(65537, 2048))

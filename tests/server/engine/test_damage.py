@@ -1,86 +1,45 @@
 """Damaged version files: what is repaired, what is skipped, and what a member refuses to guess."""
 
-import asyncio
 import zlib
 from collections.abc import Iterator
-from random import Random
 from typing import Any
 
 import google_crc32c
 import pytest
 
 from etcdpy.base.errors import FatalError, UnreadableVersionError
-from etcdpy.mvcc import command as commands
-from etcdpy.mvcc.encoded_kv import value_of
 from etcdpy.mvcc.engine.batch import CHECKSUM_BYTES
-from etcdpy.mvcc.engine.rebuilding import read_index
 from etcdpy.mvcc.engine.stubs import INLINE_BYTES_MAX
 from etcdpy.mvcc.engine.version_file import versions_name
-from etcdpy.mvcc.fetching import load_live_values, load_value
+from etcdpy.mvcc.fetching import load_live_values
 from etcdpy.mvcc.watch.groups import WITH_PREV_KV, Watcher
-from etcdpy.mvcc.work_budget import Work, WorkBudget
+from etcdpy.mvcc.work_budget import WorkBudget
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.errors import V3Error
 from etcdpy.pb.interval import KeyInterval
-from etcdpy.pb.txn import read_txn
 from etcdpy.server.v3.maintenance.corruption import compute_checksum
 from etcdpy.store.damage import RepairKind
-from tests.server.engine.rig import VERSIONS, Disk, Rig, discard_gone, in_loop, running
+from tests.server.engine.damage import (
+    KEY,
+    LARGE,
+    compare,
+    damage_value,
+    finish,
+    flip,
+    get,
+    locate,
+    txn,
+)
+from tests.server.engine.rig import VERSIONS, Disk, discard_gone, in_loop, running
 
-KEY = b"damaged"
-LARGE = Random(KEY).randbytes(5000)  # as `Rig.put` writes it
 NAMED = 'key "damaged", revision 2'
 NO_CACHE = {"value_cache_bytes": 0}
-
-
-def flip(disk: Disk, path: str, offset: int, mask: int = 4) -> None:
-    data = bytearray(disk.files.peek(path))
-    data[offset] ^= mask
-    disk.files.poke(path, bytes(data))
-
-
-def locate(rig: Rig, position: int = 0) -> tuple[str, int, int]:
-    """Return the path, offset and size of a record of the first file."""
-    file = rig.keys.store.engine.files[0]
-    record = list(read_index(rig.runner.directory, file.state(file.end)))[position].record
-    return f"{VERSIONS}/{versions_name(file.number)}", record.offset, record.size
-
-
-def damage_value(rig: Rig) -> None:
-    path, offset, size = locate(rig)
-    flip(rig.disk, path, offset + size - 1)
 
 
 @pytest.fixture
 def _without_log(monkeypatch: pytest.MonkeyPatch) -> None:
     """As if the segments that held the values had been purged."""
     monkeypatch.setattr("etcdpy.store.storage.Storage.segment_paths", lambda _: [])
-
-
-async def finish(work: Work[Any]) -> Any:
-    while True:
-        try:
-            next(work)
-        except StopIteration as done:
-            return done.value
-        await asyncio.sleep(0)
-
-
-async def get(rig: Rig, key: bytes = KEY) -> bytes:
-    store = rig.keys.store
-    entry = store.live.find(key)
-    assert entry is not None
-    return value_of(await finish(load_value(store, entry)))
-
-
-def txn(rig: Rig, **fields: Any) -> "asyncio.Future[Any]":
-    return rig.propose(commands.TXN, read_txn(rpc.TxnRequest(**fields).SerializeToString()))
-
-
-def compare(rig: Rig, result: str, value: bytes, **more: Any) -> "asyncio.Future[Any]":
-    condition = rpc.Compare(key=KEY, target="VALUE", result=result, value=value, **more)
-    put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"outcome"))
-    return txn(rig, compare=[condition], success=[put])
 
 
 # Repairs

@@ -12,7 +12,7 @@ from tests.harness.metrics import metrics
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, ServerError, wait_until
 from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
-from tests.server.healing.test_recover import recover
+from tests.server.healing.recover_command import recover
 
 INTERVAL_MS = "etcdpy.server.healing.mover.INTERVAL_MS"
 

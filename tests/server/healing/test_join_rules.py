@@ -12,7 +12,7 @@ from etcdpy.server.healing.join_protocol import UNTRUSTED, JoinRequest, JoinResp
 from etcdpy.server.healing.join_rules import MEMBERS_MAX, REPAIRS_PERIOD_S, Consent
 from etcdpy.server.healing.planner import Decision, View
 from etcdpy.tree.members import Member, Removal, find_store_id, list_members, removals
-from tests.server.healing.test_planner import observed, tree_of
+from tests.server.healing.planner_inputs import observed, tree_of
 from tests.server.healing.views import (
     CLUSTER_ID,
     COMMIT,

@@ -23,25 +23,17 @@ from etcdpy.server.healing.planner import (
     LAG_S,
     PROMOTE_AFTER_S,
     Decision,
-    Planner,
     View,
     may_delete_old_data,
 )
-from etcdpy.tree.members import MembershipFailure, Removal, add_member, list_members, removals
-from etcdpy.tree.tree import Tree
+from etcdpy.tree.members import MembershipFailure, Removal, list_members, removals
 from tests.consensus.harness import Cluster
+from tests.server.healing.planner_inputs import observed, tree_of
 from tests.server.healing.views import COMMIT, TERM, VOTERS, learner, url_of, view_of, voter
 
 REPAIRING = view_of(voter(1), voter(2), learner(4))
 #: Voter 3 is silent, and there is a standby.
 FAILING_OVER = view_of(*VOTERS, learner(4), down=(3,), size=3)
-
-
-def observed(*views: View) -> Planner:
-    planner = Planner()
-    for view in views:
-        planner.observe(view)
-    return planner
 
 
 def plan_after(duration_s: float, view: View, *earlier: View) -> Decision | None:
@@ -191,13 +183,6 @@ def test_the_leader_says_what_each_member_waits_for() -> None:
     assert observed(REPAIRING).explain(REPAIRING) == {
         4: "will be promoted after keeping up for 10 s"
     }
-
-
-def tree_of(view: View) -> Tree:
-    tree = Tree()
-    for member in view.members:
-        assert add_member(tree, member, 0) is None
-    return tree
 
 
 def test_a_decision_names_its_term_and_survives_the_wire() -> None:

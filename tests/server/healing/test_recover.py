@@ -1,19 +1,14 @@
 """`etcdpy recover` brings back a cluster that has lost its quorum, in one command."""
 
-import io
 import json
 import re
 import secrets
 import subprocess
-from contextlib import redirect_stderr, redirect_stdout
-from unittest.mock import patch
 
 import pytest
 
 from etcdpy import Client, CompactedError
 from etcdpy.base.levels import DISK_SAFETY, LATEST, V3_ENGINE
-from etcdpy.cli.common import command
-from etcdpy.cli.recover.command import COMMAND
 from etcdpy.server.restore.continuous.bump import BUMP_STEP
 from etcdpy.store import recover_files
 from etcdpy.store.files import OsFiles
@@ -33,6 +28,7 @@ from tests.harness.healing import (
 )
 from tests.harness.process import Kind, wait_until
 from tests.harness.shipping import wait_until_shipped
+from tests.server.healing.recover_command import recover
 
 ACCEPT = "--accept-data-loss"
 #: A survey must not take a member for lost because the machine is busy.
@@ -40,8 +36,6 @@ CONSTANTS = {
     "etcdpy.server.healing.recovery.POLL_S": 0.05,
     "etcdpy.server.healing.recovery.TIMEOUT_S": 30,
 }
-#: A survivor needs a moment to notice that the others are gone.
-PASSING = ("if it has only just failed", "the cluster has changed")
 
 
 def run(member, *words, typed=""):
@@ -57,24 +51,6 @@ def run(member, *words, typed=""):
         check=False,
     )
     return done.returncode, done.stdout
-
-
-def run_here(_member, *words, typed=""):
-    """Like `run` for `recover`, but without the cost of a process."""
-    output, stdin = io.StringIO(), io.TextIOWrapper(io.BytesIO(typed.encode()))
-    with redirect_stdout(output), redirect_stderr(output), patch("sys.stdin", stdin):
-        return command.run(COMMAND, words, lambda _flags: None), output.getvalue()
-
-
-def recover(member, *flags, typed="", runner=run_here):
-    results = []
-
-    def is_settled():
-        results.append(runner(member, "recover", str(member.data_dir), *flags, typed=typed))
-        return not any(text in results[-1][1] for text in PASSING)
-
-    wait_until(is_settled, DEADLINE_S, "the survivor notices that the others are gone")
-    return results[-1]
 
 
 def wait_until_status_names_the_command(member):

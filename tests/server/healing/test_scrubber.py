@@ -12,8 +12,8 @@ from etcdpy.mvcc.engine.version_file import index_name, versions_name
 from etcdpy.server.engine.scrubbing import STEP_BYTES
 from etcdpy.server.healing import scrubber
 from etcdpy.store.damage import RepairKind
+from tests.server.engine.damage import KEY, LARGE, damage_value, flip, locate
 from tests.server.engine.rig import DATA, VERSIONS, Disk, Rig, discard_gone, in_loop, running
-from tests.server.engine.test_damage import KEY, LARGE, damage_value, flip, locate
 
 POSITION = f"{DATA}/member/scrub.json"
 

@@ -19,8 +19,8 @@ from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import read_put
 from etcdpy.server.engine.reader import THREADS_MAX
 from etcdpy.server.healing.value_exchange import SERVED_MAX, Kind
+from tests.server.engine.damage import KEY, LARGE, compare, damage_value, flip, get, locate
 from tests.server.engine.rig import Disk, Rig, add_sparse_file, discard_gone, in_loop, running
-from tests.server.engine.test_damage import KEY, LARGE, compare, damage_value, flip, get, locate
 
 HEADER = struct.Struct(">5sBQq")
 ABSENT = 0

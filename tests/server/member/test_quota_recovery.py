@@ -7,8 +7,8 @@ import pytest
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3 import quota_alarm
-from tests.server.member.test_flag_effects import running
-from tests.server.member.test_member import run, until
+from tests.harness.local_member import run, until
+from tests.server.member.with_flags import running
 
 QUOTA = "--quota-backend-bytes=100000"
 LARGE = rpc.PutRequest(key=b"a", value=b"v" * 30_000)

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.consensus.interfaces import Applied
 from etcdpy.consensus.messages import Entry, EntryKind
-from tests.server.member.test_member import put, run, running, until
+from tests.harness.local_member import put, run, running, until
 
 pytestmark = pytest.mark.interpreted
 

@@ -15,10 +15,10 @@ from etcdpy.server.member.route_tables import CLIENT_ROUTES, METRICS_ROUTES
 from etcdpy.server.monitoring.handlers import get_checks, get_health
 from etcdpy.server.monitoring.health import Health
 from etcdpy.server.v2.routes import Match
+from tests.harness.local_member import run, running
 from tests.http.backend import TreeBackend
 from tests.http.faces import hand
-from tests.server.member.test_member import run, running
-from tests.server.monitoring.test_telemetry import scrape
+from tests.server.monitoring.scraping import scrape
 
 TEXT = b"Content-Type: text/plain; charset=utf-8\r\n"
 NOSNIFF = b"X-Content-Type-Options: nosniff\r\n"

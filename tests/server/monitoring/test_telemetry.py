@@ -8,12 +8,11 @@ import logging
 from pathlib import Path
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 
 from etcdpy.base import logs
-from etcdpy.server.member.member import Member
 from etcdpy.server.monitoring.metrics.member import METRICS
-from tests.server.member.test_member import put, run, running, until
+from tests.harness.local_member import put, run, running, until
+from tests.server.monitoring.scraping import scrape
 
 FAMILIES = {metric.name: metric for metric in METRICS}
 #: Families that a member alone has no value for: they are of peers, or of what has not happened.
@@ -32,16 +31,6 @@ NEEDS_MORE = {
     "etcdpy_raft_follower_lag_entries",
     "etcdpy_log_lines_total",
 }
-
-
-def scrape(member: Member) -> dict[tuple[str, str], float]:
-    """Return all samples by name and labels; the parser ends the names of all counters alike."""
-    samples: dict[tuple[str, str], float] = {}
-    for family in text_string_to_metric_families(member.monitor.render_metrics().decode()):
-        for sample in family.samples:
-            labels = ",".join(f"{name}={value}" for name, value in sample.labels.items())
-            samples[sample.name, labels] = sample.value
-    return samples
 
 
 def types_of(text: bytes) -> dict[str, str]:

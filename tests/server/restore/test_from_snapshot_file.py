@@ -13,63 +13,21 @@ from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.base.levels import V3_ALARMS
 from etcdpy.cli.etcdctl.commands.storage.snapshot_hash import hash_file
 from etcdpy.mvcc import command
-from etcdpy.mvcc.alarms import CORRUPT, NOSPACE
 from etcdpy.mvcc.compaction import compact
 from etcdpy.mvcc.etcd_layout import stored_entries, stored_sizes
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import WorkBudget
-from etcdpy.pb.errors import V3Error
 from etcdpy.server.restore.snapshot_file_v3 import INVALID_BACKUP_ERRORS, BackupReader
-from etcdpy.server.v3.maintenance.snapshot_file import buckets_of, sizes_of
-from tests.base.test_bolt import file_of, write
-from tests.mvcc.chance import Chance
+from tests.base.test_bolt import write
+from tests.harness.snapshot_files import history, through_a_file
 from tests.mvcc.disk import MemoryDisk
 from tests.mvcc.hashes import hash_of
 from tests.mvcc.session import Session
-from tests.server.v3.backend import SmallBackend
-
-WRITES = (
-    (command.PUT, Chance.put),
-    (command.PUT, Chance.put),
-    (command.DELETE_RANGE, Chance.delete_range),
-    (command.TXN, Chance.txn),
-    (command.COMPACT, Chance.compact),
-    (command.LEASE_GRANT, Chance.grant),
-    (command.LEASE_REVOKE, Chance.revoke),
-)
-
-
-def history(seed: int) -> Session:
-    """Return what is left of a random history."""
-    session, chance = Session(), Chance(seed)
-    for _ in range(chance.random.choice([0, 3, 60])):
-        kind, draw = chance.random.choice(WRITES)
-        request = draw(chance)
-        with suppress(V3Error):
-            session.write(kind, request.SerializeToString())
-        store = session.keys.store
-        chance.revision, chance.compacted = store.revision, store.compacted
-        if chance.is_so(0.2):
-            session.keys.sweeper.sweep(5)
-    if chance.is_so(0.2):
-        session.keys.store.alarms.active = {(NOSPACE, 2**63 + 5), (CORRUPT, 0)}
-    return session
 
 
 def versions_at(store: Store, revision: int) -> list[bytes]:
     return [store.engine.load(entry) for entry in store.page(b"", None, revision, 100).kvs]
-
-
-def through_a_file(session: Session, path: Path, bump: int = 0) -> KVStateMachine:
-    """Save a store and make another one of it."""
-    backend = SmallBackend()
-    backend.kv_machine = session.keys
-    path.write_bytes(file_of(buckets_of(backend), sizes_of(backend)))
-    keys = KVStateMachine()
-    with BoltFile(path) as file:
-        keys.replace(BackupReader(file, 7, bump).read().store)
-    return keys
 
 
 @pytest.mark.parametrize("seed", range(150))

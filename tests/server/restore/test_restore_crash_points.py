@@ -23,18 +23,14 @@ from etcdpy.server.settings.config import Config
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.layout import FORMAT_NAME, LOCK_NAME, STORE_NAME
 from etcdpy.store.storage import Storage
-from tests.server.restore.test_from_snapshot_file import history, through_a_file
+from tests.harness.snapshot_files import history, through_a_file
+from tests.server.restore.disks import new_disk
 from tests.store.helpers import DATA, Member, script, simulated, state_of
 from tests.store.interruptions import interrupted
 from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
 
 COPY = "/copy"
 SNAPSHOTS = f"{DATA}/member/snapshots"
-
-
-def new_disk(seed: int = 0) -> SimulatedFiles:
-    """Return a disk with real-sized pages: a restore's log is preallocated at its real size."""
-    return simulated(seed, page_bytes=4096)
 
 
 @pytest.fixture(scope="module")

@@ -3,24 +3,12 @@
 import pytest
 
 from etcdpy.base.errors import ConfigError
-from etcdpy.server.settings import sources, yaml_file
 from etcdpy.server.settings.definitions import flag_to_env
 from etcdpy.server.settings.renamed import GATES, NEW_NAMES, RENAMED
 from tests.harness.process import Kind, Member
+from tests.server.settings.reading import from_file, from_flags
 
 VALUES = {"duration": "7s", "number": "7", "boolean": "true", "text": "seven"}
-
-
-def from_flags(*flags, **environ):
-    line = sources.read_command_line(flags)
-    sources.read_environment(line, environ)
-    return sources.values_of_command_line(line)
-
-
-def from_file(tmp_path, text):
-    path = tmp_path / "etcd.yml"
-    path.write_text(text)
-    return yaml_file.values_of_file(str(path))
 
 
 @pytest.mark.parametrize("flag", RENAMED)

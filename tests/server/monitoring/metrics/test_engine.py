@@ -7,8 +7,8 @@ import pytest
 from etcdpy.mvcc.engine.reader import CacheMissError
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.engine.reader import BackgroundReader
-from tests.server.member.test_flag_effects import running
-from tests.server.member.test_member import run, until
+from tests.harness.local_member import run, until
+from tests.server.member.with_flags import running
 
 COUNT, VALUE_BYTES = 20, 100_000
 

@@ -5,16 +5,14 @@ each kind of request: name, type, labels.
 """
 
 import re
-from pathlib import Path
 
 import pytest
 
 from etcdpy.server.monitoring.metrics.member import METRICS
+from tests.server.monitoring.metrics.etcd_3_5 import THEIRS
 from tests.style.files import ROOT
 
 FAMILIES = {metric.name: metric for metric in METRICS}
-LINES = Path(__file__).with_name("etcd_3_5.txt").read_text().splitlines()
-THEIRS = {name: (kind, set(labels)) for name, kind, *labels in map(str.split, LINES)}
 _LISTED = re.compile(r"`((?:etcd|go|grpc|process|promhttp)_[a-z0-9_]*)(…?)`")
 
 #: What etcd's own mixin asks for, and dashboards of Google's, Alibaba's and Baidu's clouds: it is

@@ -15,7 +15,7 @@ from tests.harness.proxy import GrpcProxy
 from tests.harness.releases import FORMAT_4, unpack_release
 from tests.harness.secure import Files, SecureCluster
 from tests.server.monitoring.report.reports import DEADLINE_S, call, errors_of, fetch, wait_for
-from tests.server.monitoring.report.test_permissions import (
+from tests.server.monitoring.report.users import (
     ANN,
     ROOT,
     USERS,

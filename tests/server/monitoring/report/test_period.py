@@ -1,8 +1,6 @@
 """`etcdctl top --since`: the clients, prefixes and large deletions of a past period."""
 
 import json
-from base64 import b64encode
-from urllib.request import Request, urlopen
 
 import msgpack
 import pytest
@@ -21,25 +19,12 @@ from tests.cli.etcdctl.commands.test_top import serving, top
 from tests.cli.etcdctl.commands.test_top_view import make_report
 from tests.server.monitoring.report.reports import call, wait_for
 from tests.server.monitoring.report.samples import client, counts, merge, sample
-from tests.server.monitoring.report.test_permissions import v2
+from tests.server.monitoring.report.users import v2
+from tests.server.monitoring.report.writes import encoded, fill, gateway
 
 DELETION = Deletion(
     5000, "v3", "DeleteRange", b"/a/", b"/a0", False, 7, 9, "user", b"bob", "v3", "10.0.0.2"
 )
-
-
-def gateway(url, path, body):
-    with urlopen(Request(f"{url}/v3/{path}", json.dumps(body).encode())) as response:
-        return json.load(response)
-
-
-def encoded(**fields):
-    return {name: b64encode(text.encode()).decode() for name, text in fields.items()}
-
-
-def fill(url, prefix, count, lease=0):
-    puts = [{"request_put": encoded(key=f"{prefix}{n}") | {"lease": lease}} for n in range(count)]
-    gateway(url, "kv/txn", {"success": puts})
 
 
 def delete(**fields):

@@ -5,13 +5,8 @@ import pytest
 from etcdpy.http.grpc.client import Stream
 from etcdpy.pb import rpc_pb2
 from etcdpy.server.proxy.grpc import keep_alives
+from tests.server.proxy.grpc.keep_alive import KEEP_ALIVE, renewal_of
 from tests.server.proxy.grpc.proxied import DEADLINE_S, Proxied, run
-
-KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
-
-
-def renewal_of(lease: int) -> bytes:
-    return rpc_pb2.LeaseKeepAliveRequest(ID=lease).SerializeToString()
 
 
 def test_a_hundred_clients_that_renew_a_lease_at_once_cost_two_renewals() -> None:

@@ -6,8 +6,8 @@ from etcdpy.http.grpc.client import Stream
 from etcdpy.http.http2.hpack import Field
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.proxy.grpc import cache
+from tests.server.proxy.grpc.keep_alive import KEEP_ALIVE, renewal_of
 from tests.server.proxy.grpc.proxied import Proxied, Watching, run, until
-from tests.server.proxy.grpc.test_lease import KEEP_ALIVE, renewal_of
 
 ANONYMOUS = "etcdserver: user name is empty"
 DENIED = "etcdserver: permission denied"

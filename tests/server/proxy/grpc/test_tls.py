@@ -1,28 +1,13 @@
 """TLS on both sides: members see the proxy's certificate, the proxy sees its clients'."""
 
-import ssl
 from pathlib import Path
 
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
-from tests.harness.client import Connection
 from tests.harness.process import Kind, run_to_end
-from tests.harness.proxy import GrpcProxy
 from tests.harness.secure import Files, SecureMember
+from tests.harness.secure_grpc_proxy import SecureProxy
 
 pytestmark = LEAVES_SOCKETS
-
-
-class SecureProxy(GrpcProxy):
-    """A proxy whose clients speak TLS, asked with the certificate that `tls` has."""
-
-    tls: ssl.SSLContext
-
-    @property
-    def client_url(self) -> str:
-        return f"https://{self.address}"
-
-    def connect(self, *, deadline_s: float = 10.0) -> Connection:
-        return Connection(self.client_url, deadline_s, self.tls)
 
 
 def test_certificates_are_shown_and_asked_for(tmp_path: Path) -> None:

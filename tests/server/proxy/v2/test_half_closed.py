@@ -7,9 +7,9 @@ import pytest
 from tests.conformance.test_proxy_live import shown
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
+from tests.harness.raw_http import ask, put
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, ScriptedMember, read_head, url_of
-from tests.server.proxy.v2.test_relay import ask, put
 
 GET = b"GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n"
 PAST = b"GET /v2/keys/a?wait=true&waitIndex=1 HTTP/1.1\r\nHost: x\r\n\r\n"

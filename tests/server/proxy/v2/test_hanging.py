@@ -5,8 +5,8 @@ import threading
 from etcdpy.server.proxy.v2 import failover
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
+from tests.harness.raw_http import get, put
 from tests.server.proxy.v2.serving import ProxyThread, ScriptedMember, read_head
-from tests.server.proxy.v2.test_relay import get, put
 
 
 def responding(body, gate=None):

@@ -12,6 +12,7 @@ from etcdpy.server.proxy.v2.upstream import Timeouts
 from tests.conformance.rawhttp import Wire
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
+from tests.harness.raw_http import ask, get, put
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import (
     ProxyThread,
@@ -23,34 +24,6 @@ from tests.server.proxy.v2.serving import (
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 NOBODY = b'{"message":"httpproxy: zero endpoints currently available"}'
-
-
-def ask(port: int, data: bytes, *, is_last: bool = True) -> bytes:
-    """Return all that comes back until the connection ends."""
-    with socket.create_connection(("127.0.0.1", port), DEADLINE_S) as client:
-        client.sendall(data)
-        if is_last:
-            client.shutdown(socket.SHUT_WR)
-        answer = b""
-        while part := client.recv(65536):
-            answer += part
-        return answer
-
-
-def get(port: int, path: str = "/v2/keys/a", fields: str = "") -> tuple[int, bytes]:
-    """Return status and body of one GET."""
-    head = f"GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{fields}\r\n".encode()
-    head, _, body = ask(port, head, is_last=False).partition(b"\r\n\r\n")
-    return int(head.split(b" ")[1]), body
-
-
-def put(port: int, body: bytes = b"value=1", path: str = "/v2/keys/a") -> tuple[int, bytes]:
-    head = (
-        f"PUT {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
-        f"Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {len(body)}\r\n\r\n"
-    )
-    answer, _, got = ask(port, head.encode() + body, is_last=False).partition(b"\r\n\r\n")
-    return int(answer.split(b" ")[1]), got
 
 
 class Recorder:

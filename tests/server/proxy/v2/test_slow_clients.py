@@ -11,8 +11,8 @@ from etcdpy.http import connection
 from etcdpy.http.limit_tracking import Limit
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
+from tests.harness.raw_http import get
 from tests.server.proxy.v2.serving import ProxyThread, ScriptedMember, read_head
-from tests.server.proxy.v2.test_relay import get
 
 GET = b"GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n"
 METRICS = b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n"

@@ -3,44 +3,15 @@
 Source: spec/v2/tls.md, spec/v2/cluster.md section 9.
 """
 
-import ssl
-from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
 from tests.harness.certificates import client_context
 from tests.harness.client import Connection
-from tests.harness.process import READY_DEADLINE_S, Kind, Member, wait_until
-from tests.harness.proxy import Proxy
+from tests.harness.process import READY_DEADLINE_S, Kind, wait_until
 from tests.harness.secure import UNANSWERED, Files, SecureMember
-
-
-class SecureProxy(Proxy):
-    """A proxy that serves https."""
-
-    def __init__(
-        self,
-        kind: Kind,
-        directory: Path,
-        members: Sequence[Member],
-        *options: str,
-        tls: ssl.SSLContext,
-    ) -> None:
-        super().__init__(kind, directory, members, *options)
-        self.tls = tls
-
-    @property
-    def client_url(self) -> str:
-        return f"https://127.0.0.1:{self.client_port}"
-
-    def is_ready(self) -> bool:
-        try:
-            with Connection(self.client_url, 2.0, self.tls) as connection:
-                answer = connection.request("GET", "/v2/config/local/proxy")
-                return answer.status == 200 and bool(answer.json()["endpoints"])
-        except UNANSWERED:
-            return False
+from tests.harness.secure_v2_proxy import SecureProxy
 
 
 @pytest.mark.parametrize("kind", [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=pytest.mark.live)])

@@ -16,9 +16,9 @@ from etcdpy.server.proxy.v2 import group as groups
 from tests.conformance.rawhttp import Head, Wire, WireError
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
+from tests.harness.raw_http import put
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, ScriptedMember, read_head, url_of
-from tests.server.proxy.v2.test_relay import put
 
 Pair = tuple[ServerThread, ProxyThread]
 

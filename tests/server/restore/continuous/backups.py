@@ -35,8 +35,8 @@ from etcdpy.tree import command as tree_command
 from etcdpy.tree import machine as tree_machine
 from etcdpy.tree.digest import digest_of
 from etcdpy.tree.tree import Tree
+from tests.harness.snapshot_files import WRITES
 from tests.mvcc.chance import Chance
-from tests.server.restore.test_from_snapshot_file import WRITES
 from tests.sizes.round_trips import finished
 from tests.store.helpers import DATA, simulated
 from tests.store.simulated_files import SimulatedFiles

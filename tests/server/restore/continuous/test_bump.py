@@ -17,11 +17,11 @@ from etcdpy.pb.errors import V3Error
 from etcdpy.server.restore.continuous.bump import begin_new_history, bump_store, far_above
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.tree import Tree, apply
+from tests.harness.snapshot_files import WRITES, history, through_a_file
 from tests.mvcc.chance import Chance
 from tests.mvcc.disk import MemoryDisk
 from tests.mvcc.hashes import hash_of
 from tests.mvcc.session import Session
-from tests.server.restore.test_from_snapshot_file import WRITES, history, through_a_file
 from tests.sizes.round_trips import contents, finished
 
 

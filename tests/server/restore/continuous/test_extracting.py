@@ -16,15 +16,10 @@ from etcdpy.server.restore.continuous.extracting import Source, V2Node, open_v2,
 from etcdpy.server.restore.continuous.sparse import Scope
 from etcdpy.server.restore.continuous.times import format_time_ms
 from etcdpy.tree import command as v2
-from etcdpy.tree import machine as tree_machine
+from tests.harness.v2_commands import apply_v2
 from tests.server.restore.continuous import backups
 
 KEYS = [b"%c/%d" % (letter, number) for letter in b"abcd" for number in range(6)]
-
-
-def apply_v2(cluster, kind, path, **fields):
-    fields = {"now_ns": 0, **fields}
-    cluster.apply(tree_machine.NUMBER, v2.encode(v2.Command(kind, path=b"/1" + path, **fields)))
 
 
 def write_randomly(cluster, random, count):

@@ -6,7 +6,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.definitions import flag_to_env
 from etcdpy.server.settings.flags.discovery import redact_command_line
-from tests.server.settings.test_renamed import from_file, from_flags
+from tests.server.settings.reading import from_file, from_flags
 
 FLAGS = {
     "discovery-token": "t",

@@ -14,7 +14,7 @@ from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.requests import CompactionRequest
 from etcdpy.server.credentials.signed_tokens import SignedTokens
 from etcdpy.server.v3.backend import RequestLimits
-from tests.server.v3.auth.test_service import Lagging, log_in
+from tests.server.v3.auth.logins import Lagging, log_in
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
 

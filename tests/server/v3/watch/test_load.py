@@ -4,27 +4,18 @@ import errno
 from collections import Counter, defaultdict
 from itertools import count
 from random import Random
-from typing import Any
 
 import pytest
 
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.mvcc.watch import unsynced
-from etcdpy.pb import rpc_pb2 as rpc
 from tests.mvcc.disk import MemoryDisk
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
-from tests.server.v3.watch.test_service import Watching, put
+from tests.server.v3.watch.streams import Watching, put, send_creates
 
 HELD_BYTES_MAX = "etcdpy.server.v3.watch.blocked.HELD_BYTES_MAX"
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
-
-
-def send_creates(stream: Watching, creates: list[dict[str, Any]]) -> None:
-    """Send requests for watches without waiting for responses, as a reconnecting client does."""
-    for create in creates:
-        request = rpc.WatchRequest(create_request=create).SerializeToString()
-        stream.caller.send(stream.number, request, is_last=False)
 
 
 def revisions_by_id(stream: Watching) -> dict[int, list[int]]:

@@ -12,7 +12,7 @@ from etcdpy.server.v3.watch.memory import CHECK_S, STALLED_CHECKS_MAX, WatchMemo
 from etcdpy.server.v3.watch.service import Watch
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
-from tests.server.v3.watch.test_service import WATCH, Watching, put
+from tests.server.v3.watch.streams import WATCH, Watching, put
 
 pytestmark = pytest.mark.interpreted  # the limits are replaced
 

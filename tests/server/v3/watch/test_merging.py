@@ -15,8 +15,7 @@ from etcdpy.server.v3.watch.dispatcher import CROWD_MIN, PAUSE_MAX_S
 from etcdpy.server.v3.watch.memory import BACKLOG_BYTES_MAX
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
-from tests.server.v3.watch.test_load import send_creates
-from tests.server.v3.watch.test_service import Watching, put
+from tests.server.v3.watch.streams import Watching, put, send_creates
 
 
 def apply(backend: SmallBackend, change: Command) -> None:

@@ -2,7 +2,6 @@
 
 from collections import defaultdict
 from itertools import chain, count
-from typing import Any
 
 import pytest
 
@@ -12,40 +11,9 @@ from etcdpy.server.v3.watch import dispatcher
 from etcdpy.server.v3.watch.service import WatchStream
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
-from tests.server.v3.stream import Stream
+from tests.server.v3.watch.streams import Watching, put
 
-WATCH = "Watch/Watch"
 HAS_LEADER = ("hasleader", "true")
-
-
-class Watching(Stream[rpc.WatchResponse]):
-    """A stream of Watch."""
-
-    def __init__(self, caller: Caller, *fields: tuple[str, str]) -> None:
-        super().__init__(caller, WATCH, rpc.WatchResponse, *fields)
-
-    def create(self, key: bytes = b"a", **options: Any) -> None:
-        self.send(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=key, **options)))
-
-    def drop(self, id_: int) -> None:
-        self.send(rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=id_)))
-
-    def ask_progress(self) -> None:
-        self.send(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
-
-    def told(self) -> list[tuple[int, list[int]]]:
-        """Return the ids and revisions of the events that have come; of all else only the id."""
-        return [(each.watch_id, [e.kv.mod_revision for e in each.events]) for each in self.hear()]
-
-
-def put(backend: SmallBackend, *keys: bytes, value: bytes = b"") -> None:
-    """Write keys, each in a revision of its own."""
-    store = backend.kv_machine.store
-    for key in keys:
-        store.put(key, value, 0)
-        backend.kv_machine.hub.end_revision(store)
-        store.commit()
-        backend.kv_machine.notify_watchers()
 
 
 def test_many_watches_on_a_stream() -> None:

@@ -1,0 +1,60 @@
+"""Runs a member in the test's own process, on real files and sockets."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+from etcdpy.cluster.membership.clocks import WallClock
+from etcdpy.http.listeners import open_listeners
+from etcdpy.server.bootstrap.bootstrap import start_up
+from etcdpy.server.member.member import Member
+from etcdpy.server.member.servers import Listeners
+from etcdpy.server.settings.config import Config
+from etcdpy.store.datadir import DataDir
+from etcdpy.store.files import OsFiles
+from etcdpy.tree.command import Command, CommandKind
+
+DEADLINE_S = 20.0
+ANY_PORT = ["http://127.0.0.1:0"]
+
+
+async def until(condition: Callable[[], bool]) -> None:
+    deadline_s = asyncio.get_running_loop().time() + DEADLINE_S
+    while not condition():
+        assert asyncio.get_running_loop().time() < deadline_s
+        await asyncio.sleep(0.005)
+
+
+@asynccontextmanager
+async def running(
+    path: Path, clock: WallClock | None = None, **settings: object
+) -> AsyncIterator[Member]:
+    """A member that has started, stopped in the end."""
+    config = Config(data_dir=str(path), **settings)
+    data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir)
+    try:
+        member = Member(config, await start_up(config, data_dir), clock=clock)
+        try:
+            await member.start(Listeners(open_listeners(ANY_PORT), open_listeners(ANY_PORT)))
+            await until(lambda: member.v2.cluster_version is not None)
+            yield member
+        finally:
+            await member.stop()
+    finally:
+        data_dir.close()
+
+
+def put(member: Member, name: str, value: bytes = b"v", ttl_ns: int | None = None) -> Command:
+    now_ns = member.v2.now_ns()
+    expiration_ns = None if ttl_ns is None else now_ns + ttl_ns
+    path = f"/1/{name}".encode()
+    return Command(CommandKind.SET, now_ns, path, value, expiration_ns=expiration_ns)
+
+
+def run(test: Callable[[], Awaitable[None]]) -> None:
+    async def bounded() -> None:
+        async with asyncio.timeout(DEADLINE_S * 2):
+            await test()
+
+    asyncio.run(bounded())

@@ -1,0 +1,33 @@
+"""Sends HTTP/1 requests as raw bytes to a local port."""
+
+import socket
+
+from tests.harness.loop_thread import DEADLINE_S
+
+
+def ask(port: int, data: bytes, *, is_last: bool = True) -> bytes:
+    """Return all that comes back until the connection ends."""
+    with socket.create_connection(("127.0.0.1", port), DEADLINE_S) as client:
+        client.sendall(data)
+        if is_last:
+            client.shutdown(socket.SHUT_WR)
+        answer = b""
+        while part := client.recv(65536):
+            answer += part
+        return answer
+
+
+def get(port: int, path: str = "/v2/keys/a", fields: str = "") -> tuple[int, bytes]:
+    """Return status and body of one GET."""
+    head = f"GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{fields}\r\n".encode()
+    head, _, body = ask(port, head, is_last=False).partition(b"\r\n\r\n")
+    return int(head.split(b" ")[1]), body
+
+
+def put(port: int, body: bytes = b"value=1", path: str = "/v2/keys/a") -> tuple[int, bytes]:
+    head = (
+        f"PUT {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
+        f"Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {len(body)}\r\n\r\n"
+    )
+    answer, _, got = ask(port, head.encode() + body, is_last=False).partition(b"\r\n\r\n")
+    return int(answer.split(b" ")[1]), got

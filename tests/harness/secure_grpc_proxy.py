@@ -1,0 +1,19 @@
+"""A gRPC proxy process that serves TLS."""
+
+import ssl
+
+from tests.harness.client import Connection
+from tests.harness.proxy import GrpcProxy
+
+
+class SecureProxy(GrpcProxy):
+    """A proxy whose clients speak TLS, asked with the certificate that `tls` has."""
+
+    tls: ssl.SSLContext
+
+    @property
+    def client_url(self) -> str:
+        return f"https://{self.address}"
+
+    def connect(self, *, deadline_s: float = 10.0) -> Connection:
+        return Connection(self.client_url, deadline_s, self.tls)
