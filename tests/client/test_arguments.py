@@ -19,6 +19,7 @@ from etcdpy.client.core.options import CLOSED
 from etcdpy.client.errors import error_of
 from etcdpy.http.grpc.client_connection import Status
 from etcdpy.pb import errors
+from tests.client.argument_errors import check_errors
 from tests.client.contenders import WAIT_S, in_background
 from tests.client.core.servers import Scripted, silent_address
 
@@ -31,13 +32,6 @@ def refusing_url():
     with socket.socket() as bound:  # holds the port without listening
         bound.bind(("127.0.0.1", 0))
         yield f"http://127.0.0.1:{bound.getsockname()[1]}"
-
-
-def check_errors(cases):
-    for function, kind, text in cases:
-        with pytest.raises(kind, match=re.escape(text)) as raised:
-            function()
-        assert "secret" not in str(raised.value)
 
 
 def test_wrong_constructor_arguments_say_what_to_do(connect, tmp_path):

@@ -14,8 +14,8 @@ from etcdpy.base.go.grpc_codes import Code
 from etcdpy.client.aio import AsyncCaller
 from etcdpy.client.blocking import Caller
 from etcdpy.client.core import paging
+from tests.client.argument_errors import check_errors
 from tests.client.core.servers import Scripted
-from tests.client.test_arguments import check_errors
 from tests.harness.cluster import Cluster
 from tests.harness.process import wait_until
 

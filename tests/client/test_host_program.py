@@ -17,10 +17,10 @@ from pyfakefs.fake_filesystem_unittest import Patcher
 
 import etcdpy
 from tests.client.contenders import WAIT_S
-from tests.client.test_secure import files, mutual, secure  # noqa: F401 - fixtures
+from tests.client.secure_members import files, mutual, secure  # noqa: F401 - fixtures
 from tests.harness.certificates import Authority
+from tests.harness.green_threads import GREEN
 from tests.harness.process import wait_until
-from tests.testing.test_patches import GREEN
 
 FAKES = {
     "freezegun": lambda: freeze_time("2001-01-01", real_asyncio=True),

@@ -7,48 +7,14 @@ from contextlib import chdir
 import pytest
 
 import etcdpy
-from etcdpy.pb.messages import auth
+from tests.client.secure_members import enable_auth, files, mutual, secure
 from tests.harness.certificates import Authority
 from tests.harness.process import wait_until
-from tests.harness.secure import Files, SecureMember
+from tests.harness.secure import SecureMember
+
+__all__ = ["files", "mutual", "secure"]
 
 WAIT_S = 30
-
-
-def call(client, method, message):
-    """Send an Auth request, independently of `client.auth`."""
-    result = client._caller.pool.call(f"/etcdserverpb.Auth/{method}", message.encode())
-    assert result.status.is_ok, result
-
-
-def enable_auth(url, **options):
-    """Add root, and a user `guest` without permissions. Each password is "secret"."""
-    with etcdpy.Client(url, **options) as client:
-        for name in ("root", "guest"):
-            call(client, "UserAdd", auth.AuthUserAddRequest(name=name, password="secret"))
-        call(client, "RoleAdd", auth.AuthRoleAddRequest(name="root"))
-        call(client, "UserGrantRole", auth.AuthUserGrantRoleRequest(user="root", role="root"))
-        call(client, "AuthEnable", auth.Message())
-
-
-@pytest.fixture(scope="module")
-def files(tmp_path_factory):
-    return Files.make(tmp_path_factory.mktemp("certificates"))
-
-
-@pytest.fixture(scope="module")
-def mutual(files):
-    pair = files.client
-    return {"ca_file": files.authority.path, "cert_file": pair.cert, "key_file": pair.key}
-
-
-@pytest.fixture(scope="module")
-def secure(kind, files, mutual, tmp_path_factory):
-    """A member that requires a client certificate and a user."""
-    directory, flags = tmp_path_factory.mktemp("secure"), [*files.flags(), "--bcrypt-cost=4"]
-    with SecureMember(kind, directory, *flags, tls=files.context()) as member:
-        enable_auth(member.start().client_url, **mutual)
-        yield member
 
 
 def test_a_client_with_a_certificate_and_a_password_is_served(secure, connect, files, mutual):

@@ -356,3 +356,20 @@ def _without_numbers(value: Any) -> Any:
     if isinstance(value, str) and _DURATION.fullmatch(value):
         return "<duration>"
     return value
+
+
+MEMBERS = "/v2/members"
+#: What etcd says when it was removed.
+FAREWELL = (
+    "the member has been permanently removed from the cluster",
+    "the data-dir used by this member must be removed.",
+)
+
+
+def assert_farewell(side: Side, part: str) -> None:
+    """Assert that a member that was removed ends well, and says why."""
+    code = side[part].wait_exit()
+    # etcd 3.5.30 exits with 1 if it learns of its removal before it has started to serve.
+    was_starting = '"error":"server is stopping"' in side[part].log_path.read_text()
+    assert code == 0 or (side[part].kind is Kind.ETCD and was_starting)
+    assert [line for line in FAREWELL if line not in side[part].log_text()] == []

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance import test_etcdctl as _etcdctl
+from tests.conformance import etcdctl_suite as _etcdctl
 from tests.conformance.cluster_side_by_side import (
     Side,
     Sides,
@@ -18,13 +18,7 @@ from tests.conformance.cluster_side_by_side import (
     start_fresh,
     wait_until_long_connected,
 )
-from tests.conformance.test_etcdctl import (
-    Ctl,
-    Outcome,
-    TestKeys,
-    TestWatch,
-    transcript,
-)
+from tests.conformance.etcdctl_suite import Ctl, Outcome, TestKeys, TestWatch, transcript
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind
 from tests.harness.reference import is_at_least
@@ -58,12 +52,12 @@ def sides(tmp_path: Path) -> Iterator[Sides]:
 
 @pytest.mark.soak
 class TestDirectoriesOnAFollower(_etcdctl.TestDirectories):
-    """See `test_etcdctl`."""
+    """See `etcdctl_suite`."""
 
 
 @pytest.mark.soak
 class TestOutputOnAFollower(_etcdctl.TestOutput):
-    """See `test_etcdctl`."""
+    """See `etcdctl_suite`."""
 
 
 @pytest.mark.live

@@ -18,9 +18,9 @@ from tests.conformance.cluster_side_by_side import (
     start_fresh,
     wait_for_index,
 )
+from tests.conformance.comparing import compare
 from tests.conformance.differential import run
 from tests.conformance.replay import Player
-from tests.conformance.test_golden import compare
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind
 

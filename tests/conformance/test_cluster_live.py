@@ -19,10 +19,12 @@ from tests.conformance.cluster_side_by_side import (
     ANSWER_S,
     CLIENT_FACES,
     FRESH_INDEX,
+    MEMBERS,
     PEER_FACES,
     Ask,
     Side,
     Sides,
+    assert_farewell,
     running_clusters,
     show,
     wait_for_index,
@@ -31,23 +33,17 @@ from tests.conformance.cluster_side_by_side import (
 from tests.harness.client import Connection
 from tests.harness.cluster import wait_until_reconfigurable
 from tests.harness.link_proxy import Cut
-from tests.harness.process import Kind, wait_until
+from tests.harness.process import wait_until
 from tests.harness.reference import is_at_least
 from tests.http.rawsocket import request
 
 pytestmark = pytest.mark.live
 
-MEMBERS = "/v2/members"
 KEY = "/v2/keys/x"
 VALUE = {"value": "1"}
 STATS = "/v2/stats/leader"
 NEVER_MS = 9223372036854776000  # the least latency of a member that was never heard of
 ELSEWHERE = ["http://127.0.0.1:1"]
-#: What etcd says when it was removed.
-FAREWELL = (
-    "the member has been permanently removed from the cluster",
-    "the data-dir used by this member must be removed.",
-)
 TIMED_OUT = "etcdserver: request timed out"
 LEADER_FAILED = f"{TIMED_OUT}, possibly due to previous leader failure"
 #: While nobody leads two are begun each tenth of a second: elections on a loaded machine take some.
@@ -313,15 +309,6 @@ def _remove(sides: Sides, part: str, through: str) -> None:
     """Remove a member, whose process then ends well and says why."""
     sides.both(lambda side: side.cluster.remove(side[part], through=[side[through]]))
     sides.each(lambda side: assert_farewell(side, part))
-
-
-def assert_farewell(side: Side, part: str) -> None:
-    """Assert that a member that was removed ends well, and says why."""
-    code = side[part].wait_exit()
-    # etcd 3.5.30 exits with 1 if it learns of its removal before it has started to serve.
-    was_starting = '"error":"server is stopping"' in side[part].log_path.read_text()
-    assert code == 0 or (side[part].kind is Kind.ETCD and was_starting)
-    assert [line for line in FAREWELL if line not in side[part].log_text()] == []
 
 
 def _assert_removed_for_good(sides: Sides) -> None:

@@ -12,13 +12,14 @@ import pytest
 
 from tests.conformance.cluster_side_by_side import (
     FRESH_INDEX,
+    MEMBERS,
     Ask,
     Side,
     Sides,
+    assert_farewell,
     running_clusters,
     wait_for_index,
 )
-from tests.conformance.test_cluster_live import MEMBERS, assert_farewell
 
 pytestmark = pytest.mark.live
 

@@ -4,21 +4,18 @@
 the real one: it must answer as recorded too, or the harness is at fault.
 """
 
-import re
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.conformance import differences, transcript
+from tests.conformance.comparing import compare, of_this_etcd
 from tests.conformance.record import start_fresh
 from tests.conformance.replay import Player
-from tests.conformance.transcript import Step
 from tests.harness.process import Kind, Member
-from tests.harness.reference import Trait, lacks
 from tests.http.server import ServerThread
 
 pytestmark = pytest.mark.etcd_3_4
@@ -55,37 +52,6 @@ def running(server: str, directory: Path) -> Iterator[Player]:
         return
     with Member(Kind(server), directory, name="default") as member:
         yield Player(start_fresh(member).client_port)
-
-
-def updates_directory(step: Step) -> bool:
-    return bool(re.search(r'"action":"update","node":\{[^}]*"dir":true', transcript.render(step)))
-
-
-def with_long_escapes(step: Step) -> Step:
-    """Return a step as it is answered by a Go that has no short form for two control characters."""
-    response = step.get("response", {})
-    raw = response.get("body_raw", "")
-    if r"\b\f" not in raw:
-        return step
-    raw = raw.replace(r"\b\f", r"\u0008\u000c")
-    headers = response["headers"] | {"Content-Length": str(len(raw.encode()))}
-    return step | {"response": response | {"headers": headers, "body_raw": raw}}
-
-
-def of_this_etcd(steps: list[Step]) -> list[Step]:
-    """Return a recording as far as the etcd on the PATH can follow it, and in its words."""
-    if lacks(Trait.DIRECTORY_UPDATES):
-        return list(takewhile(lambda step: not updates_directory(step), steps))
-    if lacks(Trait.NEW_GO):
-        return [with_long_escapes(step) for step in steps]
-    return steps
-
-
-def compare(expected: list[Step], found: list[Step]) -> None:
-    """Fail on the first step that differs, with both of its lines."""
-    for want, got in zip(expected, found, strict=True):
-        want_line, got_line = transcript.render(want), transcript.render(got)
-        assert got_line == want_line, f"step {want['step']} of {want['scenario']}"
 
 
 @pytest.mark.parametrize(("scenario", "server"), CASES)

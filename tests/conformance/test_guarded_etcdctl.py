@@ -6,15 +6,9 @@ here again, with certificate and password; all but those of keys and watches onl
 
 import pytest
 
-from tests.conformance import test_etcdctl as _etcdctl
+from tests.conformance import etcdctl_suite as _etcdctl
+from tests.conformance.etcdctl_suite import Ctl, TestKeys, TestWatch, ctl, transcript_alone
 from tests.conformance.guarded import files, kind, launch, launch_etcdpy, member
-from tests.conformance.test_etcdctl import (
-    Ctl,
-    TestKeys,
-    TestWatch,
-    ctl,
-    transcript_alone,
-)
 from tests.harness.process import Kind, Launcher
 
 __all__ = [
@@ -34,17 +28,17 @@ pytestmark = pytest.mark.needs("etcdctl")
 
 @pytest.mark.soak
 class TestDirectoriesGuarded(_etcdctl.TestDirectories):
-    """See `test_etcdctl`."""
+    """See `etcdctl_suite`."""
 
 
 @pytest.mark.soak
 class TestOutputGuarded(_etcdctl.TestOutput):
-    """See `test_etcdctl`."""
+    """See `etcdctl_suite`."""
 
 
 @pytest.mark.soak
 class TestClusterGuarded(_etcdctl.TestCluster):
-    """See `test_etcdctl`."""
+    """See `etcdctl_suite`."""
 
 
 @pytest.mark.live

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from tests.conformance import differences, later, transcript
+from tests.conformance.comparing import compare, of_this_etcd
 from tests.conformance.guarded import files, kind, member
 from tests.conformance.replay import Player
-from tests.conformance.test_golden import compare, of_this_etcd
 from tests.harness.guarded import LOGIN, GuardedCluster, GuardedMember
 from tests.harness.process import READY_DEADLINE_S, Kind, Member, wait_until
 from tests.harness.secure import Files

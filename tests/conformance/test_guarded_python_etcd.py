@@ -6,9 +6,9 @@ run here again, with certificate and password, those that wait and restart in th
 
 import pytest
 
-from tests.conformance import test_python_etcd as _python_etcd
+from tests.conformance import python_etcd_suite as _python_etcd
 from tests.conformance.guarded import files, kind, launch, launch_etcdpy, member
-from tests.conformance.test_python_etcd import (
+from tests.conformance.python_etcd_suite import (
     TestCluster,
     TestDirectories,
     TestKeys,
@@ -40,25 +40,25 @@ pytestmark = pytest.mark.filterwarnings(
 
 @pytest.fixture
 def reads_of_three() -> dict[str, int]:
-    """See `test_python_etcd`: each request finds the switch of auth and its user."""
+    """See `python_etcd_suite`: each request finds the switch of auth and its user."""
     return {"getsSuccess": 1 + 3 + 3}
 
 
 @pytest.mark.soak
 class TestTtlGuarded(_python_etcd.TestTtl):
-    """See `test_python_etcd`."""
+    """See `python_etcd_suite`."""
 
 
 @pytest.mark.soak
 class TestWatchGuarded(_python_etcd.TestWatch):
-    """See `test_python_etcd`."""
+    """See `python_etcd_suite`."""
 
 
 @pytest.mark.soak
 class TestLockGuarded(_python_etcd.TestLock):
-    """See `test_python_etcd`."""
+    """See `python_etcd_suite`."""
 
 
 @pytest.mark.soak
 class TestConnectionsGuarded(_python_etcd.TestConnections):
-    """See `test_python_etcd`."""
+    """See `python_etcd_suite`."""

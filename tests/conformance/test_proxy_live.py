@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.conformance.proxy_responses import shown
 from tests.conformance.rawhttp import Wire
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.proxy import Proxy
@@ -61,21 +62,6 @@ REQUESTS = [
     b"GET / HTTP/2.0\r\n\r\n",
     b"GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n" * 3,
 ]
-_NUMBERS = re.compile(rb'(X-Etcd-Index: |X-Raft-Index: |"(?:modified|created)?[iI]ndex":)\d+')
-_DATE = re.compile(rb"Date: [^\r]*")
-
-
-def shown(answer: bytes) -> list[bytes]:
-    """Return the lines of an answer without what differs from moment to moment.
-
-    Header lines are sorted: Go writes its own ones in another order than those it is given.  Chunks
-    are joined, since where they begin is no part of an answer.
-    """
-    plain = _DATE.sub(b"Date: now", _NUMBERS.sub(rb"\g<1>0", answer))
-    head, _, body = plain.partition(b"\r\n\r\n")
-    if b"Transfer-Encoding: chunked" in head:
-        body = re.sub(rb"(?:^|\r\n)[0-9a-f]+\r\n", b"", body)
-    return [*sorted(head.split(b"\r\n")), body]
 
 
 @pytest.fixture(scope="module")

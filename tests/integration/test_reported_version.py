@@ -4,8 +4,8 @@ from pathlib import Path
 
 from etcdpy import CLUSTER_VERSION, ETCD_VERSION, PEER_VERSION
 from etcdpy.pb import rpc_pb2 as rpc
+from tests.conformance.v3.calls import ask, failure
 from tests.conformance.v3.player import DEADLINE_S, Player, start
-from tests.conformance.v3.test_newer_releases import ask, failure
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
 from tests.harness.process import AS_3_5, Kind, Member, wait_until

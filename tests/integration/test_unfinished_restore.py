@@ -9,8 +9,8 @@ from etcdpy.cli.etcdctl import etcdutl
 from etcdpy.mvcc import command
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.cli.etcdctl import here
+from tests.conformance.v3.backups import keys_of
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.test_snapshot import keys_of
 from tests.harness.process import Kind, Limits, Member, ServerError, tied
 from tests.harness.snapshot_files import through_a_file
 from tests.mvcc.session import Session

@@ -9,8 +9,8 @@ import pytest
 from etcdpy import Client
 from etcdpy.server.backup.directory import DirectoryTarget
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
-from tests.cli.etcdctl.test_etcdutl import etcdutl
 from tests.cli.importing.etcd_files import put, save_directory
+from tests.harness.etcdutl import etcdutl
 from tests.harness.process import Kind, Member, run_to_end
 from tests.store.foreign import check_untouched, litter
 from tests.store.saved import SNAPSHOTS, Saved, check_data, etcdpy, write_until_snapshot

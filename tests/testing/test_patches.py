@@ -9,14 +9,10 @@ from aioresponses import aioresponses
 
 import etcdpy
 from etcdpy.testing import Etcd
+from tests.harness.green_threads import GREEN
 from tests.server.embedded.rig import run_python
 from tests.testing.runs import run_pytest
 
-GREEN = {
-    "gevent": "from gevent import monkey; monkey.patch_all()",
-    "eventlet": "import warnings; warnings.simplefilter('ignore')\n"
-    "import eventlet; eventlet.monkey_patch()",
-}
 SERVES = """
 import signal; signal.alarm(60)
 import etcdpy, etcdpy.testing

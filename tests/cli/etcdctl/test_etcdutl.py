@@ -22,18 +22,13 @@ from etcdpy.store.files import OsFiles
 from etcdpy.store.storage import Storage
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl, started
 from tests.cli.etcdctl.here import run
+from tests.harness.etcdutl import CLEAN, etcdutl
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member, wait_until
 
 pytestmark = LEAVES_SOCKETS
 
-CLEAN = (0, "No custom content found in v2store.\n", "")
 CUSTOM = "Error: detected custom content in v2store\n"
-
-
-def etcdutl(*words: object) -> tuple[int, str, str]:
-    code, out, err = run(list(map(str, words)), {}, b"", "/", main=utl.main)
-    return code, out.decode(), err.decode()
 
 
 def contents(directory: Path) -> dict[Path, bytes]:

@@ -17,9 +17,9 @@ from etcdpy.mvcc.encoded_kv import encode_kv, strip_tag_and_length
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.settings.config import Config
 from tests.base.test_bolt import write
-from tests.cli.etcdctl.test_etcdutl import CLEAN, etcdutl
-from tests.conformance.v3.test_restore_chains import ETCDUTL, Side, everything_at
-from tests.conformance.v3.test_snapshot import ctl
+from tests.conformance.v3.backups import ctl
+from tests.conformance.v3.restore_chains import ETCDUTL, Side, everything_at
+from tests.harness.etcdutl import CLEAN, etcdutl
 from tests.harness.process import Kind
 
 SIZES = (100, 513, 5000, 20_000)

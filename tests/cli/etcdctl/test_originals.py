@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.etcdctl.test_recorded import KNOWN, REJECTED, SHADOWED, UNREACHED
+from tests.cli.etcdctl.recorded_sessions import KNOWN, REJECTED, SHADOWED, UNREACHED
 from tests.conformance.v3.player import start
-from tests.conformance.v3.test_golden import USUAL_TIMERS
+from tests.conformance.v3.scenario_groups import USUAL_TIMERS
 from tests.harness.cluster import Cluster
 from tests.harness.originals import find_original
 from tests.harness.process import AS_3_5, ROOT, Kind

@@ -7,18 +7,12 @@ from pathlib import Path
 import pytest
 
 from etcdpy.cli.play.browser import open_browser
+from tests.cli.play.fake_browser import make_stand_in
 from tests.cli.play.playing import eventually
 
 URL = "http://127.0.0.1:1/ui/#/play"
 
 pytestmark = pytest.mark.skipif(sys.platform == "darwin", reason="macOS always has a browser")
-
-
-def make_stand_in(path: Path, words: str = '"$@"') -> Path:
-    """Create a program that writes `words` to the file `path`.arguments."""
-    path.write_text(f'#!/bin/sh\necho {words} > "{path}.arguments"\n')
-    path.chmod(0o755)
-    return path
 
 
 def arguments_of(program: Path) -> str:

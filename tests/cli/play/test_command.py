@@ -19,8 +19,8 @@ from etcdpy.cli import main
 from etcdpy.cli.play import command
 from etcdpy.cli.play.server import CONTROL_BYTES_MAX
 from etcdpy.cli.play.writes import to_base64
+from tests.cli.play.fake_browser import make_stand_in
 from tests.cli.play.playing import COMMAND, CONSOLE, DEADLINE_S, Play, eventually, playing
-from tests.cli.play.test_browser import make_stand_in
 
 NAMES = ("m1", "m2", "m3")
 

@@ -2,9 +2,7 @@
 
 import io
 import json
-import os
 import re
-import subprocess
 import time
 from collections.abc import Sequence
 from contextlib import redirect_stdout
@@ -18,9 +16,9 @@ from etcdpy.cli.restore.continuous_command import COMMAND
 from etcdpy.server.backup.envelope import read_key_file
 from etcdpy.server.restore.continuous.times import format_time
 from etcdpy.server.restore.continuous.verification import verify_backup
-from tests.cli.etcdctl import here
 from tests.harness.cluster import Cluster
-from tests.harness.process import ROOT, Kind, Member, ServerError, tied, wait_until
+from tests.harness.process import Kind, Member, ServerError, wait_until
+from tests.harness.restore_commands import etcdctl, etcdpy
 from tests.server.restore.continuous.backups import (
     DAY_MS,
     FIRST,
@@ -36,25 +34,6 @@ BUMPED = 2 * 10**9
 
 # etcdctl leaves its connections to the end of its process, which is the test's process here.
 pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning")
-
-
-def etcdpy(directory: Path, *words: object, **environment: str) -> tuple[int, str, str]:
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
-    done = subprocess.run(
-        tied([*Kind.ETCDPY.command(), *map(str, words)]),
-        cwd=directory,
-        env={**kept, "PYTHONPATH": str(ROOT), **environment},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    return done.returncode, done.stdout, done.stderr
-
-
-def etcdctl(member: Member, *words: object) -> str:
-    line = ["--endpoints", member.client_url, *map(str, words)]
-    _, output, errors = here.run(line, {}, b"", str(member.directory))
-    return (output + errors).decode()
 
 
 def restore(member: Member, url: Path, *flags: str) -> Sequence[str]:

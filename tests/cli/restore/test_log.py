@@ -16,8 +16,8 @@ from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.restore.continuous.times import format_time_ms
 from etcdpy.tree.command import CommandKind
 from tests.cli.etcdctl import here
-from tests.cli.restore.test_commands import etcdctl, etcdpy
 from tests.harness.process import Kind, Member, wait_until
+from tests.harness.restore_commands import etcdctl, etcdpy
 from tests.harness.shipping import key_flag, wait_for_checkpoints, wait_until_shipped
 from tests.harness.v2_commands import apply_v2
 from tests.server.restore.continuous import backups

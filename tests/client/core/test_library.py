@@ -4,11 +4,9 @@ import asyncio
 import os
 import socket
 import ssl
-import threading
 import warnings
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
-from time import monotonic
+from contextlib import closing, contextmanager
 
 import psutil
 import pytest
@@ -16,12 +14,11 @@ import pytest
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.client.core import pool as pool_module
 from etcdpy.client.core.aio_session import AsyncSession
-from etcdpy.client.core.aio_streams import AsyncWatcher
 from etcdpy.client.core.credentials import LOGIN_PATH, Credentials
 from etcdpy.client.core.options import CANCELED, CLOSED, ChannelOptions
 from etcdpy.client.core.pool import ChannelPool
 from etcdpy.client.core.retry import may_have_applied
-from etcdpy.client.core.streams import StreamError, Watcher
+from etcdpy.client.core.streams import StreamError
 from etcdpy.http.grpc.client_connection import TIMED_OUT
 from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.http.grpc.server import GrpcConfig
@@ -30,89 +27,12 @@ from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import INVALID_TOKEN
+from tests.client.core.drivers import DEADLINE_S
 from tests.client.core.servers import GET, PUT, Scripted, silent_address
 from tests.harness.certificates import Authority
 from tests.harness.interrupts import interrupted
 from tests.harness.process import wait_until
 from tests.http.server import ServerThread
-
-DEADLINE_S = 20.0
-
-
-class Threads:
-    """A ChannelPool whose calls and watches run in other threads."""
-
-    def __init__(self, *arguments):
-        self.transport = ChannelPool(*arguments, has_tls=False)
-        self._executor = ThreadPoolExecutor(8)
-        self._channels = []
-
-    def start(self, path, message=b"", timeout_s=DEADLINE_S):
-        return self._executor.submit(self.transport.call, path, message, timeout_s=timeout_s)
-
-    def watch(self, timeout_s):
-        """Return a future for the first poll of a watch, and a function that closes the watch."""
-        channel = self.transport.dedicate()
-        self._channels.append(channel)
-
-        def poll():
-            with channel:
-                watcher = Watcher(channel)
-                watcher.add(b"", 0)
-                return watcher.poll(monotonic() + timeout_s)
-
-        return self._executor.submit(poll), channel.retire
-
-    def interrupt(self):
-        self.transport.close()
-
-    def close(self):
-        self.interrupt()
-        self._executor.shutdown()
-
-
-class Tasks:
-    """An AsyncSession with the same interface, on a loop in another thread."""
-
-    def __init__(self, *arguments):
-        self.transport = AsyncSession(*arguments, has_tls=False)
-        self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._loop.run_forever)
-        self._thread.start()
-
-    def start(self, path, message=b"", timeout_s=DEADLINE_S):
-        return self._submit(self.transport.call(path, message, timeout_s=timeout_s))
-
-    def watch(self, timeout_s):
-        watcher = AsyncWatcher(self.transport)
-        watcher.add(b"", 0)
-        polled = self._submit(watcher.poll(monotonic() + timeout_s))
-        return polled, lambda: self._loop.call_soon_threadsafe(watcher.close)
-
-    def interrupt(self):
-        self._submit(self.transport.close()).result()
-
-    def close(self):
-        self.interrupt()
-        self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join()
-        assert not asyncio.all_tasks(self._loop)
-        self._loop.close()
-
-    def _submit(self, work):
-        return asyncio.run_coroutine_threadsafe(work, self._loop)
-
-
-@pytest.fixture(params=[Threads, Tasks])
-def connect(request):
-    with ExitStack() as stack:
-
-        def connect(*endpoints, tls=None, user=b"", **options):
-            credentials = Credentials(user, b"password")
-            client = request.param(endpoints, tls, ChannelOptions(**options), credentials)
-            return stack.enter_context(closing(client))
-
-        yield connect
 
 
 class Echo(Method):

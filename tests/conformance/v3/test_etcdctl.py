@@ -4,39 +4,17 @@ What is asserted was printed by etcdctl 3.4.23 in front of etcd 3.4.23.
 """
 
 import json
-import os
 import re
-import subprocess
 from collections.abc import Iterator
 
 import pytest
 
 from tests.conformance.v3.player import start
+from tests.conformance.v3.real_etcdctl import ctl
 from tests.harness.cluster import Cluster
-from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 
-ETCDCTL = find_original("etcdctl")
-DEADLINE_S = 20.0
-
 pytestmark = pytest.mark.needs("etcdctl")
-
-
-def ctl(member: Member, *arguments: str, stdin: str = "") -> str:
-    """Run etcdctl and return all that it prints."""
-    assert ETCDCTL is not None
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
-    done = subprocess.run(
-        [ETCDCTL, "--endpoints", member.client_url, *arguments],
-        env={**kept, "ETCDCTL_API": "3"},
-        input=stdin,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        timeout=DEADLINE_S,
-        check=False,
-    )
-    return done.stdout
 
 
 @pytest.fixture(scope="module")

@@ -5,38 +5,31 @@ PATH is asked the same.
 """
 
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import pytest
 
-from tests.conformance.v3.player import Player, start
+from tests.conformance.v3.player import start
 from tests.conformance.v3.recordings import HERE, scenarios
+from tests.conformance.v3.scenario_groups import (
+    FILES,
+    FOUND,
+    SETTINGS,
+    SMALL,
+    USUAL,
+    USUAL_TIMERS,
+    Setting,
+    differences,
+)
 from tests.harness.cluster import Cluster
-from tests.harness.process import AS_3_5, Kind, Launcher, Member
+from tests.harness.process import Kind, Launcher, Member
 from tests.harness.reference import is_at_least
 
 pytest_plugins = ("tests.harness.plugin",)
 
-FILES = (
-    "kv-put",
-    "kv-range",
-    "kv-txn",
-    "kv-compact",
-    "kv-server",
-    "maintenance-basic",
-    "cluster-members",
-    "rpc-wire",
-    "watch-create",
-    "watch-events",
-    "lease-basic",
-    "lock-basic",
-    "election-basic",
-    "auth-admin",
-    "auth-rights",
-)
 #: What a cluster answers otherwise than a member that is alone: who the members are, and who leads.
 #: The others only take time.
 ALONE = (
@@ -86,76 +79,10 @@ SINCE_3_5_24 = (
     "watch_progress_notify_future",
     "watch_never_compacted",
 )
-FOUND = {each.name: each for each in scenarios(*FILES)}
 
 
-class Setting(NamedTuple):
-    """Scenarios that members with these `flags` are asked, in this order.
-
-    Most of their time is for what has to end by itself: as many members as `alone` says, each of
-    which is alone, are asked a part of them each, side by side.
-    """
-
-    names: Sequence[str]
-    flags: Sequence[str] = ()
-    alone: int = 1
-
-
-PROGRESS = "--experimental-watch-progress-notify-interval=1s"
-#: Simple tokens end soon, and passwords are hashed quickly.
-USERS = ("--auth-token-ttl=2", "--bcrypt-cost=4")
-SMALL = Setting(
-    (
-        "fresh_revision",
-        "max_txn_ops",
-        "request_size",
-        "watch_progress_notify",
-        "watch_progress_notify_future",
-        "auth_token_ttl",
-    ),
-    ("--max-txn-ops=3", "--max-request-bytes=10000", PROGRESS, *USERS),
-    alone=4,
-)
-LARGE = Setting(("fresh_revision", "watch_fragment_size"), ("--max-request-bytes=100000",))
-#: With little space; the first needs a server on which nothing was compacted.
-FULL = Setting(
-    ("watch_never_compacted", "maintenance_quota", "nospace", "kv_auth_alarm"),
-    ("--quota-backend-bytes=200000", "--bcrypt-cost=4", AS_3_5),
-)
-SPECIAL = SMALL.names + LARGE.names + FULL.names
-#: Without flags; the first needs a new server.
-USUAL = Setting(
-    tuple(
-        dict.fromkeys(
-            (
-                "maintenance_hashkv",
-                *(name for name in FOUND if name not in SPECIAL),
-            )
-        )
-    ),
-    ("--bcrypt-cost=4", AS_3_5),
-    alone=4,
-)
-#: With these, and not with those of the harness, etcd gives leases the time that was recorded.
-USUAL_TIMERS = ("--heartbeat-interval=100", "--election-timeout=1000")
 #: Of what a follower is asked outside the soak, each so manieth.
 FOLLOWER_STRIDE = 3
-SETTINGS = {"usual": USUAL, "small": SMALL, "large": LARGE, "full": FULL}
-
-
-def differences(names: Iterable[str], url: str) -> dict[str, tuple[Any, Any]]:
-    """Play scenarios; return of each that was answered otherwise the first such step, with that."""
-    with Player(url) as player:
-        return dict(differing(names, player))
-
-
-def differing(names: Iterable[str], player: Player) -> Iterator[tuple[str, tuple[Any, Any]]]:
-    """Yield what `differences` returns, of a player that is there."""
-    for name in names:
-        for step, answer in player.play(FOUND[name]):
-            if answer not in player.expected(step):
-                yield name, (step, answer)
-                break
 
 
 def start_alone(launch: Launcher, kind: Kind, setting: Setting, *flags: str) -> list[Member]:

@@ -13,7 +13,7 @@ import pytest
 
 from tests.conformance.v3.guarded import Nameless, Root, credentials
 from tests.conformance.v3.player import DEADLINE_S, serves
-from tests.conformance.v3.test_golden import SETTINGS, Setting, differing
+from tests.conformance.v3.scenario_groups import SETTINGS, Setting, differing
 from tests.harness.process import AS_3_5, Kind, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember
 

@@ -17,7 +17,7 @@ from etcdpy.pb import election_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import DEADLINE_S, Player, messages_of, start
 from tests.conformance.v3.rights import NOBODY, PASSWORD, Asker
-from tests.conformance.v3.test_golden import FOUND
+from tests.conformance.v3.scenario_groups import FOUND
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.boltfile import BoltFile
 from tests.harness.cluster import Cluster

@@ -13,12 +13,12 @@ from itertools import product
 from pathlib import Path
 from typing import Any
 
-import grpc
 import pytest
 
 from etcdpy.pb import election_pb2
 from etcdpy.pb import rpc_pb2 as rpc
-from tests.conformance.v3.player import DEADLINE_S, Player, messages_of, path_of, serves, start
+from tests.conformance.v3.calls import ask, failure
+from tests.conformance.v3.player import DEADLINE_S, Player, serves, start
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Launcher, Member, wait_until
@@ -32,20 +32,6 @@ NO_LEADER = "etcdserver: no leader"
 NOT_FOR_LEARNER = "etcdserver: rpc not supported for learner"
 STREAMS = ("Watch/Watch", "Lease/LeaseKeepAlive")
 PROGRESS = rpc.WatchRequest(progress_request={})
-
-
-def ask(player: Player, method: str, metadata=(), **fields) -> Any:
-    request, response = messages_of(method)
-    message = request(**fields).SerializeToString()
-    return response.FromString(player.ask(path_of(method), message, metadata))
-
-
-def failure(player: Player, method: str, metadata=(), **fields) -> tuple[str, str] | None:
-    try:
-        ask(player, method, metadata, **fields)
-    except grpc.RpcError as error:
-        return error.code().name, error.details()
-    return None
 
 
 def unavailable(text: str) -> dict[str, Any]:

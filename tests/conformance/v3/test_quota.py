@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
+from tests.conformance.v3.backups import keys_of
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.rights import NOBODY, Asker
-from tests.conformance.v3.test_snapshot import keys_of
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
 

@@ -10,9 +10,9 @@ from google.protobuf.json_format import MessageToDict
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.gateway.paths import METHODS
 from tests.conformance.v3 import rights
+from tests.conformance.v3.gateway_client import ask
 from tests.conformance.v3.player import Player, messages_of, path_of
 from tests.conformance.v3.recordings import Script, scenarios
-from tests.conformance.v3.test_gateway import ask
 from tests.harness.process import AS_3_5, Kind, Member
 from tests.harness.proxy import GrpcProxy
 

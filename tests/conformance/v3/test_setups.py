@@ -14,9 +14,9 @@ from cryptography import x509
 from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.base.test_bolt import write
+from tests.conformance.v3.backups import keys_of, put
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.rights import Asker
-from tests.conformance.v3.test_snapshot import keys_of, put
 from tests.harness.certificates import Authority
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Kind, Member

@@ -13,37 +13,14 @@ import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.wire import length_delimited
+from tests.conformance.v3.backups import DEADLINE_S, ETCDCTL, KV, ctl, keys_of, put
 from tests.conformance.v3.player import Player
 from tests.harness.boltfile import BoltFile
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 
-ETCDCTL = find_original("etcdctl")
 #: Before 3.5 there is none, and etcdctl does its work.
 ETCDUTL = find_original("etcdutl") or ETCDCTL
-DEADLINE_S = 30.0
-KV = "/etcdserverpb.KV/"
-ALL = rpc.RangeRequest(key=b"\0", range_end=b"\0")
-
-
-def ctl(*words: str | Path, program: str | None = ETCDCTL) -> str:
-    """Run etcdctl and return what it prints."""
-    assert program is not None
-    done = subprocess.run(
-        [program, *map(str, words)],
-        env={"ETCDCTL_API": "3"},
-        capture_output=True,
-        text=True,
-        timeout=DEADLINE_S,
-        check=False,
-    )
-    assert not done.returncode, done.stderr
-    return done.stdout
-
-
-def put(player: Player, key: str, value: str, lease: int = 0) -> None:
-    request = rpc.PutRequest(key=key.encode(), value=value.encode(), lease=lease)
-    player.ask(f"{KV}Put", request.SerializeToString())
 
 
 def put_pairs(player: Player, is_over: Event) -> Iterator[int]:
@@ -55,13 +32,6 @@ def put_pairs(player: Player, is_over: Event) -> Iterator[int]:
         operations = [rpc.RequestOp(request_put=one) for one in puts]
         player.ask(f"{KV}Txn", rpc.TxnRequest(success=operations).SerializeToString())
         yield number
-
-
-def keys_of(player: Player, revision: int = 0) -> rpc.RangeResponse:
-    request = rpc.RangeRequest()
-    request.CopyFrom(ALL)
-    request.revision = revision
-    return rpc.RangeResponse.FromString(player.ask(f"{KV}Range", request.SerializeToString()))
 
 
 def hash_of(player: Player) -> int:

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
 
 import pytest
 
@@ -17,6 +16,7 @@ from etcdpy.cli.etcdctl.commands.copy_v2 import listing
 from etcdpy.cli.etcdctl.commands.copy_v2.leases import Leases
 from etcdpy.cli.etcdctl.errors import CtlError
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
+from tests.cli.etcdctl.commands.v2_keys import put, v2
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
 from tests.harness.secure import Files, SecureMember
@@ -33,19 +33,6 @@ def ctl(
 ) -> Iterator[Etcdctl]:
     with Member(request.param, tmp_path_factory.mktemp("member"), *LIMITS) as member:
         yield Etcdctl(member.start())
-
-
-def v2(ctl: Etcdctl, method: str, target: str, body: str = "") -> Any:
-    kind = "json" if body.startswith("{") else "x-www-form-urlencoded"
-    headers = {"Content-Type": f"application/{kind}"}
-    with ctl.member.connect() as connection:
-        response = connection.request(method, f"/v2{target}", body, headers)
-    assert response.status < 300, response.body
-    return json.loads(response.body or "null")
-
-
-def put(ctl: Etcdctl, key: str, value: str | bytes = "v", ttl: object = "") -> Any:
-    return v2(ctl, "PUT", f"/keys{quote(key)}", f"value={quote(value)}&ttl={ttl}")["node"]
 
 
 def stored(ctl: Etcdctl, prefix: str, field: str = "value") -> dict[str, Any]:

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
-from tests.cli.etcdctl.commands.test_copy_v2 import put, v2
+from tests.cli.etcdctl.commands.v2_keys import put, v2
 from tests.harness.process import Kind, Member
 
 pytestmark = LEAVES_SOCKETS

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from etcdpy.cli.etcdctl.commands.edit.document_parser import load
 from etcdpy.cli.etcdctl.commands.edit.export_reader import ExportFile
 from etcdpy.cli.etcdctl.errors import CtlError
-from tests.cli.etcdctl.commands.test_documents import DATA, KEYS, lines
+from tests.cli.etcdctl.commands.sample_documents import DATA, KEYS, lines
 
 
 @given(st.dictionaries(KEYS, DATA, max_size=4), st.booleans())

@@ -4,13 +4,14 @@ import os
 import pty
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from etcdpy.cli.etcdctl.commands.edit import restore_report, restore_v3
+from etcdpy.cli.etcdctl.commands.edit import restore_v3
 from etcdpy.cli.etcdctl.errors import CallError
+from tests.cli.etcdctl.backups import after_the_diff, save
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl
 from tests.cli.etcdctl.here import run
 from tests.cli.etcdctl.running import DEADLINE_S, OURS
@@ -42,17 +43,6 @@ def stored(ctl: Etcdctl, prefix: str) -> dict[str, tuple[str, bool]]:
     """Return each key's value, and whether it has a lease."""
     kvs = ctl.json("get", "--prefix", prefix, "-w", "text-json").get("kvs", [])
     return {kv["key"]: (kv["value"], "lease" in kv) for kv in kvs}
-
-
-def save(ctl: Etcdctl, directory: Path) -> str:
-    ctl("snapshot", "save", f"{directory}/backup.db")
-    return f"{directory}/backup.db"
-
-
-def after_the_diff(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
-    """Run `action` while the command waits for its confirmation."""
-    monkeypatch.setattr(restore_report, "can_confirm", lambda: True)
-    monkeypatch.setattr(restore_report, "confirm", lambda _: [action()])
 
 
 def test_only_missing_keys_return_unless_overwrite_is_given(ctl: Etcdctl, tmp_path: Path) -> None:

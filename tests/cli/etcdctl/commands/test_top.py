@@ -12,34 +12,18 @@ import subprocess
 import termios
 import time
 from contextlib import closing, contextmanager
-from types import SimpleNamespace
 
 import pytest
 
 from etcdpy.base.api_warnings import ACTIVITY_PATH
 from etcdpy.cli.etcdctl.commands.top.screen import ENTER, LEAVE
 from etcdpy.cli.etcdctl.commands.top.table import width_of
-from etcdpy.pb.messages.api_status import ActivityRequest, ActivityResponse
+from etcdpy.pb.messages.api_status import ActivityRequest
 from etcdpy.testing import Etcd, EtcdCluster
-from tests.cli.etcdctl.commands.test_top_view import HOSTILE, make_report
-from tests.cli.etcdctl.here import run
 from tests.cli.etcdctl.running import DEADLINE_S, OURS, Running
 from tests.cli.etcdctl.scripted import HANG, scripted
 from tests.harness.process import wait_until
-
-
-def top(endpoints, *words):
-    code, out, err = run(["top", *words], {"ETCDCTL_ENDPOINTS": endpoints}, b"", "/")
-    return code, out.decode(), err.decode()
-
-
-def response_of(report):
-    data = report if isinstance(report, bytes) else json.dumps(report).encode()
-    return SimpleNamespace(SerializeToString=ActivityResponse(report=data).encode)
-
-
-def serving(report):
-    return scripted({ACTIVITY_PATH: [response_of(report)]})
+from tests.harness.top import HOSTILE, make_report, response_of, serving, top
 
 
 class Terminal:

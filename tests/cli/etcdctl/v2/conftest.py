@@ -3,7 +3,7 @@
 import pytest
 
 from tests.cli.etcdctl.v2.ours import OurCtl
-from tests.conformance.test_etcdctl import Ctl
+from tests.conformance.etcdctl_suite import Ctl
 from tests.harness.process import Kind, Member
 
 

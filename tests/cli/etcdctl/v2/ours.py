@@ -2,10 +2,11 @@
 
 import sys
 import tempfile
+from typing import Any
 
 from etcdpy.cli.etcdctl.v2.etcdctl import main
 from tests.cli.etcdctl.here import run
-from tests.conformance.test_etcdctl import Ctl, Outcome
+from tests.conformance.etcdctl_suite import Ctl, Outcome
 
 
 class OurCtl(Ctl):
@@ -17,3 +18,15 @@ class OurCtl(Ctl):
         words = self.words(*arguments)[len(self.program) :]
         code, *written = run(words, self.environment, stdin.encode(), tempfile.gettempdir(), main)
         return Outcome(code, *(text.decode("utf-8", "surrogateescape") for text in written))
+
+
+def node(path: str, value: str = "", end: str = "", **children: Any) -> dict[str, Any]:
+    """Return a node as etcd saves it; a directory if it has a child or no value."""
+    return {
+        "Path": path,
+        "CreatedIndex": 4,
+        "ModifiedIndex": 4,
+        "ExpireTime": end or "0001-01-01T00:00:00Z",
+        "Value": value,
+        "Children": None if value else children,
+    }

@@ -9,8 +9,8 @@ import pytest
 
 from etcdpy.base.api_warnings import V3_IS_OPEN
 from tests.cli.etcdctl.v2.ours import OurCtl
-from tests.conformance.test_auth_clients import printed
-from tests.conformance.test_etcdctl import (
+from tests.conformance.auth_session import printed
+from tests.conformance.etcdctl_suite import (
     Ctl,
     TestCluster,
     TestDirectories,

@@ -14,8 +14,8 @@ import pytest
 from etcdpy.cli.etcdctl.client import discovery
 from etcdpy.cli.etcdctl.v2.etcdctl import main
 from tests.cli.etcdctl.here import run
-from tests.cli.etcdctl.v2.test_importing import node
-from tests.conformance.test_etcdctl import Ctl
+from tests.cli.etcdctl.v2.ours import node
+from tests.conformance.etcdctl_suite import Ctl
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, tied
 from tests.harness.secure import Files, SecureMember

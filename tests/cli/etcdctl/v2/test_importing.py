@@ -3,26 +3,14 @@
 import json
 from base64 import b64encode
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from etcdpy.cli.etcdctl.v2.importing import _read
-from tests.conformance.test_etcdctl import Ctl
+from tests.cli.etcdctl.v2.ours import node
+from tests.conformance.etcdctl_suite import Ctl
 
 pytest_plugins = ("tests.harness.plugin",)
-
-
-def node(path: str, value: str = "", end: str = "", **children: Any) -> dict[str, Any]:
-    """Return a node as etcd saves it; a directory if it has a child or no value."""
-    return {
-        "Path": path,
-        "CreatedIndex": 4,
-        "ModifiedIndex": 4,
-        "ExpireTime": end or "0001-01-01T00:00:00Z",
-        "Value": value,
-        "Children": None if value else children,
-    }
 
 
 STORE = {

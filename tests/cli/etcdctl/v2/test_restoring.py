@@ -9,8 +9,8 @@ import pytest
 
 from etcdpy.cli.etcdctl.v2 import restoring
 from etcdpy.cli.etcdctl.v2.etcdctl import main
+from tests.cli.etcdctl.backups import after_the_diff, save
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl
-from tests.cli.etcdctl.commands.test_restore_from import after_the_diff, save
 from tests.cli.etcdctl.here import run
 from tests.cli.etcdctl.v2.ours import OurCtl
 from tests.harness.process import Kind, Member, wait_until

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance.v3.test_golden import SETTINGS, USUAL, Setting, differences
+from tests.conformance.v3.scenario_groups import SETTINGS, USUAL, Setting, differences
 from tests.harness.process import Kind, Member
 from tests.harness.proxy import GrpcProxy
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance.v3.test_etcdctl import ETCDCTL, ctl
+from tests.conformance.v3.real_etcdctl import ETCDCTL, ctl
 from tests.harness.client import Connection
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, tied, wait_until

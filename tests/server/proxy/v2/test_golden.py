@@ -6,8 +6,8 @@ A proxy must not be noticed: the recordings are those of a member that is asked 
 import pytest
 
 from tests.conformance import differences, transcript
+from tests.conformance.comparing import compare
 from tests.conformance.replay import Player
-from tests.conformance.test_golden import compare
 from tests.http.server import ServerThread
 from tests.server.proxy.v2.serving import ProxyThread, url_of
 

@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from tests.conformance.test_proxy_live import shown
+from tests.conformance.proxy_responses import shown
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import ask, put

@@ -4,8 +4,8 @@ import pytest
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.server.restore.continuous.extracting import Source, V2Node, open_v2, open_v3
-from tests.cli.restore.test_commands import etcdctl
 from tests.harness.process import Kind, Member
+from tests.harness.restore_commands import etcdctl
 from tests.server.restore.continuous.backups import damage
 
 # etcdctl leaves its connections to the end of its process, which is the test's process here.

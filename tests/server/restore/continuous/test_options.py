@@ -10,8 +10,8 @@ import pytest
 from etcdpy.cli.common import command
 from etcdpy.cli.restore.continuous_command import COMMAND
 from etcdpy.server.settings.config import Config
-from tests.cli.restore.test_commands import etcdpy
 from tests.cli.verify.checking import verify
+from tests.harness.restore_commands import etcdpy
 from tests.server.restore.continuous.backups import (
     DAY_MS,
     FIRST,

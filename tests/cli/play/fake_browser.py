@@ -1,0 +1,10 @@
+"""A fake browser program for the tests of `etcdpy play`."""
+
+from pathlib import Path
+
+
+def make_stand_in(path: Path, words: str = '"$@"') -> Path:
+    """Create a program that writes `words` to the file `path`.arguments."""
+    path.write_text(f'#!/bin/sh\necho {words} > "{path}.arguments"\n')
+    path.chmod(0o755)
+    return path

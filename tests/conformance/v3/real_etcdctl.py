@@ -1,0 +1,27 @@
+"""Runs etcd's own `etcdctl` against a member."""
+
+import os
+import subprocess
+
+from tests.harness.originals import find_original
+from tests.harness.process import Member
+
+ETCDCTL = find_original("etcdctl")
+DEADLINE_S = 20.0
+
+
+def ctl(member: Member, *arguments: str, stdin: str = "") -> str:
+    """Run etcdctl and return all that it prints."""
+    assert ETCDCTL is not None
+    kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
+    done = subprocess.run(
+        [ETCDCTL, "--endpoints", member.client_url, *arguments],
+        env={**kept, "ETCDCTL_API": "3"},
+        input=stdin,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        timeout=DEADLINE_S,
+        check=False,
+    )
+    return done.stdout
