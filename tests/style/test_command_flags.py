@@ -50,8 +50,8 @@ PROGRAMS = (
     ),
     Program(
         "v2", "etcdpy.cli.etcdctl.v2", v2.ROOT, v2.COMMANDS, ("etcdctl.run",),
-        ("cli/etcdctl/v2/test_*.py", "cli/etcdctl/test_etcdutl.py", "conformance/test_etcdctl.py",
-         "conformance/test_auth_clients.py"),
+        ("cli/etcdctl/v2/test_*.py", "cli/etcdctl/test_etcdutl.py", "conformance/etcdctl_suite.py",
+         "conformance/auth_session.py"),
     ),
 )  # fmt: skip
 #: By subcommand of `etcd`: its flags, the code that has to read them, and its tests.
