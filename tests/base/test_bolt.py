@@ -7,35 +7,9 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.bolt import reader
-from etcdpy.base.bolt.writer import PAGE_BYTES, Buckets, Item, SizeBatches, measure, pages_of
+from etcdpy.base.bolt.writer import PAGE_BYTES, Item
+from tests.harness.bolt_writer import file_of, write
 from tests.harness.boltfile import BoltFile
-
-
-def write(buckets: dict[bytes, list[Item]], part_size: int = 7) -> bytes:
-    """Return a file whose entries come part by part, with pauses."""
-    made: Buckets = {
-        name: lambda items=items: (
-            part
-            for at in range(0, len(items) + 1, part_size)
-            for part in (None, items[at : at + part_size])
-        )
-        for name, items in buckets.items()
-    }
-    return file_of(made)
-
-
-def file_of(made: Buckets, sizes: dict[bytes, SizeBatches] | None = None) -> bytes:
-    """Return a whole file, which is as large as it was measured."""
-    work = measure(made, sizes)
-    while True:
-        try:
-            next(work)
-        except StopIteration as done:
-            layout = done.value
-            break
-    data = b"".join(pages_of(made, layout))
-    assert len(data) == layout.size
-    return data
 
 
 def chosen(source: random.Random) -> list[Item]:

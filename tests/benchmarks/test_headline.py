@@ -14,7 +14,7 @@ from benchmarks.v3 import kubernetes
 from benchmarks.v3.caller import call
 from benchmarks.v3.mutual_tls import Certificates
 from etcdpy.pb.requests import PutRequest
-from tests.benchmarks.test_report import MACHINE, PLAN
+from tests.benchmarks.sample_run import MACHINE, PLAN
 from tests.harness import go
 from tests.harness.process import Kind, ServerError
 

@@ -9,18 +9,9 @@ from benchmarks import report, summary
 from benchmarks.charts import Chart, draw, nice, short
 from benchmarks.kept import Run
 from benchmarks.samples import Row
+from tests.benchmarks.sample_run import MACHINE, PLAN
 
 SVG = "{http://www.w3.org/2000/svg}"
-MACHINE = {
-    "cpus": 2,
-    "cpu": "a processor",
-    "memory_gib": 8,
-    "kernel": "6.1",
-    "python": "3.11",
-    "build": "compiled",
-    "commit": "abc",
-    "etcd": "etcd Version: 3.4.23",
-}
 
 
 def row(case: str, unit: str, ours: float, theirs: float) -> Row:
@@ -48,9 +39,6 @@ def run() -> Run:
         row("1,000,000 v3 keys: restart", "s to ready", 5, 6),
     ]
     return Run("2026-01-01T00:00:00Z", 60, "python -m benchmarks", MACHINE, PLAN, rows)
-
-
-PLAN = {"seconds": 1, "rounds": 5, "keys": 1_000_000}
 
 
 def test_each_row_is_in_one_table(run: Run) -> None:

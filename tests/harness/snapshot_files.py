@@ -10,7 +10,7 @@ from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.pb.errors import V3Error
 from etcdpy.server.restore.snapshot_file_v3 import BackupReader
 from etcdpy.server.v3.maintenance.snapshot_file import buckets_of, sizes_of
-from tests.base.test_bolt import file_of
+from tests.harness.bolt_writer import file_of
 from tests.mvcc.chance import Chance
 from tests.mvcc.session import Session
 from tests.server.v3.backend import SmallBackend

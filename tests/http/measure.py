@@ -16,8 +16,8 @@ from etcdpy.http.request_head import HeadReader
 from etcdpy.http.wire import Request, Response
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
 from etcdpy.server.v2 import keys
-from tests.http.alone import Transport, connect
 from tests.http.backend import TreeBackend
+from tests.http.socketless import Transport, connect
 from tests.tree import writes
 
 VALUE = b"x" * 256

@@ -17,11 +17,11 @@ from etcdpy.tree.node import INLINE_LISTING_NODES_MAX
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.virtual_time import run_virtual
-from tests.http.alone import Transport
-from tests.http.alone import connect as connect_alone
 from tests.http.backend import TreeBackend
 from tests.http.rawsocket import FORM_HEAD, connect, exchange, put, read_all, read_response, request
 from tests.http.server import ServerThread
+from tests.http.socketless import Transport
+from tests.http.socketless import connect as connect_alone
 from tests.tree import writes
 
 BAD = b"GET /version HTTP/1.1\r\nHost: x\r\nHost: y\r\n\r\n"

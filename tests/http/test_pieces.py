@@ -11,9 +11,9 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.http.mutations import mutate
 from tests.http.rawsocket import connect, put, read_all, request
 from tests.http.server import ServerThread
-from tests.http.test_fuzz import mutate
 
 STREAMS = 30
 _CLOCK = re.compile(rb"Date: [^\r]*|\"expiration\":\"[^\"]*\"|\"ttl\":[0-9]*")

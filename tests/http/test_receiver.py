@@ -8,8 +8,8 @@ from etcdpy.base.http_defaults import HEADER_BYTES_MAX
 from etcdpy.http import wire
 from etcdpy.http.receiver import BodyPart, Event, Receiver, Rejection
 from etcdpy.http.request_head import Head, HeadReader
+from tests.http.mutations import PIECES
 from tests.http.rawsocket import put, request
-from tests.http.test_fuzz import PIECES
 
 GET = request(is_last=False)
 PUT = put(b"/a", b"value=1", is_last=False)

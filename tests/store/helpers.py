@@ -15,6 +15,8 @@ from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import Files
 from etcdpy.store.findings import RecoveryWarning
+from etcdpy.store.record import decode_segment_header
+from etcdpy.store.segments import frames
 from etcdpy.store.snapshot_file import FIRST_MACHINE, Packer
 from etcdpy.store.snapshot_writer import SnapshotWriter
 from etcdpy.store.storage import Recovered, Storage
@@ -239,3 +241,30 @@ def script(member: Member) -> None:
     member.stop()
     member.start()
     member.stop()
+
+
+def restarted(member: Member, files: SimulatedFiles) -> Member:
+    """Return the same member, with what was acknowledged to it, on another disk."""
+    after = Member(files, member.limits)
+    after.state, after.next_state = member.state, member.next_state
+    return after
+
+
+def check_recovery(member: Member, files: SimulatedFiles) -> None:
+    """A restart finds what was acknowledged, goes on, and so does the one after it."""
+    after = restarted(member, files)
+    after.start()
+    after.extend(2)
+    after.stop()
+    after.start()
+    after.stop()
+
+
+#: Frames are written over zeros.
+AHEAD = Limits(segment_bytes=400, ahead_bytes=200, wals_max=0, snapshots_max=0)
+
+
+def frame_offsets(data: bytes) -> list[int]:
+    """Return where each frame of a segment begins."""
+    head, link = decode_segment_header(data, "")
+    return [frame.offset for frame in frames(data, head.salt, link.end)]

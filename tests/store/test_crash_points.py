@@ -13,7 +13,7 @@ from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.levels import LATEST, V2
 from etcdpy.store.datadir import DataDir
 from tests.harness.together import sampled, together
-from tests.store.helpers import DATA, Member, script, simulated
+from tests.store.helpers import DATA, Member, check_recovery, restarted, script, simulated
 from tests.store.interruptions import fill_disk_at, interrupted
 from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
 
@@ -43,29 +43,12 @@ def crash_in(member: Member, operation: int) -> None:
         script(member)
 
 
-def restarted(member: Member, files: SimulatedFiles) -> Member:
-    """Return the same member, with what was acknowledged to it, on another disk."""
-    after = Member(files, member.limits)
-    after.state, after.next_state = member.state, member.next_state
-    return after
-
-
-def check(member: Member, files: SimulatedFiles) -> None:
-    """A restart finds what was acknowledged, goes on, and so does the one after it."""
-    after = restarted(member, files)
-    after.start()
-    after.extend(2)
-    after.stop()
-    after.start()
-    after.stop()
-
-
 @together("operation", range(operation_total()), SEVERAL)
 def test_power_loss_at_every_operation(operation: int) -> None:
     member = Member(simulated(operation))
     crash_in(member, operation)
     for survival in SURVIVALS:
-        check(member, member.files.crash(survival))
+        check_recovery(member, member.files.crash(survival))
 
 
 @together("operation", range(operation_total()), SEVERAL)
@@ -77,11 +60,11 @@ def test_kill_at_every_operation_then_power_loss(operation: int) -> None:
     after.start()
     # What the restart found in the system's memory counts from now on.
     for survival in SURVIVALS:
-        check(after, after.files.crash(survival))
+        check_recovery(after, after.files.crash(survival))
     after.extend(1)
     after.purge()
     for survival in SURVIVALS:
-        check(after, after.files.crash(survival))
+        check_recovery(after, after.files.crash(survival))
 
 
 @pytest.mark.parametrize("operation", sampled(range(0, operation_total(), 2), STRIDE))
@@ -95,7 +78,7 @@ def test_power_loss_during_recovery_too(operation: int) -> None:
         try:
             again.start()
         except SimulatedCrash:
-            check(again, again.files.crash())
+            check_recovery(again, again.files.crash())
         else:
             break
 
@@ -112,7 +95,7 @@ def test_power_loss_in_the_recovery_after_a_kill(operation: int) -> None:
         try:
             again.start()
         except SimulatedCrash:
-            check(again, again.files.crash(0.0))
+            check_recovery(again, again.files.crash(0.0))
         else:
             break
 
@@ -133,13 +116,13 @@ def test_refused_operation_ends_the_member_and_loses_nothing(operation: int) -> 
     files.on_operation = None
     files.kill()
     for survival in SURVIVALS:
-        check(member, files.crash(survival))
+        check_recovery(member, files.crash(survival))
     # The process went, the system stayed: what a refused fsync dropped must not be relied on.
     after = restarted(member, files)
     after.start()
     after.extend(1)
     for survival in SURVIVALS:
-        check(after, files.crash(survival))
+        check_recovery(after, files.crash(survival))
 
 
 @together("free_bytes", range(0, bytes_total(), 37), SEVERAL, stride=3)
@@ -152,8 +135,8 @@ def test_full_disk_ends_the_member_and_loses_nothing(free_bytes: int) -> None:
     assert "/data" in str(caught.value)
     files.free_bytes = None
     files.kill()
-    check(member, files.crash())
-    check(member, files)
+    check_recovery(member, files.crash())
+    check_recovery(member, files)
 
 
 @together("operation", range(operation_total()), SEVERAL, stride=3)
@@ -169,8 +152,8 @@ def test_enospc_from_every_operation_on_loses_nothing(operation: int) -> None:
         restarted(member, files).start()
     files.on_operation = None
     files.kill()
-    check(member, files.crash())
-    check(member, files)
+    check_recovery(member, files.crash())
+    check_recovery(member, files)
 
 
 def test_an_interrupted_format_upgrade_leaves_the_old_or_the_new_version() -> None:
@@ -187,7 +170,7 @@ def test_an_interrupted_format_upgrade_leaves_the_old_or_the_new_version() -> No
 
     for fault, files in interrupted(lambda: member.files.crash(1.0), upgrade):
         versions.add(version_in(files))
-        check(member, files.crash(1.0))
+        check_recovery(member, files.crash(1.0))
         upgrade(files)
         assert version_in(files.crash(0.0)) == LATEST, fault
     assert versions == {V2, LATEST}

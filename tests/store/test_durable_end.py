@@ -13,10 +13,19 @@ from etcdpy.store.damage import DamagedStoreError, RepairKind
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.durable_end import END_NAME, UNKNOWN_END, LogPosition, read_durable_end
 from etcdpy.store.storage import Storage
-from tests.store.helpers import DATA, Member, entry, open_store, segment_paths, simulated
+from tests.store.helpers import (
+    AHEAD,
+    DATA,
+    Member,
+    check_recovery,
+    entry,
+    frame_offsets,
+    open_store,
+    restarted,
+    segment_paths,
+    simulated,
+)
 from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
-from tests.store.test_crash_points import check, restarted
-from tests.store.test_wal_damage import AHEAD, frame_offsets
 
 END_PATH = f"{DATA}/wal/{END_NAME}"
 
@@ -83,7 +92,7 @@ def test_a_crash_at_any_operation_leaves_a_record_that_the_log_satisfies() -> No
                 member.extend(2, size=60)
                 member.storage.record_end()
         for survival in (0.0, 1.0, None):
-            check(member, member.files.crash(survival))
+            check_recovery(member, member.files.crash(survival))
 
 
 def test_a_frame_whose_sync_is_running_or_has_failed_is_not_recorded() -> None:
@@ -113,11 +122,11 @@ def test_a_stale_record_is_satisfied_after_its_segment_is_purged() -> None:
     stale = recorded_end(member)
     for size in (400, 10, *[100] * 6):  # the small frame begins a segment, at a lower offset
         member.extend(1, size=size)
-        check(member, member.files.crash(1.0))
+        check_recovery(member, member.files.crash(1.0))
     member.snapshot()
     member.storage._wal.purge(member.storage.snapshot_meta().index, 1)
     assert member.storage._wal.segments[0].header.sequence > stale.sequence
-    check(member, member.files.crash(1.0))
+    check_recovery(member, member.files.crash(1.0))
 
 
 def test_the_record_of_another_store_proves_nothing() -> None:

@@ -16,10 +16,17 @@ from etcdpy.store.record import decode_batch, decode_segment_header
 from etcdpy.store.segments import frames
 from etcdpy.store.wal import Limits
 from tests.harness.together import sampled
-from tests.store.helpers import DATA, Member, entry, segment_paths, simulated
+from tests.store.helpers import (
+    DATA,
+    Member,
+    check_recovery,
+    entry,
+    restarted,
+    segment_paths,
+    simulated,
+)
 from tests.store.interruptions import interrupted
 from tests.store.simulated_files import SimulatedFiles
-from tests.store.test_crash_points import check, restarted
 
 LOG, SNAPSHOTS = f"{DATA}/{LOG_NAME}", f"{DATA}/{SNAPSHOTS_NAME}"
 ONE_SEGMENT = Limits(ahead_bytes=40, wals_max=0, snapshots_max=0)
@@ -222,7 +229,7 @@ def test_an_interrupted_repair_is_repeated(limits: Limits) -> None:
         restarted(original, files).start()
 
     for _, files in interrupted(lambda: original.files.crash(1.0), start):
-        check(original, files)
+        check_recovery(original, files)
 
 
 def test_a_repair_that_finds_no_room_leaves_nothing_behind() -> None:

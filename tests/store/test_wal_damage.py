@@ -10,15 +10,16 @@ import pytest
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.messages import HardState
 from etcdpy.store.findings import TornTail
-from etcdpy.store.record import FRAME_HEADER_BYTES, decode_segment_header
-from etcdpy.store.segments import frames
+from etcdpy.store.record import FRAME_HEADER_BYTES
 from etcdpy.store.wal import Limits
 from tests.store.helpers import (
+    AHEAD,
     DATA,
     SMALL,
     Member,
     State,
     entry,
+    frame_offsets,
     open_store,
     segment_paths,
     simulated,
@@ -30,8 +31,6 @@ WAL = f"{DATA}/wal"
 PAGE_BYTES = 64
 #: Where frames end is where the file does.
 KEEP_ALL = Limits(segment_bytes=400, ahead_bytes=0, wals_max=0, snapshots_max=0)
-#: Frames are written over zeros.
-AHEAD = Limits(segment_bytes=400, ahead_bytes=200, wals_max=0, snapshots_max=0)
 
 
 def small_log(frame_count: int = 9, limits: Limits = KEEP_ALL) -> tuple[Member, list[State]]:
@@ -44,12 +43,6 @@ def small_log(frame_count: int = 9, limits: Limits = KEEP_ALL) -> tuple[Member, 
         states.append(member.state)
     member.stop()
     return member, states
-
-
-def frame_offsets(data: bytes) -> list[int]:
-    """Return where each frame of a segment begins."""
-    head, link = decode_segment_header(data, "")
-    return [frame.offset for frame in frames(data, head.salt, link.end)]
 
 
 def recovered_state(files: SimulatedFiles) -> tuple[State, list[TornTail]]:

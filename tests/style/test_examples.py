@@ -16,9 +16,7 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Self
@@ -29,11 +27,11 @@ from tests.harness.dns import NameServer
 from tests.harness.metrics import metrics
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
+from tests.style.console_blocks import examples
 from tests.style.files import name_of, prose_files
 
 DEADLINE_S = 20
 _END = re.compile(rb"\x1e(\d+)")
-_BLOCK = re.compile(r"^```console\n(.*?)^```", re.MULTILINE | re.DOTALL)
 _ZONE = re.compile(r"^```dns\n(.*?)^```", re.MULTILINE | re.DOTALL)
 _VARYING = (
     (re.compile(r"(?:127\.0\.0\.1|localhost):\d+"), "HOST"),
@@ -62,21 +60,6 @@ _HOSTS = re.compile(r"(?<=://)(?:[^/@\s]*@)?([\w.-]+)|\b(\d+(?:\.\d+){3})(?=:\d)
 _SLOW = {"discovery.md", "membership.md", "tls.md"}
 
 pytestmark = pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
-
-
-@dataclass(frozen=True, slots=True)
-class Example:
-    """One command, and what the document says it prints."""
-
-    command: str
-    output: str
-
-
-def examples(path: Path) -> Iterator[Example]:
-    for block in _BLOCK.findall(path.read_text()):
-        for part in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
-            command, output = re.fullmatch(r"(.*\n(?:>.*\n)*)((?:.*\n)*)", part).groups()
-            yield Example(re.sub(r"^> ?", "", command, flags=re.MULTILINE), output)
 
 
 def normal(text: str) -> str:

@@ -10,16 +10,15 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-import yaml
 
 from etcdpy.server.monitoring.metrics.exposition import Kind, Metric
 from etcdpy.server.monitoring.metrics.member import METRICS
+from tests.harness.monitoring_files import alerts, row_of
 from tests.harness.together import together
 from tests.style.files import ROOT
 
 FAMILIES = {metric.name: metric for metric in METRICS}
 PAGE = ROOT / "docs" / "monitoring.md"
-ALERTS = ROOT / "docs" / "monitoring" / "alerts.yml"
 DASHBOARD = ROOT / "docs" / "monitoring" / "dashboard.json"
 
 #: What Prometheus knows of a target by itself.
@@ -48,11 +47,6 @@ def labels_of(expression: str) -> set[str]:
         family = FAMILIES.get(name_of(sample))
         found |= set(family.labels) if family is not None else set()
     return found
-
-
-def alerts() -> list[dict[str, Any]]:
-    groups = yaml.safe_load(ALERTS.read_text())["groups"]
-    return [rule for group in groups for rule in group["rules"]]
 
 
 def targets() -> Iterator[tuple[str, str]]:
@@ -121,13 +115,6 @@ def test_panels_have_ids_and_places_of_their_own() -> None:
     ]
     assert len(set(cells)) == len(cells)
     assert max(x for x, _ in cells) < 24
-
-
-def row_of(family: Metric[Any]) -> str:
-    """Return the row of the page's table for one metric."""
-    labels = ", ".join(f"`{label}`" for label in family.labels)
-    kind = f"{family.kind} *" if family.is_extensive else str(family.kind)
-    return f"| `{family.name}` | {kind} | {labels} | {family.help} |"
 
 
 @together("family", FAMILIES.values())

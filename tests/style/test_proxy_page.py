@@ -10,8 +10,8 @@ from etcdpy.server.monitoring.metrics.etcd import PROCESS
 from etcdpy.server.monitoring.metrics.exposition import Metric
 from etcdpy.server.proxy.grpc.metrics import PROXY_ONLY_METRICS
 from etcdpy.server.proxy.v2.metrics import PROXY
+from tests.harness.monitoring_files import row_of
 from tests.style.files import ROOT, name_of
-from tests.style.test_monitoring import row_of
 
 _ROW = re.compile(r"^\| `((?:etcd|etcdpy)_\w+)` \|", re.MULTILINE)
 _PAGES: dict[Path, list[Metric[Any]]] = {

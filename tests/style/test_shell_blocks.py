@@ -16,8 +16,8 @@ import pytest
 
 from tests.harness.process import wait_until
 from tests.style.blocks import DEADLINE_S, READY, Block, Machine, Process, all_blocks, get_block
+from tests.style.console_blocks import examples
 from tests.style.files import ROOT
-from tests.style.test_examples import examples
 
 #: The blocks that no test runs in full, each identified by its page and a fragment of its text.
 NOT_RUN = {

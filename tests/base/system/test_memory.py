@@ -7,7 +7,7 @@ import pytest
 
 from etcdpy.base.system import memory
 from etcdpy.server.settings.config import Config
-from tests.base.system.test_processors import FIRST, SECOND, write
+from tests.base.system.cgroup_files import FIRST, SECOND, write
 
 MIB, GIB = 1024**2, 1024**3
 #: What cgroup v1 reports for a group without a limit.

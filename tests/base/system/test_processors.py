@@ -6,26 +6,13 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.system.processors import usable_count
-
-SECOND = "30 24 0:26 {begin} /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw,nsdelegate\n"
-FIRST = (
-    "31 24 0:27 / /sys/fs/cgroup/memory rw - cgroup cgroup rw,memory\n"
-    "32 24 0:28 {begin} /sys/fs/cgroup/cpu,cpuacct rw shared:9 - cgroup cgroup rw,cpu,cpuacct\n"
-)
+from tests.base.system.cgroup_files import FIRST, SECOND, write
 
 
 @pytest.fixture(autouse=True)
 def _large_machine(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "cpu_count", lambda: 64)
     monkeypatch.setattr(os, "sched_getaffinity", lambda _pid: set(range(16)))
-
-
-def write(root: Path, files: dict[str, str]) -> Path:
-    for name, text in files.items():
-        path = root / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text)
-    return root
 
 
 def test_affinity_counts_where_nothing_else_is_known(tmp_path: Path) -> None:

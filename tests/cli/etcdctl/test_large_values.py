@@ -16,9 +16,9 @@ from etcdpy.cli.restore import snapshot_command
 from etcdpy.mvcc.encoded_kv import encode_kv, strip_tag_and_length
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.settings.config import Config
-from tests.base.test_bolt import write
 from tests.conformance.v3.backups import ctl
 from tests.conformance.v3.restore_chains import ETCDUTL, Side, everything_at
+from tests.harness.bolt_writer import write
 from tests.harness.etcdutl import CLEAN, etcdutl
 from tests.harness.process import Kind
 

@@ -7,7 +7,7 @@ from etcdpy.base.levels import LATEST, V2, V3
 from etcdpy.cluster.apply import entries, level
 from etcdpy.cluster.apply.level import LevelUpgrade, encode
 from etcdpy.consensus.messages import Entry, EntryKind
-from tests.cluster.apply.rig import Rig
+from tests.cluster.apply.fixture import Rig
 
 
 def propose_raise(rig: Rig, term: int = 2) -> None:

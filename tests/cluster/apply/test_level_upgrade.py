@@ -10,7 +10,7 @@ from etcdpy.base.levels import LATEST, V2, V3
 from etcdpy.cluster.apply.level import Level, LevelUpgrade
 from etcdpy.cluster.apply.level_upgrade import POLL_INTERVAL_S, LevelUpgrader, find_upgrade
 from etcdpy.consensus.messages import Role
-from tests.cluster.apply.rig import Rig
+from tests.cluster.apply.fixture import Rig
 from tests.harness.virtual_time import run_virtual
 
 

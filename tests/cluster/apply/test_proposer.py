@@ -5,8 +5,8 @@ import pytest
 from etcdpy.base.error_texts import KEY_EXISTS
 from etcdpy.base.errors import EtcdError
 from tests.cluster.apply import ledger
+from tests.cluster.apply.fixture import NOW_S, TIMEOUT_S, Rig
 from tests.cluster.apply.ledger import Note
-from tests.cluster.apply.rig import NOW_S, TIMEOUT_S, Rig
 
 
 def test_the_machines_own_result_comes_back() -> None:

@@ -2,8 +2,8 @@
 
 from etcdpy.base.levels import V2
 from tests.cluster.apply import ledger
+from tests.cluster.apply.fixture import NOW_S, TIMEOUT_S, Rig
 from tests.cluster.apply.ledger import Written
-from tests.cluster.apply.rig import NOW_S, TIMEOUT_S, Rig
 
 
 def test_an_unfinished_entry_is_gone_on_with_before_the_next() -> None:

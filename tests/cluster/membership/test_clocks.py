@@ -15,7 +15,7 @@ from etcdpy.tree.tree import EXPIRATION_NS_MIN
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind, wait_until
 from tests.http.backend import TreeBackend
-from tests.http.faces import ask
+from tests.http.direct_calls import call_handler
 
 DEADLINE_S = 60.0
 OFFSET_S = 30.0
@@ -26,7 +26,9 @@ YEAR_1990_S = 631_152_000
 def test_a_member_tells_its_time_to_older_ones_that_ask_for_it() -> None:
     before_ns = time.time_ns()
     as_they_read = r'"Now":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z"'
-    ((second, part),) = re.findall(as_they_read, ask(get_probing, TreeBackend()).body.decode())
+    ((second, part),) = re.findall(
+        as_they_read, call_handler(get_probing, TreeBackend()).body.decode()
+    )
     told_s = int(datetime.fromisoformat(second + "Z").timestamp())
     assert before_ns <= told_s * SECOND_NS + int(part.ljust(9, "0")) <= time.time_ns()
 

@@ -4,8 +4,8 @@ import pytest
 
 from etcdpy.cluster.peers.logged_once import LOGGED_COUNT_MAX, LoggedOnce
 from etcdpy.cluster.peers.protocol import Cause
-from tests.cluster.peers.test_port import PING, ask, dial, lone
-from tests.cluster.peers.test_snapshot_stream import Body, good, post
+from tests.cluster.peers.raw_peer import PING, ask, dial, lone
+from tests.cluster.peers.raw_snapshot import Body, good, post
 from tests.http.peering import handshake, logged, run, until
 
 TIMES = 20

@@ -4,17 +4,25 @@ import asyncio
 import struct
 import time
 from typing import Any
-from zlib import crc32
 
-import msgpack
 import pytest
 
 from etcdpy.base.errors import FatalError
 from etcdpy.cluster.peers.protocol import Cause
 from etcdpy.cluster.peers.snapshot_stream import RateLimiter
 from etcdpy.consensus.codec import encode_messages
-from etcdpy.consensus.messages import Message, MessageKind, SnapshotRequest
-from tests.cluster.peers.test_port import Answer, Dialled, dial, lone
+from etcdpy.consensus.messages import SnapshotRequest
+from tests.cluster.peers.raw_peer import Dialled, dial, lone
+from tests.cluster.peers.raw_snapshot import (
+    HEAD,
+    MESSAGE,
+    REQUEST,
+    ROWS,
+    Body,
+    good,
+    post,
+    send,
+)
 from tests.http.peering import (
     SNAPSHOT,
     Node,
@@ -29,11 +37,6 @@ from tests.http.peering import (
     run,
     until,
 )
-
-HEAD, ROWS, FOOT = 1, 2, 3
-MESSAGE = Message(MessageKind.SNAPSHOT, 2, 1, 3, snapshot=SNAPSHOT)
-REQUEST = SnapshotRequest(2, MESSAGE)
-
 
 # Between two members
 
@@ -346,60 +349,15 @@ def test_a_receiver_has_another_bound_after_the_last_byte(caplog: pytest.LogCapt
 # What is no snapshot
 
 
-class Body:
-    """A body made by hand, as the first release sends it; `chain` goes on over its blocks."""
-
-    def __init__(self) -> None:
-        self.data = b""
-        self._chain = 0
-
-    def block(self, kind: int, count: int, data: bytes) -> "Body":
-        covered = struct.pack("<III", kind, count, len(data))
-        self._chain = crc32(data, crc32(covered, self._chain))
-        self.data += covered + struct.pack("<I", self._chain) + data
-        return self
-
-    def head(self, **changes: Any) -> "Body":
-        message = MESSAGE._replace(to=1, sender=2)._replace(**changes)
-        return self.block(HEAD, 0, encode_messages([message]))
-
-    def head_of_version(self, version: int) -> "Body":
-        message = MESSAGE._replace(to=1, sender=2)
-        return self.block(HEAD, version, encode_messages([message]))
-
-    def foot(self, *totals: int) -> "Body":
-        return self.block(FOOT, 0, msgpack.packb(list(totals)))
-
-    def plus(self, data: bytes) -> "Body":
-        self.data += data
-        return self
-
-
 def flipped(body: Body) -> Body:
     body.data = body.data[:-1] + bytes([body.data[-1] ^ 1])
     return body
-
-
-def send(dialled: Dialled, body: bytes, sender: int = 2, missing: int = 0) -> None:
-    headers = handshake(sender, 1) | {"Content-Length": str(len(body) + missing)}
-    dialled.request("POST /raft/snapshot/etcdpy", headers)
-    dialled.writer.write(body)
-
-
-async def post(node: Node, body: bytes, sender: int = 2, missing: int = 0) -> Answer:
-    async with dial(node) as dialled:
-        send(dialled, body, sender, missing)
-        return await dialled.answer()
 
 
 async def begin(node: Node, dialled: Dialled, body: bytes, missing: int) -> None:
     """Send all but the end of a request, and return when some of it is on the disk."""
     send(dialled, body[:-missing], missing=missing)
     await until(lambda: node.disk.received and node.disk.received[0].rows, "begun")
-
-
-def good() -> Body:
-    return Body().head().block(ROWS, 2, b"ab").foot(2, 1, 2)
 
 
 def test_a_body_made_by_hand_is_taken() -> None:

@@ -13,10 +13,10 @@ from cryptography import x509
 
 from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.pb import rpc_pb2 as rpc
-from tests.base.test_bolt import write
 from tests.conformance.v3.backups import keys_of, put
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.rights import Asker
+from tests.harness.bolt_writer import write
 from tests.harness.certificates import Authority
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Kind, Member

@@ -17,9 +17,8 @@ from etcdpy.http.http2 import frames
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX, NO_STREAM, frame
 from etcdpy.http.http2.rate_limit import FRAMES_MAX, FRAMES_PER_STREAM
 from tests.http.grpc.client import Client
+from tests.http.grpc.flooding import CALM, flood, head_of, open_windows
 from tests.http.grpc.services import CHAT, ECHO, LARGE, LATE
-from tests.http.grpc.test_manners import CALM, flood, head_of
-from tests.http.grpc.test_sender import open_windows
 
 pytestmark = pytest.mark.interpreted  # budgets are replaced
 

@@ -6,16 +6,8 @@ from etcdpy.http.grpc.reader import BUFFERED_BYTES_MAX
 from etcdpy.http.http2 import frames
 from etcdpy.http.limit_tracking import Limit
 from tests.http.grpc.client import FULL_BYTES, Client
+from tests.http.grpc.flooding import MB, open_windows
 from tests.http.grpc.services import CHAT, ECHO, LARGE, LATE
-
-MB = 1_000_000
-
-
-def open_windows(client: Client, size: int = 64 * MB) -> None:
-    """Have the client take what the transport lets through."""
-    client.h2.update_settings({1: 4096, 4: size})
-    client.h2.increment_flow_control_window(size)
-    client.turn()
 
 
 def test_a_large_response_is_generated_only_as_the_client_reads() -> None:

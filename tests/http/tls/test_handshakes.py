@@ -20,7 +20,7 @@ from tests.harness.ports import free_port
 from tests.harness.process import Kind, wait_until
 from tests.harness.secure import Files, SecureMember
 from tests.http.server import ServerThread
-from tests.http.tls.test_kinds import is_served
+from tests.http.tls.probe import is_served
 
 DEADLINE_S = 30.0
 

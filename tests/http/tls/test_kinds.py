@@ -25,16 +25,15 @@ from etcdpy.http.tls.contexts import ClientTls, ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.http.tls.x509 import Usage, parse_certificate
 from tests.harness.certificates import CLIENT_AUTH, SERVER_AUTH, Pair
-from tests.harness.client import Connection
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT, Kind, tied, wait_until
-from tests.harness.secure import UNANSWERED, SecureCluster, SecureMember
+from tests.harness.secure import SecureCluster, SecureMember
 from tests.harness.secure_grpc_proxy import SecureProxy
 from tests.http.server import ServerThread
 from tests.http.tls import kinds
 from tests.http.tls.kinds import CA, Case, issue, leaf
+from tests.http.tls.probe import DEADLINE_S, is_served
 
-DEADLINE_S = 30.0
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]
 RECIPE = "the recipe of Kubernetes"
 
@@ -91,14 +90,6 @@ def presenting(pair, protocol=ssl.PROTOCOL_TLS_CLIENT, version=ssl.TLSVersion.TL
     context.set_ciphers("DEFAULT:@SECLEVEL=0")
     context.load_cert_chain(pair.cert, pair.key)
     return context
-
-
-def is_served(url, context):
-    try:
-        with Connection(url, DEADLINE_S, context) as connection:
-            return connection.request("GET", "/version").status == 200
-    except UNANSWERED:
-        return False
 
 
 @pytest.fixture(scope="module", params=list(Kind))

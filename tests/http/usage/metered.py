@@ -15,8 +15,8 @@ from etcdpy.http.usage.usage import Usage
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
 from etcdpy.server.v2.server import HttpServer
 from etcdpy.server.v3.metering import peek_user, policies_of
-from tests.http.alone import Transport
 from tests.http.backend import TreeBackend
+from tests.http.socketless import Transport
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
 

@@ -8,7 +8,7 @@ import re
 import time
 from collections.abc import Sequence
 
-from tests.style.test_monitoring import alerts
+from tests.harness.monitoring_files import alerts
 
 #: The metrics of each member.
 Scrape = Sequence[dict[tuple[str, str], float]]

@@ -9,18 +9,18 @@ from etcdpy.http.wire import Request, Response
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
 from etcdpy.server.monitoring.handlers import get_vars, put_log_level
 from tests.http.backend import TreeBackend
-from tests.http.faces import ask, hand
+from tests.http.direct_calls import call_handler, with_exchange
 
 JSON = b"Content-Type: application/json\r\n"
 
 
 def put(backend: TreeBackend, body: bytes, error: bytes = b"") -> Response:
     request = Request("PUT", b"/config/local/log", body=body, body_error=error)
-    return hand(partial(put_log_level, backend), request)
+    return with_exchange(partial(put_log_level, backend), request)
 
 
 def test_variables_stand_one_in_a_line() -> None:
-    response = ask(get_vars, TreeBackend())
+    response = call_handler(get_vars, TreeBackend())
     assert response.headers == b"Content-Type: application/json; charset=utf-8\r\n"
     assert response.body == b'{\n"cmdline": ["etcdpy"],\n"raft.status": {"term":2}\n}\n'
     assert json.loads(response.body)["raft.status"]["term"] == 2

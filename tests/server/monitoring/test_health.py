@@ -17,7 +17,7 @@ from etcdpy.server.monitoring.health import Health
 from etcdpy.server.v2.routes import Match
 from tests.harness.local_member import run, running
 from tests.http.backend import TreeBackend
-from tests.http.faces import hand
+from tests.http.direct_calls import with_exchange
 from tests.server.monitoring.scraping import scrape
 
 TEXT = b"Content-Type: text/plain; charset=utf-8\r\n"
@@ -28,7 +28,7 @@ CORRUPTED = "alarm activated: CORRUPT"
 def ask(target: bytes, backend: TreeBackend) -> Response:
     path, _, query = target.partition(b"?")
     handler = get_health if path == b"/health" else get_checks
-    return hand(partial(handler, backend), Request("GET", path, query))
+    return with_exchange(partial(handler, backend), Request("GET", path, query))
 
 
 def test_healthy_is_a_string_without_a_newline() -> None:

@@ -10,14 +10,14 @@ from etcdpy.server.member.route_tables import CLIENT_ROUTES, METRICS_ROUTES
 from etcdpy.server.monitoring.handlers import get_metrics, is_gzip_accepted
 from etcdpy.server.v2.routes import Match
 from tests.http.backend import TreeBackend
-from tests.http.faces import ask, hand
+from tests.http.direct_calls import call_handler, with_exchange
 
 TYPE = b"Content-Type: text/plain; version=0.0.4; charset=utf-8; escaping=underscores\r\n"
 
 
 def test_the_text_has_the_type_of_its_format() -> None:
     backend = TreeBackend()
-    response = ask(get_metrics, backend)
+    response = call_handler(get_metrics, backend)
     assert (response.status, response.headers) == (200, TYPE)
     assert response.body == backend.monitor.text
 
@@ -25,7 +25,7 @@ def test_the_text_has_the_type_of_its_format() -> None:
 def test_the_text_is_compressed_for_who_accepts_it() -> None:
     backend = TreeBackend()
     request = Request("GET", b"/metrics")
-    response = hand(partial(get_metrics, backend), request, b"Accept-Encoding: gzip\r\n")
+    response = with_exchange(partial(get_metrics, backend), request, b"Accept-Encoding: gzip\r\n")
     assert response.headers == b"Content-Encoding: gzip\r\n" + TYPE
     assert gzip.decompress(response.body) == backend.monitor.text
 

@@ -19,7 +19,7 @@ from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import WorkBudget
 from etcdpy.server.restore.snapshot_file_v3 import INVALID_BACKUP_ERRORS, BackupReader
-from tests.base.test_bolt import write
+from tests.harness.bolt_writer import write
 from tests.harness.snapshot_files import history, through_a_file
 from tests.mvcc.disk import MemoryDisk
 from tests.mvcc.hashes import hash_of

@@ -19,7 +19,7 @@ from etcdpy.tree.backup_rows import FrozenRows, has_v2_data
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.node import walk_paths
 from etcdpy.tree.tree import Tree, apply
-from tests.base.test_bolt import file_of, write
+from tests.harness.bolt_writer import file_of, write
 
 INFO = V2Info(saved_ns=10**18, applied_index=0, revision=1, is_omitted=False)
 KINDS = [CommandKind.SET] * 4 + [CommandKind.CREATE, CommandKind.UPDATE, CommandKind.DELETE]

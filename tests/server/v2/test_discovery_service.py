@@ -12,14 +12,14 @@ from etcdpy.server.v2.discovery_service import SIZE_MAX, TTL_S, make_token
 from etcdpy.tree.command import Command
 from etcdpy.tree.reading import find_file
 from tests.http.backend import TreeBackend
-from tests.http.faces import hand
+from tests.http.direct_calls import with_exchange
 from tests.http.rawsocket import exchange, request
 from tests.http.server import ServerThread
 
 
 def ask(backend: TreeBackend, query: bytes = b"", host: bytes = b"Host: h:1\r\n") -> Response:
     request = Request("GET", b"/new", query)
-    return hand(partial(make_token, backend), request, host, ConnectionInfo(is_tls=True))
+    return with_exchange(partial(make_token, backend), request, host, ConnectionInfo(is_tls=True))
 
 
 def size_at(backend: TreeBackend, url: bytes) -> bytes:

@@ -5,7 +5,7 @@ import pytest
 from etcdpy.server.v2.members import get_machines
 from etcdpy.tree.members import Member
 from tests.http.backend import TreeBackend
-from tests.http.faces import ask
+from tests.http.direct_calls import call_handler
 
 
 def test_all_urls_sorted_as_text_in_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -16,6 +16,6 @@ def test_all_urls_sorted_as_text_in_one_line(monkeypatch: pytest.MonkeyPatch) ->
         Member(3, (), "a", ("http://a:1", "http://c:1")),
     ]
     monkeypatch.setattr(backend, "members", lambda: members)
-    response = ask(get_machines, backend)
+    response = call_handler(get_machines, backend)
     assert response.body == b"http://a:1, http://b:1, http://c:1, http://z:1"
     assert response.headers == b"Content-Type: text/plain; charset=utf-8\r\n"

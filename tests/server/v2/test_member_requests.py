@@ -11,7 +11,7 @@ import pytest
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import Request
 from etcdpy.server.v2.member_requests import Change, RequestError, read_change
-from tests.http.faces import hand
+from tests.http.direct_calls import with_exchange
 
 JSON = b"application/json"
 BODY = b'{"peerURLs":["http://a:1"]}'
@@ -21,7 +21,7 @@ OWN = PATH + b"/abc"
 
 def refusal_of(request: Request) -> tuple[int, bytes]:
     with pytest.raises(RequestError) as refusal:
-        hand(read_change, request)
+        with_exchange(read_change, request)
     return refusal.value.status, refusal.value.message
 
 
@@ -31,7 +31,7 @@ def is_body_read(request: Request) -> bool:
             await read_change(exchange)
         return exchange.open_body().is_consumed
 
-    return hand(look, request)
+    return with_exchange(look, request)
 
 
 def post(body: bytes, content_type: bytes = JSON) -> Request:
@@ -57,7 +57,7 @@ def test_an_id_is_any_hexadecimal_number_of_64_bits(
     method: str, text: bytes, member_id: int
 ) -> None:
     request = Request(method, PATH + b"/" + text, content_type=JSON, body=BODY)
-    assert hand(read_change, request).member_id == member_id
+    assert with_exchange(read_change, request).member_id == member_id
 
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
@@ -107,7 +107,7 @@ def test_without_an_id_there_is_nothing_to_change(method: str, path: bytes) -> N
 def test_json_is_read(content_type: bytes, method: str, path: bytes) -> None:
     request = Request(method, path, content_type=content_type, body=BODY)
     assert is_body_read(request)
-    assert hand(read_change, request).peer_urls == ("http://a:1",)
+    assert with_exchange(read_change, request).peer_urls == ("http://a:1",)
 
 
 @pytest.mark.parametrize(
@@ -143,7 +143,7 @@ def test_an_id_is_judged_before_the_type_and_the_type_before_the_body() -> None:
 
 
 def test_a_removal_needs_no_body() -> None:
-    assert hand(read_change, Request("DELETE", OWN)) == Change(0xABC, ())
+    assert with_exchange(read_change, Request("DELETE", OWN)) == Change(0xABC, ())
 
 
 # The body
@@ -250,7 +250,7 @@ def test_the_first_bad_url_is_refused(urls: list[str | None], words: str) -> Non
     ],
 )
 def test_good_urls_are_taken(body: bytes, peer_urls: tuple[str, ...]) -> None:
-    assert hand(read_change, post(body)) == Change(0, peer_urls)
+    assert with_exchange(read_change, post(body)) == Change(0, peer_urls)
 
 
 @pytest.mark.parametrize(
@@ -267,7 +267,7 @@ def test_good_urls_are_taken(body: bytes, peer_urls: tuple[str, ...]) -> None:
 def test_a_null_leaves_what_an_earlier_list_had_in_its_place(
     body: bytes, peer_urls: tuple[str, ...]
 ) -> None:
-    assert hand(read_change, post(body)).peer_urls == peer_urls
+    assert with_exchange(read_change, post(body)).peer_urls == peer_urls
 
 
 @pytest.mark.parametrize("later", [b"null", b"[]"])

@@ -14,7 +14,7 @@ from etcdpy.server.settings.flags.limits import ADMIN_BODY_BYTES_MAX
 from etcdpy.server.v2.members import get_peer_members, serve_members
 from etcdpy.tree.members import Member, MembershipFailure
 from tests.http.backend import CLIENT_URL, MEMBER_ID, PEER_URL, TreeBackend
-from tests.http.faces import ask, hand
+from tests.http.direct_calls import call_handler, with_exchange
 from tests.http.rawsocket import exchange, request
 from tests.http.server import ServerThread
 
@@ -51,7 +51,7 @@ def change(
     if body is None:
         body = json.dumps({"peerURLs": peer_urls}).encode()
     values = Request(method, path, content_type=JSON, body=body)
-    return hand(partial(serve_members, backend), values)
+    return with_exchange(partial(serve_members, backend), values)
 
 
 def add(backend: TreeBackend, *peer_urls: str) -> dict[str, Any]:
@@ -67,7 +67,7 @@ def add(backend: TreeBackend, *peer_urls: str) -> dict[str, Any]:
 
 @pytest.mark.parametrize("path", [b"/v2/members", b"/v2/members/"])
 def test_the_list_shows_every_field_of_every_member(listed: TreeBackend, path: bytes) -> None:
-    response = ask(serve_members, listed, path)
+    response = call_handler(serve_members, listed, path)
     assert response.status == 200
     assert response.headers == b"Content-Type: application/json\r\n" + ID_LINE
     assert response.body == (
@@ -78,26 +78,26 @@ def test_the_list_shows_every_field_of_every_member(listed: TreeBackend, path: b
 
 
 def test_the_leader_is_one_member(backend: TreeBackend) -> None:
-    response = ask(serve_members, backend, b"/v2/members/leader")
+    response = call_handler(serve_members, backend, b"/v2/members/leader")
     assert json.loads(response.body) == SHOWN
     assert response.body.endswith(b"}\n")
 
 
 def test_no_leader_is_503(backend: TreeBackend) -> None:
     backend.has_leader = False
-    response = ask(serve_members, backend, b"/v2/members/leader")
+    response = call_handler(serve_members, backend, b"/v2/members/leader")
     assert (response.status, response.body) == (503, b'{"message":"During election"}')
 
 
 @pytest.mark.parametrize("rest", [b"x", b"5302e706b84d961", b"leader/", b"leader/x"])
 def test_anything_below_is_not_found(listed: TreeBackend, rest: bytes) -> None:
-    response = ask(serve_members, listed, b"/v2/members/" + rest)
+    response = call_handler(serve_members, listed, b"/v2/members/" + rest)
     assert (response.status, response.body) == (404, b'{"message":"Not found"}')
     assert ID_LINE in response.headers
 
 
 def test_peers_see_numbers_and_no_empty_fields(listed: TreeBackend) -> None:
-    response = ask(get_peer_members, listed)
+    response = call_handler(get_peer_members, listed)
     rows: Any = json.loads(response.body)
     assert rows[0]["id"] == 0x5302E706B84D961
     assert list(rows[0]) == ["id", "peerURLs", "name", "clientURLs"]
@@ -119,7 +119,7 @@ def test_an_added_member_is_answered_whole_and_listed(backend: TreeBackend, rest
         b'{"id":"%b","name":"","peerURLs":["http://a:1","http://b:1"],"clientURLs":[]}\n'
         % shown["id"].encode(),
     )
-    listed = json.loads(ask(serve_members, backend, b"/v2/members").body)["members"]
+    listed = json.loads(call_handler(serve_members, backend, b"/v2/members").body)["members"]
     assert sorted(listed, key=lambda member: bool(member["name"])) == [shown, SHOWN]
 
 
@@ -135,7 +135,7 @@ def test_urls_that_the_caller_repeats_stay_repeated(backend: TreeBackend) -> Non
 def test_an_update_changes_nothing_but_the_peer_urls(backend: TreeBackend, peer_url: str) -> None:
     response = change(backend, "PUT", OWN_PATH, peer_url)
     assert response == Response(204, ID_LINE, is_length_hidden=True)
-    listed = json.loads(ask(serve_members, backend, b"/v2/members").body)["members"]
+    listed = json.loads(call_handler(serve_members, backend, b"/v2/members").body)["members"]
     assert listed == [SHOWN | {"peerURLs": [peer_url]}]
 
 
@@ -143,10 +143,10 @@ def test_an_update_changes_nothing_but_the_peer_urls(backend: TreeBackend, peer_
 def test_a_removed_member_is_gone_for_good(backend: TreeBackend, spelling: Any) -> None:
     member_id = add(backend, "http://b:1")["id"]
     path = b"/v2/members/" + spelling(member_id).encode()
-    response = ask(serve_members, backend, path, "DELETE")
+    response = call_handler(serve_members, backend, path, "DELETE")
     assert response == Response(204, ID_LINE, is_length_hidden=True)
     assert backend.members() == [Member(MEMBER_ID, (PEER_URL,), "default", (CLIENT_URL,))]
-    again = ask(serve_members, backend, path, "DELETE")
+    again = call_handler(serve_members, backend, path, "DELETE")
     words = f'{{"message":"Member permanently removed: {member_id}"}}'.encode()
     assert (again.status, again.body) == (410, words)
     update = change(backend, "PUT", path, "http://b:1")
@@ -228,7 +228,7 @@ def test_no_id_is_a_405_that_allows_nothing(backend: TreeBackend, method: str, r
 
 
 def test_refused_words_are_escaped_as_json(backend: TreeBackend) -> None:
-    response = ask(serve_members, backend, b'/v2/members/<"\xff', "DELETE")
+    response = call_handler(serve_members, backend, b'/v2/members/<"\xff', "DELETE")
     assert (response.status, response.body) == (
         404,
         rb'{"message":"No such member: \u003c\"\ufffd"}',
@@ -248,7 +248,7 @@ def test_a_change_looks_up_the_auth_switch_first(
     backend: TreeBackend, method: str, probes: int
 ) -> None:
     before = backend.tree.stats.gets_fail
-    status = ask(serve_members, backend, b"/v2/members", method).status
+    status = call_handler(serve_members, backend, b"/v2/members", method).status
     assert status == {"GET": 200, "POST": 415, "PUT": 405, "DELETE": 405}[method]  # was let pass
     assert backend.tree.stats.gets_fail - before == probes
 

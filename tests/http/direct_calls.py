@@ -20,7 +20,7 @@ from etcdpy.server.v2.routes import Handler
 T = TypeVar("T")
 
 
-def hand(
+def with_exchange(
     take: Callable[[Exchange], Awaitable[T]],
     request: Request,
     headers: bytes = b"",
@@ -43,6 +43,8 @@ def hand(
     return asyncio.run(run())
 
 
-def ask(handler: Handler, backend: Backend, path: bytes = b"/", method: str = "GET") -> Response:
+def call_handler(
+    handler: Handler, backend: Backend, path: bytes = b"/", method: str = "GET"
+) -> Response:
     """Return the answer of a handler."""
-    return hand(partial(handler, backend), Request(method, path))
+    return with_exchange(partial(handler, backend), Request(method, path))

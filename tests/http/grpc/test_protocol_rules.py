@@ -12,15 +12,13 @@ from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS, GrpcLimits
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.frames import NO_STREAM, frame
 from etcdpy.http.http2.header_blocks import CONTINUATIONS_MAX
-from etcdpy.http.http2.hpack import literal
 from etcdpy.http.http2.rate_limit import FRAMES_MAX, FRAMES_PER_S, SETTINGS_COST
 from etcdpy.http.limit_tracking import Limit
 from tests.http.grpc.client import Client
+from tests.http.grpc.flooding import CALM, flood, head_of
 from tests.http.grpc.services import CHAT, ECHO, LATE
 
 FIRST = b"\0\0\0\1"
-CALM = b"\0\0\0\x0btoo many control or empty frames"
-PORTION_BYTES = 64 * 1024
 TLS = ConnectionInfo(is_tls=True)
 
 
@@ -116,16 +114,6 @@ FLOODS: dict[str, tuple[Flood, int]] = {  # a frame, made once for each client, 
 }
 
 
-def flood(client: Client, data: bytes) -> bytes:
-    """Send very many frames, and return the last of what the server says; h2 would take long."""
-    written = b""
-    for at in range(0, len(data), PORTION_BYTES):
-        client.server.data_received(data[at : at + PORTION_BYTES])
-        client.loop.turn()
-        written = client.wire.read()
-    return written
-
-
 @pytest.mark.parametrize("kind", FLOODS)
 def test_a_frame_flood_closes_the_connection(kind: str) -> None:
     client = Client(info=TLS)
@@ -137,13 +125,6 @@ def test_a_frame_flood_closes_the_connection(kind: str) -> None:
     flood(client, data * (FRAMES_PER_S // cost))
     assert not client.wire.is_closed
     assert flood(client, data * 400).endswith(CALM)
-
-
-def head_of(path: str, stream: int) -> bytes:
-    """Return the frame that begins a call, without a look at anybody's table."""
-    block = literal(b":method", b"POST") + literal(b":path", path.encode())
-    block += literal(b"content-type", b"application/grpc")
-    return frame(frames.HEADERS, frames.END_HEADERS, stream.to_bytes(4, "big"), block)
 
 
 def test_rapid_resets_close_the_connection() -> None:

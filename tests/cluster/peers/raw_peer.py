@@ -1,0 +1,117 @@
+"""A raw client of the peer port, which can send valid and invalid requests and frames."""
+
+import asyncio
+import json
+import struct
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any, NamedTuple
+from zlib import crc32
+
+from etcdpy.consensus.codec import encode_messages
+from etcdpy.consensus.messages import Message
+from tests.http.peering import (
+    Node,
+    faster,
+    handshake,
+)
+
+MESSAGES, PING, PONG, GOODBYE = 1, 2, 3, 4
+FRAME = struct.Struct("<III")
+
+
+class Answer(NamedTuple):
+    status: int
+    headers: dict[str, str]
+    body: bytes
+
+    @property
+    def message(self) -> str:
+        return str(json.loads(self.body)["message"])
+
+
+class Dialled:
+    """A raw connection to a member's peer port that may be anything."""
+
+    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self.reader = reader
+        self.writer = writer
+        self.seed = 0
+        self.back = 0
+
+    def request(self, line: str, headers: dict[str, str]) -> None:
+        lines = [f"{line} HTTP/1.1", "Host: x", *(f"{k}: {v}" for k, v in headers.items())]
+        self.writer.write("\r\n".join([*lines, "", ""]).encode())
+
+    async def answer(self) -> Answer:
+        head = (await self.reader.readuntil(b"\r\n\r\n")).decode()
+        first, *lines = head.strip().split("\r\n")
+        headers = {k.lower(): v for k, v in (line.split(": ", 1) for line in lines)}
+        body = await self.reader.readexactly(int(headers.get("content-length", 0)))
+        return Answer(int(first.split()[1]), headers, body)
+
+    async def open_stream(self, sender: int, to: int, protocol: int = 2) -> None:
+        headers = handshake(sender, to) | {"Connection": "Upgrade", "Upgrade": "etcdpy-peer"}
+        spoken = ",".join(str(version) for version in range(1, protocol + 1))
+        self.request(
+            f"GET /raft/stream/etcdpy/{sender:x}", headers | {"X-Etcdpy-Protocols": spoken}
+        )
+        answer = await self.answer()
+        assert answer.status == 101
+        assert answer.headers["x-etcdpy-protocol"] == f"{protocol}"
+        self.seed = int(answer.headers["x-etcdpy-stream"], 16)
+        self.back = self.seed ^ 0xFFFFFFFF
+
+    def frame(self, kind: int, payload: bytes) -> bytes:
+        self.seed = crc32(payload, crc32(struct.pack("<II", len(payload), kind), self.seed))
+        return FRAME.pack(len(payload), kind, self.seed) + payload
+
+    def send(self, *messages: Message) -> bytes:
+        data = self.frame(MESSAGES, encode_messages(messages))
+        self.writer.write(data)
+        return data
+
+    async def receive(self) -> tuple[int, bytes]:
+        length, kind, crc = FRAME.unpack(await self.reader.readexactly(FRAME.size))
+        payload = await self.reader.readexactly(length)
+        self.back = crc32(payload, crc32(struct.pack("<II", length, kind), self.back))
+        assert crc == self.back
+        return kind, payload
+
+    async def ends(self) -> None:
+        """Wait until the other side has closed."""
+        try:
+            async with asyncio.timeout(10):
+                while await self.reader.read(4096):
+                    pass
+        except ConnectionError:
+            pass
+
+
+@asynccontextmanager
+async def dial(node: Node) -> AsyncIterator[Dialled]:
+    reader, writer = await asyncio.open_connection("127.0.0.1", node.port)
+    try:
+        yield Dialled(reader, writer)
+    finally:
+        writer.transport.abort()
+        await asyncio.sleep(0)
+
+
+@asynccontextmanager
+async def lone(**changes: Any) -> AsyncIterator[Node]:
+    """Member 1, which knows a member 2 that is not there, and has removed 66."""
+    node = Node(1, faster(**changes))
+    node.transport.add_peer(2, ["http://127.0.0.1:1"])
+    node.removed.add(0x66)
+    await node.start()
+    try:
+        yield node
+    finally:
+        await node.stop()
+
+
+async def ask(node: Node, line: str, headers: dict[str, str] | None = None) -> Answer:
+    async with dial(node) as dialled:
+        dialled.request(line, headers or {})
+        return await dialled.answer()
