@@ -38,7 +38,6 @@ nav:
       - getting-started.md
       - play.md
       - migrating.md
-      - live-migration.md
       - kubernetes.md
       - old-guides.md
   - APIs and clients:
@@ -58,34 +57,36 @@ nav:
       - membership.md
       - self-healing.md
       - addresses.md
-      - failures.md
-      - scaling.md
   - Operations:
       - deployment.md
       - sizing.md
-      - backup.md
-      - continuous-backup.md
-      - verify.md
-      - undo.md
-      - point-in-time-restore.md
-      - disaster-recovery.md
-      - damage.md
       - upgrading.md
       - maintenance.md
+      - rate-limits.md
+  - Monitoring:
       - monitoring.md
+      - cluster-status.md
       - top.md
       - console.md
-      - rate-limits.md
+  - Backups:
+      - backup.md
+      - continuous-backup.md
+      - undo.md
+      - verify.md
+  - When something fails:
       - troubleshooting.md
+      - failures.md
+      - damage.md
+      - disaster-recovery.md
   - Security:
-      - audit-log.md
       - security.md
       - tls.md
       - authentication.md
+      - audit-log.md
   - Proxies:
       - grpc-proxy.md
-      - proxy.md
-      - gateway.md
+      - v2-proxy.md
+      - tcp-gateway.md
       - reverse-proxies.md
   - Reference:
       - configuration.md

@@ -10,7 +10,6 @@ Selection = Mapping[tuple[str, str], str]
 
 V3: Selection = {
     ("v3 Put, 1 conn", "req/s"): "Put, 1 client",
-    ("v3 Put, 64 conn", "req/s"): "Put, 64 clients",
     ("v3 Put, 64 conn", "p99 ms"): "Put, 64 clients",
     ("v3 Put by Go's client, 64 conn", "req/s"): "Put, 64 Go clients",
     ("v3 Put, 3 members, leader, 64 conn", "req/s"): "Put to the leader of 3 members, 64 clients",
@@ -31,7 +30,6 @@ V3: Selection = {
     ("start of an empty member", "s to ready"): "Start of an empty member",
 }
 V2: Selection = {
-    ("PUT 10k keys, 1 conn", "req/s"): "PUT, 1 client",
     ("PUT 10k keys, 64 conn", "req/s"): "PUT, 64 clients",
     ("PUT 10k keys, 64 conn", "p99 ms"): "PUT, 64 clients",
     ("3 members, PUT 10k keys, leader, 64 conn", "req/s"): "PUT to the leader of 3, 64 clients",

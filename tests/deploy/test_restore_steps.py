@@ -35,7 +35,7 @@ def test_every_example_uses_the_data_directory_of_the_unit() -> None:
     pattern = re.compile(rf"{use}({Path(data_dir).parent}[\w/]*)")
     paths = [*prose_files(), *ROOT.glob("etcdpy/**/*.py"), *ROOT.glob("deploy/*")]
     found = {(path.name, one) for path in paths for one in pattern.findall(path.read_text())}
-    assert {"command.py", "live-migration.md"} <= {name for name, _ in found}
+    assert {"command.py", "migrating.md"} <= {name for name, _ in found}
     assert {(name, one) for name, one in found if one != data_dir} == set()
 
 

@@ -43,9 +43,8 @@ NOT_RUN = {
     ("docs/install.md", "apt-get install python3-venv"): "installs system packages",
     ("docs/install.md", "apt-get install gcc"): "installs system packages",
     ("docs/kubernetes.md", "k3s server"): "needs Kubernetes",
-    ("docs/scaling.md", "make bench"): "compiles for minutes, then needs an idle machine",
     ("docs/undo.md", "etcdctl top"): "needs a deletion; tests/cli/etcdctl/undo_recipe.py runs it",
-    ("docs/undo.md", "backup log"): "needs a deletion; tests/cli/etcdctl/undo_recipe.py runs it",
+    ("docs/undo.md", "1h ago"): "needs a deletion; tests/cli/etcdctl/undo_recipe.py runs it",
     (
         "docs/undo.md",
         "etcdctl restore",
@@ -148,7 +147,7 @@ def test_a_member_ships_an_encrypted_backup(machine: Machine, block: str) -> Non
 
 
 @pytest.mark.soak
-@runs("docs/live-migration.md", following="--follow", once="2379 --name a")
+@runs("docs/migrating.md", following="--follow", once="2379 --name a")
 def test_a_running_cluster_is_imported(machine: Machine, following: str, once: str) -> None:
     machine.serve(f"etcdpy {FIRST_HOST}")
     machine.run("etcdctl --endpoints http://10.0.1.10:2379 put a 1")
@@ -218,13 +217,13 @@ def test_a_stopped_member_is_copied(machine: Machine, with_etcdutl: str, with_et
 
 @pytest.mark.soak
 @runs(
-    "docs/point-in-time-restore.md",
+    "docs/continuous-backup.md",
     listing="backup list",
-    changes="backup log",
     alone="--data-dir restored.etcd",
     together="--name infra0",
     check="etcdpy verify",
 )
+@runs("docs/undo.md", changes="--since 1h --backup-key-file")
 def test_a_continuous_backup_is_restored(
     machine: Machine, *, listing: str, changes: str, alone: str, together: str, check: str
 ) -> None:
@@ -281,7 +280,7 @@ def test_a_directory_of_etcd_is_imported(machine: Machine, plan: str, block: str
     shutil.copy(ROOT / "tests/cli/importing/data/etcd-3.7.1.tar.xz", machine.directory)
     machine.run("tar xf etcd-3.7.1.tar.xz")
     assert "last term 2, last index 466" in machine.run(plan)
-    (shown,) = re.findall(r"```text\n(.*?)```", (ROOT / "docs/migrating.md").read_text(), re.S)
+    shown, *_ = re.findall(r"```text\n(.*?)```", (ROOT / "docs/migrating.md").read_text(), re.S)
     output = machine.serve(block).output().splitlines()
     assert [line for line in shown.splitlines() if line not in output] == []
     assert "value 360" in machine.run("etcdctl --user root:rootpw get /app/0")

@@ -54,7 +54,7 @@ class Operator:
         """Follow the recipe, and check that it finds this deletion and restores all keys."""
         top, log, restore = (
             get_block("docs/undo.md", fragment).text
-            for fragment in ("etcdctl top", "backup log", "etcdctl restore")
+            for fragment in ("etcdctl top", "1h ago", "etcdctl restore")
         )
         (row,) = [
             line for line in self.run(top).splitlines() if PREFIX in line and "Delete" in line

@@ -1,4 +1,4 @@
-"""`etcdpy import URL` against running servers. See docs/live-migration.md."""
+"""`etcdpy import URL` against running servers. See docs/migrating.md."""
 
 import os
 import pty
