@@ -55,7 +55,7 @@ def _replace(cluster: Cluster, member: ClusterMember) -> tuple[float, float, boo
         return sum(len(SNAPSHOT_SENT.findall(other.log_text())) for other in others)
 
     def is_voter() -> bool:
-        response = member.look("/readyz")
+        response = member.probe("/readyz")
         return response is not None and response.status == 200
 
     sent_count = count_sent()

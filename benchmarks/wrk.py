@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
-from tests.harness.process import tied
+from tests.harness.process import tied_to_parent
 
 STEP = 1.02
 SCRIPT = Path(__file__).with_name("lua") / "requests.lua"
@@ -87,7 +87,7 @@ def command(url: str, connections: int, seconds: int, requests: Requests) -> lis
 def run(url: str, connections: int, seconds: int, requests: Requests) -> Load:
     """Run wrk to its end and return what it saw."""
     done = subprocess.run(
-        tied(command(url, connections, seconds, requests)),
+        tied_to_parent(command(url, connections, seconds, requests)),
         stdout=subprocess.PIPE,
         text=True,
         check=True,
@@ -102,7 +102,7 @@ def fill(url: str, connections: int, seconds_max: int, keys: int, ttl_s: int = 0
     stops, and an interrupt then ends the whole.
     """
     requests = Requests("expiring", keys, ttl_s) if ttl_s else Requests("fill", keys)
-    words = tied(command(url, connections, seconds_max, requests))
+    words = tied_to_parent(command(url, connections, seconds_max, requests))
     with subprocess.Popen(
         words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
     ) as process:

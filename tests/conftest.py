@@ -174,7 +174,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
 
 
 @pytest.fixture
-def kept_logging() -> Iterator[None]:
+def restored_logging() -> Iterator[None]:
     """Put logging back as it was after a test that sets it up or runs the command in place."""
     root, ours = logging.getLogger(), logging.getLogger("etcdpy")
     before = (list(root.handlers), root.level, ours.level)

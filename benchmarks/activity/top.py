@@ -9,14 +9,16 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.activity.traffic import DEADLINE_S, HAMMER_ADDRESS, HAMMER_PREFIX
-from tests.harness.process import Member, ServerError, tied, wait_until
+from tests.harness.process import Member, ServerError, tied_to_parent, wait_until
 
 
 def read(member: Member) -> dict[str, Any]:
     """Return the report that `etcdctl top -w json` prints.  Raises: ServerError."""
     program = str(Path(sys.executable).with_name("etcdctl"))
     done = subprocess.run(
-        tied([program, f"--endpoints={member.client_url}", "top", "--limit=100", "-w", "json"]),
+        tied_to_parent(
+            [program, f"--endpoints={member.client_url}", "top", "--limit=100", "-w", "json"]
+        ),
         capture_output=True,
         text=True,
         env=member.environment(),

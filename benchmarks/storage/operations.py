@@ -16,7 +16,7 @@ from benchmarks.storage.objects import END, PREFIX, key_of
 from benchmarks.storage.servers import DEADLINE_S, Server
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
-from tests.harness.process import Member, ServerError, tied
+from tests.harness.process import Member, ServerError, tied_to_parent
 
 #: The page size of Kubernetes clients.
 PAGE_KEYS = 500
@@ -171,7 +171,7 @@ def measure_command(bench: Bench, case: str, server: Server, words: list[str], p
     with (
         output.open("wb") as log,
         subprocess.Popen(
-            tied(words), cwd=place, env=server.environment(), stdout=log, stderr=log
+            tied_to_parent(words), cwd=place, env=server.environment(), stdout=log, stderr=log
         ) as process,
     ):
         # Polled, because the peak in `getrusage` includes this process's memory at the fork.

@@ -11,7 +11,7 @@ from pathlib import Path
 from benchmarks.v3.calls import KEY, MANY, PUT, Case
 from benchmarks.wrk import Load
 from tests.harness import go
-from tests.harness.process import ROOT, tied
+from tests.harness.process import ROOT, tied_to_parent
 
 PROGRAM = ROOT / "build" / "clientv3-load"
 
@@ -60,5 +60,7 @@ def _run(method: str, tls: tuple[str, ...], url: str, clients: int, seconds: int
         str(seconds),
         *tls,
     ]
-    errors, duration_us, *times_us = map(int, subprocess.check_output(tied(words)).split())
+    errors, duration_us, *times_us = map(
+        int, subprocess.check_output(tied_to_parent(words)).split()
+    )
     return Load.of(times_us, duration_us, errors)

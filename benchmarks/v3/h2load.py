@@ -12,7 +12,7 @@ from pathlib import Path
 
 from benchmarks.wrk import Load
 from etcdpy.http.grpc.messages import pack
-from tests.harness.process import tied
+from tests.harness.process import tied_to_parent
 
 _FIELDS = ("content-type: application/grpc", "te: trailers")
 #: It writes a line for each call, which on a disk would take from what is measured.
@@ -46,7 +46,9 @@ def _run(url: str, messages: Sequence[bytes], clients: int, extent: list[str]) -
         words += ["--data", str(body), "--log-file", str(log)]
         for field in _FIELDS:
             words += ["--header", field]
-        done = subprocess.run(tied([*words, url]), stdout=subprocess.PIPE, text=True, check=True)
+        done = subprocess.run(
+            tied_to_parent([*words, url]), stdout=subprocess.PIPE, text=True, check=True
+        )
         return parse(done.stdout, log.read_text(), len(messages))
 
 

@@ -21,7 +21,7 @@ from benchmarks.v3.mutual_tls import Certificates, TlsMember
 from benchmarks.wrk import Load
 from tests.harness import go
 from tests.harness.ports import free_port
-from tests.harness.process import ROOT, ServerError, tied
+from tests.harness.process import ROOT, ServerError, tied_to_parent
 
 PROGRAM = ROOT / "build" / "kubernetes-load"
 SIZES = (1, 3)
@@ -64,7 +64,9 @@ class LoadedCluster(contextlib.ExitStack):
         for member in self.members:
             member.wait_ready()
         files = self._made.files.authority.path, self._made.user.cert, self._made.user.key
-        words = tied([str(PROGRAM), *map(str, files), *(one.client_url for one in self.members)])
+        words = tied_to_parent(
+            [str(PROGRAM), *map(str, files), *(one.client_url for one in self.members)]
+        )
         self._generator = self.enter_context(
             subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         )

@@ -12,7 +12,7 @@ from benchmarks.wrk import Load
 from etcdpy.http.grpc.messages import pack
 from etcdpy.http.http2 import frames
 from tests.harness.certificates import Pair
-from tests.harness.process import ROOT, tied
+from tests.harness.process import ROOT, tied_to_parent
 
 PROGRAM = ROOT / "build" / "tls-load"
 MISSING = "needs a C compiler and OpenSSL's headers: apt-get install gcc libssl-dev"
@@ -47,6 +47,6 @@ def run(
         files[0].write_bytes(GREETING + first)
         files[1].write_bytes(later)
         words = [PROGRAM, authority.split(":")[1], pair.cert, pair.key, clients, seconds, *files]
-        output = subprocess.check_output(tied(list(map(str, words))))
+        output = subprocess.check_output(tied_to_parent(list(map(str, words))))
     errors, duration_us, *times_us = map(int, output.split())
     return Load.of(times_us, duration_us, errors)

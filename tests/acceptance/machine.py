@@ -9,12 +9,12 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.harness.process import tied
+from tests.harness.process import tied_to_parent
 
 
 def on_a_machine(command: Sequence[str], user: int) -> list[str]:
     """Return `command` on a machine where it seems to be run by `user`."""
-    return tied([*_unshared(user), *command])
+    return tied_to_parent([*_unshared(user), *command])
 
 
 def on_a_machine_alone(command: Sequence[str]) -> list[str]:
@@ -22,7 +22,7 @@ def on_a_machine_alone(command: Sequence[str]) -> list[str]:
     if not shutil.which("ip"):
         pytest.skip("needs ip: apt-get install iproute2")
     shell = ["sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
-    return tied([*_unshared(0), "--net", *shell, *command])
+    return tied_to_parent([*_unshared(0), "--net", *shell, *command])
 
 
 def _unshared(user: int) -> list[str]:

@@ -15,7 +15,7 @@ import yaml
 
 from tests.acceptance.machine import on_a_machine
 from tests.acceptance.postgres import Database, find_binaries, user_id
-from tests.harness.client import Answer, Connection, NotSentError
+from tests.harness.client import Connection, HttpResponse, NotSentError
 from tests.harness.ports import free_port
 from tests.harness.process import EXIT_DEADLINE_S, ServerError, wait_until
 
@@ -96,7 +96,7 @@ class Node:
             os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait(EXIT_DEADLINE_S)
 
-    def ask(self, method: str, path: str, body: str | None = None) -> Answer | None:
+    def ask(self, method: str, path: str, body: str | None = None) -> HttpResponse | None:
         """Ask Patroni's own interface; None if it does not answer."""
         try:
             with Connection(f"http://{LOOPBACK}:{self._api_port}", 60.0) as connection:

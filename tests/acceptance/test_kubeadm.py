@@ -19,7 +19,7 @@ import yaml
 from tests.acceptance.environment import plain_environment, run_or_skip
 from tests.acceptance.kubernetes import ApiServer, program
 from tests.harness.client import Connection, NotSentError
-from tests.harness.process import READY_DEADLINE_S, Bare, Kind, wait_until
+from tests.harness.process import READY_DEADLINE_S, BareMember, Kind, wait_until
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.timeout(1200)]
 
@@ -30,7 +30,7 @@ CLONE_NEWNET = 0x40000000
 PROBES = ("startupProbe", "livenessProbe", "readinessProbe")
 
 
-class StaticPod(Bare):
+class StaticPod(BareMember):
     """Runs the container of a pod manifest, with the `etcd` command that etcdpy installs."""
 
     def __init__(self, manifest: Path, directory: Path) -> None:

@@ -118,7 +118,7 @@ def wait_renewed(cluster: Cluster, pair: Pair) -> None:
 
     def is_renewed() -> bool:
         assert pair.primary.has_role("primary"), pair.primary.log_tail()
-        node = cluster.ask("GET", f"/v2/keys{FOLDER}/leader").json()["node"]
+        node = cluster.request_any("GET", f"/v2/keys{FOLDER}/leader").json()["node"]
         assert node["value"] == pair.primary.name
         seen.add(node["modifiedIndex"])
         return len(seen) > RENEWALS

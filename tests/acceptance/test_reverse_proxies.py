@@ -23,7 +23,7 @@ from tests.harness.certificates import client_context
 from tests.harness.client import Connection
 from tests.harness.http2 import DEADLINE_S, FORM, Http2Client
 from tests.harness.ports import free_port
-from tests.harness.process import Kind, tied, wait_until
+from tests.harness.process import Kind, tied_to_parent, wait_until
 from tests.harness.secure import Files, SecureMember
 from tests.style.files import ROOT
 
@@ -118,7 +118,9 @@ def proxy(
 
     with (
         log.open("wb") as output,
-        subprocess.Popen(tied(command), stdout=output, stderr=output, env=environment) as process,
+        subprocess.Popen(
+            tied_to_parent(command), stdout=output, stderr=output, env=environment
+        ) as process,
     ):
         try:
             wait_until(is_listening, DEADLINE_S, f"{name} listens")

@@ -14,7 +14,7 @@ import pytest
 
 from etcdpy.base import logs
 
-pytestmark = pytest.mark.usefixtures("kept_logging")
+pytestmark = pytest.mark.usefixtures("restored_logging")
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from dns.asyncresolver import Resolver
 from etcdpy.base import srv
 from etcdpy.base.srv import NameLookupError, Record, service_of
 from tests.harness.dns import NameServer
-from tests.harness.names import answer_with
+from tests.harness.resolver import fake_resolver
 
 
 @pytest.mark.parametrize(
@@ -90,7 +90,7 @@ def test_a_server_that_does_not_answer_is_given_up(
 
 
 def test_addresses_are_the_systems(monkeypatch: pytest.MonkeyPatch) -> None:
-    asked = answer_with(monkeypatch, {"a.ex.test": "127.0.0.7"})
+    asked = fake_resolver(monkeypatch, {"a.ex.test": "127.0.0.7"})
     assert asyncio.run(srv.lookup_host("a.ex.test.")) == ["127.0.0.7"]
     assert asyncio.run(srv.lookup_host("::1")) == ["::1"]
     assert asked == ["a.ex.test"]

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from tests.budgets import baseline
-from tests.harness.process import ROOT, tied
+from tests.harness.process import ROOT, tied_to_parent
 
 DEADLINE_S = 300
 ADVICE = (
@@ -18,7 +18,7 @@ ADVICE = (
 
 @pytest.mark.interpreted
 def test_each_operation_stays_within_its_budget() -> None:
-    words = tied([sys.executable, "-m", "tests.budgets", "--json"])
+    words = tied_to_parent([sys.executable, "-m", "tests.budgets", "--json"])
     counted = json.loads(subprocess.check_output(words, cwd=ROOT, timeout=DEADLINE_S))
     recorded = baseline.read()
     assert counted.keys() == recorded.keys()

@@ -46,7 +46,7 @@ Run = Callable[..., Outcome]
 
 
 @pytest.fixture(autouse=True)
-def clean_place(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, kept_logging: None) -> None:
+def clean_place(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, restored_logging: None) -> None:
     """Run in an empty directory, without ETCD_* variables, and put logging back afterwards."""
     for name in [name for name in os.environ if name.startswith("ETCD")]:
         monkeypatch.delenv(name)

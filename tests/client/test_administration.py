@@ -199,7 +199,7 @@ def test_move_leader_finds_the_leader_and_a_learner_is_promoted(kind, connect, t
 
         new = cluster.prepare()
         learner = client.members.add(new.advertised_peer_url, learner=True)
-        cluster.take_in(new)
+        cluster.configure_join(new)
         new.launch()
 
         def is_promoted():

@@ -222,7 +222,7 @@ def wait_for_index(member: ClusterMember, index: int) -> None:
     """Wait until a member has applied what has this index."""
 
     def is_there() -> bool:
-        answer = member.look("/v2/keys/")
+        answer = member.probe("/v2/keys/")
         return answer is not None and answer.index >= index
 
     wait_until(is_there, ANSWER_S, f"index {index} at {member.name}")

@@ -18,7 +18,7 @@ import psutil
 import pytest
 
 from tests.harness.originals import find_original
-from tests.harness.process import Kind, Launcher, Member, tied, wait_until
+from tests.harness.process import Kind, Launcher, Member, tied_to_parent, wait_until
 from tests.harness.reference import Trait, lacks
 
 ETCDCTL = find_original("etcdctl")
@@ -74,7 +74,7 @@ class Ctl:
         """Run in the background, from when the watch is registered."""
         before = self.watchers()
         process = subprocess.Popen(
-            tied(self.words(*arguments)),
+            tied_to_parent(self.words(*arguments)),
             env=self.environment,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.guarded import GuardedMember
+from tests.harness.auth_members import AuthMember
 from tests.harness.process import Kind, Launcher, Member
 from tests.harness.secure import Files
 
@@ -38,14 +38,14 @@ def kind(request: pytest.FixtureRequest) -> Kind:
 @pytest.fixture(scope="module")
 def member(kind: Kind, files: Files, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
     """A guarded member that the tests of a module share: each uses keys of its own."""
-    with GuardedMember(kind, tmp_path_factory.mktemp("guarded"), files=files) as one:
+    with AuthMember(kind, tmp_path_factory.mktemp("guarded"), files=files) as one:
         yield one.start()
 
 
 @pytest.fixture
 def launch(kind: Kind, files: Files, tmp_path: Path) -> Iterator[Launcher]:
     """Make guarded members for this test alone."""
-    launcher = Launcher(kind, tmp_path, partial(GuardedMember, files=files))
+    launcher = Launcher(kind, tmp_path, partial(AuthMember, files=files))
     yield launcher
     launcher.close()
 
@@ -53,6 +53,6 @@ def launch(kind: Kind, files: Files, tmp_path: Path) -> Iterator[Launcher]:
 @pytest.fixture
 def launch_etcdpy(files: Files, tmp_path: Path) -> Iterator[Launcher]:
     """Make guarded members of etcdpy, or of another kind when asked."""
-    launcher = Launcher(Kind.ETCDPY, tmp_path, partial(GuardedMember, files=files))
+    launcher = Launcher(Kind.ETCDPY, tmp_path, partial(AuthMember, files=files))
     yield launcher
     launcher.close()

@@ -11,7 +11,7 @@ from pathlib import Path
 from tests.conformance.normal import of_any_release
 from tests.conformance.record import start_fresh
 from tests.harness.process import AS_3_5, Kind, Member
-from tests.harness.reference import in_new_words
+from tests.harness.reference import in_3_5_wording
 from tests.http.rawsocket import exchange
 
 # In this order: what a later pattern would match must be gone by then.
@@ -70,7 +70,7 @@ class Pair:
             )
             for member in (self.etcdpy, self.etcd)
         )
-        return ours, in_new_words(theirs)
+        return ours, in_3_5_wording(theirs)
 
 
 @contextmanager

@@ -23,7 +23,16 @@ from etcdpy.server.settings.sources import IGNORED_FLAGS
 from tests.conformance.normal import of_any_release
 from tests.harness.client import Connection
 from tests.harness.ports import free_port
-from tests.harness.process import AS_3_5, ROOT, Kind, Launcher, Member, run_to_end, tied, wait_until
+from tests.harness.process import (
+    AS_3_5,
+    ROOT,
+    Kind,
+    Launcher,
+    Member,
+    run_to_end,
+    tied_to_parent,
+    wait_until,
+)
 from tests.harness.reference import Trait, as_plain, comparable, lacks
 
 DEADLINE_S = 30.0
@@ -84,14 +93,14 @@ TAKEN = {field.flag for field in FIELDS} | {"config-file", "version"}
 
 pytestmark = [
     pytest.mark.live,
-    pytest.mark.usefixtures("kept_logging"),
+    pytest.mark.usefixtures("restored_logging"),
 ]
 
 
 def run(kind: Kind, directory: Path, flags: Sequence[str]) -> tuple[int, str, str]:
     """Return exit code, stdout, and the first line on stderr that is no hint on logging."""
     done = subprocess.run(
-        tied([*kind.command(), *flags]),
+        tied_to_parent([*kind.command(), *flags]),
         env=Member(kind, directory).environment(),
         cwd=directory,
         capture_output=True,

@@ -7,8 +7,8 @@ import pytest
 
 from tests.conformance import connections, differences
 from tests.conformance.side_by_side import Pair, running_pair
+from tests.harness.batching import parametrize_batched
 from tests.harness.reference import Trait, is_at_least, lacks
-from tests.harness.together import together
 from tests.http.rawsocket import put
 
 pytestmark = pytest.mark.live
@@ -39,7 +39,7 @@ def ask(
     return ours, theirs
 
 
-@together("case", [case for case in connections.ALL if not case.endswith(LEFT_OUT)])
+@parametrize_batched("case", [case for case in connections.ALL if not case.endswith(LEFT_OUT)])
 def test_raw_connections_get_the_same_responses_as_from_etcd(pair: Pair, case: str) -> None:
     ours, theirs = ask(pair, connections.ALL[case], half_close=False)
     assert ours == theirs

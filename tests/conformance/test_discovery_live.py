@@ -16,8 +16,8 @@ import pytest
 
 from tests.harness.certificates import SERVER_AUTH, Authority
 from tests.harness.client import Connection
+from tests.harness.discovery import DOMAIN, DiscoveryMember
 from tests.harness.dns import NameServer
-from tests.harness.meeting import DOMAIN, MeetingMember
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.reference import comparable
@@ -60,11 +60,11 @@ class Started:
 
     def member(
         self, kind: Kind, *options: str, name: str = "m", **settings: object
-    ) -> MeetingMember:
+    ) -> DiscoveryMember:
         """Return a member that runs, and may not be ready for long."""
         self.count += 1
         directory = self.directory / f"{self.count}-{kind}"
-        member = MeetingMember(kind, directory, *options, name=name, **settings)  # type: ignore[arg-type]
+        member = DiscoveryMember(kind, directory, *options, name=name, **settings)  # type: ignore[arg-type]
         self.stack.enter_context(member)
         member.launch()
         return member
@@ -275,7 +275,7 @@ def names(tmp_path: Path) -> Iterator[NameServer]:
 
 
 def list_members(
-    names: NameServer, members: Sequence[MeetingMember], service: str, suffix: str = ""
+    names: NameServer, members: Sequence[DiscoveryMember], service: str, suffix: str = ""
 ) -> None:
     for member in members:
         names.add(member.host, "A", "127.0.0.1")
@@ -292,7 +292,7 @@ def test_three_meet_at_a_domain_and_trust_who_is_certified_for_it(
     pair = authority.issue("server", dns=(DOMAIN,), ips=(), usages=(SERVER_AUTH,))
     with ExitStack() as stack:
         members = [
-            MeetingMember(
+            DiscoveryMember(
                 kind,
                 tmp_path / f"m{number}",
                 *("--discovery-srv", DOMAIN, "--discovery-srv-name", "try"),
@@ -319,7 +319,7 @@ def test_records_for_http_count_as_well(tmp_path: Path, names: NameServer) -> No
     """Of etcd 3.4 they do not, against its own documentation."""
     with ExitStack() as stack:
         members = [
-            MeetingMember(
+            DiscoveryMember(
                 Kind.ETCDPY,
                 tmp_path / f"m{number}",
                 *("--discovery-srv", DOMAIN),
@@ -373,7 +373,7 @@ def test_records_of_no_use_are_refused_in_etcds_words(
     for kind in Kind:
         directory = started.directory / kind
         options = ("--discovery-srv", DOMAIN)
-        member = MeetingMember(kind, directory, *options, name="m", names=names)
+        member = DiscoveryMember(kind, directory, *options, name="m", names=names)
         started.stack.enter_context(member)
         names.clear()
         if case == SERVER_FAILS:

@@ -15,7 +15,7 @@ from tests.conformance.v3.player import Player, path_of
 from tests.harness.certificates import Authority, client_context
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
-from tests.harness.process import Bare, Kind, Member, run_to_end, wait_until
+from tests.harness.process import BareMember, Kind, Member, run_to_end, wait_until
 from tests.harness.proxy import Proxy
 from tests.harness.secure import UNANSWERED, SecureMember
 
@@ -33,7 +33,7 @@ def is_served(url, context):
 
 
 def test_an_empty_list_of_log_outputs_means_the_default(kind, tmp_path):
-    with Bare(kind, tmp_path, f"--config-file={tmp_path}/etcd.yml") as member:
+    with BareMember(kind, tmp_path, f"--config-file={tmp_path}/etcd.yml") as member:
         settings = {
             "log-outputs": [],
             "listen-client-urls": member.client_url,

@@ -126,4 +126,4 @@ def test_one_of_three_goes_on_alone_and_is_joined_again(sides: Sides) -> None:
 
 def cluster_id(side: Side) -> str:
     """Return the cluster's id, as any member that runs shows it."""
-    return side.cluster.ask("GET", MEMBERS).headers["x-etcd-cluster-id"]
+    return side.cluster.request_any("GET", MEMBERS).headers["x-etcd-cluster-id"]

@@ -20,16 +20,16 @@ import pytest
 from etcdpy.cli import main
 from etcdpy.cli.serve.tcp_gateway import COMMAND
 from tests.harness.certificates import SERVER_AUTH, Authority, client_context
+from tests.harness.discovery import DOMAIN
 from tests.harness.dns import NameServer
-from tests.harness.meeting import DOMAIN
 from tests.harness.ports import free_port
-from tests.harness.process import Kind, Member, tied, wait_until
-from tests.harness.reference import in_new_words
+from tests.harness.process import Kind, Member, tied_to_parent, wait_until
+from tests.harness.reference import in_3_5_wording
 from tests.harness.secure import SecureMember
 
 pytestmark = [
     pytest.mark.live,
-    pytest.mark.usefixtures("kept_logging"),
+    pytest.mark.usefixtures("restored_logging"),
 ]
 
 DEADLINE_S = 30.0
@@ -97,7 +97,7 @@ def ask(words: list[str]) -> tuple[int, str, str]:
         timeout=DEADLINE_S,
         check=False,
     )
-    return done.returncode, done.stdout, in_new_words(ECHO.sub("", done.stderr))
+    return done.returncode, done.stdout, in_3_5_wording(ECHO.sub("", done.stderr))
 
 
 def ask_ours(line: str) -> tuple[int, str, str]:
@@ -126,7 +126,7 @@ class Gateway:
         environment = Member(kind, directory / kind).environment()
         with self.log_path.open("wb") as log:
             self.process = subprocess.Popen(
-                tied(names.private(*words) if names else words),
+                tied_to_parent(names.private(*words) if names else words),
                 env=environment,
                 stdout=log,
                 stderr=log,

@@ -14,7 +14,7 @@ from tests.conformance import differences, later, transcript
 from tests.conformance.comparing import compare, of_this_etcd
 from tests.conformance.guarded import files, kind, member
 from tests.conformance.replay import Player
-from tests.harness.guarded import LOGIN, GuardedCluster, GuardedMember
+from tests.harness.auth_members import LOGIN, AuthCluster, AuthMember
 from tests.harness.process import READY_DEADLINE_S, Kind, Member, wait_until
 from tests.harness.secure import Files
 
@@ -39,7 +39,7 @@ def some(chosen: Collection[str]) -> list[Any]:
 HEADERS = {"Authorization": f"Basic {b64encode(LOGIN.encode()).decode()}"}
 
 
-def play(member: GuardedMember, scenario: str) -> None:
+def play(member: AuthMember, scenario: str) -> None:
     """Play a recording, from an empty tree to an empty tree, and compare."""
     steps = SCENARIOS[scenario]
     listed = member.request("GET", "/v2/members").json()["members"]
@@ -59,21 +59,21 @@ def play(member: GuardedMember, scenario: str) -> None:
 
 @pytest.mark.parametrize("scenario", some(QUICK[::2]))
 def test_scenario_guarded(scenario: str, member: Member) -> None:
-    assert isinstance(member, GuardedMember)
+    assert isinstance(member, AuthMember)
     play(member, scenario)
 
 
 @pytest.fixture(scope="module")
-def three(files: Files, tmp_path_factory: pytest.TempPathFactory) -> Iterator[GuardedCluster]:
+def three(files: Files, tmp_path_factory: pytest.TempPathFactory) -> Iterator[AuthCluster]:
     """Three members that all recordings share, guarded on the side of members too."""
     directory = tmp_path_factory.mktemp("three")
-    with GuardedCluster(Kind.ETCDPY, directory, 3, files=files) as cluster:
+    with AuthCluster(Kind.ETCDPY, directory, 3, files=files) as cluster:
         yield cluster.start()
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_scenario_of_a_guarded_follower(scenario: str, three: GuardedCluster) -> None:
+def test_scenario_of_a_guarded_follower(scenario: str, three: AuthCluster) -> None:
     follower = three.follower()
     play(follower, scenario)
     index = follower.request("GET", "/v2/keys/").index

@@ -11,10 +11,10 @@ from typing import NamedTuple
 import pytest
 
 from tests.conformance.side_by_side import Pair, normal, running_pair
+from tests.harness.batching import parametrize_batched
 from tests.harness.cluster import wait_until_reconfigurable
 from tests.harness.process import Member
 from tests.harness.reference import Trait, is_at_least, lacks
-from tests.harness.together import together
 from tests.http.rawsocket import exchange, request
 
 pytestmark = [pytest.mark.live, pytest.mark.etcd_3_4]
@@ -136,7 +136,7 @@ def test_media_types_are_judged_alike(
     assert ours == theirs
 
 
-@together("target", TARGETS)
+@parametrize_batched("target", TARGETS)
 @pytest.mark.parametrize("method", [b"POST", b"PUT", b"DELETE", b"HEAD", b"PATCH"])
 @pytest.mark.parametrize("headers", [JSON, b""])
 def test_targets_are_judged_alike(
@@ -197,7 +197,7 @@ WAYS = {
 }
 
 
-@together("case", HEADS)
+@parametrize_batched("case", HEADS)
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("cut", [0, 1, 2])
 def test_bodies_arrive_alike(asker: Asker, case: str, way: str, cut: int) -> None:

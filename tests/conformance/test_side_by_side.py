@@ -11,9 +11,9 @@ import pytest
 
 from tests.conformance import differences
 from tests.conformance.side_by_side import Pair, normal, running_pair
+from tests.harness.batching import parametrize_batched
 from tests.harness.process import Member
 from tests.harness.reference import Trait, lacks
-from tests.harness.together import together
 from tests.http.rawsocket import FORM_HEAD, put, request
 
 pytestmark = pytest.mark.live
@@ -67,7 +67,7 @@ def test_an_id_with_a_zero_in_front_is_no_difference_but_a_wrong_length_is() -> 
     assert answer(b"8e9e05c52164694d", 16) != answer(b"e9e05c52164694d", 16)
 
 
-@together("path", PATHS)
+@parametrize_batched("path", PATHS)
 @pytest.mark.parametrize("method", METHODS)
 def test_faces_answer_alike(pair: Pair, method: str, path: str) -> None:
     data = request(method.encode(), path.encode())
@@ -157,7 +157,7 @@ EDGES = {
 }
 
 
-@together(
+@parametrize_batched(
     "case", [case for case in EDGES if not (case == "same parameter twice" and lacks(Trait.NEW_GO))]
 )
 @pytest.mark.parametrize("half_close", [False, True])

@@ -15,7 +15,7 @@ from tests.harness.certificates import SERVER_AUTH, Authority, Pair, client_cont
 from tests.harness.client import Connection
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, run_to_end, wait_until
-from tests.harness.reference import comparable, in_new_words
+from tests.harness.reference import comparable, in_3_5_wording
 from tests.harness.secure import UNANSWERED, Files, SecureMember
 
 DEADLINE_S = 20.0
@@ -96,7 +96,7 @@ def try_once(member: SecureMember, context: ssl.SSLContext, scheme: str = "https
     wait_until(lambda: found() is not None, DEADLINE_S, "a line in the log")
     match = found()
     assert match is not None
-    reason = in_new_words(match[1]) if member.kind is Kind.ETCD else match[1]
+    reason = in_3_5_wording(match[1]) if member.kind is Kind.ETCD else match[1]
     return Outcome(0, BEYOND.sub("", reason), match.group(2))
 
 
@@ -188,7 +188,7 @@ def test_a_refused_start_is_refused_in_the_same_words(pairs: Pairs, tmp_path: Pa
     for name, options in refuse_cases(pairs, tmp_path).items():
         ours, theirs = (last_words(kind, options, tmp_path) for kind in Kind)
         # Ours go on with the file and the cause.
-        if (ours[0], ours[1].partition(" (/")[0]) != (theirs[0], in_new_words(theirs[1])) or ours[
+        if (ours[0], ours[1].partition(" (/")[0]) != (theirs[0], in_3_5_wording(theirs[1])) or ours[
             0
         ] == 0:
             differing[name] = (ours, theirs)

@@ -20,7 +20,7 @@ from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import Config
 from tests.conformance.v3.player import Player, path_of
 from tests.harness.certificates import Authority, client_context
-from tests.harness.meeting import MeetingMember
+from tests.harness.discovery import DiscoveryMember
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
 from tests.harness.secure import SecureMember
@@ -70,7 +70,7 @@ async def first_failure(caplog, joining):
 
 def founder(directory, registry, token, name):
     flags = (f"--discovery-token={token}", f"--discovery-endpoints={registry.client_url}")
-    return MeetingMember(Kind.ETCDPY, directory / name, *flags, name=name)
+    return DiscoveryMember(Kind.ETCDPY, directory / name, *flags, name=name)
 
 
 @pytest.fixture(autouse=True)

@@ -12,7 +12,7 @@ from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.messages import ConfState, Entry, HardState, Message, MessageKind
 from tests.consensus.harness import Cluster, Member
-from tests.harness.strangers import Stranger
+from tests.harness.unknown_peer import UnknownPeer
 
 SEEDS = range(40)
 STRANGERS = (8, 9)
@@ -24,9 +24,11 @@ def tell(member: Member, source: random.Random) -> None:
     """Step a batch of a stranger's, and let some time pass."""
     state = member.state
     to, conf = member.config.member_id, ConfState(state.voters)
-    strangers = [Stranger(source, sender, to, conf) for sender in STRANGERS]
+    strangers = [UnknownPeer(source, sender, to, conf) for sender in STRANGERS]
     batch = [
-        source.choice(strangers).say(source.choice(KINDS), state.term, state.log.last_index)
+        source.choice(strangers).random_message(
+            source.choice(KINDS), state.term, state.log.last_index
+        )
         for _ in range(source.randrange(1, 4))
     ]
     member.run(Batch(messages=batch, tick_count=source.randrange(3)))
@@ -57,8 +59,8 @@ def test_a_cluster_goes_on_after_what_a_stranger_said_to_one_of_it(seed: int) ->
     for _ in range(MESSAGES):
         kind = source.choice([k for k in KINDS if k.name not in ("APPEND", "SNAPSHOT")])
         member = cluster[source.choice((1, 2, 3))]
-        stranger = Stranger(source, 9, member.config.member_id, ConfState((1, 2, 3)))
-        said = stranger.say(kind, member.state.term, member.state.log.last_index)
+        stranger = UnknownPeer(source, 9, member.config.member_id, ConfState((1, 2, 3)))
+        said = stranger.random_message(kind, member.state.term, member.state.log.last_index)
         member.run(Batch(messages=[said]))
         cluster.settle()
     leader = lead_again(cluster)

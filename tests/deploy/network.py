@@ -22,7 +22,7 @@ import psutil
 import pytest
 
 import etcdpy
-from tests.harness.process import ROOT, tied, wait_until
+from tests.harness.process import ROOT, tied_to_parent, wait_until
 
 DEPLOY = ROOT / "deploy"
 #: Takes the place of the image's /usr/local/bin.
@@ -111,7 +111,7 @@ def private_network(directory: Path, *, has_users: bool = False) -> Iterator[Net
     (directory / "nsswitch.conf").write_text("hosts: files\n")
     unshare = ["unshare", *([] if has_users else ["--map-root-user"]), "--net", "--mount"]
     unshare += ["setpriv", "--pdeathsig=KILL"]
-    command = tied([*unshare, "sh", "-ec", _BRIDGE, "sh", str(directory)])
+    command = tied_to_parent([*unshare, "sh", "-ec", _BRIDGE, "sh", str(directory)])
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdout=pipe, stderr=subprocess.STDOUT, text=True) as holder:
         network = Network(directory, holder, has_users=has_users)
@@ -189,7 +189,11 @@ class Host:
         environment = self._environment | {k: self.localize(v) for k, v in variables.items()}
         with self._log.open("wb") as log:
             self.process = subprocess.Popen(
-                tied([*self._enter(), *words]), env=environment, stdin=stdin, stdout=log, stderr=log
+                tied_to_parent([*self._enter(), *words]),
+                env=environment,
+                stdin=stdin,
+                stdout=log,
+                stderr=log,
             )
         self.network.processes.append(self.process)
 

@@ -1,6 +1,6 @@
 """Becomes a command under the unit's restrictions on system call arguments: `sandbox.py COMMAND`.
 
-`tests/harness/filtered.py` adds the list of allowed calls. This is a program of its own, because a
+`tests/harness/seccomp.py` adds the list of allowed calls. This is a program of its own, because a
 filter stays until the process ends. Source: systemd.exec(5).
 """
 

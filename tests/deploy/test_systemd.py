@@ -25,7 +25,7 @@ from tests.deploy.network import (
     keys_of,
     wait_for_voters,
 )
-from tests.harness.filtered import filtered, service_calls
+from tests.harness.seccomp import filtered, service_calls
 
 UNIT = DEPLOY / "etcdpy.service"
 INSTALLED = "/opt/etcdpy/bin"

@@ -17,7 +17,7 @@ FORM = "application/x-www-form-urlencoded"
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class HttpResponse:
     """A complete response; header names are lower-case."""
 
     status: int
@@ -58,7 +58,7 @@ class Connection:
         path: str,
         form: Mapping[str, str] | str | None = None,
         headers: Mapping[str, str] | None = None,
-    ) -> Answer:
+    ) -> HttpResponse:
         """Send one request and read its whole answer; a `form` that is text is sent as it is.
 
         Raises: NotSentError when no connection could be made; OSError or HTTPException when the
@@ -71,7 +71,7 @@ class Connection:
             self.close()
             raise
         names = {name.lower(): value for name, value in response.getheaders()}
-        return Answer(response.status, names, body)
+        return HttpResponse(response.status, names, body)
 
     def open(
         self,

@@ -1,4 +1,4 @@
-"""A wall clock that a test can move, for a program that is loaded after `take_place`.
+"""A wall clock that a test can move, for a program that is loaded after `install`.
 
 Everything that reads the wall clock by `time.time` or `time.time_ns` reads the moved one.  The
 offset, signed nanoseconds in eight bytes, is mapped from a file: moving it takes effect at once.
@@ -20,7 +20,7 @@ def write_offset(path: Path, offset_s: float) -> None:
         file.write(_OFFSET.pack(int(offset_s * 1e9)))
 
 
-def take_place() -> None:
+def install() -> None:
     """Put this clock in place of the system's, before anything keeps a reference to that."""
     true_time_ns = time.time_ns
     unpack = _OFFSET.unpack_from

@@ -22,7 +22,7 @@ from typing import Any, Self
 
 from etcdpy.base.levels import LATEST
 from tests.harness import clock
-from tests.harness.client import Answer, Connection, NotSentError
+from tests.harness.client import Connection, HttpResponse, NotSentError
 from tests.harness.links import Links
 from tests.harness.ports import free_port
 from tests.harness.process import (
@@ -34,7 +34,7 @@ from tests.harness.process import (
 )
 
 #: What a member answers at once if it answers at all.
-LOOK_DEADLINE_S = 1.0
+PROBE_DEADLINE_S = 1.0
 LEADER_DEADLINE_S = 30.0
 #: A change of the members, with etcd's rule that all have been connected for five seconds.
 CHANGE_DEADLINE_S = 30.0
@@ -87,21 +87,21 @@ class ClusterMember(Member):
         if self.clock is not None:
             clock.write_offset(self.clock, offset_s)
 
-    def take_ports(self) -> None:
+    def reassign_ports(self) -> None:
         """Draw other ports, for when somebody else was faster."""
         self._take_ports()
 
-    def hide(self) -> None:
+    def advertise_unreachable_url(self) -> None:
         """Have it say that it is where nobody listens."""
         self.proxy_port = free_port()
 
-    def look(self, path: str) -> Answer | None:
+    def probe(self, path: str) -> HttpResponse | None:
         """Return what the member answers to a GET, None if it does not at once."""
-        return self.try_request("GET", path, deadline_s=LOOK_DEADLINE_S)
+        return self.try_request("GET", path, deadline_s=PROBE_DEADLINE_S)
 
     def try_request(
         self, method: str, path: str, form: dict[str, str] | None = None, deadline_s: float = 10.0
-    ) -> Answer | None:
+    ) -> HttpResponse | None:
         """Send one request; return None if it was not answered, which says nothing of its fate."""
         if not self.is_running:
             return None
@@ -209,7 +209,7 @@ class Cluster:
             member.kill()
             member.log_path.unlink()
             shutil.rmtree(member.data_dir, ignore_errors=True)
-            member.take_ports()
+            member.reassign_ports()
             self._connect(member)
 
     def restart(self, members: Iterable[ClusterMember] | None = None) -> None:
@@ -243,7 +243,7 @@ class Cluster:
         unknown = [member for member in self.members if not member.id]
 
         def are_listed() -> bool:
-            answer = self.ask("GET", "/v2/members", through=through)
+            answer = self.request_any("GET", "/v2/members", through=through)
             by_url = {url: m["id"] for m in answer.json()["members"] for url in m["peerURLs"]}
             for member in unknown:
                 member.id = by_url.get(member.advertised_peer_url, "")
@@ -262,9 +262,9 @@ class Cluster:
         """
         latest: tuple[int, str] = (0, "")
         for member in self.running:
-            keys = member.look("/v2/keys/")
+            keys = member.probe("/v2/keys/")
             if keys is not None and "x-raft-term" in keys.headers:
-                leader = member.look("/v2/members/leader")
+                leader = member.probe("/v2/members/leader")
                 is_itself = leader is not None and leader.status == 200
                 leads = is_itself and leader is not None and leader.json()["id"] == member.id
                 latest = max(latest, (int(keys.headers["x-raft-term"]), member.id if leads else ""))
@@ -291,7 +291,7 @@ class Cluster:
 
     # Requests that do not mind who answers
 
-    def ask(
+    def request_any(
         self,
         method: str,
         path: str,
@@ -300,13 +300,13 @@ class Cluster:
         through: Sequence[ClusterMember] | None = None,
         also: Collection[int] = (),
         deadline_s: float = CHANGE_DEADLINE_S,
-    ) -> Answer:
+    ) -> HttpResponse:
         """Send a request with a JSON body to one member after the other until one succeeds.
 
         It may be applied twice; `also` are the statuses that tell that the first time was enough.
         Raises: ServerError after `deadline_s`.
         """
-        answers: list[Answer] = []
+        answers: list[HttpResponse] = []
         problems: list[str] = []
 
         def is_answered() -> bool:
@@ -339,13 +339,13 @@ class Cluster:
         """
         member = self.prepare()
         if is_hidden:
-            member.hide()
+            member.advertise_unreachable_url()
         url = member.advertised_peer_url
-        self.ask("POST", "/v2/members", {"peerURLs": [url]}, through=through, also=(409,))
-        self.take_in(member, through=through)
+        self.request_any("POST", "/v2/members", {"peerURLs": [url]}, through=through, also=(409,))
+        self.configure_join(member, through=through)
         return member
 
-    def take_in(
+    def configure_join(
         self, member: ClusterMember, *, through: Sequence[ClusterMember] | None = None
     ) -> None:
         """Have a new member join what there is now, once the others know of it."""
@@ -360,7 +360,7 @@ class Cluster:
     ) -> None:
         """Have the others forget a member; its process is left to find out."""
         try:
-            self.ask("DELETE", f"/v2/members/{member.id}", through=through, also=(410,))
+            self.request_any("DELETE", f"/v2/members/{member.id}", through=through, also=(410,))
         except ServerError:
             # One that was to remove itself can have ended before it could answer.
             if member.is_running or through is None or member not in through:
@@ -379,7 +379,7 @@ class Cluster:
         joining.wait_ready()
         return joining
 
-    def move(self, member: ClusterMember, *, is_former_kept: bool = False) -> None:
+    def move(self, member: ClusterMember, *, keep_old_url: bool = False) -> None:
         """Give a member another peer address, and tell the cluster; needs `links`.
 
         The former one leads nowhere afterwards unless it is kept.
@@ -389,8 +389,8 @@ class Cluster:
         assert former is not None
         self._connect(member)
         path = f"/v2/members/{member.id}"
-        self.ask("PUT", path, {"peerURLs": [member.advertised_peer_url]})
-        if not is_former_kept:
+        self.request_any("PUT", path, {"peerURLs": [member.advertised_peer_url]})
+        if not keep_old_url:
             self.links.close_port(former)
 
     def __enter__(self) -> Self:
@@ -405,7 +405,7 @@ class Cluster:
         self.close()
 
 
-def request_json(url: str, method: str, path: str, body: Any = None) -> Answer:
+def request_json(url: str, method: str, path: str, body: Any = None) -> HttpResponse:
     """Send one request, with a JSON body if there is one, on a connection of its own."""
     with Connection(url) as connection:
         data = None if body is None else json.dumps(body)

@@ -60,14 +60,16 @@ class HealingCluster(Cluster):
 
     def listed(self) -> dict[str, dict[str, Any]]:
         """Return the member list by name, as a running member reports it."""
-        return {one["name"]: one for one in self.ask("GET", "/v2/members").json()["members"]}
+        return {
+            one["name"]: one for one in self.request_any("GET", "/v2/members").json()["members"]
+        }
 
     def wait_for_voters(self, voters: Iterable[ClusterMember], *, but: str = "") -> None:
         """Wait until exactly these members vote and serve, none of them under the ID `but`."""
         expected = {member.name: member for member in voters}
 
         def is_healed() -> bool:
-            responses = [member.look("/readyz") for member in expected.values()]
+            responses = [member.probe("/readyz") for member in expected.values()]
             if not all(one is not None and one.status == 200 for one in responses):
                 return False
             with Client([member.client_url for member in expected.values()]) as client:
@@ -155,7 +157,7 @@ def wait_for_reason(member: ClusterMember, reason: str) -> None:
     """Wait until a member says why it is not ready, and check that it counts as alive."""
 
     def gives_reason() -> bool:
-        response = member.look("/readyz")
+        response = member.probe("/readyz")
         return response is not None and response.status == 503 and reason in response.body.decode()
 
     try:

@@ -30,14 +30,14 @@ from typing import Any, cast
 
 import uvloop
 
-from tests.harness.answers import Answers
+from tests.harness.acceptor_stream import AcceptorStream
 
 HEAD_BYTES_MAX = 16 << 10
 #: Bytes that wait in one direction before the side that sends them is not read any more.
 WAITING_BYTES_MAX = 1 << 20
 #: What a lost packet costs before TCP sends it again: Linux's least time-out.
 RETRANSMISSION_S = 0.2
-ANYBODY = ""  # the name of who has not said who it is
+UNIDENTIFIED = ""  # the name of who has not said who it is
 
 _SENDER = re.compile(rb"\r\nx-server-from: *([0-9a-f]+)\r\n", re.IGNORECASE)
 _TWO_WAY_STREAM = re.compile(rb"GET /raft/stream/etcdpy/")
@@ -166,7 +166,7 @@ class Link:
         self._is_connecting = False
         self._sender_id = ""
         self._is_reversed = False  # who dialled listens, and the other one speaks
-        self._answers: Answers | None = None  # of a stream on which both speak
+        self._answers: AcceptorStream | None = None  # of a stream on which both speak
 
     def dialler_said(self, data: bytes) -> None:
         """Take bytes from who dialled."""
@@ -181,7 +181,7 @@ class Link:
             self._sender_id = found.group(1).decode().lower() if found else ""
             self._is_reversed = _ETCD_STREAM.match(self._head) is not None
             if _TWO_WAY_STREAM.match(self._head):
-                self._answers = Answers()
+                self._answers = AcceptorStream()
             self._is_known = True
             self.obey()
 
@@ -335,8 +335,8 @@ class Proxy:
         return self._rules.get(pair, CLEAR)
 
     def name_of(self, member_id: str) -> str:
-        """Return the name of a member, `ANYBODY` for a stranger."""
-        return self._names.get(member_id, ANYBODY)
+        """Return the name of a member, `UNIDENTIFIED` for a stranger."""
+        return self._names.get(member_id, UNIDENTIFIED)
 
     def connect(self, link: Link) -> None:
         """Dial the member behind a listener for a link that may pass."""

@@ -13,9 +13,9 @@ from dataclasses import asdict
 from types import TracebackType
 from typing import Self
 
-from tests.harness.link_proxy import ANYBODY, CLEAR, Cut, Pair, Rule
+from tests.harness.link_proxy import CLEAR, UNIDENTIFIED, Cut, Pair, Rule
 from tests.harness.ports import free_port
-from tests.harness.process import ROOT, tied
+from tests.harness.process import ROOT, tied_to_parent
 
 PORT_TRIES = 5
 EXIT_DEADLINE_S = 10.0
@@ -27,7 +27,7 @@ class Links:
     def __init__(self, seed: str = "0") -> None:
         self._rules: dict[Pair, Rule] = {}
         self._process = subprocess.Popen(
-            tied([sys.executable, "-m", "tests.harness.link_proxy", seed]),
+            tied_to_parent([sys.executable, "-m", "tests.harness.link_proxy", seed]),
             cwd=ROOT,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -134,4 +134,4 @@ def between(*sides: Iterable[str]) -> list[Pair]:
 
 def isolation(name: str, others: Iterable[str]) -> list[Pair]:
     """Return the pairs that leave `name` alone, deaf to strangers too."""
-    return [*between([name], others), (ANYBODY, name)]
+    return [*between([name], others), (UNIDENTIFIED, name)]

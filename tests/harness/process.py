@@ -19,7 +19,7 @@ from types import TracebackType
 from typing import IO, Any, Self
 
 from tests.harness import templates
-from tests.harness.client import Answer, Connection, NotSentError
+from tests.harness.client import Connection, HttpResponse, NotSentError
 from tests.harness.originals import find_original
 from tests.harness.ports import free_port
 from tests.harness.reference import as_plain
@@ -208,7 +208,7 @@ class Member:
         assert not self.constants, "only a copy of a template can override constants"
         assert self.clock is None, "only a copy of a template can have a clock of its own"
         return subprocess.Popen(
-            tied(command, self.limits),
+            tied_to_parent(command, self.limits),
             cwd=self.directory,
             env=self.environment(),
             stdin=subprocess.DEVNULL,
@@ -267,7 +267,7 @@ class Member:
 
     def request(
         self, method: str, path: str, form: dict[str, str] | None = None, deadline_s: float = 10.0
-    ) -> Answer:
+    ) -> HttpResponse:
         """Send one request on a connection of its own."""
         with self.connect(deadline_s=deadline_s) as connection:
             return connection.request(method, path, form)
@@ -330,7 +330,7 @@ class Member:
         self.kill()
 
 
-class Bare(Member):
+class BareMember(Member):
     """One that is given its options and nothing else."""
 
     def arguments(self) -> list[str]:
@@ -340,7 +340,7 @@ class Bare(Member):
 
 def run_to_end(kind: Kind, directory: Path, *options: str) -> tuple[int, list[str]]:
     """Return the exit code of a server that ends by itself, and the lines that it wrote."""
-    with Bare(kind, directory, *options) as server:
+    with BareMember(kind, directory, *options) as server:
         server.launch()
         return server.wait_exit(), server.log_text().splitlines()
 
@@ -372,7 +372,7 @@ class Launcher:
             member.kill()
 
 
-def tied(command: Sequence[str], limits: Limits | None = None) -> list[str]:
+def tied_to_parent(command: Sequence[str], limits: Limits | None = None) -> list[str]:
     """Return `command` run through `child.py`: it ends when this process does."""
     held = limits or Limits()
     words = [str(os.getpid()), str(held.file_size_bytes), str(held.open_files)]

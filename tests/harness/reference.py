@@ -59,7 +59,7 @@ _REWORDED = {
 }
 
 
-def in_new_words(text: str) -> str:
+def in_3_5_wording(text: str) -> str:
     """Return what the etcd on the PATH has said, as 3.5 says it."""
     if version().startswith("3.4."):
         for old, new in _REWORDED.items():

@@ -5,13 +5,13 @@ import subprocess
 from pathlib import Path
 
 from tests.cli.etcdctl import here
-from tests.harness.process import ROOT, Kind, Member, tied
+from tests.harness.process import ROOT, Kind, Member, tied_to_parent
 
 
 def etcdpy(directory: Path, *words: object, **environment: str) -> tuple[int, str, str]:
     kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
     done = subprocess.run(
-        tied([*Kind.ETCDPY.command(), *map(str, words)]),
+        tied_to_parent([*Kind.ETCDPY.command(), *map(str, words)]),
         cwd=directory,
         env={**kept, "PYTHONPATH": str(ROOT), **environment},
         capture_output=True,

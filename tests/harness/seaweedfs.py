@@ -26,7 +26,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from tests.acceptance.environment import run_or_skip
 from tests.harness.metrics import metrics
 from tests.harness.ports import free_port
-from tests.harness.process import ROOT, ServerError, tied, wait_until
+from tests.harness.process import ROOT, ServerError, tied_to_parent, wait_until
 
 VERSION = "4.18"
 INSTALLED = ROOT / "build" / f"seaweedfs-{VERSION}"
@@ -161,7 +161,7 @@ class SeaweedFS:
         flags = [f"-{name}={value}" for name, value in options.items()]
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                tied([self._program, "-logtostderr=true", "server", *flags]),
+                tied_to_parent([self._program, "-logtostderr=true", "server", *flags]),
                 cwd=self._directory,
                 # No proxies, and none of the user's SeaweedFS settings.
                 env={"HOME": str(self._directory), "TMPDIR": str(self._directory)},

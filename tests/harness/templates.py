@@ -24,7 +24,7 @@ ROOT = Path(__file__).resolve().parents[2]
 TEMPLATES = 2
 START_DEADLINE_S = 60.0
 PR_SET_CHILD_SUBREAPER = 36
-_PROGRAM = Path(__file__).with_name("template.py")
+_PROGRAM = Path(__file__).with_name("template_process.py")
 #: Variables with such names are read while a program is loaded.
 _READ_EARLY = ("PYTHON", "SSL_", "LD_")
 

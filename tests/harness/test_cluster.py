@@ -39,7 +39,7 @@ def test_a_member_joins_and_the_leader_leaves(cluster: Cluster) -> None:
     assert leader.wait_exit() == 0
 
     def is_removal_applied() -> bool:
-        return len(cluster.ask("GET", "/v2/members").json()["members"]) == 3
+        return len(cluster.request_any("GET", "/v2/members").json()["members"]) == 3
 
     wait_until(is_removal_applied, CHANGE_DEADLINE_S, "three members are listed")
     assert cluster.leader() in cluster.members

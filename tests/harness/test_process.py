@@ -17,14 +17,14 @@ from tests.harness.process import (
     Limits,
     Member,
     ServerError,
-    tied,
+    tied_to_parent,
     wait_until,
 )
 
 HEAD = """
 import subprocess, sys
 from pathlib import Path
-from tests.harness.process import Kind, Member, tied
+from tests.harness.process import Kind, Member, tied_to_parent
 """
 FOOT = """
 print(child.pid, flush=True)
@@ -32,7 +32,7 @@ sys.stdin.read()
 """
 #: Runs of tests that start something by each way that the harness has.
 STARTERS = {
-    "a program": 'child = subprocess.Popen(tied(["sleep", "60"]))',
+    "a program": 'child = subprocess.Popen(tied_to_parent(["sleep", "60"]))',
     "a copy of a template": "child = Member(Kind.ETCDPY, Path(sys.argv[1])); child.launch()",
 }
 
@@ -64,7 +64,7 @@ def test_a_server_dies_with_a_killed_test_run(tmp_path: Path, what: str) -> None
 
 
 def test_limits_reach_the_command() -> None:
-    words = tied(["sh", "-c", "ulimit -f; ulimit -n"], Limits(1024 * 512, 77))
+    words = tied_to_parent(["sh", "-c", "ulimit -f; ulimit -n"], Limits(1024 * 512, 77))
     shown = subprocess.run(words, capture_output=True, text=True, check=True).stdout.split()
     assert shown == ["1024", "77"]
 

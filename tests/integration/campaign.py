@@ -16,7 +16,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from etcdpy.server.settings.flags.member import DEFAULT_CATCH_UP_COUNT
-from tests.harness.client import Answer
+from tests.harness.client import HttpResponse
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind, wait_until
 from tests.integration import judge, nemesis, recovered, revisions
@@ -350,8 +350,8 @@ class Round:
         self._record.answer(operation, answer)
         return answer.index
 
-    def _read_all(self) -> Answer:
-        return self._cluster.ask("GET", "/v2/keys/?recursive=true&quorum=true")
+    def _read_all(self) -> HttpResponse:
+        return self._cluster.request_any("GET", "/v2/keys/?recursive=true&quorum=true")
 
     # The judgement
 
@@ -403,7 +403,7 @@ def rest(cluster: Cluster) -> int:
     """
 
     def state(member: ClusterMember) -> tuple[str, str, bytes] | None:
-        answer = member.look("/v2/keys/?recursive=true&sorted=true")
+        answer = member.probe("/v2/keys/?recursive=true&sorted=true")
         if answer is None:
             return None
         return answer.headers["x-raft-index"], answer.headers["x-etcd-index"], answer.body

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
 
-from tests.harness.client import Answer, Connection, NotSentError
+from tests.harness.client import Connection, HttpResponse, NotSentError
 
 SHARED_KEYS = 6
 COUNTERS = 3
@@ -130,7 +130,7 @@ class Writer(threading.Thread):
             raise
         self._take(action, key, value, answer)
 
-    def _take(self, action: Action, key: str, value: str | None, answer: Answer) -> None:
+    def _take(self, action: Action, key: str, value: str | None, answer: HttpResponse) -> None:
         if answer.status in (404, 412):
             return
         if answer.status not in (200, 201):

@@ -21,7 +21,7 @@ from etcdpy.base.levels import V3_ALARMS
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
-from tests.harness.client import Answer
+from tests.harness.client import HttpResponse
 from tests.harness.process import ROOT as SOURCES
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.releases import unpack_release
@@ -75,7 +75,7 @@ class StoredMember(Member):
             == ReportedVersion(shown["etcdserver"]).cluster_version(CLUSTER_VERSION)
         )
 
-    def ask(self, method: str, path: str, body: Any = None, login: str = ROOT) -> Answer:
+    def ask(self, method: str, path: str, body: Any = None, login: str = ROOT) -> HttpResponse:
         """Send one request as `login`; a `body` that is no form becomes JSON."""
         headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
         if "/auth/" in path and body is not None:

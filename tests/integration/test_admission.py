@@ -98,9 +98,11 @@ def add_again(cluster: Cluster, member: ClusterMember) -> None:
     """Replace a stopped member by one with the same name, URLs and data directory."""
     cluster.leader()
     cluster.remove(member)
-    cluster.ask("POST", "/v2/members", {"peerURLs": [member.advertised_peer_url]}, also=(409,))
+    cluster.request_any(
+        "POST", "/v2/members", {"peerURLs": [member.advertised_peer_url]}, also=(409,)
+    )
     member.id = ""
-    cluster.take_in(member)
+    cluster.configure_join(member)
     cluster.restart([member])
 
 

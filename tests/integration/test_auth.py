@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.harness.client import Answer, Connection
+from tests.harness.client import Connection, HttpResponse
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind, wait_until
 
@@ -24,7 +24,9 @@ def three(tmp_path: Path) -> Iterator[Cluster]:
         yield cluster.start()
 
 
-def ask(member: ClusterMember, method: str, path: str, login: str = "", body: Any = None) -> Answer:
+def ask(
+    member: ClusterMember, method: str, path: str, login: str = "", body: Any = None
+) -> HttpResponse:
     """Send one request: a value to a key, an object to the auth API."""
     headers = {"Authorization": f"Basic {b64encode(login.encode()).decode()}"} if login else {}
     form = {"value": body} if "/keys/" in path and body else body and json.dumps(body)

@@ -19,7 +19,7 @@ import pytest
 from etcdpy.http.grpc.messages import pack
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness import go
-from tests.harness.link_proxy import ANYBODY, Rule
+from tests.harness.link_proxy import UNIDENTIFIED, Rule
 from tests.harness.links import Links
 from tests.harness.process import Kind, Launcher, Member
 from tests.harness.proxy import GrpcProxy
@@ -62,7 +62,7 @@ def slow_link(server: Member) -> Iterator[int]:
     """Yield a port that leads to the server at 100 MB/s."""
     with Links() as links:
         port = links.listen("server", server.client_port)
-        links.set_rules({(ANYBODY, "server"): Rule(bytes_s=100 * MB)})
+        links.set_rules({(UNIDENTIFIED, "server"): Rule(bytes_s=100 * MB)})
         yield port
 
 

@@ -45,7 +45,7 @@ class Census(Member):
     def arguments(self) -> list[str]:
         self.census_port = free_port()
         python, _, _, *flags = super().arguments()
-        return [python, "-m", "tests.harness.census", str(self.census_port), *flags]
+        return [python, "-m", "tests.harness.garbage_census", str(self.census_port), *flags]
 
     def count(self) -> Any:
         with socket.create_connection(("127.0.0.1", self.census_port), DEADLINE_S) as sock:

@@ -31,7 +31,7 @@ from etcdpy.consensus.messages import (
 )
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind, wait_until
-from tests.harness.strangers import Stranger
+from tests.harness.unknown_peer import UnknownPeer
 from tests.integration.test_peer_port import DEADLINE_S, open_stream, seed_of
 
 GUEST_ID = 0xBAD01
@@ -183,10 +183,10 @@ def test_random_guest_messages_cannot_crash_a_member_or_block_its_restart(
     kinds = [k for k in MessageKind if k not in (MessageKind.SNAPSHOT, MessageKind.APPEND)]
     for member in cluster.members:
         with Guest(member) as guest:
-            stranger = Stranger(source, GUEST_ID, guest.to, ConfState((guest.to,)), [b"garbage"])
+            stranger = UnknownPeer(source, GUEST_ID, guest.to, ConfState((guest.to,)), [b"garbage"])
             for _ in range(MESSAGES):
-                guest.say(stranger.say(source.choice(kinds), guest.term, guest.index))
-                append = stranger.say(MessageKind.APPEND, guest.term, guest.index)
+                guest.say(stranger.random_message(source.choice(kinds), guest.term, guest.index))
+                append = stranger.random_message(MessageKind.APPEND, guest.term, guest.index)
                 if append.entries:
                     guest.say(append)
     check_all_live(cluster)

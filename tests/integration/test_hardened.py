@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.filtered import filtered, service_calls
 from tests.harness.process import ROOT, Kind, Member, wait_until
+from tests.harness.seccomp import filtered, service_calls
 
 #: The lines that `service_calls` stands for.
 FILTER = ["@system-service", "~@privileged @resources"]

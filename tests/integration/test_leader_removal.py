@@ -56,4 +56,4 @@ def test_the_removal_proceeds_if_the_transfer_fails(tmp_path):
         target.send_signal(signal.SIGCONT)
         assert leader.wait_exit() == 0
         assert keys_of(other) == KEYS
-        assert len(cluster.ask("GET", "/v2/members").json()["members"]) == 2
+        assert len(cluster.request_any("GET", "/v2/members").json()["members"]) == 2

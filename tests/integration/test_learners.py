@@ -22,7 +22,7 @@ def add_learner(cluster: Cluster, player: Player) -> tuple[ClusterMember, int]:
     learner = cluster.prepare()
     request = rpc.MemberAddRequest(peerURLs=[learner.advertised_peer_url], isLearner=True)
     answer = player.ask("/etcdserverpb.Cluster/MemberAdd", request.SerializeToString())
-    cluster.take_in(learner)
+    cluster.configure_join(learner)
     return learner, rpc.MemberAddResponse.FromString(answer).member.ID
 
 

@@ -56,7 +56,7 @@ def test_writes_in_flight_survive_every_move(cluster: Cluster) -> None:
     try:
         for _ in range(3):
             for member in cluster.members:
-                cluster.move(member, is_former_kept=True)
+                cluster.move(member, keep_old_url=True)
                 wait_until(partial(is_past, len(statuses) + 20), DEADLINE_S, "writes after a move")
     finally:
         ending.set()

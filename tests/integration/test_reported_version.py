@@ -95,7 +95,7 @@ def test_a_mixed_cluster_agrees_on_the_version_of_the_released_member(tmp_path: 
 
         # A released member checks the peers' version before it joins.
         joining.sources = released
-        cluster.take_in(joining)
+        cluster.configure_join(joining)
         joining.peers = [*joining.peers, "absent=http://127.0.0.1:1"]
         joining.launch()
         joining.wait_ready()

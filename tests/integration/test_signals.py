@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.store.layout import LOCK_NAME
-from tests.harness.first import as_first, first_of
+from tests.harness.pid_one import as_pid_one, host_pid_of_init
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
 
@@ -31,14 +31,14 @@ class Program(Member):
 
     def arguments(self) -> list[str]:
         command = self.words()
-        return as_first(command) if self.is_first else command
+        return as_pid_one(command) if self.is_first else command
 
     def words(self) -> list[str]:
         return super().arguments()
 
     @property
     def pid(self) -> int:
-        return first_of(super().pid) if self.is_first else super().pid
+        return host_pid_of_init(super().pid) if self.is_first else super().pid
 
     def await_start(self) -> None:
         """Wait until it does what it does before it is ready."""

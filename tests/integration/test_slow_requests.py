@@ -10,8 +10,8 @@ from etcdpy.http.slow_log import SHOWN_BYTES_MAX, SlowLog
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.request_keys import find_keys
 from tests.conformance.v3.player import Player, path_of
+from tests.harness.batching import parametrize_batched
 from tests.harness.process import Kind, Member, wait_until
-from tests.harness.together import together
 
 SECRET = "hunter2"
 PUT = rpc.PutRequest(key=b"k", value=SECRET.encode())
@@ -56,7 +56,7 @@ def test_the_line_has_key_sizes_and_user_but_no_value_password_or_token(tmp_path
         assert token not in member.log_text()
 
 
-@together(
+@parametrize_batched(
     "method, request_, expected",
     [
         ("DeleteRange", rpc.DeleteRangeRequest(key=b"a", range_end=b"b"), (b"a", b"b")),

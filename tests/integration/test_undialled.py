@@ -22,7 +22,7 @@ DEADLINE_S = 30.0
 def three(kind: Kind, directory: Path) -> Iterator[Cluster]:
     is_ours = kind is Kind.ETCDPY
     with Cluster(kind, directory, 3, *(() if is_ours else FAST), steady=is_ours) as cluster:
-        cluster.members[-1].hide()
+        cluster.members[-1].advertise_unreachable_url()
         yield cluster.start()
 
 

@@ -11,7 +11,7 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.cli.etcdctl import here
 from tests.conformance.v3.backups import keys_of
 from tests.conformance.v3.player import Player
-from tests.harness.process import Kind, Limits, Member, ServerError, tied
+from tests.harness.process import Kind, Limits, Member, ServerError, tied_to_parent
 from tests.harness.snapshot_files import through_a_file
 from tests.mvcc.session import Session
 
@@ -33,7 +33,7 @@ def test_a_member_starts_only_with_all_restored_keys(tmp_path: Path) -> None:
             *("--initial-cluster", member.initial_cluster),
         ]
         # As with `ulimit -f`: the log fits, the snapshot does not.
-        limited = tied([*Kind.ETCDPY.command(), *words], Limits(file_size_bytes=500_000))
+        limited = tied_to_parent([*Kind.ETCDPY.command(), *words], Limits(file_size_bytes=500_000))
         failed = subprocess.run(
             limited, env=member.environment(), capture_output=True, text=True, check=False
         )

@@ -13,7 +13,7 @@ import pytest
 
 from etcdpy.base import log_writer
 from tests.harness.metrics import metrics
-from tests.harness.process import EXIT_DEADLINE_S, Kind, Member, tied
+from tests.harness.process import EXIT_DEADLINE_S, Kind, Member, tied_to_parent
 
 pytest_plugins = ("tests.harness.plugin",)
 
@@ -31,7 +31,7 @@ class PipedMember(Member):
         self.log_reader, writer = os.pipe()
         try:
             self._process = subprocess.Popen(
-                tied(self.arguments()),
+                tied_to_parent(self.arguments()),
                 cwd=self.directory,
                 env=self.environment(),
                 stdin=subprocess.DEVNULL,

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from tests.harness.client import Answer, Connection, NotSentError
+from tests.harness.client import Connection, HttpResponse, NotSentError
 from tests.integration.record import Record
 from tests.integration.sessions import Target, Targets
 
@@ -118,7 +118,7 @@ class Watch(threading.Thread):
         if response.status in self._record.rejections:
             return False
         if response.status != 200:
-            self._take_refusal(target, Answer(response.status, {}, response.read()))
+            self._take_refusal(target, HttpResponse(response.status, {}, response.read()))
             return True
         if not self.expected:
             self.began = self.expected = start + 1
@@ -157,7 +157,7 @@ class Watch(threading.Thread):
         self.seen.append(event)
         self.expected = event.index + 1
 
-    def _take_refusal(self, target: Target, answer: Answer) -> None:
+    def _take_refusal(self, target: Target, answer: HttpResponse) -> None:
         body = answer.json()
         if answer.status != 400 or body.get("errorCode") != 401:
             self._record.blame(f"{self} was refused by {target}: {answer}")

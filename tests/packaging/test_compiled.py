@@ -20,7 +20,7 @@ import pytest
 from packaging.requirements import Requirement
 
 import etcdpy
-from tests.harness.together import together
+from tests.harness.batching import parametrize_batched
 from tests.style.files import ROOT, nodes_of, python_files
 
 INT_AS_BOOL = re.compile(r"(\w+) = box\(int, \w+\)\s+\w+ = unbox\(bool, \1\)")
@@ -37,7 +37,7 @@ def patterns() -> list[str]:
     return list(ast.literal_eval(values))
 
 
-@together("pattern", patterns())
+@parametrize_batched("pattern", patterns())
 def test_what_is_to_be_compiled_is_there(pattern: str) -> None:
     assert list((ROOT / "etcdpy").glob(f"{pattern}.py"))
 

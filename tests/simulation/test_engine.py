@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpy.base.levels import LATEST, V2, V3_ENGINE
-from tests.harness.together import sampled
+from tests.harness.batching import sampled
 from tests.simulation.directed import busy_engine
 from tests.simulation.mutants import engine
 from tests.simulation.mutants.harness import MUTANTS, sabotaged

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from etcdpy.base.errors import ContentError, FatalError
-from tests.harness.together import sampled
+from tests.harness.batching import sampled
 from tests.mvcc import test_sizes
 from tests.simulation.directed import busy_engine
 from tests.simulation.mutants.harness import MUTANTS, sabotaged

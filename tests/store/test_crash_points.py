@@ -12,7 +12,7 @@ import pytest
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.levels import LATEST, V2
 from etcdpy.store.datadir import DataDir
-from tests.harness.together import sampled, together
+from tests.harness.batching import parametrize_batched, sampled
 from tests.store.helpers import DATA, Member, check_recovery, restarted, script, simulated
 from tests.store.interruptions import fill_disk_at, interrupted
 from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
@@ -43,7 +43,7 @@ def crash_in(member: Member, operation: int) -> None:
         script(member)
 
 
-@together("operation", range(operation_total()), SEVERAL)
+@parametrize_batched("operation", range(operation_total()), SEVERAL)
 def test_power_loss_at_every_operation(operation: int) -> None:
     member = Member(simulated(operation))
     crash_in(member, operation)
@@ -51,7 +51,7 @@ def test_power_loss_at_every_operation(operation: int) -> None:
         check_recovery(member, member.files.crash(survival))
 
 
-@together("operation", range(operation_total()), SEVERAL)
+@parametrize_batched("operation", range(operation_total()), SEVERAL)
 def test_kill_at_every_operation_then_power_loss(operation: int) -> None:
     member = Member(simulated(operation))
     crash_in(member, operation)
@@ -100,7 +100,7 @@ def test_power_loss_in_the_recovery_after_a_kill(operation: int) -> None:
             break
 
 
-@together("operation", range(operation_total()), SEVERAL, stride=3)
+@parametrize_batched("operation", range(operation_total()), SEVERAL, stride=3)
 def test_refused_operation_ends_the_member_and_loses_nothing(operation: int) -> None:
     files = simulated(operation)
     member = Member(files)
@@ -125,7 +125,7 @@ def test_refused_operation_ends_the_member_and_loses_nothing(operation: int) -> 
         check_recovery(after, files.crash(survival))
 
 
-@together("free_bytes", range(0, bytes_total(), 37), SEVERAL, stride=3)
+@parametrize_batched("free_bytes", range(0, bytes_total(), 37), SEVERAL, stride=3)
 def test_full_disk_ends_the_member_and_loses_nothing(free_bytes: int) -> None:
     files = simulated(free_bytes)
     files.free_bytes = free_bytes
@@ -139,7 +139,7 @@ def test_full_disk_ends_the_member_and_loses_nothing(free_bytes: int) -> None:
     check_recovery(member, files)
 
 
-@together("operation", range(operation_total()), SEVERAL, stride=3)
+@parametrize_batched("operation", range(operation_total()), SEVERAL, stride=3)
 def test_enospc_from_every_operation_on_loses_nothing(operation: int) -> None:
     """A full disk also refuses new names and syncs, and is still full at the first restart."""
     files = simulated(operation)

@@ -15,7 +15,7 @@ from etcdpy.store.layout import FORMAT_NAME, LOG_NAME, SNAPSHOTS_NAME, STORE_NAM
 from etcdpy.store.record import decode_batch, decode_segment_header
 from etcdpy.store.segments import frames
 from etcdpy.store.wal import Limits
-from tests.harness.together import sampled
+from tests.harness.batching import sampled
 from tests.store.helpers import (
     DATA,
     Member,

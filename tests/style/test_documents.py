@@ -31,7 +31,7 @@ from etcdpy.server.settings.definitions import (
 from etcdpy.server.settings.flags.ignored import NO_EFFECT_FLAGS
 from etcdpy.server.settings.renamed import GATES, NEW_NAMES
 from tests.conformance import differences
-from tests.harness.together import together
+from tests.harness.batching import parametrize_batched
 from tests.style.files import ROOT, name_of, prose_files, text_files
 
 EXAMPLE = ROOT / "config.example.yml"
@@ -83,7 +83,7 @@ def row_of(setting: Setting[object]) -> str:
     )
 
 
-@together("field", FIELDS)
+@parametrize_batched("field", FIELDS)
 def test_every_setting_has_its_row_in_the_documentation(field: Setting[object]) -> None:
     assert row_of(field) in CONFIGURATION.read_text().splitlines()
 

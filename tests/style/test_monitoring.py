@@ -13,8 +13,8 @@ import pytest
 
 from etcdpy.server.monitoring.metrics.exposition import Kind, Metric
 from etcdpy.server.monitoring.metrics.member import METRICS
+from tests.harness.batching import parametrize_batched
 from tests.harness.monitoring_files import alerts, row_of
-from tests.harness.together import together
 from tests.style.files import ROOT
 
 FAMILIES = {metric.name: metric for metric in METRICS}
@@ -59,7 +59,7 @@ def targets() -> Iterator[tuple[str, str]]:
 EXPRESSIONS = [*(rule["expr"] for rule in alerts()), *(expr for expr, _ in targets())]
 
 
-@together("expression", EXPRESSIONS)
+@parametrize_batched("expression", EXPRESSIONS)
 def test_an_expression_names_metrics_that_exist(expression: str) -> None:
     names = _METRIC.findall(expression)
     assert names
@@ -75,14 +75,14 @@ def is_for_few(sample: str) -> bool:
     return FAMILIES[name_of(sample)].is_extensive
 
 
-@together("expression", EXPRESSIONS)
+@parametrize_batched("expression", EXPRESSIONS)
 def test_an_expression_uses_labels_that_its_metrics_have(expression: str) -> None:
     used = {label for part in _MATCHED.findall(expression) for label in _LABEL.findall(part)}
     used |= {label.strip() for part in _GROUPED.findall(expression) for label in part.split(",")}
     assert used <= labels_of(expression)
 
 
-@together("expression", EXPRESSIONS)
+@parametrize_batched("expression", EXPRESSIONS)
 def test_a_counter_is_looked_at_as_a_rate(expression: str) -> None:
     for sample in _METRIC.findall(expression):
         family = FAMILIES.get(name_of(sample))
@@ -90,7 +90,7 @@ def test_a_counter_is_looked_at_as_a_rate(expression: str) -> None:
             assert re.search(rf"(?:rate|increase)\(\s*{sample}\b", expression), sample
 
 
-@together("expression, legend", targets())
+@parametrize_batched("expression, legend", targets())
 def test_a_legend_shows_labels_that_are_there(expression: str, legend: str) -> None:
     assert set(_SHOWN.findall(legend)) <= labels_of(expression)
 
@@ -117,7 +117,7 @@ def test_panels_have_ids_and_places_of_their_own() -> None:
     assert max(x for x, _ in cells) < 24
 
 
-@together("family", FAMILIES.values())
+@parametrize_batched("family", FAMILIES.values())
 def test_every_metric_has_its_row_on_the_page(family: Metric[Any]) -> None:
     assert row_of(family) in PAGE.read_text().splitlines()
 

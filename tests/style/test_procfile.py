@@ -11,7 +11,7 @@ from etcdpy.server.bootstrap.initial_cluster import NewCluster, plan_new_cluster
 from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import Config
 from tests.harness.ports import free_port
-from tests.harness.process import Bare, Kind
+from tests.harness.process import BareMember, Kind
 from tests.style.files import ROOT
 
 
@@ -72,7 +72,7 @@ def test_its_members_have_the_same_keys(tmp_path: Path) -> None:
         members = []
         for number, words in enumerate(command_lines()):
             moved = [re.sub(r"(?<=:)\d+", lambda port: str(ports[port[0]]), word) for word in words]
-            member = stack.enter_context(Bare(Kind.ETCDPY, tmp_path / str(number), *moved))
+            member = stack.enter_context(BareMember(Kind.ETCDPY, tmp_path / str(number), *moved))
             member.client_port = int(moved[3].rpartition(":")[2])
             member.launch()
             members.append(member)

@@ -10,7 +10,7 @@ from etcdpy.tree.event import NodeView
 from etcdpy.tree.frozen_listing import END, PAUSE, FrozenListing
 from etcdpy.tree.node import INLINE_LISTING_BYTES_MAX, LargeListingError
 from etcdpy.tree.tree import Tree
-from tests.harness.together import together
+from tests.harness.batching import parametrize_batched
 from tests.tree import writes
 from tests.tree.test_snapshot_content import NOW_NS, change
 
@@ -81,7 +81,7 @@ class Taking:
         self.listing.close()
 
 
-@together("seed", range(SEEDS), 25, stride=3)
+@parametrize_batched("seed", range(SEEDS), 25, stride=3)
 def test_listings_show_one_index_while_the_tree_goes_on(seed: int) -> None:
     source = random.Random(seed)
     tree = Tree()

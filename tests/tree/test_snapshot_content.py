@@ -24,7 +24,7 @@ from etcdpy.tree.snapshot_content import (
 )
 from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import Tree
-from tests.harness.together import together
+from tests.harness.batching import parametrize_batched
 from tests.tree import writes
 from tests.tree.rows import restore, rows
 
@@ -80,7 +80,7 @@ def capture_while_changing(tree: Tree, source: random.Random) -> list[tuple[obje
     return last
 
 
-@together("seed", range(SEEDS), 25)
+@parametrize_batched("seed", range(SEEDS), 25)
 def test_rows_and_changes_are_the_tree_at_the_end(seed: int) -> None:
     source = random.Random(seed)
     tree = Tree()

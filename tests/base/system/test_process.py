@@ -14,8 +14,8 @@ import pytest
 from etcdpy.base.system import process
 from etcdpy.base.system.process import raise_descriptor_limit, run_on_loop
 from etcdpy.base.system.signals import EXIT_CODE
-from tests.harness.filtered import filtered
-from tests.harness.first import as_first
+from tests.harness.pid_one import as_pid_one
+from tests.harness.seccomp import filtered
 
 DEADLINE_S = 60.0
 FILES = 300
@@ -95,7 +95,7 @@ def test_a_second_signal_ends_what_a_first_has_asked_to_stop(is_first: bool) -> 
     )
     command = [sys.executable, "-c", script]
     done = subprocess.run(
-        as_first(command) if is_first else command,
+        as_pid_one(command) if is_first else command,
         capture_output=True,
         text=True,
         timeout=DEADLINE_S,

@@ -22,7 +22,7 @@ from etcdpy.store.storage import Storage
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.cli.etcdctl.here import run
 from tests.cli.etcdctl.scripted import HANG, scripted
-from tests.harness.process import Kind, Member, tied
+from tests.harness.process import Kind, Member, tied_to_parent
 from tests.harness.secure import Files
 
 pytestmark = LEAVES_SOCKETS
@@ -107,7 +107,7 @@ def test_endpoints_come_from_srv_records(ctl: Etcdctl, monkeypatch: pytest.Monke
 @pytest.mark.soak
 def test_a_watch_shows_progress_notifications(ctl: Etcdctl) -> None:
     words = ["watch", "k", "--progress-notify", "--endpoints", ctl.member.client_url]
-    command = tied([sys.executable, "-m", "etcdpy.cli.etcdctl", *words])
+    command = tied_to_parent([sys.executable, "-m", "etcdpy.cli.etcdctl", *words])
     with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         line = process.stdout.readline()
         process.send_signal(signal.SIGKILL)

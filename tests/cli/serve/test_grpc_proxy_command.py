@@ -15,7 +15,7 @@ from etcdpy.cli.serve import grpc_proxy_command as command
 from etcdpy.server.proxy.grpc.settings import Settings
 from tests.harness.originals import find_original
 
-pytestmark = pytest.mark.usefixtures("kept_logging")
+pytestmark = pytest.mark.usefixtures("restored_logging")
 
 
 @pytest.fixture

@@ -26,7 +26,7 @@ from tests.harness.process import wait_until
 log = logging.getLogger("etcdpy.embed")
 raft_log = logging.getLogger("etcdpy.raft")
 
-pytestmark = pytest.mark.usefixtures("kept_logging")
+pytestmark = pytest.mark.usefixtures("restored_logging")
 
 
 @pytest.fixture

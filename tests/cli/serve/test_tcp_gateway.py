@@ -9,7 +9,7 @@ from etcdpy.cli import main
 from etcdpy.cli.serve import tcp_gateway as command
 from etcdpy.server.proxy.tcp_gateway.startup import Settings
 
-pytestmark = pytest.mark.usefixtures("kept_logging")
+pytestmark = pytest.mark.usefixtures("restored_logging")
 
 
 @pytest.fixture

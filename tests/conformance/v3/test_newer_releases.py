@@ -152,7 +152,7 @@ def check_learner(cluster: Cluster, player: Player) -> None:
     wait_until(is_added, DEADLINE_S, "the others have been connected for five seconds")
     too_many = "FAILED_PRECONDITION", "etcdserver: too many learner members in cluster"
     assert add(peerURLs=["http://127.0.0.1:1"]) == too_many
-    cluster.take_in(learner)
+    cluster.configure_join(learner)
     learner.options += ("--enable-v2=false",)  # otherwise etcd has no /readyz
     learner.launch()
     wait_until(partial(serves, learner.client_url), DEADLINE_S, "the learner serves")

@@ -6,8 +6,8 @@ import subprocess
 import pytest
 
 from etcdpy.http.tls.libssl import find_libssl
-from tests.harness.filtered import filtered, service_calls
 from tests.harness.process import Kind
+from tests.harness.seccomp import filtered, service_calls
 from tests.harness.secure import Files, SecureCluster, SecureMember
 
 

@@ -26,7 +26,7 @@ from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.http.tls.x509 import Usage, parse_certificate
 from tests.harness.certificates import CLIENT_AUTH, SERVER_AUTH, Pair
 from tests.harness.originals import find_original
-from tests.harness.process import ROOT, Kind, tied, wait_until
+from tests.harness.process import ROOT, Kind, tied_to_parent, wait_until
 from tests.harness.secure import SecureCluster, SecureMember
 from tests.harness.secure_grpc_proxy import SecureProxy
 from tests.http.server import ServerThread
@@ -234,7 +234,7 @@ def test_the_etcdctl_of_etcd_accepts_these_servers(servers, step):
         with Greeter(servers.pairs[name]) as server:
             words = [find_original("etcdctl"), f"--cacert={servers.trusted}", "get", "a"]
             words.append(f"--endpoints=https://127.0.0.1:{server.address[1]}")
-            with subprocess.Popen(tied(words), stderr=subprocess.DEVNULL) as process:
+            with subprocess.Popen(tied_to_parent(words), stderr=subprocess.DEVNULL) as process:
                 assert server.has_handshake.wait(DEADLINE_S)
                 process.kill()
         return server.handshakes[0]
@@ -265,7 +265,7 @@ def test_etcdctl_and_the_grpc_proxy_accept_what_only_go_accepts(member, clients,
         words = [f"--cacert={tmp_path}/ca.pem", f"--cert={recipe.cert}", f"--key={recipe.key}"]
         words += [f"--endpoints={proxy.start().client_url}", f"--command-timeout={DEADLINE_S}s"]
         words = [sys.executable, "-m", "etcdpy.cli.etcdctl", *words, "put", "a", "1"]
-        assert subprocess.check_output(tied(words), cwd=ROOT) == b"OK\n"
+        assert subprocess.check_output(tied_to_parent(words), cwd=ROOT) == b"OK\n"
 
 
 def test_the_log_has_the_remedy_for_a_weak_key(clients, tmp_path, caplog, implementation):

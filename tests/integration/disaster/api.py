@@ -9,7 +9,7 @@ from google.protobuf.message import Message
 
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
-from tests.harness.client import Answer, Connection
+from tests.harness.client import Connection, HttpResponse
 from tests.harness.cluster import UNANSWERED
 from tests.integration.disaster.history import Keys, Objects, Version
 
@@ -53,7 +53,7 @@ class Api:
         response = getattr(rpc, type(request).__name__.replace("Request", "Response"))
         return response.FromString(result.message)
 
-    def v2(self, method: str, path: str, form: dict[str, str] | str | None = None) -> Answer:
+    def v2(self, method: str, path: str, form: dict[str, str] | str | None = None) -> HttpResponse:
         """Make a v2 request; a string is sent as JSON.  Raises: RequestError."""
         headers = {"Content-Type": "application/json"} if isinstance(form, str) else None
         try:

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.cluster import Cluster
-from tests.harness.process import ALONE, Kind, Member, tied
+from tests.harness.process import ALONE, Kind, Member, tied_to_parent
 from tests.harness.shipping import wait_until_shipped
 from tests.integration.disaster.api import EVERY_KEY, Api
 from tests.integration.disaster.campaign import DEADLINE_S, Disaster
@@ -129,7 +129,7 @@ class Restores:
         words = [*Kind.ETCDPY.command(), "restore", *self._source, *identity, *flags]
         began_s = time.monotonic()
         done = subprocess.run(
-            tied(words),
+            tied_to_parent(words),
             env=member.environment(),
             capture_output=True,
             text=True,

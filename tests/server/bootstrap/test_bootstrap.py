@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.server.bootstrap.initial_cluster import plan_new_cluster
-from tests.harness.names import answer_with
+from tests.harness.resolver import fake_resolver
 
 TOKEN = "etcd-cluster"
 
@@ -82,7 +82,7 @@ def test_founders_are_the_same_for_each_of_them() -> None:
 def test_own_urls_may_be_a_name_here_and_an_address_there(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    answer_with(monkeypatch, {"one.example": "10.0.0.1"})
+    fake_resolver(monkeypatch, {"one.example": "10.0.0.1"})
     plan = asyncio.run(
         plan_new_cluster("a", {"a": ["http://one.example:2380"]}, ["http://10.0.0.1:2380"], TOKEN)
     )

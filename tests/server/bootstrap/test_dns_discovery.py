@@ -14,7 +14,7 @@ from etcdpy.base import srv
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.srv import NameLookupError, Record
 from etcdpy.server.bootstrap.dns_discovery import discover_initial_members
-from tests.harness.names import answer_with
+from tests.harness.resolver import fake_resolver
 
 HOSTS = {"m.ex.test": "127.0.0.1", "o.ex.test": "127.0.0.2", "p.ex.test": "127.0.0.3"}
 OWN_URL = "http://m.ex.test:2380"
@@ -32,7 +32,7 @@ def records(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[Record]]:
         return found[service]
 
     monkeypatch.setattr(srv, "lookup_srv", lookup_srv)
-    answer_with(monkeypatch, HOSTS)
+    fake_resolver(monkeypatch, HOSTS)
     return found
 
 

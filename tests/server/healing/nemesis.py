@@ -108,7 +108,7 @@ class HealingNemesis:
         members = self._cluster.members
         for member in members:
             for path in ("/readyz", "/health"):  # the second fails during an alarm
-                response = member.look(path)
+                response = member.probe(path)
                 if response is None or response.status != 200:
                     return False
         with Client(self._cluster.client_urls) as client:
@@ -172,7 +172,7 @@ class HealingNemesis:
         for member in moved:
             member.kill()
         for member in moved:
-            member.take_ports()
+            member.reassign_ports()
         cluster.seeds = [member.peer_url for member in cluster.members]
         join = f"--join={','.join(cluster.seeds)}"
         for member in cluster.members:

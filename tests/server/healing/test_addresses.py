@@ -35,7 +35,7 @@ def move(cluster, ports):
 
 
 def registered(cluster):
-    listed = cluster.ask("GET", "/v2/members").json()["members"]
+    listed = cluster.request_any("GET", "/v2/members").json()["members"]
     return {one["name"]: ",".join(one["peerURLs"]) for one in listed}
 
 
@@ -57,7 +57,7 @@ def recorded(member):
 
 
 def update(cluster, member, url):
-    cluster.ask("PUT", f"/v2/members/{member.id}", {"peerURLs": [url]})
+    cluster.request_any("PUT", f"/v2/members/{member.id}", {"peerURLs": [url]})
 
 
 def count_mismatches(member):

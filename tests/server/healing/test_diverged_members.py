@@ -60,12 +60,12 @@ def diverge(cluster, member, key):
 
 def swap(cluster, key):
     path = f"/v2/keys{key}?prevValue=%3Cright%3E&value=swapped"
-    cluster.ask("PUT", path, also=(404, 412))
+    cluster.request_any("PUT", path, also=(404, 412))
 
 
 def refresh(cluster, key):
     """Write each member's own value again, which leaves the totals equal."""
-    cluster.ask("PUT", f"/v2/keys{key}?refresh=true&ttl=3600")
+    cluster.request_any("PUT", f"/v2/keys{key}?refresh=true&ttl=3600")
 
 
 def test_the_minority_is_only_reported_without_the_flag_and_rebuilt_with_it(tmp_path):

@@ -72,7 +72,9 @@ def test_a_single_member_grows_to_its_size_and_a_standby_takes_over(tmp_path):
         third.launch()
         wait_until(lambda: third.name in cluster.listed(), DEADLINE_S, "the machine returns")
         assert "must be removed" not in third.wait_for_log("deleted the data that was set aside")
-        cluster.ask("DELETE", f"/v2/members/{cluster.listed()[third.name]['id']}", also=(410,))
+        cluster.request_any(
+            "DELETE", f"/v2/members/{cluster.listed()[third.name]['id']}", also=(410,)
+        )
         assert third.wait_exit(DEADLINE_S) == 0
         third.launch()
         assert third.wait_exit(DEADLINE_S) == 0

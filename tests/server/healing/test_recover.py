@@ -229,7 +229,7 @@ def test_the_survivor_with_the_most_recent_log_recovers_with_tls_and_auth(tmp_pa
         for member in (ahead, behind):
             member.wait_for_log("listening for peers")
         confirmed = (ACCEPT, "--confirm-stopped=m3,m4,m5")
-        wait_until(lambda: behind.look("/livez") and ahead.look("/livez"), DEADLINE_S, "probes")
+        wait_until(lambda: behind.probe("/livez") and ahead.probe("/livez"), DEADLINE_S, "probes")
         code, output = recover(behind, *confirmed)
         assert (code, "m2 has a more recent log; run the command there" in output) == (1, True)
         assert recover(ahead, *confirmed)[0] == 0

@@ -56,8 +56,10 @@ def eventually(call):
 def remove_and_add(cluster, member):
     """Do what an external tool does, and return the new ID."""
     others = [one for one in cluster.running if one is not member]
-    cluster.ask("DELETE", f"/v2/members/{member.id}", through=others, also=(410,))
-    cluster.ask("POST", "/v2/members", {"peerURLs": [member.peer_url]}, through=others, also=(409,))
+    cluster.request_any("DELETE", f"/v2/members/{member.id}", through=others, also=(410,))
+    cluster.request_any(
+        "POST", "/v2/members", {"peerURLs": [member.peer_url]}, through=others, also=(409,)
+    )
     old_id = member.id
 
     def is_listed():
@@ -184,7 +186,7 @@ def test_the_first_node_of_kubeadm_is_replaced_each_time(tmp_path):
             cluster.configure(member)
             with Client(first.client_url, timeout=DEADLINE_S) as client:
                 added = client.members.add(member.peer_url, learner=True)
-                cluster.take_in(member)
+                cluster.configure_join(member)
                 member.launch()
                 wait_for_reason(member, "not supported for learner")
                 eventually(lambda: client.members.promote(added))  # noqa: B023

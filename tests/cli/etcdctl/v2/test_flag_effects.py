@@ -17,7 +17,7 @@ from tests.cli.etcdctl.here import run
 from tests.cli.etcdctl.v2.ours import node
 from tests.conformance.etcdctl_suite import Ctl
 from tests.harness.ports import free_port
-from tests.harness.process import Kind, Member, tied
+from tests.harness.process import Kind, Member, tied_to_parent
 from tests.harness.secure import Files, SecureMember
 
 pytest_plugins = ("tests.harness.plugin",)
@@ -72,7 +72,7 @@ def test_certificates_and_a_user_are_presented(tmp_path: Path) -> None:
 
 @pytest.mark.soak
 def test_cluster_health_repeats_with_forever(ctl: Ctl) -> None:
-    command = tied(ctl.words("cluster-health", "--forever"))
+    command = tied_to_parent(ctl.words("cluster-health", "--forever"))
     with subprocess.Popen(command, env=ctl.environment, stdout=subprocess.PIPE) as process:
         lines = [process.stdout.readline() for _ in range(4)]
         is_running = process.poll() is None

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Self
 
 from etcdpy import Client
-from tests.harness.process import Kind, Member, ServerError, tied, wait_until
+from tests.harness.process import Kind, Member, ServerError, tied_to_parent, wait_until
 
 DEADLINE_S = 120.0
 CAUGHT_UP = "Caught up at revision"
@@ -30,7 +30,7 @@ class Import:
         """Start the command and return at once."""
         with self._log_path.open("wb") as log:
             self._process = subprocess.Popen(
-                tied(self.command),
+                tied_to_parent(self.command),
                 env=self._target.environment(),
                 stdin=subprocess.DEVNULL,
                 stdout=log,

@@ -7,7 +7,7 @@ from etcdpy.server.monitoring.metrics.engine import ENGINE
 from etcdpy.server.monitoring.metrics.etcd import ETCD
 from etcdpy.server.monitoring.metrics.exposition import Kind, Metric
 from etcdpy.server.monitoring.metrics.own import ETCDPY
-from tests.harness.together import together
+from tests.harness.batching import parametrize_batched
 
 ALL = [*ETCD, *ETCDPY]
 _NAME = re.compile(r"[a-z][a-z0-9_]*")
@@ -17,7 +17,7 @@ def test_no_name_is_taken_twice() -> None:
     assert len({row.name for row in ALL}) == len(ALL)
 
 
-@together("family", ALL)
+@parametrize_batched("family", ALL)
 def test_a_family_is_complete(family: Metric[Any]) -> None:
     assert _NAME.fullmatch(family.name)
     assert family.help
@@ -25,14 +25,14 @@ def test_a_family_is_complete(family: Metric[Any]) -> None:
     assert len(set(family.labels)) == len(family.labels)
 
 
-@together("family", (*ETCDPY, *ENGINE))
+@parametrize_batched("family", (*ETCDPY, *ENGINE))
 def test_a_metric_of_ours_is_known_by_its_name(family: Metric[Any]) -> None:
     assert family.name.startswith("etcdpy_")
     assert family.name.endswith("_total") == (family.kind is Kind.COUNTER)
     assert family.help.endswith(".")
 
 
-@together("family", ETCD)
+@parametrize_batched("family", ETCD)
 def test_a_metric_of_etcd_is_shown_to_everybody(family: Metric[Any]) -> None:
     assert re.match(r"etcd_|process_|os_", family.name)
     assert not family.is_extensive

@@ -251,7 +251,7 @@ def test_srv_records_without_tls_need_insecure_discovery(monkeypatch: pytest.Mon
         ] == [found]
 
 
-@pytest.mark.usefixtures("kept_logging")
+@pytest.mark.usefixtures("restored_logging")
 @pytest.mark.parametrize("flags", [[], ["--debug"]])
 def test_debug_sets_the_log_level(flags: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(grpc_proxy, "run", lambda _: 0)

@@ -11,7 +11,7 @@ import pytest
 from tests.conformance.v3.real_etcdctl import ETCDCTL, ctl
 from tests.harness.client import Connection
 from tests.harness.ports import free_port
-from tests.harness.process import Kind, Member, tied, wait_until
+from tests.harness.process import Kind, Member, tied_to_parent, wait_until
 from tests.harness.proxy import GrpcProxy
 
 pytestmark = pytest.mark.needs("etcdctl")
@@ -34,7 +34,7 @@ def watch(proxy: GrpcProxy, *words: str) -> subprocess.Popen[str]:
     assert ETCDCTL is not None
     command: Sequence[str] = [ETCDCTL, "--endpoints", proxy.address, "watch", *words]
     return subprocess.Popen(
-        tied(command), env={"ETCDCTL_API": "3"}, stdout=subprocess.PIPE, text=True
+        tied_to_parent(command), env={"ETCDCTL_API": "3"}, stdout=subprocess.PIPE, text=True
     )
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 
-def answer_with(
+def fake_resolver(
     monkeypatch: pytest.MonkeyPatch, addresses: Mapping[str, str], *, failures: int = 0
 ) -> list[str]:
     """Resolve these names and no others, the first `failures` times nothing at all.

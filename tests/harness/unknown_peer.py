@@ -16,7 +16,7 @@ from etcdpy.consensus.messages import (
 
 
 @dataclass
-class Stranger:
+class UnknownPeer:
     """Who is no member and speaks to one; what it says is drawn from `source`."""
 
     source: random.Random
@@ -25,7 +25,7 @@ class Stranger:
     conf: ConfState
     datas: Sequence[bytes] = (b"x",)  # of the entries that it sends
 
-    def say(self, kind: MessageKind, term: int, index: int) -> Message:
+    def random_message(self, kind: MessageKind, term: int, index: int) -> Message:
         """Return a message that the codec takes, around where a log ends or beyond all."""
         source = self.source
         said = Message(

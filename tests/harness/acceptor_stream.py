@@ -20,7 +20,7 @@ _ACCEPTANCE = re.compile(
 _ALL_ONES = 0xFFFFFFFF
 
 
-class Answers:
+class AcceptorStream:
     """The bytes from the accepting side of one stream."""
 
     def __init__(self) -> None:

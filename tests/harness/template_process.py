@@ -1,4 +1,4 @@
-"""Load etcdpy once, and become a member for each request: `template.py PARENT SOCKET`.
+"""Load etcdpy once, and become a member for each request: `template_process.py PARENT SOCKET`.
 
 What is asked for is told in `templates`.  A member is forked by a process that ends at once: so
 PARENT, which adopts orphans, can wait for it and end it as if it had started it.
@@ -27,7 +27,7 @@ def main() -> None:
     """Fork for each request; return only in a new process, which is to run the command then."""
     parent, channel = int(sys.argv[1]), socket.socket(fileno=int(sys.argv[2]))
     tie(parent)
-    clock.take_place()
+    clock.install()
     _load()
     gc.collect()
     gc.freeze()  # a look at what is loaded would copy it for each member

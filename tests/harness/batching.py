@@ -15,7 +15,7 @@ def sampled(values: Iterable[Any], stride: int) -> list[Any]:
     ]
 
 
-def together(
+def parametrize_batched(
     names: str, values: Iterable[Any], at_once: int = 1000, *, stride: int = 1
 ) -> Callable[[Callable[..., None]], Any]:
     """Do what `pytest.mark.parametrize` does, with so many cases in one test.

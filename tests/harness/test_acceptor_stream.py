@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpy.cluster.peers.frames import Frame, FrameDecoder, FrameEncoder, FrameKind
-from tests.harness.answers import Answers
+from tests.harness.acceptor_stream import AcceptorStream
 
 SEED = 0x1234
 HEAD = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: etcdpy-peer\r\nX-Etcdpy-Stream: 1234\r\n\r\n"
@@ -21,7 +21,7 @@ def heard(data: bytes) -> list[Frame]:
 
 
 def test_all_passes_while_nothing_is_cut_in_whatever_pieces() -> None:
-    answers, passed = Answers(), b""
+    answers, passed = AcceptorStream(), b""
     data = HEAD + said(PONG, MESSAGE, PONG)
     for start in range(0, len(data), 7):
         passed += answers.take(data[start : start + 7])
@@ -29,7 +29,7 @@ def test_all_passes_while_nothing_is_cut_in_whatever_pieces() -> None:
 
 
 def test_messages_are_held_until_they_are_released() -> None:
-    answers = Answers()
+    answers = AcceptorStream()
     passed = answers.take(HEAD + said(PONG, MESSAGE, PONG), is_held=True)
     assert passed.startswith(HEAD)
     passed += answers.release()
@@ -38,17 +38,17 @@ def test_messages_are_held_until_they_are_released() -> None:
 
 
 def test_messages_are_counted() -> None:
-    answers = Answers()
+    answers = AcceptorStream()
     answers.take(HEAD + said(PONG), is_held=True)
     assert answers.message_count == 0
-    answers = Answers()
+    answers = AcceptorStream()
     answers.take(HEAD + said(MESSAGE, PONG, MESSAGE), is_held=True)
     assert answers.message_count == 2
 
 
 @pytest.mark.parametrize("status", [b"HTTP/1.1 410 Gone", b"HTTP/1.1 101 X"])
 def test_what_is_no_stream_passes(status: bytes) -> None:
-    answers = Answers()
+    answers = AcceptorStream()
     data = status + b"\r\nContent-Length: 3\r\n\r\nabc"
     passed = answers.take(data[:20], is_held=True)
     assert passed + answers.take(data[20:], is_held=True) == data

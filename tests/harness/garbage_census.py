@@ -1,6 +1,7 @@
 """A server whose garbage collector is off, and which reports what that leaves behind.
 
-`python -m tests.harness.census PORT FLAGS...` runs etcdpy.  The first connection to PORT stops the
+`python -m tests.harness.garbage_census PORT FLAGS...` runs etcdpy.
+The first connection to PORT stops the
 collector and sets aside all that exists.  Each later one receives, as JSON by type, the objects
 that were found in reference cycles since the last, and the live objects of requests.
 """

@@ -22,7 +22,7 @@ _SET_UP = (
 )
 
 
-class GuardedMember(SecureMember):
+class AuthMember(SecureMember):
     """A member that is guarded from when it has started; clients need all that `files` have."""
 
     def __init__(
@@ -47,11 +47,11 @@ class GuardedMember(SecureMember):
     def start(self, deadline_s: float = READY_DEADLINE_S) -> Self:
         """Start, and turn auth on unless it is on already."""
         super().start(deadline_s)
-        guard(self)
+        enable_v2_auth(self)
         return self
 
 
-def guard(member: SecureMember) -> None:
+def enable_v2_auth(member: SecureMember) -> None:
     """Make the user root, leave guests nothing, and turn auth on, once."""
     with member.connect() as connection:
         if connection.request("GET", "/v2/auth/enable").json()["enabled"]:
@@ -61,13 +61,13 @@ def guard(member: SecureMember) -> None:
             assert answer.status in (200, 201), answer
 
 
-class GuardedCluster(SecureCluster):
+class AuthCluster(SecureCluster):
     """Members that found a cluster, guarded on both sides."""
 
     def __init__(self, kind: Kind, directory: Path, size: int, *options: str, files: Files):
         flags = (*files.flags("peer-"), *options)
         self.guarded = [
-            GuardedMember(
+            AuthMember(
                 kind, directory / f"m{n}", *flags, files=files, name=f"m{n}", has_peer_tls=True
             )
             for n in range(size)
@@ -78,14 +78,14 @@ class GuardedCluster(SecureCluster):
     def start(self) -> Self:
         """Start all, turn auth on, and wait until all know of it."""
         super().start()
-        guard(self.members[0])
+        enable_v2_auth(self.members[0])
         wait_until(self._is_guarded, READY_DEADLINE_S, "auth is on everywhere")
         return self
 
     def _is_guarded(self) -> bool:
         return all(m.request("GET", "/v2/auth/enable").json()["enabled"] for m in self.members)
 
-    def follower(self) -> GuardedMember:
+    def follower(self) -> AuthMember:
         """Return a member that does not lead."""
         stats = {m: m.request("GET", "/v2/stats/self").json()["state"] for m in self.guarded}
         return next(m for m, state in stats.items() if state == "StateFollower")

@@ -1,4 +1,4 @@
-"""Become a command under a filter of system calls: `filtered.py MODE NUMBERS COMMAND`.
+"""Become a command under a filter of system calls: `seccomp.py MODE NUMBERS COMMAND`.
 
 With `only`, any call but those of NUMBERS ends the process, and no memory can become executable, as
 in a hardened unit of systemd's; with `refuse`, those of NUMBERS are not permitted.  A program of

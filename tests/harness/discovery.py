@@ -8,7 +8,7 @@ from tests.harness.process import Kind, Member
 DOMAIN = "ex.test"
 
 
-class MeetingMember(Member):
+class DiscoveryMember(Member):
     """A member that finds the others by itself; with `names` it asks that name server only."""
 
     def __init__(

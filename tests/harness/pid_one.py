@@ -7,7 +7,7 @@ import pytest
 _NEW_PIDS = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
-def as_first(command: list[str]) -> list[str]:
+def as_pid_one(command: list[str]) -> list[str]:
     """Return `command` run as process 1 of its own process ids; skip where that is forbidden."""
     try:
         subprocess.run([*_NEW_PIDS, "true"], check=True, capture_output=True, timeout=60)
@@ -16,7 +16,7 @@ def as_first(command: list[str]) -> list[str]:
     return [*_NEW_PIDS, *command]
 
 
-def first_of(pid: int) -> int:
-    """Return the id, outside, of the process 1 that `as_first` started as process `pid`."""
+def host_pid_of_init(pid: int) -> int:
+    """Return the id, outside, of the process 1 that `as_pid_one` started as process `pid`."""
     with open(f"/proc/{pid}/task/{pid}/children") as children:
         return int(children.read().split()[0])
