@@ -9,7 +9,7 @@ import json
 import re
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -17,6 +17,7 @@ from typing import Any
 import aiohttp
 import pytest
 
+from tests.acceptance.config_maps import MAPS, config_map, count_statuses
 from tests.acceptance.conftest import Took, took_on
 from tests.acceptance.kubernetes import COMPACTION_S, EVENT_TTL_S, ApiServer, Watch
 from tests.harness.cluster import Cluster
@@ -28,31 +29,10 @@ OBJECTS = 3000
 WATCHES = 200
 WRITES_WATCHED = 50
 PAGE = 500
-AT_ONCE = 32
-MAPS = "/api/v1/namespaces/shop/configmaps"
 EVENTS = "/api/v1/namespaces/shop/events"
 
 # What no two runs have alike: times, ids, ages.
 _OWN = re.compile(r"\b\d+(\.\d+)?m?s\b|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|\b\d{4}-\d\d-\S+")
-
-
-def config_map(number: int, value: str = "first") -> dict[str, Any]:
-    labels = {"app": "shop", "part": str(number % 10)}
-    return {
-        "metadata": {"name": f"item-{number:05}", "labels": labels},
-        "data": {"value": value, "text": "x" * 500},
-    }
-
-
-async def each(count: int, work: Callable[[int], Awaitable[int]]) -> Counter[int]:
-    """Return how often `work` brought which status, some of it at once."""
-    places = asyncio.Semaphore(AT_ONCE)
-
-    async def one(number: int) -> int:
-        async with places:
-            return await work(number)
-
-    return Counter(await asyncio.gather(*(one(number) for number in range(count))))
 
 
 class Shop:
@@ -66,7 +46,7 @@ class Shop:
 
     async def fill(self) -> None:
         with self._timed(f"{OBJECTS} objects made"):
-            self._note("made", await each(OBJECTS, self._make))
+            self._note("made", await count_statuses(OBJECTS, self._make))
 
     async def _make(self, number: int) -> int:
         async with self._session.post(MAPS, json=config_map(number)) as answer:
@@ -169,7 +149,7 @@ class Shop:
             return 0
 
         with self._timed("500 writes, the leader killed amid them"):
-            writing = asyncio.create_task(each(500, change))
+            writing = asyncio.create_task(count_statuses(500, change))
             await is_amid.wait()
             await asyncio.to_thread(cluster.leader().kill)
             self._note("through a failure", await writing)

@@ -17,11 +17,11 @@ import psutil
 import pytest
 
 from etcdpy import AsyncClient, Client, Event
+from tests.acceptance.config_maps import MAPS, config_map, count_statuses
 from tests.acceptance.conftest import Took, took_on
 from tests.acceptance.kubernetes import ApiServer, Watch
 from tests.acceptance.patroni import FOLDER, Pair
-from tests.acceptance.test_kubernetes import MAPS, config_map, each
-from tests.acceptance.test_patroni import bootstrap, fail_over, follow, switch_over
+from tests.acceptance.patroni_steps import bootstrap, fail_over, follow, switch_over
 from tests.cli.importing.follow.running import (
     CAUGHT_UP,
     DEADLINE_S,
@@ -187,7 +187,7 @@ def test_a_kubernetes_api_server_continues(
                 async with session.post(MAPS, json=config_map(numbers[at])) as response:
                     return response.status
 
-            assert await each(len(numbers), post) == {201: len(numbers)}
+            assert await count_statuses(len(numbers), post) == {201: len(numbers)}
             async with session.get(MAPS) as response:
                 listing: dict[str, Any] = await response.json()
                 return listing

@@ -7,9 +7,9 @@ from pathlib import Path
 import aiohttp
 import pytest
 
+from tests.acceptance.config_maps import MAPS, config_map, count_statuses
 from tests.acceptance.conftest import took_on
 from tests.acceptance.kubernetes import ApiServer, Watch
-from tests.acceptance.test_kubernetes import MAPS, config_map, each
 from tests.harness.healing import DEADLINE_S, HealingCluster, wipe
 from tests.harness.process import Kind, wait_until
 
@@ -56,7 +56,7 @@ async def lose_each_disk(server: ApiServer, cluster: HealingCluster, took) -> li
     loop = asyncio.get_running_loop()
     async with server.client() as session:
         writer = Writer(session)
-        await each(OBJECTS, writer.create)
+        await count_statuses(OBJECTS, writer.create)
         version = (await list_objects(server))["metadata"]["resourceVersion"]
         watch = Watch(session, MAPS, version)
         following = asyncio.create_task(watch.follow(10**9, 10**9))

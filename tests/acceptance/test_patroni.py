@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.conftest import Took
-from tests.acceptance.patroni import BOOT_DEADLINE_S, FAILOVER_DEADLINE_S, FOLDER, Pair
+from tests.acceptance.patroni import FAILOVER_DEADLINE_S, FOLDER, Pair
+from tests.acceptance.patroni_steps import bootstrap, fail_over, follow, switch_over
 from tests.acceptance.postgres import Writer
 from tests.acceptance.stores import PASSWORD, STORES, USER, guarded, three
 from tests.harness.cluster import Cluster
@@ -23,11 +24,6 @@ pytestmark = [pytest.mark.acceptance, pytest.mark.timeout(400)]
 
 #: So often does Patroni hold its key again before the store counts as well after a failure.
 RENEWALS = 5
-TABLE = "CREATE TABLE seen (value int PRIMARY KEY)"
-
-
-def insert(value: int) -> str:
-    return f"INSERT INTO seen VALUES ({value}) ON CONFLICT DO NOTHING"
 
 
 @contextmanager
@@ -35,42 +31,6 @@ def measured(took: Took, what: str) -> Iterator[None]:
     begin = time.monotonic()
     yield
     took(what, time.monotonic() - begin)
-
-
-def bootstrap(pair: Pair) -> None:
-    """Make the first database."""
-    pair.primary.launch()
-    pair.primary.wait_role("primary", BOOT_DEADLINE_S)
-    pair.primary.database.ask(TABLE)
-    pair.primary.database.ask(insert(1))
-
-
-def follow(pair: Pair, values: list[int]) -> None:
-    """Start the other node if it does not run, and wait until it has what the primary has."""
-    replica = pair.replica
-    if not replica.is_running:
-        replica.launch()
-    replica.wait_role("replica", BOOT_DEADLINE_S)
-    replica.wait(
-        lambda: replica.database.values() == values, FAILOVER_DEADLINE_S, f"{values} copied"
-    )
-
-
-def switch_over(pair: Pair) -> None:
-    """Have the two change their roles, as an operator does."""
-    order = f'{{"leader": "{pair.primary.name}", "candidate": "{pair.replica.name}"}}'
-    answer = pair.primary.ask("POST", "/switchover", order)
-    assert answer is not None
-    assert answer.status == 200, answer.body
-    pair.swap()
-    pair.primary.wait_takes(insert(2), FAILOVER_DEADLINE_S)
-
-
-def fail_over(pair: Pair, value: int) -> None:
-    """Lose the primary's machine and wait until the other takes writes."""
-    pair.primary.kill()
-    pair.swap()
-    pair.primary.wait_takes(insert(value), FAILOVER_DEADLINE_S)
 
 
 @pytest.mark.parametrize("way", STORES)

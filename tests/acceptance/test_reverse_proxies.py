@@ -22,6 +22,7 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.certificates import client_context
 from tests.harness.client import Connection
 from tests.harness.http2 import DEADLINE_S, FORM, Http2Client
+from tests.harness.nginx import NGINX
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, tied_to_parent, wait_until
 from tests.harness.secure import Files, SecureMember
@@ -36,17 +37,6 @@ PROGRAMS = {
     "haproxy": ("haproxy", ["-db", "-f"]),
     "nginx": ("nginx", ["-e", "stderr", "-c"]),
 }
-#: What surrounds nginx's `server` block: one foreground process that writes only to its directory.
-NGINX = """
-daemon off; master_process off; pid {directory}/pid; events {{}}
-http {{
-    access_log off;
-    client_body_temp_path {directory}/body; proxy_temp_path {directory}/proxy;
-    fastcgi_temp_path {directory}/fastcgi; uwsgi_temp_path {directory}/uwsgi;
-    scgi_temp_path {directory}/scgi;
-    {server}
-}}
-"""
 
 
 @dataclass

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from tests.deploy import image
 from tests.harness.process import ROOT
-from tests.packaging.test_wheel import SOURCES
+from tests.harness.wheel import SOURCES
 
 
 def test_it_has_the_conventions_of_the_official_image() -> None:

@@ -14,7 +14,7 @@ import pytest
 
 from etcdpy.base.system.process import is_compiled
 from tests.deploy.network import DEADLINE_S, SOURCES, Network
-from tests.deploy.test_systemd import INSTALLED, Service, setting, variables, wait_for_notifications
+from tests.deploy.systemd import INSTALLED, Service, setting, variables, wait_for_notifications
 from tests.harness.certificates import Authority
 from tests.style.blocks import get_block
 

@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.deploy.compose import Container, bring_up, services
 from tests.deploy.network import Host, Network, check_cluster, keys_of
-from tests.deploy.test_compose import Container, bring_up, services
-from tests.deploy.test_statefulset import Pod, objects, start_before_dns
-from tests.deploy.test_systemd import variables
+from tests.deploy.statefulset import Pod, objects, start_before_dns
+from tests.deploy.systemd import variables
 from tests.harness.process import ROOT
 from tests.style.blocks import get_block
 from tests.style.files import prose_files

@@ -3,6 +3,7 @@
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.harness.client import Connection
+from tests.harness.cluster import ClusterMember
 
 
 def metrics(url: str) -> dict[tuple[str, str], float]:
@@ -14,3 +15,8 @@ def metrics(url: str) -> dict[tuple[str, str], float]:
         for family in text_string_to_metric_families(text)
         for sample in family.samples
     }
+
+
+def raft_metric(member: ClusterMember, name: str) -> float:
+    """Return what a member tells of its consensus now."""
+    return metrics(member.client_url)[f"etcdpy_raft_{name}", ""]

@@ -16,7 +16,7 @@ from enum import StrEnum
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.link_proxy import Cut, Pair, Rule
 from tests.harness.links import between
-from tests.harness.metrics import metrics
+from tests.harness.metrics import raft_metric
 from tests.harness.process import ServerError, wait_until
 from tests.integration.flood import Flood
 from tests.integration.record import Record
@@ -413,8 +413,3 @@ def _installs(member: ClusterMember) -> int:
     if not member.log_path.exists():
         return 0
     return member.log_path.read_text(errors="replace").count(INSTALLED)
-
-
-def raft_metric(member: ClusterMember, name: str) -> float:
-    """Return what a member tells of its consensus now."""
-    return metrics(member.client_url)[f"etcdpy_raft_{name}", ""]

@@ -10,14 +10,13 @@ from pathlib import Path
 import pytest
 
 from etcdpy import Client
-from etcdpy.base.bolt.reader import BoltFile
-from etcdpy.server.restore.snapshot_file_v2 import SavedV2, read_v2
+from tests.harness.auth_requests import FAST_HASHES, basic, etcdctl, http, succeed
 from tests.harness.certificates import client_context
 from tests.harness.originals import find_original, preferring, version_of
 from tests.harness.process import Kind, Member
 from tests.harness.releases import FORMAT_4, unpack_release
+from tests.harness.saved_v2 import read_saved_v2
 from tests.harness.secure import Files, SecureMember
-from tests.integration.test_cross_api_auth import FAST_HASHES, basic, etcdctl, http, succeed
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
@@ -54,11 +53,6 @@ def backup(source, tmp_path_factory) -> Path:
     outcome = etcdctl(source, V3_ROOT, "snapshot", "save", path, "--v2-user=root:two")
     assert outcome == (0, f"Snapshot saved at {path}\n", "")
     return path
-
-
-def v2_of(path: Path) -> SavedV2 | None:
-    with BoltFile(path) as file:
-        return read_v2(file)
 
 
 def file_in(body: bytes) -> bytes:
@@ -164,7 +158,7 @@ def test_the_gateway_takes_the_credentials_of_both_apis(source, tmp_path):
     with source.connect() as connection:
         answer = connection.request("POST", "/v3/maintenance/snapshot", "{}", headers)
     (tmp_path / "backup.db").write_bytes(file_in(answer.body))
-    assert not v2_of(tmp_path / "backup.db").is_omitted
+    assert not read_saved_v2(tmp_path / "backup.db").is_omitted
 
 
 def test_v3s_root_does_not_get_the_v2_data_and_is_warned(source, tmp_path):
@@ -188,21 +182,23 @@ def test_each_client_can_pass_v2s_credentials(tmp_path, caplog):
     path = tmp_path / "backup.db"
     with Member(Kind.ETCDPY, tmp_path, *FAST_HASHES) as member:
         succeed(member.start(), "snapshot", "save", path)
-        assert v2_of(path) is None
+        assert read_saved_v2(path) is None
         for words in ("user add root:two", "auth enable"):
             succeed(member, *words.split(), api="2")
         for login, is_omitted in (({}, True), ({"user": "root", "password": "two"}, False)):
             flags = [f"--{name}={value}" for name, value in login.items()]
             code, _, err = etcdctl(member, *flags, "snapshot", "save", path)
-            assert (code, bool(err), v2_of(path).is_omitted) == (0, is_omitted, is_omitted)
+            assert (code, bool(err), read_saved_v2(path).is_omitted) == (0, is_omitted, is_omitted)
             caplog.clear()
             with Client(member.client_url, **login) as client:
                 client.maintenance.snapshot(path)
-            assert ("v2's root user" in caplog.text, v2_of(path).is_omitted) == (is_omitted,) * 2
+            assert ("v2's root user" in caplog.text, read_saved_v2(path).is_omitted) == (
+                is_omitted,
+            ) * 2
             header = basic("root:two") if login else ""
             answer = http(member, "POST", "/v3/maintenance/snapshot", {}, header)
             path.write_bytes(file_in(answer.body))
-            assert v2_of(path).is_omitted == is_omitted
+            assert read_saved_v2(path).is_omitted == is_omitted
 
 
 def test_a_client_certificate_identifies_v2s_root(tmp_path):
@@ -216,4 +212,4 @@ def test_a_client_certificate_identifies_v2s_root(tmp_path):
         for name, pair in pairs.items():
             flags = f"--cacert={files.authority.path}", f"--cert={pair.cert}", f"--key={pair.key}"
             succeed(member, *flags, "snapshot", "save", path)
-            assert v2_of(path).is_omitted == (name != "root")
+            assert read_saved_v2(path).is_omitted == (name != "root")

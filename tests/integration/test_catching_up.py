@@ -13,7 +13,7 @@ import pytest
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.link_proxy import Rule
 from tests.harness.process import Kind, wait_until
-from tests.integration.test_watches import (
+from tests.integration.lagging import (
     DEADLINE_S,
     INSTALLED,
     RECEIVING,

@@ -11,8 +11,8 @@ from tests.conformance.v3.recordings import Script
 from tests.harness.client import Connection
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
+from tests.integration.auth_setup import ANONYMOUS, PLAIN, REQUESTS, AuthSetup, http_requests
 from tests.integration.permissions import RPCS, Needs
-from tests.integration.test_permissions import ANONYMOUS, PLAIN, REQUESTS, Guarded, http_requests
 from tests.server.audit.rig import Audited
 
 PRIVATE = "private-name"
@@ -20,7 +20,7 @@ REASONS = {ANONYMOUS: "unauthenticated", PLAIN: "permission_denied"}
 
 
 @pytest.fixture(scope="module", params=["v3", "v2"])
-def guarded(request, tmp_path_factory) -> Iterator[Guarded]:
+def guarded(request, tmp_path_factory) -> Iterator[AuthSetup]:
     directory = tmp_path_factory.mktemp(request.param)
     (directory / PRIVATE).mkdir()
     metrics_url = f"http://127.0.0.1:{free_port()}"
@@ -34,15 +34,15 @@ def guarded(request, tmp_path_factory) -> Iterator[Guarded]:
         Member(Kind.ETCDPY, directory, *flags) as member,
         Player(member.start().client_url) as player,
     ):
-        yield Guarded(request.param, member, metrics_url, player)
+        yield AuthSetup(request.param, member, metrics_url, player)
 
 
 @pytest.fixture(scope="module")
-def audited(guarded: Guarded) -> Audited:
+def audited(guarded: AuthSetup) -> Audited:
     return Audited(guarded.member.client_url, guarded.member.directory / "audit.log")
 
 
-def test_every_denied_rpc_has_its_reason(guarded: Guarded, audited: Audited) -> None:
+def test_every_denied_rpc_has_its_reason(guarded: AuthSetup, audited: Audited) -> None:
     script, expected = Script(), []
     script.saved["peer_url"] = guarded.member.peer_url
     audited.take()
@@ -64,7 +64,7 @@ def test_every_denied_rpc_has_its_reason(guarded: Guarded, audited: Audited) -> 
     assert [(line["operation"], line.get("reason")) for line in audited.take()] == expected
 
 
-def test_every_denied_route_has_its_reason(guarded: Guarded, audited: Audited) -> None:
+def test_every_denied_route_has_its_reason(guarded: AuthSetup, audited: Audited) -> None:
     audited.take()
     denied = [
         (method, path, caller)
@@ -78,7 +78,7 @@ def test_every_denied_route_has_its_reason(guarded: Guarded, audited: Audited) -
     assert found == [(*one, REASONS[one[2]]) for one in denied]
 
 
-def test_no_anonymous_route_shows_private_settings(guarded: Guarded) -> None:
+def test_no_anonymous_route_shows_private_settings(guarded: AuthSetup) -> None:
     for port, method, path, needs in http_requests():
         if needs is Needs.NOTHING and method == "GET":
             with Connection(guarded.urls[port]) as connection:

@@ -5,12 +5,9 @@ label is `SEED.NUMBER`, that round alone.  ETCDPY_SOAK_S is how long the campaig
 """
 
 import itertools
-import os
-import secrets
 import shutil
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,6 +15,7 @@ import pytest
 
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, wait_until
+from tests.harness.soak import ROUND_DEADLINE_S, SOAK_S, STRIKES, draw_seed, reporting_seed
 from tests.integration.campaign import (
     FAST,
     PADDING,
@@ -33,10 +31,6 @@ from tests.integration.nemesis import Fault
 from tests.integration.sessions import Target
 from tests.sizes.writes import Reach
 
-SOAK_S = float(os.environ.get("ETCDPY_SOAK_S", "1800"))
-STRIKES = 6  # in one round
-#: The longest that one round may take after the time is up.
-ROUND_DEADLINE_S = 600
 HOLD_S = 0.8
 #: Clients that rest more than those of the campaign: they, not the faults, take the time.
 SHORT_PAUSE_S = 0.15
@@ -59,21 +53,6 @@ GROUPS: dict[str, tuple[int, list[Fault]]] = {
 }
 #: Every fault is in another group too.
 LONG = {"five"}
-
-
-def draw_seed() -> str:
-    return os.environ.get("ETCDPY_SEED") or f"{secrets.randbits(32):08x}"
-
-
-@contextmanager
-def again(seed: str) -> Iterator[None]:
-    """Say at a failure how to draw the same once more."""
-    try:
-        yield
-    except BaseException as error:
-        test = os.environ.get("PYTEST_CURRENT_TEST", "").partition(" ")[0]
-        error.add_note(f"again: ETCDPY_SEED={seed} pytest -m '' '{test}'")
-        raise
 
 
 def short_plan(seed: str, size: int, faults: Sequence[Fault]) -> Plan:
@@ -100,7 +79,7 @@ def test_every_fault_has_its_turn() -> None:
 )
 def test_promises_are_kept(tmp_path: Path, group: str) -> None:
     seed = draw_seed()
-    with again(seed):
+    with reporting_seed(seed):
         plan = with_short_tail(short_plan(seed, *GROUPS[group]))
         plan = replace(plan, padding=PADDING, sizes=SHORT_SIZES, work_min=11)
         tally = run_round(Kind.ETCDPY, tmp_path, plan)
@@ -129,7 +108,7 @@ def test_the_clients_of_a_failed_round_end_with_it() -> None:
 def test_the_reference_passes_the_same_test(tmp_path: Path) -> None:
     faults = [Fault.KILL_ALL, Fault.LEADER_IN_MINORITY, Fault.ONE_WAY_TO_LEADER, Fault.REPLACE]
     seed = draw_seed()
-    with again(seed):
+    with reporting_seed(seed):
         # Its leases can end early: a former leader renews what the next one does not know of.
         plan = replace(short_plan(seed, 3, faults), has_leases=False)
         run_round(Kind.ETCD, tmp_path, plan)
@@ -151,7 +130,7 @@ def run_campaign(directory: Path, seed: str) -> Tally:
     end_s = time.monotonic() + SOAK_S
     for number in itertools.count():
         label = seed if "." in seed else f"{seed}.{number}"
-        with again(label):
+        with reporting_seed(label):
             shown = run_round(Kind.ETCDPY, directory / label, draw_plan(label, STRIKES))
         print(f"{label}: {shown}\n", flush=True)
         tally.add(shown)

@@ -7,11 +7,11 @@ from pathlib import Path
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, start
 from tests.harness.cluster import Cluster
+from tests.harness.compaction import FREQUENT_SNAPSHOTS
 from tests.harness.process import Kind, Member, wait_until
 
 COUNT = 60
 ALL = rpc.RangeRequest(key=b"\0", range_end=b"\0", serializable=True)
-OPTIONS = ("--snapshot-count", "20", "--experimental-snapshot-catchup-entries", "5")
 
 
 def fill(player: Player, member: Member) -> None:
@@ -48,7 +48,7 @@ def index_of(member: Member) -> int:
 
 
 def test_a_killed_member_has_its_keys(tmp_path: Path) -> None:
-    with Member(Kind.ETCDPY, tmp_path, *OPTIONS) as member:
+    with Member(Kind.ETCDPY, tmp_path, *FREQUENT_SNAPSHOTS) as member:
         with Player(member.start().client_url) as player:
             before = index_of(member)
             fill(player, member)
@@ -62,7 +62,7 @@ def test_a_killed_member_has_its_keys(tmp_path: Path) -> None:
 
 
 def test_a_member_that_was_away_gets_the_keys_by_snapshot(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, steady=True) as cluster:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *FREQUENT_SNAPSHOTS, steady=True) as cluster:
         leader = start(cluster).leader()
         away = cluster.followers()[0]
         away.kill()

@@ -9,9 +9,9 @@ import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.store.snapshot_file import BLOCK_BYTES
-from tests.conformance.v3.player import Player, path_of
 from tests.harness.process import ROOT, Kind, Member, ServerError
 from tests.harness.releases import FORMAT_4, unpack_release
+from tests.integration.grpc_calls import call
 
 EVERYTHING = rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
 
@@ -19,11 +19,6 @@ EVERYTHING = rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
 @pytest.fixture(scope="module")
 def release():
     return unpack_release(FORMAT_4)
-
-
-def call(member, method, *requests):
-    with Player(member.client_url) as player:
-        return [player.ask(path_of(method), each.SerializeToString()) for each in requests][-1]
 
 
 def put(member, count, size):

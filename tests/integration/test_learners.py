@@ -10,20 +10,12 @@ import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, start
-from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.cluster import Cluster
+from tests.harness.learners import add_learner, promote
 from tests.harness.process import Kind, wait_until
 
 DEADLINE_S = 20.0
 NOT_FOR_LEARNERS = "etcdserver: rpc not supported for learner"
-
-
-def add_learner(cluster: Cluster, player: Player) -> tuple[ClusterMember, int]:
-    """Announce a learner; return it, not started, and its id."""
-    learner = cluster.prepare()
-    request = rpc.MemberAddRequest(peerURLs=[learner.advertised_peer_url], isLearner=True)
-    answer = player.ask("/etcdserverpb.Cluster/MemberAdd", request.SerializeToString())
-    cluster.configure_join(learner)
-    return learner, rpc.MemberAddResponse.FromString(answer).member.ID
 
 
 def read(player: Player, *, is_local: bool) -> bytes:
@@ -31,18 +23,6 @@ def read(player: Player, *, is_local: bool) -> bytes:
     answer = player.ask("/etcdserverpb.KV/Range", request.SerializeToString())
     found = rpc.RangeResponse.FromString(answer).kvs
     return found[0].value if found else b""
-
-
-def promote(player: Player, member_id: int) -> str:
-    """Ask for a vote; return why there is none, or nothing."""
-    request = rpc.MemberPromoteRequest(ID=member_id).SerializeToString()
-    try:
-        player.ask("/etcdserverpb.Cluster/MemberPromote", request)
-    except grpc.RpcError as error:
-        status: object = error
-        assert isinstance(status, grpc.Call)
-        return str(status.details())
-    return ""
 
 
 def test_a_learner_reads_for_itself_and_is_promoted_through_a_follower(tmp_path: Path) -> None:

@@ -12,22 +12,22 @@ from etcdpy.mvcc import command
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
+from tests.harness.compaction import write_until_compacted
 from tests.harness.process import ROOT, Kind, Member, run_to_end, wait_until
 from tests.harness.releases import FORMAT_4, FORMAT_5, FORMAT_6, unpack_release
 from tests.harness.snapshot_files import through_a_file
 from tests.integration.campaign import Clients, Round
-from tests.integration.test_upgrade import (
+from tests.integration.upgrades import (
     DEADLINE_S,
     OPTIONS,
     PLAN,
     SHORT_TAIL,
-    await_words,
     catch_up,
     formats,
-    go_on_with,
-    have_done_enough,
-    let_forget,
+    has_enough_history,
     make_cluster,
+    restart_with,
+    wait_for_logs,
 )
 from tests.mvcc.session import Session
 
@@ -103,18 +103,18 @@ def test_a_rolling_upgrade_under_load_can_go_back_before_the_last_member(
         load = Round(cluster, PLAN, clients)
         load.begin()
         *others, last = cluster.members
-        go_on_with(ROOT, *others)
-        await_words("saved snapshot at index", others)
-        go_on_with(old, *others[:goes_back])
-        go_on_with(ROOT, *others[:goes_back])
+        restart_with(ROOT, *others)
+        wait_for_logs("saved snapshot at index", others)
+        restart_with(old, *others[:goes_back])
+        restart_with(ROOT, *others[:goes_back])
         assert formats(cluster) == {V3_ALARMS}
-        go_on_with(ROOT, last)
-        await_words(RAISED, cluster.members)
+        restart_with(ROOT, last)
+        wait_for_logs(RAISED, cluster.members)
         assert all(map(has_moved, cluster.members))
         last.wait_for_log("saved snapshot at index", last.log_text().count("saved snapshot") + 1)
         last.kill()
         cluster.restart()
-        wait_until(partial(have_done_enough, clients), DEADLINE_S, "clients of both APIs go on")
+        wait_until(partial(has_enough_history, clients), DEADLINE_S, "clients of both APIs go on")
         load.end()
         last.kill()
         last.sources = old
@@ -137,10 +137,10 @@ def test_an_upgrade_without_a_migration_can_go_back_until_the_level_rises(
             assert formats(cluster) == {level}
             for member in cluster.members:
                 member.options = (*OPTIONS, *options)
-                go_on_with(sources, member)
-            await_words("saved snapshot at index", cluster.members)
+                restart_with(sources, member)
+            wait_for_logs("saved snapshot at index", cluster.members)
         await_format(cluster, LATEST)
-        wait_until(partial(have_done_enough, clients), DEADLINE_S, "clients of both APIs go on")
+        wait_until(partial(has_enough_history, clients), DEADLINE_S, "clients of both APIs go on")
         load.end()
 
 
@@ -166,8 +166,8 @@ def test_one_member_holds_the_cluster_and_cannot_join_a_higher_one(tmp_path: Pat
         holder.options = (*first.options, *POSTPONED)
         await_format(cluster.start(), V3_ALARMS)
         holder.options = first.options
-        go_on_with(ROOT, holder)
-        await_words(RAISED, cluster.members)
+        restart_with(ROOT, holder)
+        wait_for_logs(RAISED, cluster.members)
 
         joiner = cluster.add()
         joiner.options = POSTPONED
@@ -179,7 +179,7 @@ def test_a_snapshot_of_level_5_moves_the_directory(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 2, *OPTIONS, *SHORT_TAIL, LENIENT) as cluster:
         await_format(cluster.start(), LATEST)
         put(cluster.leader(), b"a")
-        let_forget(cluster.members)
+        write_until_compacted(cluster.members)
         joiner = cluster.add()
         catch_up(joiner, ROOT)
         assert has_moved(joiner)

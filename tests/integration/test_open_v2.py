@@ -3,10 +3,10 @@
 import pytest
 
 from etcdpy.base.api_warnings import V2_IS_OPEN, V3_IS_OPEN
+from tests.harness.auth_requests import FAST_HASHES, etcdctl, succeed
 from tests.harness.cluster import Cluster
 from tests.harness.process import ROOT, Kind, Member
 from tests.harness.releases import unpack_release
-from tests.integration.test_cross_api_auth import FAST_HASHES, etcdctl, succeed
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),

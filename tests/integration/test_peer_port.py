@@ -22,18 +22,16 @@ from etcdpy.cluster.peers.frames import FrameEncoder, FrameKind
 from etcdpy.cluster.peers.protocol import (
     SNAPSHOT_PATH,
     STREAM_PATH,
-    STREAM_SEED,
     Identity,
-    handshake_headers,
 )
 from tests.harness.client import Connection
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, wait_until
+from tests.integration.peer_streams import DEADLINE_S, open_stream, seed_of
 
 ROUNDS = 5
 HALF_OPEN = 100
 WRITES_AFTER = 20
-DEADLINE_S = 10.0
 STRANGER_ID, GUEST_ID = 0xBAD, 0xBAD01
 # What a member's log has of them all, of however many rounds: words of a line, and how many lines.
 LINES = {
@@ -85,29 +83,6 @@ class Writer(threading.Thread):
             self.ending.set()
             self.join(DEADLINE_S)
         assert not self.faults, self.faults[:3]
-
-
-def open_stream(member: Member, identity: Identity, to: int) -> tuple[socket.socket, bytes]:
-    """Dial a member's stream as a peer does; return the socket and the answer's head."""
-    path = f"{STREAM_PATH}/{identity.member_id:x}"
-    lines = [f"GET {path} HTTP/1.1", "Host: x", "Connection: Upgrade", "Upgrade: etcdpy-peer"]
-    lines += [f"{name}: {value}" for name, value in handshake_headers(identity, to).items()]
-    sock = socket.create_connection(("127.0.0.1", member.peer_port), timeout=DEADLINE_S)
-    sock.sendall("\r\n".join([*lines, "", ""]).encode())
-    answer = b""
-    while b"\r\n\r\n" not in answer:
-        data = sock.recv(4096)
-        if not data:
-            break
-        answer += data
-    return sock, answer
-
-
-def seed_of(answer: bytes) -> int:
-    for line in answer.decode().split("\r\n"):
-        if line.lower().startswith(STREAM_SEED.lower()):
-            return int(line.partition(":")[2], 16)
-    raise AssertionError(answer)
 
 
 def is_ended(sock: socket.socket) -> bool:

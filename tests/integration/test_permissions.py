@@ -4,11 +4,7 @@ One member has only v3 authentication enabled and one only v2's.  Each request i
 credentials, as a user without permissions, as a user with a permission on the keys, and as root.
 """
 
-import json
-import re
-from base64 import b64encode
 from collections.abc import Iterator
-from contextlib import suppress
 
 import grpc
 import pytest
@@ -21,117 +17,20 @@ from etcdpy.server.v2.routes import Routes
 from etcdpy.server.v3.gateway.entry import PREFIXES
 from etcdpy.server.v3.gateway.paths import METHODS
 from tests.conformance.v3.player import DEADLINE_S, Player
-from tests.conformance.v3.recordings import Script
-from tests.conformance.v3.rights import PASSWORD, Asker
 from tests.harness.client import Connection
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
 from tests.harness.proxy import GrpcProxy
-from tests.integration.permissions import ANY, KEY, LEASE, ROUTES, RPCS, Needs
+from tests.integration.auth_setup import CALLERS, RANGE_STREAM, REQUESTS, AuthSetup, http_requests
+from tests.integration.permissions import ANY, ROUTES, RPCS, Needs
 from tests.server.proxy.grpc.proxied import Proxied, run
 
-#: Root is last, because what it is allowed to do may revoke the lease or disable authentication.
-CALLERS = ANONYMOUS, PLAIN, PERMITTED, ROOT = "anonymous", "plain", "permitted", "root"
-#: Who is accepted, by the API that has authentication enabled; all are for what is not listed.
-ACCEPTED = {
-    "v3": {
-        Needs.USER: [PLAIN, PERMITTED, ROOT],
-        Needs.V3_KEYS: [PERMITTED, ROOT],
-        Needs.V3_ROOT: [ROOT],
-        Needs.CLUSTER: [ROOT],
-        Needs.PEER: [],
-        Needs.JOIN: [],
-    },
-    "v2": {Needs.V2_KEYS: [PERMITTED, ROOT], Needs.CLUSTER: [ROOT], Needs.PEER: [], Needs.JOIN: []},
-}
 #: The statuses that reject an HTTP request, where they are not 401.
 REJECTING = {Needs.PEER: (412, 505), Needs.JOIN: (403,)}
-REJECTION = re.compile("user name is empty|permission denied|invalid auth token|needs the root")
-RANGE_STREAM = "/etcdserverpb.KV/RangeStream"  # neither the JSON gateway nor the gRPC proxy has it
-REQUESTS = {target.path: target.request for target in METHODS.values()}
-REQUESTS[RANGE_STREAM] = rpc_pb2.RangeRequest
-
-
-class Guarded:
-    """A member on which one API has authentication enabled, and the credentials of its users."""
-
-    def __init__(self, api: str, member: Member, metrics_url: str, player: Player) -> None:
-        self.api = api
-        self.member = member
-        self.urls = {"client": member.client_url, "peer": member.peer_url, "metrics": metrics_url}
-        self.asker = Asker(player)
-        self.tokens = self.asker.tokens
-        self.issued: set[str] = set()
-        self._add_v3_users() if api == "v3" else self._add_v2_users()
-        self.enable()
-        self.add_lease()
-
-    def _add_v3_users(self) -> None:
-        ask = self.asker.ask
-        ask("Auth/RoleAdd", {"name": PERMITTED})
-        permission = {"permType": "READWRITE", "key": "y", "range_end": "\0"}
-        ask("Auth/RoleGrantPermission", {"name": PERMITTED, "perm": permission})
-        for name in (PLAIN, PERMITTED, ROOT):
-            ask("Auth/UserAdd", {"name": name, "password": PASSWORD})
-        for name in (PERMITTED, ROOT):
-            ask("Auth/UserGrantRole", {"user": name, "role": name})
-
-    def _add_v2_users(self) -> None:
-        for role, paths in (("guest", []), (PERMITTED, ["/*"])):
-            permissions = {"kv": {"read": paths, "write": paths}}
-            self._put(f"/v2/auth/roles/{role}", {"role": role, "permissions": permissions})
-        for name, roles in ((PLAIN, []), (PERMITTED, [PERMITTED]), (ROOT, [])):
-            user = {"user": name, "password": PASSWORD, "roles": roles}
-            self._put(f"/v2/auth/users/{name}", user)
-            self.tokens[name] = "Basic " + b64encode(f"{name}:{PASSWORD}".encode()).decode()
-
-    def _put(self, path, body) -> None:
-        with Connection(self.member.client_url) as connection:
-            answer = connection.request("PUT", path, json.dumps(body))
-        assert answer.status in (200, 201), answer
-
-    def enable(self) -> None:
-        """Enable authentication, which is off."""
-        if self.api == "v2":
-            self._put("/v2/auth/enable", None)
-            return
-        self.asker.ask("Auth/AuthEnable", {})
-        for name in (PLAIN, PERMITTED, ROOT):
-            self.asker.log_in(name)
-        self.issued |= {*self.tokens.values()}
-
-    def add_lease(self) -> None:
-        """Make sure that the lease and its key exist."""
-        with suppress(grpc.RpcError):
-            self.asker.ask("Lease/LeaseGrant", {"ID": LEASE, "TTL": 600}, ROOT)
-        self.asker.ask("KV/Put", {"key": KEY, "lease": LEASE}, ROOT)
-
-    def headers(self, caller: str) -> dict[str, str]:
-        return {"authorization": self.tokens[caller]} if caller in self.tokens else {}
-
-    def expected(self, needs: Needs) -> list[str]:
-        return ACCEPTED[self.api].get(needs, list(CALLERS))
-
-    def mismatches(self, paths, call) -> list[tuple[object, ...]]:
-        """Return the RPCs that accept other callers than declared; `call` returns the error."""
-        script, found = Script(), []
-        script.saved["peer_url"] = self.member.peer_url
-        for path in paths:
-            for needs, fields in RPCS[path]:
-                request = script.fill(REQUESTS.get(path, rpc_pb2.StatusRequest)(), fields)
-                errors = {who: call(path, request, self.headers(who)) for who in CALLERS}
-                accepted = [who for who in CALLERS if not REJECTION.search(errors[who])]
-                if accepted != self.expected(needs) or "unknown method" in errors[ROOT]:
-                    found.append((path, fields, errors))
-                if path.endswith("/LeaseRevoke"):
-                    self.add_lease()
-                if path.endswith("/AuthDisable") and self.api == "v3":
-                    self.enable()
-        return found
 
 
 @pytest.fixture(scope="module", params=["v3", "v2"])
-def guarded(request, tmp_path_factory) -> Iterator[Guarded]:
+def guarded(request, tmp_path_factory) -> Iterator[AuthSetup]:
     metrics_url = f"http://127.0.0.1:{free_port()}"
     directory = tmp_path_factory.mktemp(request.param)
     (directory / "token").write_text("a join token for this test")
@@ -141,10 +40,10 @@ def guarded(request, tmp_path_factory) -> Iterator[Guarded]:
         Member(Kind.ETCDPY, directory, *flags, f"--listen-metrics-urls={metrics_url}") as member,
         Player(member.start().client_url) as player,
     ):
-        yield Guarded(request.param, member, metrics_url, player)
+        yield AuthSetup(request.param, member, metrics_url, player)
 
 
-def grpc_mismatches(guarded: Guarded, url: str, paths=RPCS) -> list[tuple[object, ...]]:
+def grpc_mismatches(guarded: AuthSetup, url: str, paths=RPCS) -> list[tuple[object, ...]]:
     with grpc.insecure_channel(url.partition("://")[2]) as channel:
 
         def call(path, request, headers) -> str:
@@ -178,7 +77,7 @@ def test_every_http_route_has_a_declared_permission() -> None:
     assert served == declared, "declare it in tests/integration/permissions.py"
 
 
-def test_every_rpc_has_a_declared_permission(guarded: Guarded) -> None:
+def test_every_rpc_has_a_declared_permission(guarded: AuthSetup) -> None:
     """A member has a counter for each entry of its table of methods."""
     page = guarded.member.request("GET", "/metrics").body.decode()
     served = {
@@ -202,11 +101,11 @@ def test_the_gateway_and_the_grpc_proxy_serve_only_declared_rpcs() -> None:
     assert to_gateway == [prefix.decode() for prefix in PREFIXES]
 
 
-def test_rpcs_need_what_is_declared(guarded: Guarded) -> None:
+def test_rpcs_need_what_is_declared(guarded: AuthSetup) -> None:
     assert not grpc_mismatches(guarded, guarded.member.client_url)
 
 
-def test_rpcs_need_the_same_through_the_grpc_proxy(guarded: Guarded, tmp_path) -> None:
+def test_rpcs_need_the_same_through_the_grpc_proxy(guarded: AuthSetup, tmp_path) -> None:
     """The harness waits for the proxy's `/health`, which therefore has to work without a token."""
     served = [path for path in RPCS if path != RANGE_STREAM]
     with GrpcProxy(Kind.ETCDPY, tmp_path, [guarded.member]) as proxy:
@@ -214,7 +113,7 @@ def test_rpcs_need_the_same_through_the_grpc_proxy(guarded: Guarded, tmp_path) -
 
 
 @pytest.mark.parametrize("prefix", ["/v3", pytest.param("/v3beta", marks=pytest.mark.soak)])
-def test_rpcs_need_the_same_through_the_json_gateway(guarded: Guarded, prefix: str) -> None:
+def test_rpcs_need_the_same_through_the_json_gateway(guarded: AuthSetup, prefix: str) -> None:
     for name, target in METHODS.items():
 
         def call(_path, request, headers, route=f"{prefix}/{name}") -> str:
@@ -227,20 +126,7 @@ def test_rpcs_need_the_same_through_the_json_gateway(guarded: Guarded, prefix: s
         assert not guarded.mismatches([target.path], call), name
 
 
-def http_requests() -> Iterator[tuple[str, str, str, Needs]]:
-    """Yield the port, method and path of a request for each declaration, and what it needs."""
-    below = {"/v2/keys": "/a", "/v2/auth/users": "/a", "/v2/auth/roles": "/a", "/raft/stream": "/a"}
-    for port, routes in ROUTES.items():
-        for path, methods in routes.items():
-            for method, needs in methods.items():
-                if needs is not Needs.RPC:
-                    for each in ("GET", "PUT", "DELETE") if method == ANY else (method,):
-                        yield port, each, path + below.get(path, ""), needs
-                if method == ANY and path in below:
-                    yield port, "GET", path, needs
-
-
-def test_http_routes_need_what_is_declared(guarded: Guarded) -> None:
+def test_http_routes_need_what_is_declared(guarded: AuthSetup) -> None:
     found = []
     for port, method, path, needs in http_requests():
         statuses = {}
@@ -258,7 +144,7 @@ def test_http_routes_need_what_is_declared(guarded: Guarded) -> None:
     assert not found
 
 
-def test_no_token_is_logged(guarded: Guarded) -> None:
+def test_no_token_is_logged(guarded: AuthSetup) -> None:
     """Neither a valid nor a rejected one, at the most verbose level."""
     secrets = {token.partition(".")[0] for token in (*guarded.issued, *guarded.tokens.values())}
     for token in (*guarded.tokens.values(), "NotAValidToken.1"):

@@ -11,6 +11,7 @@ from collections import Counter
 import pytest
 
 from tests.harness.process import Kind
+from tests.harness.soak import ROUND_DEADLINE_S, SOAK_S, STRIKES, draw_seed, reporting_seed
 from tests.integration.campaign import draw_plan
 from tests.integration.python_clients import (
     COUNTER,
@@ -21,7 +22,6 @@ from tests.integration.python_clients import (
     find_faults,
     run_round,
 )
-from tests.integration.test_faults import ROUND_DEADLINE_S, SOAK_S, STRIKES, again, draw_seed
 
 HISTORY = [
     Change(2, LOCK + b"/a", b""),
@@ -57,7 +57,7 @@ def test_locks_and_watches_keep_their_promises(tmp_path, record_property):
     for label in labels:
         directory = tmp_path / label
         directory.mkdir()
-        with again(label):
+        with reporting_seed(label):
             tally += run_round(Kind.ETCDPY, directory, draw_plan(label, STRIKES))
         shutil.rmtree(directory)
         if time.monotonic() >= end_s:

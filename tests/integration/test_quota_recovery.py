@@ -4,14 +4,12 @@ Each test waits for the minute in real time. `tests/server/v3/test_quota_alarm.p
 time.
 """
 
-import re
 import time
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from etcdpy.base.levels import LATEST
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.quota_alarm import DISARM_AFTER_S
 from tests.conformance.v3.player import Player
@@ -19,6 +17,7 @@ from tests.conformance.v3.rights import Asker
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import ROOT, Kind, wait_until
 from tests.harness.releases import FORMAT_4, unpack_release
+from tests.integration.feature_level import wait_for_engine_level
 
 pytestmark = pytest.mark.soak
 
@@ -74,11 +73,6 @@ class Operator:
         """Return the IDs of the members that have an alarm."""
         response = rpc.AlarmResponse.FromString(self.ask(member, "Maintenance/Alarm"))
         return {f"{alarm.memberID:x}" for alarm in response.alarms}
-
-
-def wait_for_engine_level(member: ClusterMember) -> None:
-    raised = re.compile(rf"raised the level of the cluster from \d to {LATEST}")
-    wait_until(lambda: bool(raised.search(member.log_text())), 30, "the feature level")
 
 
 def take_snapshots(cluster: Cluster, member: ClusterMember) -> None:

@@ -12,8 +12,8 @@ from tests.conformance.v3.player import Player, path_of, start
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.link_proxy import Rule
 from tests.harness.process import Kind, wait_until
-from tests.integration.test_large_rows import call
-from tests.integration.test_watches import DEADLINE_S, INSTALLED, RECEIVING, cut_off
+from tests.integration.grpc_calls import call
+from tests.integration.lagging import DEADLINE_S, INSTALLED, RECEIVING, cut_off
 
 SNAPSHOT_COUNT = 20
 SAVED = re.compile(r"saved snapshot at index (\d+)")

@@ -8,7 +8,7 @@ import pytest
 from tests.harness.certificates import Authority
 from tests.harness.plugin import kind
 from tests.harness.secure import Files, SecureMember
-from tests.packaging.test_wheel import DEADLINE_S, _requirements, install_alone, wheel
+from tests.harness.wheel import DEADLINE_S, install_alone, requirements_of, wheel
 
 __all__ = ["kind", "wheel"]
 
@@ -44,7 +44,7 @@ def test_both_clients_work_with_tls_and_reject_a_wrong_server(python, kind, tmp_
 
 
 def test_uvloop_is_required_everywhere_but_on_windows(wheel):
-    (uvloop,) = (one for one in _requirements(wheel) if one.name == "uvloop")
+    (uvloop,) = (one for one in requirements_of(wheel) if one.name == "uvloop")
     platforms = ("linux", "darwin", "win32")
     assert [uvloop.marker.evaluate({"sys_platform": one}) for one in platforms] == [
         True,

@@ -21,35 +21,26 @@ from packaging.requirements import Requirement
 
 import etcdpy
 from tests.harness.batching import parametrize_batched
+from tests.harness.compiled_modules import compiled_patterns
 from tests.style.files import ROOT, nodes_of, python_files
 
 INT_AS_BOOL = re.compile(r"(\w+) = box\(int, \w+\)\s+\w+ = unbox\(bool, \1\)")
 CAN_COMPILE = shutil.which("cc") and Path(sysconfig.get_path("include"), "Python.h").exists()
 
 
-def patterns() -> list[str]:
-    tree = ast.parse((ROOT / "setup.py").read_text())
-    (values,) = (
-        statement.value
-        for statement in tree.body
-        if isinstance(statement, ast.Assign) and ast.unparse(statement.targets[0]) == "_PATTERNS"
-    )
-    return list(ast.literal_eval(values))
-
-
-@parametrize_batched("pattern", patterns())
+@parametrize_batched("pattern", compiled_patterns())
 def test_what_is_to_be_compiled_is_there(pattern: str) -> None:
     assert list((ROOT / "etcdpy").glob(f"{pattern}.py"))
 
 
 def test_nothing_is_named_twice() -> None:
-    assert len(patterns()) == len(set(patterns()))
+    assert len(compiled_patterns()) == len(set(compiled_patterns()))
 
 
 def test_no_plain_class_has_a_compiled_base() -> None:
     """A compiled build could make no object of it."""
     names = [one.name for one in pkgutil.walk_packages(etcdpy.__path__, "etcdpy.")]
-    dotted = [f"etcdpy.{one.replace('/', '.')}" for one in patterns()]
+    dotted = [f"etcdpy.{one.replace('/', '.')}" for one in compiled_patterns()]
     compiled = {name for name in names if any(fnmatch(name, one) for one in dotted)}
     assert not [
         (kind, base)

@@ -1,8 +1,6 @@
 """The wheel has what an installed etcdpy needs, and nothing else; the command runs from it."""
 
 import ast
-import fcntl
-import os
 import shutil
 import subprocess
 import sys
@@ -19,14 +17,20 @@ from etcdpy import ETCD_VERSION, __version__
 from tests.harness.certificates import client_context
 from tests.harness.process import Kind, Member
 from tests.harness.secure import SecureMember
+from tests.harness.wheel import (
+    DEADLINE_S,
+    copy_sources,
+    install_alone,
+    requirements_of,
+    wheel,
+)
 from tests.packaging.user_project import run_examples
 from tests.server.console.requests import send
 from tests.style.files import ROOT, nodes_of, python_files
 
-#: What a build reads.
-SOURCES = ("etcdpy", "etcdpy_pytest", "pyproject.toml", "setup.py", "README.md", "LICENSE")
+__all__ = ["wheel"]
+
 STATIC = ROOT / "etcdpy/server/console" / "static"
-DEADLINE_S = 120
 PYTHONS = ("python3.11", "python3.12", "python3.13", "python3.14")
 
 
@@ -44,40 +48,6 @@ class Installed(Member):
 
 class SecureInstalled(Installed, SecureMember):
     """The same with TLS for its clients."""
-
-
-def copy_sources(tree: Path) -> Path:
-    for name in SOURCES:
-        source = ROOT / name
-        if source.is_dir():
-            shutil.copytree(source, tree / name, ignore=shutil.ignore_patterns("__pycache__"))
-        else:
-            shutil.copy(source, tree / name)
-    return tree
-
-
-@pytest.fixture(scope="module")
-def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Return the wheel, which is built once for all workers of a run."""
-    own = tmp_path_factory.getbasetemp()
-    shared = own.parent if "PYTEST_XDIST_WORKER" in os.environ else own
-    target = shared / "shared-wheel"
-    with (shared / "shared-wheel.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not any(target.glob("*.whl")):
-            build_wheel(copy_sources(tmp_path_factory.mktemp("tree")), target)
-    (built,) = target.glob("*.whl")
-    return built
-
-
-def build_wheel(tree: Path, target: Path) -> None:
-    """Build from a copy of the sources, so that nothing is written into the project."""
-    words = ["--no-deps", "--no-build-isolation", "--no-index", "--quiet"]
-    subprocess.run(
-        [sys.executable, "-m", "pip", "wheel", *words, "--wheel-dir", target, tree],
-        check=True,
-        timeout=DEADLINE_S,
-    )
 
 
 def test_it_has_every_module_and_no_test(wheel: Path) -> None:
@@ -119,7 +89,7 @@ def test_whatever_a_module_imports_comes_with_every_installation(wheel: Path) ->
     }
     others = imported - sys.stdlib_module_names - {"etcdpy"}
     packages = packages_distributions()
-    required = {r.name.lower() for r in _requirements(wheel) if _is_required(r)}
+    required = {r.name.lower() for r in requirements_of(wheel) if _is_required(r)}
     required |= {"multidict", "yarl"}  # aiohttp's, in whose calls they stand
     required.add("websockets")  # an extra: the gateway catches the ImportError
     required |= {"boto3", "botocore"}  # an extra: `open_target` checks that it is installed
@@ -136,15 +106,6 @@ def _imports(node: ast.AST) -> list[str]:
     return [node.module or ""] if isinstance(node, ast.ImportFrom) else []
 
 
-def _requirements(wheel: Path) -> list[Requirement]:
-    (metadata,) = (
-        Parser().parsestr(zipfile.ZipFile(wheel).read(name).decode())
-        for name in zipfile.ZipFile(wheel).namelist()
-        if name.endswith("/METADATA")
-    )
-    return [Requirement(text) for text in metadata.get_all("Requires-Dist", [])]
-
-
 @pytest.fixture(scope="module")
 def programs(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Install the wheel into an empty environment that sees the packages it needs."""
@@ -154,20 +115,6 @@ def programs(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     needed = [path for path in sys.path if path.endswith("-packages")]
     (packages / "needed.pth").write_text("\n".join(needed))
     return place / "bin"
-
-
-def install_alone(wheel: Path, place: Path) -> Path:
-    """Create an environment at `place` that has only the wheel, and return `place`."""
-    subprocess.run(
-        [sys.executable, "-m", "venv", "--without-pip", place], check=True, timeout=DEADLINE_S
-    )
-    words = ["install", "--no-deps", "--no-index", "--no-compile", "--quiet", str(wheel)]
-    subprocess.run(
-        [sys.executable, "-m", "pip", "--python", place / "bin" / "python", *words],
-        check=True,
-        timeout=DEADLINE_S,
-    )
-    return place
 
 
 def test_its_programs_work(programs: Path, tmp_path: Path) -> None:
@@ -230,7 +177,7 @@ def test_it_installs_with_what_it_needs(wheel: Path, tmp_path: Path, versions: s
     """Into an empty environment, from the package index; a member with TLS of its own answers."""
     lowest = [
         f"{needed.name}=={bound.version}\n"
-        for needed in _requirements(wheel)
+        for needed in requirements_of(wheel)
         for bound in needed.specifier
         if _is_required(needed) and bound.operator == ">="
     ]

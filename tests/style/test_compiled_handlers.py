@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 
 import pytest
 
-from tests.packaging.test_compiled import patterns
+from tests.harness.compiled_modules import compiled_patterns
 from tests.style.files import ROOT, name_of, nodes_of
 
 _SCOPES = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda, ast.ClassDef)
@@ -40,7 +40,9 @@ def reused_names(nodes: Iterable[ast.AST]) -> Iterator[str]:
 
 
 def test_each_exception_type_has_its_own_name() -> None:
-    paths = [path for pattern in patterns() for path in (ROOT / "etcdpy").glob(f"{pattern}.py")]
+    paths = [
+        path for pattern in compiled_patterns() for path in (ROOT / "etcdpy").glob(f"{pattern}.py")
+    ]
     compiled = [path for path in paths if path.name != "__init__.py"]
     assert compiled
     # Parsing is slow, so skip the files that cannot have two handlers.

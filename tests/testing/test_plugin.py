@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.environment import python_with
-from tests.packaging.test_wheel import wheel  # noqa: F401 - a fixture
+from tests.harness.wheel import wheel  # noqa: F401 - a fixture
 from tests.testing.runs import library_block, python_blocks, run_pytest
 
 UNUSED = """

@@ -2,9 +2,9 @@
 
 import pytest
 
+from tests.harness.auth_requests import FAST_HASHES, etcdctl, succeed
 from tests.harness.process import Kind, Member
-from tests.integration.test_backup_v2 import v2_of
-from tests.integration.test_cross_api_auth import FAST_HASHES, etcdctl, succeed
+from tests.harness.saved_v2 import read_saved_v2
 from tests.server.audit.rig import read_lines
 
 pytestmark = [
@@ -26,7 +26,7 @@ def test_only_a_root_user_of_v2_is_accepted(tmp_path):
             assert list(tmp_path.glob("backup.db*")) == []
         succeed(member, "snapshot", "save", path, "--v2-user=root:two")
         member.stop()
-    assert not v2_of(path).is_omitted
+    assert not read_saved_v2(path).is_omitted
     logins = [line for line in read_lines(audit) if line["operation"] == "Authenticate"]
     assert [(line["api"], line.get("target_user"), line["reason"]) for line in logins] == [
         ("v2", "root", "unauthenticated"),

@@ -21,13 +21,12 @@ from tests.conformance.v3.scenario_groups import FOUND
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.boltfile import BoltFile
 from tests.harness.cluster import Cluster
+from tests.harness.compaction import FREQUENT_SNAPSHOTS, write_until_compacted
+from tests.harness.learners import add_learner, promote
 from tests.harness.link_proxy import Cut
 from tests.harness.ports import free_port
 from tests.harness.process import ROOT, Kind, Member, wait_until
 from tests.integration.nemesis import INSTALLED
-from tests.integration.test_keys_kept import OPTIONS
-from tests.integration.test_learners import add_learner, promote
-from tests.integration.test_upgrade import let_forget
 
 
 def ask(member: Member, method: str, user: str = NOBODY, /, **request: Any) -> Any:
@@ -73,7 +72,9 @@ def test_a_candidate_whose_lease_is_gone_is_not_elected(is_made_anew: bool, tmp_
 @pytest.mark.soak
 def test_passwords_and_rights_that_came_by_snapshot_count(tmp_path: Path) -> None:
     """The member runs all the while, so that it could remember what it has found out before."""
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *OPTIONS, "--bcrypt-cost=4", links=True) as cluster:
+    with Cluster(
+        Kind.ETCDPY, tmp_path, 3, *FREQUENT_SNAPSHOTS, "--bcrypt-cost=4", links=True
+    ) as cluster:
         leader, (away, other) = start(cluster).leader(), cluster.followers()
         with Player(away.client_url) as player:
             asker = Asker(player)
@@ -85,7 +86,7 @@ def test_passwords_and_rights_that_came_by_snapshot_count(tmp_path: Path) -> Non
             ask(leader, "Auth/UserChangePassword", "root", name="reader", password="new")
             ask(leader, "Auth/RoleRevokePermission", "root", role="write-b", key="b")
             ask(leader, "Auth/UserGrantRole", "root", user="writer", role="from-m")
-            let_forget([leader, other])
+            write_until_compacted([leader, other])
             cluster.links.heal()
             wait_until(lambda: INSTALLED in away.log_text(), DEADLINE_S, "it has a snapshot")
             assert "invalid auth token" in asker.end("KV/Range", {"key": "b"}, "reader")
@@ -114,19 +115,21 @@ def is_learner(member: Member, member_id: int) -> bool:
 
 @pytest.mark.soak
 def test_a_learner_is_one_everywhere_until_it_is_promoted(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 1, *OPTIONS, "--strict-reconfig-check=false") as cluster:
+    with Cluster(
+        Kind.ETCDPY, tmp_path, 1, *FREQUENT_SNAPSHOTS, "--strict-reconfig-check=false"
+    ) as cluster:
         first = start(cluster).leader()
         with Player(first.client_url) as player:
             learner, member_id = add_learner(cluster, player)
             for url in (f"http://127.0.0.1:{free_port()}", learner.advertised_peer_url):
                 ask(first, "Cluster/MemberUpdate", ID=member_id, peerURLs=[url])
                 assert is_learner(first, member_id)
-            let_forget([first])
+            write_until_compacted([first])
             learner.start()
             assert INSTALLED in learner.log_text()
             assert ask(learner, "Maintenance/Status").isLearner
             wait_until(lambda: not promote(player, member_id), DEADLINE_S, "it is promoted")
-        let_forget(cluster.members)
+        write_until_compacted(cluster.members)
         for member in cluster.members:
             member.kill()
         cluster.restart()

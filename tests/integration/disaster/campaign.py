@@ -18,10 +18,10 @@ from tests.integration.disaster.api import Api, RequestError
 from tests.integration.disaster.clients import Recorder, Writer
 from tests.integration.disaster.history import History
 from tests.integration.disaster.ledger import Ledger, password_of
+from tests.integration.feature_level import wait_for_engine_level
 from tests.integration.nemesis import Fault, Nemesis
 from tests.integration.record import Record
 from tests.integration.storage.members import set_file_bytes
-from tests.integration.test_quota_recovery import wait_for_engine_level
 
 WRITER_COUNT = 3
 TAIL_COUNT = 10

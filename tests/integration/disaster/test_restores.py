@@ -17,9 +17,9 @@ from etcdpy.server.backup.objects import CHECKPOINTS, CHUNKS, LOG
 from etcdpy.server.backup.opening import open_target
 from tests.harness.seaweedfs import SeaweedFS
 from tests.harness.shipping import key_flag
+from tests.harness.soak import SOAK_S, draw_seed, reporting_seed
 from tests.integration.disaster.campaign import Campaign
 from tests.integration.disaster.restores import MISSING_S_MAX, Restores, draw_revisions
-from tests.integration.test_faults import SOAK_S, again, draw_seed
 
 #: How long one round injects faults after its S3 outages, unless ETCDPY_SOAK_S is shorter.
 FAULTS_S = 120.0
@@ -84,7 +84,7 @@ def test_restores_after_the_loss_of_all_disks_equal_the_recorded_history(
     seed, reports, end_s = draw_seed(), [], time.monotonic() + SOAK_S
     for number in itertools.count():
         label = seed if "." in seed else f"{seed}.{number}"
-        with again(label):
+        with reporting_seed(label):
             reports.append(f"ETCDPY_SEED={label}\n{run_round(tmp_path / label, label)}")
         print(reports[-1], flush=True)
         shutil.rmtree(tmp_path / label)

@@ -20,8 +20,8 @@ from tests.harness.cluster import Cluster
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, wait_until
 from tests.harness.shipping import key_flag, wait_until_shipped
+from tests.harness.soak import SOAK_S, draw_seed, reporting_seed
 from tests.integration.disaster.alerts import Scrape, firing
-from tests.integration.test_faults import SOAK_S, again, draw_seed
 from tests.server.backup.shipping.rig import DEADLINE_S, Backup, put, served, tune
 from tests.server.restore.continuous.backups import damage
 
@@ -116,7 +116,10 @@ def test_after_each_fault_an_alert_fires_or_the_newest_state_restores(tmp_path: 
     seed, end_s = draw_seed(), time.monotonic() + SOAK_S
     key_flag(tmp_path)
     backup = Backup(tmp_path / "backup", tmp_path / "backup.key")
-    with again(seed), Cluster(Kind.ETCDPY, tmp_path / "cluster", 3, *backup.flags) as cluster:
+    with (
+        reporting_seed(seed),
+        Cluster(Kind.ETCDPY, tmp_path / "cluster", 3, *backup.flags) as cluster,
+    ):
         for member in cluster.members:
             member.clock = tmp_path / f"{member.name}.clock"
             write_offset(member.clock, 0)

@@ -9,6 +9,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from etcdpy.consensus.messages import Entry, EntryKind
+from etcdpy.mvcc.engine.rewriting import DEAD_BYTES_MIN
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
@@ -152,3 +153,13 @@ def check_serves_or_stops(member: Member, expected: Served, damaged: Path) -> li
             check_exit(member, damaged)
             stopped_by.append(reader)
     return stopped_by
+
+
+def load(member: Member) -> None:
+    """Write several version files and snapshots, a compaction and a tail of the log."""
+    source = random.Random(1)
+    put(member, b"k/large", bytes(DEAD_BYTES_MIN))  # deleting it makes its file worth a rewrite
+    write_history(member, source, 50)
+    compact(member, 8)
+    write_history(member, source, 50)
+    member.wait_for_log("saved snapshot at index", 2, DEADLINE_S)

@@ -10,8 +10,9 @@ from pathlib import Path
 
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.loop_disk import LoopDisk
+from tests.harness.metrics import raft_metric
 from tests.harness.process import ServerError, wait_until
-from tests.integration.nemesis import INSTALLED, raft_metric
+from tests.integration.nemesis import INSTALLED
 from tests.integration.storage.served import DEADLINE_S
 
 Members = Sequence[ClusterMember]

@@ -13,7 +13,6 @@ from typing import NamedTuple
 
 import pytest
 
-from etcdpy.mvcc.engine.rewriting import DEAD_BYTES_MIN
 from etcdpy.store.damage import RepairKind
 from tests.cli.salvage.checking import Contents, check_salvage
 from tests.harness.metrics import metrics
@@ -26,8 +25,8 @@ from tests.integration.storage.damage import (
     begin_segment,
     check_rejected,
     check_serves_or_stops,
-    compact,
     flip,
+    load,
     put,
     read_files,
     records_of,
@@ -64,16 +63,6 @@ class Original(NamedTuple):
     copy: Path
     served: Served
     contents: Contents
-
-
-def load(member: Member) -> None:
-    """Write several version files and snapshots, a compaction and a tail of the log."""
-    source = random.Random(1)
-    put(member, b"k/large", bytes(DEAD_BYTES_MIN))  # deleting it makes its file worth a rewrite
-    write_history(member, source, 50)
-    compact(member, 8)
-    write_history(member, source, 50)
-    member.wait_for_log("saved snapshot at index", 2, DEADLINE_S)
 
 
 @pytest.fixture(scope="module")

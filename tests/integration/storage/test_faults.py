@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.harness.process import ServerError
+from tests.harness.soak import SOAK_S, draw_seed, reporting_seed
 from tests.integration.campaign import FAST, Broken
 from tests.integration.storage.campaign import (
     Plan,
@@ -23,7 +24,6 @@ from tests.integration.storage.campaign import (
 )
 from tests.integration.storage.clients import Workload
 from tests.integration.storage.nemesis import Fault, Scope
-from tests.integration.test_faults import SOAK_S, again, draw_seed
 
 STRIKE_COUNT = 12  # in one round of the campaign
 #: The longest that one round may take after the time is up.
@@ -41,7 +41,7 @@ def test_a_short_round_of_storage_faults_loses_nothing(tmp_path: Path) -> None:
     strikes = tuple(Strike(fault, scope, 0.5, 0.2) for fault, scope in SHORT_FAULTS)
     options = (*FAST, *storage_options(snapshot_count=15, cache_bytes=100_000))
     workload = Workload(0.08, kept_revisions=10, compaction_weight=1.5)
-    with again(seed):
+    with reporting_seed(seed):
         counts = run_round(tmp_path, Plan(seed, options, 256 << 10, workload, strikes)).counts
         assert min(counts["v3 acknowledged"], counts["watch events"]) > 10, counts
         assert counts["snapshots installed"] > 0, counts
@@ -66,7 +66,7 @@ def test_a_long_campaign_of_storage_faults_loses_nothing(
     seed, tally, end_s = draw_seed(), Tally(), time.monotonic() + SOAK_S
     for number in itertools.count():
         label = seed if "." in seed else f"{seed}.{number}"
-        with again(label):
+        with reporting_seed(label):
             done = run_round(tmp_path / label, draw_plan(label, STRIKE_COUNT))
         print(f"{label}:\n{done}\n", flush=True)
         tally.add(done)

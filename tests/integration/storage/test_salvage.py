@@ -20,8 +20,6 @@ from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.cli.salvage.auth import is_v2_on
 from etcdpy.server.restore.snapshot_file_v2 import read_v2
 from etcdpy.server.restore.snapshot_file_v3 import users_in
-from etcdpy.store import record
-from etcdpy.store.segments import frames
 from etcdpy.store.snapshot_file import BLOCK_BYTES
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.cli.salvage.checking import (
@@ -34,12 +32,12 @@ from tests.cli.salvage.checking import (
 )
 from tests.cli.salvage.workload import cut_log_at, flip_in
 from tests.harness.cluster import Cluster
+from tests.harness.forged_log import forge_log_value
 from tests.harness.process import Kind, Member, wait_until
 from tests.integration.nemesis import INSTALLED
 from tests.integration.storage.campaign import storage_options
-from tests.integration.storage.damage import check_exit, flip, write_history
+from tests.integration.storage.damage import check_exit, flip, load, write_history
 from tests.integration.storage.served import DEADLINE_S
-from tests.integration.storage.test_damage import load
 
 pytestmark = LEAVES_SOCKETS
 
@@ -168,18 +166,6 @@ def read_auth(outcome: Outcome) -> tuple[bool, bool]:
         return is_v2_on(read_v2(file).tree), users_in(file, 0).is_enabled
 
 
-def forge(member: Member, old: bytes, new: bytes) -> None:
-    """Change a value in a stopped member's log with valid checksums, as bad memory could."""
-    (path,) = member.data_dir.rglob("*.segment")
-    data = path.read_bytes()
-    header, link = record.decode_segment_header(data, str(path))
-    for frame in frames(data, header.salt, link.end):
-        body = data[frame.end - frame.length : frame.end].replace(old, new)
-        encoded, _ = record.encode_frame(header.salt, frame.kind, frame.offset, body)
-        data = data[: frame.offset] + encoded + data[frame.end :]
-    path.write_bytes(data)
-
-
 def test_the_corrupt_alarm_ends_once_the_member_that_differs_is_replaced(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, "--corrupt-check-time=200ms", steady=True) as cluster:
         ctl = Etcdctl(cluster.start(DEADLINE_S).leader(DEADLINE_S))
@@ -187,7 +173,7 @@ def test_the_corrupt_alarm_ends_once_the_member_that_differs_is_replaced(tmp_pat
         wrong = cluster.followers()[0]
         Contents.read(wrong)  # it has the write
         wrong.stop()
-        forge(wrong, b"<right>", b"<wrong>")
+        forge_log_value(wrong, b"<right>", b"<wrong>")
         wrong.launch()
         wait_until(lambda: "CORRUPT" in ctl("alarm", "list"), DEADLINE_S, "the alarm")
         assert "corrupt cluster" in ctl("put", "key", "other", code=1)

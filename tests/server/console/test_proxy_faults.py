@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.testing import Etcd
-from tests.acceptance.test_reverse_proxies import NGINX
+from tests.harness.nginx import NGINX
 from tests.harness.ports import free_port
 from tests.harness.process import wait_until
 from tests.server.console.browser import TIMEOUT_S, screenshot

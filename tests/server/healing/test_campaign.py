@@ -24,11 +24,11 @@ from tests.harness.cluster import ClusterMember
 from tests.harness.healing import DEADLINE_S, HealingCluster
 from tests.harness.loop_disk import LoopDisk, open_or_skip
 from tests.harness.process import wait_until
+from tests.harness.soak import SOAK_S, draw_seed, reporting_seed
 from tests.integration.campaign import Broken, Clients, Plan, Round, Tally
 from tests.integration.storage import full_disks
 from tests.integration.storage.campaign import storage_options
 from tests.integration.storage.members import set_file_bytes
-from tests.integration.test_faults import SOAK_S, again, draw_seed
 from tests.server.healing.nemesis import HEAL_DEADLINE_S, Fault, HealingNemesis
 from tests.sizes.draws import Padding
 
@@ -152,7 +152,7 @@ def test_a_cluster_heals_itself_in_a_long_campaign(
     seed, tally, end_s = draw_seed(), Tally(), time.monotonic() + SOAK_S
     for number in itertools.count():
         label = seed if "." in seed else f"{seed}.{number}"
-        with again(label):
+        with reporting_seed(label):
             done = run_round(tmp_path / label, label, end_s)
         print(f"{label}: {done}\n", flush=True)
         tally.add(done)

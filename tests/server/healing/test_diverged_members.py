@@ -7,11 +7,11 @@ import pytest
 from etcdpy import Client
 from etcdpy.base.levels import SELF_HEALING
 from etcdpy.server.healing.change_checksums import WINDOW_ENTRIES
+from tests.harness.forged_log import forge_log_value
 from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of, write_keys
 from tests.harness.metrics import metrics
 from tests.harness.process import ROOT, wait_until
 from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
-from tests.integration.storage.test_salvage import forge
 from tests.server.healing.states import (
     FEW_ENTRIES,
     assert_equal_states,
@@ -98,7 +98,7 @@ def test_a_member_whose_log_differs_too_is_named_in_the_alarm_and_keeps_its_data
             client.put("other", "<right>")
         keys_of(c)
         c.stop()
-        forge(c, b"<right>", b"<wrong>")
+        forge_log_value(c, b"<right>", b"<wrong>")
         c.launch()
         wait_until(lambda: is_logged(cluster, "raising the CORRUPT"), DEADLINE_S, "the alarm")
         wait_until(lambda: alarms_of(a) == [c.id], DEADLINE_S, "the alarm names the member")

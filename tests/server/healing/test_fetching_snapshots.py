@@ -20,6 +20,7 @@ from etcdpy.store.files import OsFiles, UnsyncedFiles
 from etcdpy.store.peer_records import read_records, write_records
 from etcdpy.store.recovery import NoSnapshotError
 from tests.harness.client import Connection
+from tests.harness.forged_log import forge_log_value
 from tests.harness.healing import (
     DEADLINE_S,
     KEYS,
@@ -31,7 +32,6 @@ from tests.harness.healing import (
 from tests.harness.metrics import metrics
 from tests.harness.process import wait_until
 from tests.harness.releases import FORMAT_6, unpack_release
-from tests.integration.storage.test_salvage import forge
 from tests.server.healing.states import (
     FEW_ENTRIES,
     assert_equal_states,
@@ -240,7 +240,9 @@ def test_a_conflicting_log_is_neither_joined_nor_replaced(cluster):
     write_keys(a, LAST)
     keys_of(c)
     c.stop()
-    forge(c, encode_no_op(), encode(LevelUpgrade(V2, 1)))  # as if its last term had another leader
+    forge_log_value(
+        c, encode_no_op(), encode(LevelUpgrade(V2, 1))
+    )  # as if its last term had another leader
     damage_snapshots(c)
     c.constants[FETCHING + "LISTEN_S"] = 0
     before = files_of(c)

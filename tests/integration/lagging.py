@@ -1,0 +1,61 @@
+"""Helpers that make a follower lag until it needs a snapshot."""
+
+import threading
+
+from tests.harness.client import Connection
+from tests.harness.cluster import Cluster, ClusterMember
+from tests.harness.link_proxy import Cut
+from tests.harness.links import isolation
+
+#: With a short tail a follower need not miss much.
+TAIL_COUNT = 300
+SHORT_TAIL = ("--experimental-snapshot-catchup-entries", str(TAIL_COUNT))
+DEADLINE_S = 60.0
+CONNECTIONS = 16
+INSTALLED = "finished applying incoming snapshot"
+RECEIVING = "receiving database snapshot"
+
+
+class Writing(threading.Thread):
+    """One connection's share of many requests, each answered with the same status."""
+
+    def __init__(self, url: str, path: str, count: int, status: tuple[int, ...]) -> None:
+        super().__init__(daemon=True)
+        self.problem = ""
+        self._url, self._path, self._count, self._status = url, path, count, status
+        self.start()
+
+    def run(self) -> None:
+        with Connection(self._url, DEADLINE_S) as connection:
+            for _ in range(self._count):
+                answer = connection.request("PUT", self._path, {"value": "x"})
+                if answer.status not in self._status:
+                    self.problem = repr(answer)
+                    return
+
+
+def write_many(member: ClusterMember, path: str, count: int, *status: int) -> None:
+    """Have `count` requests go through the log, through many connections."""
+    share = -(-count // CONNECTIONS)
+    writers = [Writing(member.client_url, path, share, status) for _ in range(CONNECTIONS)]
+    for writer in writers:
+        writer.join(DEADLINE_S)
+        assert not writer.is_alive()
+        assert not writer.problem
+
+
+def put(member: ClusterMember, key: str, value: str) -> int:
+    """Write and return the index."""
+    answer = member.request("PUT", f"/v2/keys{key}", {"value": value}, DEADLINE_S)
+    assert answer.status in (200, 201), answer
+    return answer.index
+
+
+def cut_off(cluster: Cluster) -> tuple[ClusterMember, ClusterMember]:
+    """Cut a follower's links, so that nothing waits in them; return the leader and it."""
+    assert cluster.links is not None
+    leader = cluster.leader()
+    follower = cluster.followers()[0]
+    others = [member.name for member in cluster.members if member is not follower]
+    cluster.links.cut(isolation(follower.name, others), Cut.RESET)
+    return leader, follower
