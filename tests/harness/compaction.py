@@ -9,17 +9,18 @@ from tests.harness.process import wait_until
 
 FREQUENT_SNAPSHOTS = ("--snapshot-count", "20", "--experimental-snapshot-catchup-entries", "5")
 SNAPSHOT_COUNT = 30
+DEADLINE_S = 30.0
 
 
 def write_until_compacted(members: Sequence[ClusterMember]) -> None:
     """Write until whoever has only what there is now needs a snapshot of these members."""
     last = raft_metric(members[0], "log_last_index")
 
-    def have_forgotten() -> bool:
+    def is_compacted() -> bool:
         write_past_snapshot(members[0])
         return min(raft_metric(member, "log_first_index") for member in members) > last + 1
 
-    wait_until(have_forgotten, 30.0, f"a log that begins after {last}")
+    wait_until(is_compacted, DEADLINE_S, f"a log that begins after {last}")
 
 
 def write_past_snapshot(member: ClusterMember) -> None:

@@ -2,7 +2,7 @@
 
 import ast
 
-from tests.style.files import ROOT
+from tests.harness.process import ROOT
 
 
 def compiled_patterns() -> list[str]:

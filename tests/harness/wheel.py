@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 
-from tests.style.files import ROOT
+from tests.harness.process import ROOT
 
 #: What a build reads.
 SOURCES = ("etcdpy", "etcdpy_pytest", "pyproject.toml", "setup.py", "README.md", "LICENSE")
