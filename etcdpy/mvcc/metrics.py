@@ -12,7 +12,7 @@ from etcdpy.base.histograms import Buckets, Histogram
 #: Histogram buckets, as in etcd. They are in seconds unless the name ends in `_MS`.
 #: `PAUSE_BUCKETS_MS` is for the time that one compaction batch blocks the event loop.
 HASH_BUCKETS: Final = Buckets(0.01, 15)
-BACKUP_BUCKETS: Final = Buckets(0.01, 17)
+SNAPSHOT_SAVE_BUCKETS: Final = Buckets(0.01, 17)
 DEFRAGMENTATION_BUCKETS: Final = Buckets(0.1, 13)
 PAUSE_BUCKETS_MS: Final = Buckets(1, 13)
 COMPACTION_BUCKETS_MS: Final = Buckets(100, 14)
@@ -26,7 +26,6 @@ class Metrics:
     """The v3 metrics of one member. Durations are in nanoseconds, lease TTLs in seconds."""
 
     __slots__ = (
-        "backups",
         "blocked_count",
         "compacted_count",
         "compacted_s",
@@ -43,6 +42,7 @@ class Metrics:
         "ranges",
         "renewed_count",
         "revoked_count",
+        "snapshot_saves",
         "ttls",
         "waiting_count",
         "watch_controls",
@@ -68,7 +68,7 @@ class Metrics:
         self.compactions = Histogram(100 * NS_PER_MS, COMPACTION_BUCKETS_MS.count)
         self.hashes = Histogram.of_durations(HASH_BUCKETS)
         self.history_hashes = Histogram.of_durations(HASH_BUCKETS)
-        self.backups = Histogram.of_durations(BACKUP_BUCKETS)
+        self.snapshot_saves = Histogram.of_durations(SNAPSHOT_SAVE_BUCKETS)
         self.defragmentations = Histogram.of_durations(DEFRAGMENTATION_BUCKETS)
         self.defragmenting_count = 0  # defragmentations in progress
         self.ranges = Histogram.of_durations(RANGE_BUCKETS)

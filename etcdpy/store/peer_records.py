@@ -20,7 +20,7 @@ from etcdpy.store.files import Files, fatal_on_os_error, make_dirs, parent, read
 PEERS_NAME: Final = "member/etcdpy.peers"
 
 
-class Standing(StrEnum):
+class AdmissionState(StrEnum):
     """Whether a store may take part in Raft under its member ID."""
 
     WAITING = "waiting"  # it was created empty, and has not been admitted yet
@@ -40,7 +40,7 @@ class Address(NamedTuple):
 class Records(NamedTuple):
     """The content of the file."""
 
-    standing: Standing
+    admission: AdmissionState  # stored under the key "standing"
     stores: Mapping[int, bytes]  # store IDs by member ID, oldest record first
     address: Address = Address()
 
@@ -55,7 +55,7 @@ class FoundRecords(NamedTuple):
 def write_records(files: Files, data_path: str, store_id: bytes, records: Records) -> None:
     """Atomically and durably replace the file in a data directory. Raises: OSError."""
     stores = {f"{member_id:x}": store.hex() for member_id, store in records.stores.items()}
-    content = {"id": store_id.hex(), "standing": records.standing, "stores": stores}
+    content = {"id": store_id.hex(), "standing": records.admission, "stores": stores}
     text = json.dumps(content | {"address": records.address})
     path = join(data_path, PEERS_NAME)
     make_dirs(files, parent(path))  # below format 5, `member/` may not exist yet
@@ -81,7 +81,7 @@ def read_records(files: Files, data_path: str, store_id: bytes) -> FoundRecords:
             return FoundRecords(None)
         stores = {int(key, 16): bytes.fromhex(store) for key, store in content["stores"].items()}
         address = Address(*map(tuple, content.get("address", ())))
-        records = Records(Standing(content["standing"]), stores, address)
+        records = Records(AdmissionState(content["standing"]), stores, address)
         return FoundRecords(records, data != 2 * line)
     return FoundRecords(None, is_damaged=True)
 

@@ -8,7 +8,7 @@ from etcdpy.mvcc import command
 from etcdpy.mvcc.alarms import CORRUPT, NOSPACE
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.pb.errors import V3Error
-from etcdpy.server.restore.snapshot_file_v3 import BackupReader
+from etcdpy.server.restore.snapshot_file_v3 import SnapshotFileReader
 from etcdpy.server.v3.maintenance.snapshot_file import buckets_of, sizes_of
 from tests.harness.bolt_writer import file_of
 from tests.mvcc.chance import Chance
@@ -50,5 +50,5 @@ def through_a_file(session: Session, path: Path, bump: int = 0) -> KVStateMachin
     path.write_bytes(file_of(buckets_of(backend), sizes_of(backend)))
     keys = KVStateMachine()
     with BoltFile(path) as file:
-        keys.replace(BackupReader(file, 7, bump).read().store)
+        keys.replace(SnapshotFileReader(file, 7, bump).read().store)
     return keys

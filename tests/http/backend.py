@@ -16,9 +16,9 @@ from etcdpy.base.logs import find_level
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.cluster.membership.identity import derive_member_id
-from etcdpy.http.traffic import Traffic
 from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v2.backend import RaftStatus
+from etcdpy.server.v2.traffic import Traffic
 from etcdpy.tree import members as tree_members
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event

@@ -28,7 +28,7 @@ from etcdpy.http.acceptor import Listener
 from etcdpy.server.member.route_tables import PEER_ROUTES
 from etcdpy.server.v2.routes import ExchangeRoute
 from etcdpy.server.v2.server import HttpServer
-from etcdpy.store.peer_records import Records, Standing
+from etcdpy.store.peer_records import AdmissionState, Records
 from etcdpy.store.snapshot_file import PackedRows
 from tests.harness.ports import free_port
 from tests.http.backend import TreeBackend
@@ -224,7 +224,7 @@ def bindings_of(member_id: int) -> Bindings:
     """Return the bindings of an admitted store, which are kept only in memory."""
     return Bindings(
         member_id.to_bytes(8),
-        Records(Standing.ADMITTED, {}),
+        Records(AdmissionState.ADMITTED, {}),
         write=lambda records: None,
         published=lambda member_id: b"",
         member_ids=tuple,

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpy.http.traffic import SLOW_NS, Traffic
+from etcdpy.server.v2.traffic import SLOW_NS, Traffic
 from tests.harness.client import Connection
 from tests.http.server import ServerThread
 

@@ -1,7 +1,7 @@
 """What a guest says to a running member, well-formed and wrong: no member ends or stays down.
 
 A guest is who knows the cluster's id and is no member here.  It may be one that was added a moment
-ago, so it is heard; what of its word is taken stands in etcdpy.cluster.peers.admission.
+ago, so it is heard; what of its word is taken stands in etcdpy.cluster.peers.validation.
 """
 
 import contextlib

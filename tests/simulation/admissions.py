@@ -14,10 +14,10 @@ from etcdpy.cluster.membership import admission
 from etcdpy.cluster.peers.bindings import Bindings
 from etcdpy.cluster.peers.protocol import PROTOCOL_VERSION, Handshake, PeerConnectionError, Report
 from etcdpy.consensus.status import Status
-from etcdpy.server.bootstrap import standing
+from etcdpy.server.bootstrap import admission_state
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.store.files import fatal_on_os_error
-from etcdpy.store.peer_records import Standing, read_records
+from etcdpy.store.peer_records import AdmissionState, read_records
 from etcdpy.tree.members import Member, list_members
 from tests.simulation.member import SimulatedMember
 from tests.simulation.violation import Violation
@@ -102,7 +102,9 @@ class Admissions:
 
     def begin(self, machine: "Machine", start: InitialState) -> None:
         """Let an empty store claim its member ID."""
-        machine.applicant = Applicant(start, standing.read_founders(start.storage, start.bindings))
+        machine.applicant = Applicant(
+            start, admission_state.read_founders(start.storage, start.bindings)
+        )
         self._send_claims((machine, machine.applicant))
 
     def _send_claims(self, what: tuple["Machine", Applicant]) -> None:
@@ -203,7 +205,7 @@ class Admissions:
         self._check_disputed({machine.member_id}, "rejected")
         world.note(f"rejected {machine.member_id}")
         world.count("admission: stores rejected")
-        standing.abandon(applicant.start.data_dir)
+        admission_state.abandon(applicant.start.data_dir)
         world.end(machine, is_power_lost=False, is_in_write=False)
         world.boot_later(machine, 4 * self._round_max)  # as a supervisor would
 
@@ -235,7 +237,9 @@ class Admissions:
     def _admit(self, machine: "Machine", applicant: Applicant) -> None:
         bindings = applicant.start.bindings
         is_sole_founder = len(applicant.founders) == 1
-        bindings.set_standing(Standing.SOLE_FOUNDER if is_sole_founder else Standing.ADMITTED)
+        bindings.set_admission(
+            AdmissionState.SOLE_FOUNDER if is_sole_founder else AdmissionState.ADMITTED
+        )
         with fatal_on_os_error("record", "the admission"):
             bindings.save()
         self._world.count("admission: stores admitted")
@@ -264,7 +268,7 @@ def _view_of_member(member: SimulatedMember) -> admission.View:
     status = Status(member.core)
     return admission.View(
         list_members(member.tree),
-        admission.is_blank(status.term, member.bindings.records.standing),
+        admission.is_blank(status.term, member.bindings.records.admission),
         status.has_unapplied_change,
     )
 

@@ -23,7 +23,7 @@ from etcdpy.consensus.messages import (
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.store.damage import RepairKind
 from etcdpy.store.findings import SnapshotSkipped, find_repair_kind
-from etcdpy.store.peer_records import Standing
+from etcdpy.store.peer_records import AdmissionState
 from etcdpy.tree.members import Member, list_members
 from tests.simulation.admissions import Admissions
 from tests.simulation.agreement import Agreement
@@ -187,7 +187,7 @@ class World:
                 self._check_unchanged(machine, before)
             self.stopped(machine, error)
             return
-        if start.bindings.records.standing is Standing.WAITING:
+        if start.bindings.records.admission is AdmissionState.WAITING:
             self.admissions.begin(machine, start)
         else:
             self.run_member(machine, start)

@@ -21,7 +21,7 @@ from etcdpy.mvcc.fetching import fetch_run, load_values
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import WorkBudget
-from etcdpy.server.restore.snapshot_file_v3 import BackupReader
+from etcdpy.server.restore.snapshot_file_v3 import SnapshotFileReader
 from etcdpy.server.v3.maintenance.snapshot_file import buckets_of
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.storage import Storage
@@ -90,7 +90,7 @@ def restored_from_backup(keys: KVStateMachine) -> Store:
 
 def _store_in_backup(path: Path) -> Store:
     with BoltFile(path) as file:
-        return BackupReader(file, 1).read().store
+        return SnapshotFileReader(file, 1).read().store
 
 
 def changes_of(store: Store, revision: int) -> list[bytes]:

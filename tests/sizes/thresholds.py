@@ -222,7 +222,7 @@ EXEMPT: Mapping[str, Table] = {
         "server.monitoring.handlers": "_REVISION_DIGITS_MAX",
         "server.monitoring.process_stats": "_INFINITE",
         "pb.wire": "_TWO_63 _TWO_64 _FIELD_MAX",
-        "cluster.peers.admission": "TERM_AHEAD_MAX INDEX_AHEAD_MAX",
+        "cluster.peers.validation": "TERM_AHEAD_MAX INDEX_AHEAD_MAX",
         "cli.restore.snapshot_command": "_BUMP_MAX",
         "server.settings.flags.ignored": "_TRACES_MAX",
         "server.settings.flags.timing": "HEARTBEATS_PER_ELECTION_MIN",

@@ -16,7 +16,7 @@ from etcdpy.cli.importing.source import Source
 from etcdpy.mvcc.store import Store
 from etcdpy.server.restore.new_member import NewMember
 from etcdpy.server.restore.replay import Replayer
-from etcdpy.server.restore.snapshot_file_v3 import BackupReader
+from etcdpy.server.restore.snapshot_file_v3 import SnapshotFileReader
 from etcdpy.tree.tree import Tree
 
 
@@ -51,7 +51,9 @@ def _write(source: Source, member: NewMember) -> tuple[list[Change], dict[str, o
     """Write the new directory. Return the changes that came from the log, and a summary."""
     database, index = source.database, len(member.cluster.initial_members)
     with _passing_over(database, "copying"):
-        store, bumped = BackupReader(database, index).read(member.new_engine, member.write_versions)
+        store, bumped = SnapshotFileReader(database, index).read(
+            member.new_engine, member.write_versions
+        )
     logged = []
     if source.log is not None:
         replayer = Replayer(store, source.tree, LATEST, member.write_versions)

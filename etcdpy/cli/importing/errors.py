@@ -6,7 +6,7 @@ from pathlib import Path
 
 from etcdpy.base.errors import FatalError
 from etcdpy.base.go.os_errors import reason_of
-from etcdpy.server.restore.snapshot_file_v3 import INVALID_BACKUP_ERRORS
+from etcdpy.server.restore.snapshot_file_v3 import INVALID_SNAPSHOT_ERRORS
 
 
 class SourceError(FatalError):
@@ -28,5 +28,5 @@ def reading(path: Path) -> Iterator[None]:
         yield
     except OSError as error:
         raise SourceError(f"cannot read {error.filename or path}: {reason_of(error)}") from error
-    except INVALID_BACKUP_ERRORS as error:
+    except INVALID_SNAPSHOT_ERRORS as error:
         raise SourceError(f"{path}: {error}") from error

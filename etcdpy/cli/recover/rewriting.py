@@ -26,7 +26,7 @@ from etcdpy.server.restore.replay import Replayer
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.engine.writing import write_queue
 from etcdpy.store.files import fatal_on_os_error
-from etcdpy.store.peer_records import Standing
+from etcdpy.store.peer_records import AdmissionState
 from etcdpy.store.set_aside import keep_set_aside
 from etcdpy.store.wal import Limits
 from etcdpy.store.withdrawal_file import remove_withdrawal
@@ -85,7 +85,7 @@ def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bo
     with fatal_on_os_error("record the member's admission in", data_dir.path):
         # The former peers' logs now fork from this one, so none may provide a snapshot.
         records = start.bindings.records
-        start.bindings.records = records._replace(standing=Standing.ADMITTED, stores={})
+        start.bindings.records = records._replace(admission=AdmissionState.ADMITTED, stores={})
         start.bindings.save()
     remove_withdrawal(data_dir)
     return result

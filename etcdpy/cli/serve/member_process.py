@@ -199,7 +199,7 @@ def _make_member(process: _Process, start: InitialState) -> Member:
 
 async def _run(member: Member, listeners: Listeners, caught: _Caught) -> signal.Signals | None:
     trimmer = HeapTrimmer(find_malloc_trim())
-    member.replica.keys_sweeper.on_freed = trimmer.note_freed
+    member.replica.compaction_runner.on_freed = trimmer.note_freed
     watching = spawn(member.surveyor.watch(member.failed), "waiting for 'etcdpy recover'")
     try:
         return await _run_until_stopped(member, listeners, caught)

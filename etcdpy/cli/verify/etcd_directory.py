@@ -13,7 +13,7 @@ from etcdpy.cli.verify.files import ScratchVersions, accessing
 from etcdpy.cli.verify.report import CannotCheckError, Report
 from etcdpy.cli.verify.summary import show_summary
 from etcdpy.server.restore.replay import Replayer
-from etcdpy.server.restore.snapshot_file_v3 import BackupReader
+from etcdpy.server.restore.snapshot_file_v3 import SnapshotFileReader
 
 
 def check_etcd_directory(member: Path, wal_dir: str, report: Report) -> None:
@@ -41,14 +41,14 @@ def check_etcd_directory(member: Path, wal_dir: str, report: Report) -> None:
 
 
 def _check_content(directory: EtcdDirectory, report: Report) -> None:
-    """Raises: SourceError, or any of `INVALID_BACKUP_ERRORS`."""
+    """Raises: SourceError, or any of `INVALID_SNAPSHOT_ERRORS`."""
     database, index = directory.database, snapshot_file.LOG_INDEX
     tree, warnings = choose_v2_store(database, directory)
     for warning in warnings:
         report.note(warning)
     with closing(ScratchVersions()) as scratch:
         write = scratch.write_versions
-        store, bumped = BackupReader(database, index).read(scratch.new_engine, write)
+        store, bumped = SnapshotFileReader(database, index).read(scratch.new_engine, write)
         replayer = Replayer(store, tree, LATEST, write)
         with report.hiding_progress(), reading(directory.log.directory):
             replay_log(directory.log, database.consistent_index, directory.version, replayer, index)

@@ -20,9 +20,9 @@ from etcdpy.pb.kv_pb2 import KeyValue
 from etcdpy.server.restore.from_snapshot_file import check_digest
 from etcdpy.server.restore.snapshot_file_v2 import read_v2
 from etcdpy.server.restore.snapshot_file_v3 import (
-    INVALID_BACKUP_ERRORS,
+    INVALID_SNAPSHOT_ERRORS,
     KEY_BUCKET,
-    BackupReader,
+    SnapshotFileReader,
     revision_of,
 )
 from etcdpy.store.record import SEGMENT_MAGIC
@@ -42,7 +42,7 @@ def check_snapshot_file(path: Path, report: Report, *, checks_hash: bool) -> Non
             with BoltFile(path) as file:
                 if check_structure(path, file, report):
                     _check_content(path, file, report)
-    except INVALID_BACKUP_ERRORS as error:
+    except INVALID_SNAPSHOT_ERRORS as error:
         report.add_problem(f"{path}: {error}")
 
 
@@ -88,13 +88,13 @@ def check_structure(path: Path, file: BoltFile, report: Report) -> bool:
     for bucket in file.buckets:
         try:
             _check_bucket(file, bucket, progress)
-        except INVALID_BACKUP_ERRORS as error:
+        except INVALID_SNAPSHOT_ERRORS as error:
             report.add_problem(f"{path}: bucket {_quoted(bucket)}: {error}")
     return report.problem_count == problem_count
 
 
 def _check_bucket(file: BoltFile, bucket: bytes, progress: Progress) -> None:
-    """Raises: any of `INVALID_BACKUP_ERRORS`."""
+    """Raises: any of `INVALID_SNAPSHOT_ERRORS`."""
     previous = None
     for key, value in file.items(bucket):
         if previous is not None and key <= previous:
@@ -106,7 +106,7 @@ def _check_bucket(file: BoltFile, bucket: bytes, progress: Progress) -> None:
 
 
 def _check_version(place: bytes, value: bytes) -> None:
-    """Raises: any of `INVALID_BACKUP_ERRORS`."""
+    """Raises: any of `INVALID_SNAPSHOT_ERRORS`."""
     revision = revision_of(place)
     try:
         pair = KeyValue.FromString(value)
@@ -119,7 +119,7 @@ def _check_version(place: bytes, value: bytes) -> None:
 
 
 def _check_content(path: Path, file: BoltFile, report: Report) -> None:
-    """Load both APIs as a restore does. Raises: any of `INVALID_BACKUP_ERRORS`."""
+    """Load both APIs as a restore does. Raises: any of `INVALID_SNAPSHOT_ERRORS`."""
     tree: Tree | None = None
     try:
         saved = read_v2(file)
@@ -131,7 +131,7 @@ def _check_content(path: Path, file: BoltFile, report: Report) -> None:
             if saved.needs_warning:
                 report.note(saved.describe())
     with closing(ScratchVersions()) as scratch:
-        store, bumped = BackupReader(file, LOG_INDEX).read(
+        store, bumped = SnapshotFileReader(file, LOG_INDEX).read(
             scratch.new_engine, scratch.write_versions
         )
         sweeper = Sweeper(store)

@@ -27,7 +27,7 @@ from etcdpy.cluster.peers.bindings import Bindings
 from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError, Report
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.consensus.quorum import majority
-from etcdpy.store.peer_records import Standing
+from etcdpy.store.peer_records import AdmissionState
 from etcdpy.tree.members import Member
 
 
@@ -39,12 +39,12 @@ class View(NamedTuple):
     may_be_stale: bool = False  # the member has an unapplied change, or has withdrawn
 
 
-def is_blank(term: int, standing: Standing) -> bool:
+def is_blank(term: int, state: AdmissionState) -> bool:
     """Return whether a store has nothing but the entries that add the initial members, if that.
 
     The first election is in term 2.
     """
-    return term <= 1 and standing is not Standing.RESTORED
+    return term <= 1 and state is not AdmissionState.RESTORED
 
 
 def respond_to_claim(claim: Handshake, view: View, bindings: Bindings) -> Report:
@@ -59,7 +59,7 @@ def respond_to_claim(claim: Handshake, view: View, bindings: Bindings) -> Report
     if not bindings.expected(claimed.id):
         _reject_if_started(claimed)  # under a release that published no store ID
     bindings.bind(claimed.id, claim.store_id)
-    may_vouch = bindings.records.standing is not Standing.WAITING and not view.may_be_stale
+    may_vouch = bindings.records.admission is not AdmissionState.WAITING and not view.may_be_stale
     voters = _voter_ids(view.members) if may_vouch else ()
     return Report(own_id, view.is_blank, True, voters, urls)
 
@@ -98,11 +98,11 @@ def is_former_peer(handshake: Handshake, view: View, bindings: Bindings) -> bool
     An admitted store ignores that, except for a sole founder that is still alone. A restored store
     in particular is expected to differ from the one that its former peers know.
     """
-    standing, is_alone = bindings.records.standing, len(view.members) == 1
+    state, is_alone = bindings.records.admission, len(view.members) == 1
     expects_another = handshake.expected not in (b"", bindings.store_id)
-    if standing is Standing.WAITING:
+    if state is AdmissionState.WAITING:
         return expects_another or is_alone  # older releases expect no particular store
-    return standing is Standing.SOLE_FOUNDER and is_alone and expects_another
+    return state is AdmissionState.SOLE_FOUNDER and is_alone and expects_another
 
 
 def find_unbound(change: ConfChange, members: Iterable[Member], bindings: Bindings) -> int:

@@ -3,7 +3,7 @@
 The main object is `transport.PeerTransport`, which owns the set of peers. Each `peer.Peer` has a
 send queue (`outbox`), dials its member (`dialer`, `client`) and manages up to one stream in each
 direction (`stream`, `frames`). `port` handles incoming requests, `protocol` defines the handshake
-and `admission` validates messages. `bindings` keeps out a member that has lost its disk. Each
+and `validation` checks messages. `bindings` keeps out a member that has lost its disk. Each
 snapshot is sent in a separate POST request (`snapshot_sender`, `snapshot_stream`). `stats` holds
 the counters.
 

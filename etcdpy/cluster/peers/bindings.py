@@ -19,7 +19,7 @@ from typing import Final
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.loops import to_thread
 from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError
-from etcdpy.store.peer_records import Address, Records, Standing
+from etcdpy.store.peer_records import Address, AdmissionState, Records
 
 #: Unknown peers are recorded too, so the records need a limit. Those of members are never dropped.
 RECORDS_MAX: Final = 256
@@ -77,9 +77,9 @@ class Bindings:
             stores.pop(next((one for one in stores if one not in members), 0), None)
         self.records = self.records._replace(stores=stores | {member_id: store_id})
 
-    def set_standing(self, standing: Standing) -> None:
-        """Change this store's own standing. Save it before acting on it."""
-        self.records = self.records._replace(standing=standing)
+    def set_admission(self, state: AdmissionState) -> None:
+        """Change this store's own admission state. Save it before acting on it."""
+        self.records = self.records._replace(admission=state)
 
     async def record_address(self, address: Address) -> None:
         """Durably change this member's own address. Raises: OSError; nothing has changed then."""

@@ -17,7 +17,6 @@ from typing import Any, Protocol
 from etcdpy.base.errors import FatalError
 from etcdpy.base.loops import running_loop
 from etcdpy.base.tasks import spawn
-from etcdpy.cluster.peers.admission import Admission, DataChecks
 from etcdpy.cluster.peers.bindings import Bindings
 from etcdpy.cluster.peers.client import PeerClient
 from etcdpy.cluster.peers.dialer import HttpDialer
@@ -35,6 +34,7 @@ from etcdpy.cluster.peers.snapshot_sender import SnapshotSender
 from etcdpy.cluster.peers.snapshot_stream import OpenVersions, SnapshotOrigin, no_versions
 from etcdpy.cluster.peers.stats import AppendStats, TransportCounters
 from etcdpy.cluster.peers.stream import CloseReason
+from etcdpy.cluster.peers.validation import DataChecks, MessageValidator
 from etcdpy.consensus.interfaces import RaftStatus, RandomSource
 from etcdpy.consensus.messages import APPEND, APPEND_RESPONSE, Message, SnapshotRequest
 from etcdpy.http.tls.contexts import ClientTls
@@ -109,7 +109,7 @@ class PeerTransport:
         self.on_misaddressed: Callable[[Handshake], None] = lambda _: None
         # Returns the report for an empty store's claim, or raises PeerConnectionError.
         self.on_claim: Callable[[Handshake], Report] = lambda claim: Report(claim.to, False)
-        self._admission = Admission(checks)
+        self._validator = MessageValidator(checks)
         self.removed = removed
         self.random_source = random_source
         self.dialer = HttpDialer(
@@ -337,9 +337,9 @@ class PeerTransport:
         self._stop_peer(peer, Cause.STOPPED)
 
     def check(self, peer: Peer, messages: Sequence[Message]) -> None:
-        """Raise PeerError unless all of a peer's `messages` pass admission."""
+        """Raise PeerError unless all of a peer's `messages` pass validation."""
         if self._receiver is not None:
-            self._admission.check(messages, self._receiver.status, is_unknown=peer.is_unknown)
+            self._validator.check(messages, self._receiver.status, is_unknown=peer.is_unknown)
 
     def deliver(self, peer: Peer, messages: Sequence[Message], size_bytes: int) -> None:
         """Validate and count a decoded batch, and pass it to Raft.
@@ -349,7 +349,7 @@ class PeerTransport:
         receiver = self._receiver
         if receiver is None or not self._is_running or not messages:
             return
-        self._admission.check(messages, receiver.status, is_unknown=peer.is_unknown)
+        self._validator.check(messages, receiver.status, is_unknown=peer.is_unknown)
         counters = peer.counters
         counters.received_frames += 1
         counters.received_messages += len(messages)

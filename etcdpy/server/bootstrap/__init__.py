@@ -6,6 +6,6 @@
 `bootstrap` decides whether the member creates a cluster, joins one or restarts. `initial_cluster`
 finds the initial members, through `discovery`, `v3_discovery` or `dns_discovery`. `joining` queries
 running members, and `url_comparison` compares peer URLs. On a restart, `loading` reads the data,
-`standing` finds out whether the store has been admitted, and `force_new_cluster` implements
+`admission_state` finds out whether the store has been admitted, and `force_new_cluster` implements
 the flag of that name.
 """

@@ -30,6 +30,7 @@ from etcdpy.consensus.membership import bootstrap_entries, bootstrap_hard_state
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.mvcc import machine as keys_machine
 from etcdpy.mvcc.snapshot.restorer import Restorer as KeysRestorer
+from etcdpy.server.bootstrap.admission_state import abandon, load_bindings, new_bindings
 from etcdpy.server.bootstrap.initial_cluster import (
     NewCluster,
     Placement,
@@ -43,7 +44,6 @@ from etcdpy.server.bootstrap.optional import (
     joining,
     loading,
 )
-from etcdpy.server.bootstrap.standing import abandon, load_bindings, new_bindings
 from etcdpy.server.engine.legacy import limit_level, remove_scratch
 from etcdpy.server.engine.loading import StoreRestorer, hold_snapshots
 from etcdpy.server.engine.retention import HeldFiles
@@ -51,7 +51,7 @@ from etcdpy.server.settings.config import Config
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import fatal_on_os_error
 from etcdpy.store.findings import RecoveryWarning
-from etcdpy.store.peer_records import Standing
+from etcdpy.store.peer_records import AdmissionState
 from etcdpy.store.rebuild_marker import remove_rebuild
 from etcdpy.store.snapshots import Snapshots
 from etcdpy.store.storage import Storage
@@ -211,7 +211,7 @@ async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> Initial
         with fatal_on_os_error("record the member's admission in", data_dir.path):
             # The former peers' logs now fork from this one, so none may provide a snapshot.
             records = start.bindings.records
-            start.bindings.records = records._replace(standing=Standing.ADMITTED, stores={})
+            start.bindings.records = records._replace(admission=AdmissionState.ADMITTED, stores={})
             start.bindings.save()
     return start._replace(is_forced=config.force_new_cluster)
 

@@ -29,7 +29,7 @@ from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Verdi
 from etcdpy.server.healing.planner import Decision, Planner, View, may_delete_old_data
 from etcdpy.server.settings.config import Config
 from etcdpy.store import set_aside
-from etcdpy.store.peer_records import Standing
+from etcdpy.store.peer_records import AdmissionState
 from etcdpy.tree import members
 from etcdpy.tree.command import Command
 from etcdpy.tree.lost_stores import is_any_lost
@@ -90,7 +90,7 @@ class Healer:
     def _has_disposable_data(self) -> bool:
         start = self._parts.start
         files, layout = start.data_dir.files, start.data_dir.layout
-        if start.is_forced or self._standing is Standing.RESTORED:
+        if start.is_forced or self._admission is AdmissionState.RESTORED:
             set_aside.keep_set_aside(files, layout)
         if not (self.is_enabled and set_aside.has_set_aside(files, layout)):
             return False
@@ -104,8 +104,8 @@ class Healer:
         return self._config.repairs_itself
 
     @property
-    def _standing(self) -> Standing:
-        return self._parts.transport.bindings.records.standing
+    def _admission(self) -> AdmissionState:
+        return self._parts.transport.bindings.records.admission
 
     @property
     def joiners(self) -> list[WaitingJoiner]:
@@ -129,7 +129,7 @@ class Healer:
 
     def tick(self) -> None:
         """Start the change that is due, if any."""
-        if not self.is_enabled or self._standing is Standing.CONTESTED:
+        if not self.is_enabled or self._admission is AdmissionState.CONTESTED:
             return
         view, size = self._observe(), self._config.cluster_size
         if self._has_old_data and may_delete_old_data(view):
@@ -175,8 +175,8 @@ class Healer:
     async def _respond(self, request: JoinRequest, consent: join_rules.Consent) -> JoinResponse:
         def decide() -> JoinResponse | Decision:
             view, founders = self._observe(), self._parts.founders()
-            if self._standing is Standing.CONTESTED or (
-                self._standing is Standing.WAITING and not founders
+            if self._admission is AdmissionState.CONTESTED or (
+                self._admission is AdmissionState.WAITING and not founders
             ):
                 return JoinResponse(Verdict.WAIT, f"member {view.own_id:x} is not admitted itself")
             outcome = join_rules.respond(request, view, self._planner, consent, founders)

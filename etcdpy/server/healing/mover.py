@@ -23,7 +23,7 @@ from etcdpy.cluster.peers.transport import PeerTransport
 from etcdpy.server.healing.planner import describe
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.flags.member import DEFAULT_PEER_URL
-from etcdpy.store.peer_records import Address, Standing
+from etcdpy.store.peer_records import Address, AdmissionState
 from etcdpy.tree.members import Member
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -60,7 +60,7 @@ class Mover:
         urls, bindings = config.initial_advertise_peer_urls, transport.bindings
         # Operators often drop the `initial` flags after the first start. That is not a move.
         self._flag = transport.dialer.own_urls = () if urls == (DEFAULT_PEER_URL,) else urls
-        if bindings.records.standing is Standing.WAITING:  # the admission saves it
+        if bindings.records.admission is AdmissionState.WAITING:  # the admission saves it
             bindings.records = bindings.records._replace(address=Address(urls))
 
     async def run(self, journal: Journal, is_current: Callable[[], bool]) -> None:

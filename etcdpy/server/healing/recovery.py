@@ -26,7 +26,7 @@ from etcdpy.server.healing.components import StateComponents
 from etcdpy.server.healing.recovery_rules import Plan, Survey, Survivor
 from etcdpy.store import recover_files
 from etcdpy.store.files import OsFiles
-from etcdpy.store.peer_records import Standing
+from etcdpy.store.peer_records import AdmissionState
 from etcdpy.store.recover_files import Reply, Request, Step
 from etcdpy.tree.lost_stores import label_of
 from etcdpy.tree.members import Member, list_members
@@ -107,7 +107,7 @@ class Surveyor:
         connected = tuple(one.id for one in members if self._transport.is_active(one.id))
         voters = {one.id for one in members if not one.is_learner}
         has_quorum = len(voters & {start.member_id, *connected}) >= majority(len(voters))
-        is_admitted = start.bindings.records.standing is not Standing.WAITING
+        is_admitted = start.bindings.records.admission is not AdmissionState.WAITING
         last_index = start.storage.last_index()  # only stored entries were acknowledged
         return Survivor(
             member_id=start.member_id,

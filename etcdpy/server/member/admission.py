@@ -15,14 +15,14 @@ from etcdpy.base.tasks import spawn
 from etcdpy.cluster.membership import admission
 from etcdpy.cluster.membership.members import Cluster
 from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError, Report
+from etcdpy.server.bootstrap.admission_state import abandon, read_founders
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.server.bootstrap.optional import joining
-from etcdpy.server.bootstrap.standing import abandon, read_founders
 from etcdpy.server.member.replica import Replica
 from etcdpy.server.monitoring.metrics.sources import Probes
 from etcdpy.server.settings.config import Config
 from etcdpy.store.files import fatal_on_os_error
-from etcdpy.store.peer_records import Standing
+from etcdpy.store.peer_records import AdmissionState
 from etcdpy.tree.members import Member
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -97,11 +97,11 @@ class Admitter:
 
         Raises: FatalError if the member ID belongs to another store, or on a disk error.
         """
-        standing = self._bindings.records.standing
-        if standing is Standing.CONTESTED:
+        state = self._bindings.records.admission
+        if state is AdmissionState.CONTESTED:
             self._suspend(_CONTESTED)
             await running_loop().create_future()  # until the start is cancelled
-        if standing is not Standing.WAITING:
+        if state is not AdmissionState.WAITING:
             return
         is_sole_founder = len(self._founders) == 1
         if is_sole_founder:
@@ -119,7 +119,9 @@ class Admitter:
                 " if its data is lost, remove it from the cluster and add it again, or run all"
                 " members with --auto-repair"
             )
-        self._bindings.set_standing(Standing.SOLE_FOUNDER if is_sole_founder else Standing.ADMITTED)
+        self._bindings.set_admission(
+            AdmissionState.SOLE_FOUNDER if is_sole_founder else AdmissionState.ADMITTED
+        )
         await self._save()
 
     async def _save(self) -> None:
@@ -200,7 +202,7 @@ class Admitter:
         status = self._replica.driver.status
         return admission.View(
             self._cluster.members or self._founders,
-            admission.is_blank(status.term, self._bindings.records.standing),
+            admission.is_blank(status.term, self._bindings.records.admission),
             status.has_unapplied_change or status.withdrawal is not None,
         )
 
@@ -220,7 +222,7 @@ class Admitter:
             self._on_handshake(handshake)
 
     def _on_handshake(self, handshake: Handshake) -> None:
-        is_waiting = self._bindings.records.standing is Standing.WAITING
+        is_waiting = self._bindings.records.admission is AdmissionState.WAITING
         if not admission.is_former_peer(handshake, self._view(), self._bindings):
             if is_waiting and self._learn(handshake.peer_urls):
                 self._has_news.set()
@@ -229,6 +231,6 @@ class Admitter:
             self._learn(handshake.peer_urls)
             self._has_news.set()
         else:
-            self._bindings.set_standing(Standing.CONTESTED)
+            self._bindings.set_admission(AdmissionState.CONTESTED)
             self._suspend(_CONTESTED)
             self._saving = spawn(self._save(), "recording a former peer")

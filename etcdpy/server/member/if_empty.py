@@ -14,8 +14,8 @@ from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.base.tasks import spawn
 from etcdpy.cluster.membership.journal import Action
+from etcdpy.server.bootstrap.admission_state import abandon
 from etcdpy.server.bootstrap.initial_cluster import NewCluster, Placement, derive_members
-from etcdpy.server.bootstrap.standing import abandon
 from etcdpy.server.bootstrap.tls_setup import MemberTls
 from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Loss, Verdict
 from etcdpy.server.healing.joiner import Joiner, Responses

@@ -242,7 +242,7 @@ class Member:
         last_index = replica.storage.last_index()
         parts = v3.V3Components(
             replica.kv_machine,
-            replica.keys_sweeper,
+            replica.compaction_runner,
             replica.driver.status,
             replica.proposer,
             replica.linearizer,
@@ -306,7 +306,7 @@ class Member:
             transport=replica.transport,
             tree=replica.tree,
             kv_machine=replica.kv_machine,
-            keys_size=replica.keys_sweeper.size,
+            keys_size=replica.compaction_runner.size,
             keys_quota_bytes=config.keys_quota_bytes,
             rewriter=replica.engine_runner.rewriter,
             scrub=replica.scrubber.stats,
@@ -367,7 +367,7 @@ class Member:
         self._timers.repeat(EXPIRY_INTERVAL_S, self.cluster.expire_requests)
         self._timers.repeat(TICK_S, lambda: self.usage.tick(self._clock.now_ns() // 1_000_000))
         self._timers.repeat(QUOTA_INTERVAL_S, self._quota.check)
-        self._timers.repeat(RESUME_INTERVAL_S, self.replica.keys_sweeper.resume)
+        self._timers.repeat(RESUME_INTERVAL_S, self.replica.compaction_runner.resume)
         self._timers.repeat(TICK_INTERVAL_S, self.replica.tick)
         self._timers.repeat(TICK_INTERVAL_S, self.cluster.check_apply)
         self._timers.repeat(TICK_INTERVAL_S, self._limit_clients)

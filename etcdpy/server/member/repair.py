@@ -51,7 +51,7 @@ from etcdpy.store.damage import DamagedStoreError, describe_remedy
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import ROOM_BYTES_MIN, Files
 from etcdpy.store.layout import MEMBER_NAME, Layout, has_store
-from etcdpy.store.peer_records import Standing
+from etcdpy.store.peer_records import AdmissionState
 from etcdpy.store.rebuild_marker import Rebuild, write_rebuild
 from etcdpy.store.withdrawal_file import find_withdrawal, has_conflict
 from etcdpy.tree.members import list_members, removals
@@ -159,7 +159,7 @@ def find_need(
         return Need(loss)
     known = (*list_members(start.tree), *start.remotes)
     peer_urls += tuple(url for member in known for url in member.peer_urls)
-    if start.bindings.records.standing is not Standing.WAITING:
+    if start.bindings.records.admission is not AdmissionState.WAITING:
         return Need(loss, start.member_id, start.cluster_id, peer_urls)
     # Its IDs came from the flags, and may be those of a member that was removed long ago.
     former_id = 0 if loss is Loss.REMOVED else start.member_id

@@ -54,7 +54,7 @@ from etcdpy.server.healing.value_exchange import ValueExchange
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.expirer import Expirer
 from etcdpy.server.v2.notifier import Notifier
-from etcdpy.server.v2.sweeper import Sweeper
+from etcdpy.server.v2.sweeper import TreeSweeper
 from etcdpy.server.v3.compaction_runner import CompactionRunner
 from etcdpy.tree import members
 from etcdpy.tree.machine import TreeMachine
@@ -142,8 +142,8 @@ class Replica:
             SnapshotPolicy(config.snapshot_count, config.catch_up_count),
             fail=fail,
         )
-        self.keys_sweeper = self._make_keys_sweeper(config)
-        self._sweeper = Sweeper(start.tree)
+        self.compaction_runner = self._make_compaction_runner(config)
+        self._tree_sweeper = TreeSweeper(start.tree)
         self._end_recorder = EndRecorder(start.storage, fail, is_synced=not config.unsafe_no_fsync)
         self.journal = Journal()
         self.scrubber, self._value_exchange = self._make_repairs(start, clock, fail)
@@ -155,7 +155,7 @@ class Replica:
         parts = ScrubberComponents(start, keys, runner, self.snapshotter, journal, clock.now_ns)
         return Scrubber(parts, fail), ValueExchange(keys, runner, self.transport, journal, fail)
 
-    def _make_keys_sweeper(self, config: Config) -> CompactionRunner:
+    def _make_compaction_runner(self, config: Config) -> CompactionRunner:
         sweeper = CompactionRunner(
             self.kv_machine,
             running_loop().call_later,
@@ -256,8 +256,8 @@ class Replica:
 
     def stop_sweeping(self) -> None:
         """Stop background cleanup. The remaining work is resumed after the next start."""
-        self._sweeper.stop()
-        self.keys_sweeper.stop()
+        self._tree_sweeper.stop()
+        self.compaction_runner.stop()
 
     async def stop(self) -> None:
         """Finish pending disk writes and close the files. Stop the transport first."""
@@ -314,8 +314,8 @@ class Replica:
             running_loop().call_later(BLOCKED_RETRY_S, self._retry_apply)
         self.snapshotter.note_applied(applied.index)
         self.received.note_applied(applied.index)
-        self._sweeper.check()
-        self.keys_sweeper.on_applied()
+        self._tree_sweeper.check()
+        self.compaction_runner.on_applied()
         self.engine_runner.writer.check()
         return applied
 
@@ -343,7 +343,7 @@ class Replica:
         self.applier.replace(states, meta.index, level)
         self.engine_runner.on_installed(meta.index, level)
         self._callbacks.snapshot_installed()
-        self._sweeper.check()
+        self._tree_sweeper.check()
 
     def _discard_states(self, states: dict[int, Any]) -> None:
         if KEYS_MACHINE in states:

@@ -1,4 +1,4 @@
-"""Creates a new member's data directory from a backup of etcd or etcdpy.
+"""Creates a new member's data directory from a snapshot file of etcd or etcdpy.
 
 The result is a new cluster with the members of `--initial-cluster`, each of which must be restored
 from the same file. Keys keep their revisions, and leases, users, roles and the v2 store are
@@ -18,7 +18,7 @@ from etcdpy.base.logs import fields
 from etcdpy.server.bootstrap.initial_cluster import NewCluster
 from etcdpy.server.restore.new_member import NewMember
 from etcdpy.server.restore.snapshot_file_v2 import read_v2
-from etcdpy.server.restore.snapshot_file_v3 import INVALID_BACKUP_ERRORS, BackupReader
+from etcdpy.server.restore.snapshot_file_v3 import INVALID_SNAPSHOT_ERRORS, SnapshotFileReader
 from etcdpy.server.settings.config import Config
 from etcdpy.store.datadir import DataDir
 from etcdpy.tree.tree import Tree
@@ -31,41 +31,41 @@ _PAGE_UNIT: Final = 512
 
 
 async def restore(
-    config: Config, data_dir: DataDir, backup: Path, *, verify_hash: bool, bump: int = 0
+    config: Config, data_dir: DataDir, path: Path, *, verify_hash: bool, bump: int = 0
 ) -> int:
-    """Create a data directory with the contents of a backup, and return its revision.
+    """Create a data directory with the contents of a snapshot file, and return its revision.
 
     `bump` is added to the revision, and all earlier history is then compacted. If the restore fails
     or is interrupted, a member refuses to start with this directory, and the restore can be
     repeated.
 
-    Raises: ConfigError if the file is not a valid backup or the settings do not describe a cluster;
-        FatalError if the disk fails.
+    Raises: ConfigError if the file is invalid or the settings do not describe a cluster; FatalError
+        if the disk fails.
     """
     member = await NewMember.begin(config, data_dir)
-    _log_step("restoring snapshot", config, backup)
+    _log_step("restoring snapshot", config, path)
     try:
         if verify_hash:
-            check_digest(backup)
-        with BoltFile(backup) as file:
+            check_digest(path)
+        with BoltFile(path) as file:
             v2 = read_v2(file)
-            reader = BackupReader(file, len(member.cluster.initial_members), bump)
+            reader = SnapshotFileReader(file, len(member.cluster.initial_members), bump)
             store, bumped = reader.read(member.new_engine, member.write_versions)
-    except INVALID_BACKUP_ERRORS as error:
-        raise ConfigError(f"{backup} can't be restored: {error}") from error
+    except INVALID_SNAPSHOT_ERRORS as error:
+        raise ConfigError(f"{path} can't be restored: {error}") from error
     if v2 is not None:
         log.log(logging.WARNING if v2.needs_warning else logging.INFO, "%s", v2.describe())
     member.write(store, Tree() if v2 is None else v2.tree, bumped=bumped)
     member.finish()
     _log_members(member.cluster)
-    _log_step("restored snapshot", config, backup)
+    _log_step("restored snapshot", config, path)
     return store.revision
 
 
-def _log_step(event: str, config: Config, backup: Path) -> None:
+def _log_step(event: str, config: Config, path: Path) -> None:
     """Log one of etcdutl's lines, which scripts look for."""
-    extra = fields(event, path=backup, wal_dir=config.wal_dir, data_dir=config.data_dir)
-    log.info("%s %s (data-dir %s)", event, backup, config.data_dir, extra=extra)
+    extra = fields(event, path=path, wal_dir=config.wal_dir, data_dir=config.data_dir)
+    log.info("%s %s (data-dir %s)", event, path, config.data_dir, extra=extra)
 
 
 def _log_members(cluster: NewCluster) -> None:
@@ -84,18 +84,18 @@ def _log_members(cluster: NewCluster) -> None:
         log.info("added member %x [%s] to cluster %s", member.id, urls, cluster_id, extra=extra)
 
 
-def has_digest(backup: Path) -> bool:
+def has_digest(path: Path) -> bool:
     """Return whether the file's size shows that it ends with a hash. Raises: OSError."""
-    return backup.stat().st_size % _PAGE_UNIT == _DIGEST_BYTES
+    return path.stat().st_size % _PAGE_UNIT == _DIGEST_BYTES
 
 
-def check_digest(backup: Path) -> None:
+def check_digest(path: Path) -> None:
     """Verify the SHA-256 hash at the end of the file. Raises: ValueError with etcd's message."""
-    size = backup.stat().st_size
-    if not has_digest(backup):
+    size = path.stat().st_size
+    if not has_digest(path):
         raise ValueError("snapshot missing hash but --skip-hash-check=false")
     digest, left = hashlib.sha256(), size - _DIGEST_BYTES
-    with backup.open("rb") as file:
+    with path.open("rb") as file:
         while left:
             data = file.read(min(left, 1 << 20))
             if not data:

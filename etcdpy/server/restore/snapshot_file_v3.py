@@ -32,7 +32,7 @@ log = logging.getLogger("etcdpy.snapshot")
 KEY_BUCKET: Final = b"key"
 _REVISION: Final = struct.Struct(">qxq")
 #: The exceptions that reading an invalid backup can raise.
-INVALID_BACKUP_ERRORS: Final = (
+INVALID_SNAPSHOT_ERRORS: Final = (
     OSError,
     LookupError,
     ValueError,
@@ -50,8 +50,8 @@ class RestoredStore(NamedTuple):
     bumped: int
 
 
-class BackupReader:
-    """Reads the store in a backup. The methods raise any of `INVALID_BACKUP_ERRORS`."""
+class SnapshotFileReader:
+    """Reads the store in a backup. The methods raise any of `INVALID_SNAPSHOT_ERRORS`."""
 
     def __init__(self, file: BoltFile, index: int, bump: int = 0) -> None:
         """`index` is the Raft index to record for the restored leases and users.

@@ -5,9 +5,9 @@ from typing import Any, NamedTuple, Protocol
 
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.cluster.apply.applier import Outcome
-from etcdpy.http.traffic import Traffic
 from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v2.auth.store import Storage
+from etcdpy.server.v2.traffic import Traffic
 from etcdpy.tree.command import Command
 from etcdpy.tree.event import Event
 from etcdpy.tree.members import Member

@@ -21,7 +21,6 @@ from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.form import FORM_TYPE
-from etcdpy.http.traffic import QUORUM_GET
 from etcdpy.http.wire import PLAIN, UNCHUNKED_BYTES_MAX, Request, Response
 from etcdpy.server.v2 import keys
 from etcdpy.server.v2.auth.access import PendingCheck
@@ -31,6 +30,7 @@ from etcdpy.server.v2.events import render_value
 from etcdpy.server.v2.keys import KeysRenderer, Plan, Read, Watch, Write
 from etcdpy.server.v2.listing import ListingSender
 from etcdpy.server.v2.metering import Metering
+from etcdpy.server.v2.traffic import QUORUM_GET
 from etcdpy.server.v2.watch import EventRenderer, WatchFeed
 from etcdpy.tree.event import Event
 from etcdpy.tree.frozen_listing import FrozenListing

@@ -15,7 +15,7 @@ SLICE_NODES = 4_000
 PAUSE_S = 0.004
 
 
-class Sweeper:
+class TreeSweeper:
     """Sweeps the garbage of one tree. Use it from a single event loop."""
 
     def __init__(self, tree: Tree) -> None:

@@ -89,7 +89,7 @@ class PeriodicPolicy:
         self._sample_count, self._sample_count_min = 0, SAMPLES_PER_INTERVAL
 
 
-class Compactor:
+class AutoCompactor:
     """Proposes the policy's compactions, one at a time, while this member is the leader."""
 
     def __init__(self, backend: Backend, loop: Loop, policy: RetentionPolicy) -> None:
@@ -147,7 +147,7 @@ def start_compactor(backend: Backend, loop: Loop) -> None:
     """Start auto-compaction if a retention is configured."""
     period_ns, revisions = backend.retention
     if revisions:
-        Compactor(backend, loop, RevisionPolicy(revisions))
+        AutoCompactor(backend, loop, RevisionPolicy(revisions))
     elif period_ns:
         policy = PeriodicPolicy(max(PERIOD_MIN_NS, period_ns), backend.kv_machine.store.revision)
-        Compactor(backend, loop, policy)
+        AutoCompactor(backend, loop, policy)

@@ -27,7 +27,7 @@ from etcdpy.cli.salvage.command import COMMAND
 from etcdpy.mvcc.encoded_kv import decode_kv
 from etcdpy.server.restore.from_snapshot_file import check_digest
 from etcdpy.server.restore.snapshot_file_v2 import read_v2
-from etcdpy.server.restore.snapshot_file_v3 import BackupReader
+from etcdpy.server.restore.snapshot_file_v3 import SnapshotFileReader
 from tests.harness.process import Kind, Member, run_to_end
 
 DEADLINE_S = 180.0
@@ -60,7 +60,7 @@ class Contents(NamedTuple):
         """Read a snapshot file as a restore does."""
         check_digest(path)
         with BoltFile(path) as file:
-            store, tree = BackupReader(file, 1).read().store, read_v2(file).tree
+            store, tree = SnapshotFileReader(file, 1).read().store, read_v2(file).tree
         found = [decode_kv(store.engine.load(one)) for part in store.live.parts() for one in part]
         v2, pending = {}, [("", tree.find_node(b"/1"))]
         for key, node in pending:

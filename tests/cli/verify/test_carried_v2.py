@@ -3,8 +3,8 @@
 import pytest
 
 from etcdpy.server.v3.maintenance.v2_bucket import V2Bucket, V2Info
-from etcdpy.tree.backup_rows import FrozenRows
 from etcdpy.tree.command import Command, CommandKind
+from etcdpy.tree.frozen_rows import FrozenRows
 from etcdpy.tree.tree import Tree, apply
 from tests.cli.importing.etcd_files import message, put, save_database, save_directory
 from tests.cli.importing.running import rejected, run_import

@@ -9,7 +9,7 @@ from etcdpy.cluster.membership.admission import (
     respond_to_claim,
 )
 from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError, Report
-from etcdpy.store.peer_records import Standing
+from etcdpy.store.peer_records import AdmissionState
 from etcdpy.tree.members import Member
 from tests.http.peering import bindings_of
 
@@ -57,9 +57,9 @@ def test_a_store_needs_a_majority(founders, reports, is_enough):
 
 
 def test_a_restored_store_is_not_blank_but_one_with_an_early_snapshot_is():
-    assert admission.is_blank(1, Standing.ADMITTED)
-    assert not admission.is_blank(2, Standing.ADMITTED)
-    assert not admission.is_blank(1, Standing.RESTORED)
+    assert admission.is_blank(1, AdmissionState.ADMITTED)
+    assert not admission.is_blank(2, AdmissionState.ADMITTED)
+    assert not admission.is_blank(1, AdmissionState.RESTORED)
 
 
 def test_an_id_is_bound_to_the_first_store_that_claims_it():
@@ -90,25 +90,25 @@ def test_an_unknown_id_is_not_recorded():
 def test_only_an_admitted_member_with_a_current_configuration_vouches():
     bindings = bindings_of(1)
     assert admission.respond_to_claim(claim(), View(MEMBERS, False, True), bindings).voters == ()
-    bindings.set_standing(Standing.WAITING)
+    bindings.set_admission(AdmissionState.WAITING)
     assert admission.respond_to_claim(claim(), View(MEMBERS, True), bindings).voters == ()
 
 
 @pytest.mark.parametrize(
     ("standing", "size", "expected", "is_former"),
     [
-        (Standing.WAITING, 3, b"", False),
-        (Standing.WAITING, 3, b"earlier", True),
-        (Standing.WAITING, 1, b"", True),
-        (Standing.SOLE_FOUNDER, 1, b"earlier", True),
-        (Standing.SOLE_FOUNDER, 1, (1).to_bytes(8), False),
-        (Standing.SOLE_FOUNDER, 3, b"earlier", False),
-        (Standing.ADMITTED, 1, b"earlier", False),  # restored, or forced
+        (AdmissionState.WAITING, 3, b"", False),
+        (AdmissionState.WAITING, 3, b"earlier", True),
+        (AdmissionState.WAITING, 1, b"", True),
+        (AdmissionState.SOLE_FOUNDER, 1, b"earlier", True),
+        (AdmissionState.SOLE_FOUNDER, 1, (1).to_bytes(8), False),
+        (AdmissionState.SOLE_FOUNDER, 3, b"earlier", False),
+        (AdmissionState.ADMITTED, 1, b"earlier", False),  # restored, or forced
     ],
 )
 def test_a_former_peer_is_recognized(standing, size, expected, is_former):
     bindings = bindings_of(1)
-    bindings.set_standing(standing)
+    bindings.set_admission(standing)
     view = View(MEMBERS[:size], is_blank=True)
     assert admission.is_former_peer(claim(expected=expected), view, bindings) == is_former
 

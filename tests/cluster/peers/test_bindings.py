@@ -8,17 +8,23 @@ import pytest
 from etcdpy.cluster.peers.bindings import RECORDS_MAX, Bindings
 from etcdpy.cluster.peers.protocol import Handshake, PeerConnectionError
 from etcdpy.store.files import make_dirs
-from etcdpy.store.peer_records import PEERS_NAME, Records, Standing, read_records, write_records
+from etcdpy.store.peer_records import (
+    PEERS_NAME,
+    AdmissionState,
+    Records,
+    read_records,
+    write_records,
+)
 from tests.store.simulated_files import SimulatedFiles
 
-RECORDS = Records(Standing.SOLE_FOUNDER, {2: b"two", 2**64 - 1: b"last"})
+RECORDS = Records(AdmissionState.SOLE_FOUNDER, {2: b"two", 2**64 - 1: b"last"})
 PATH = f"/data/{PEERS_NAME}"
 
 
 def make_bindings(write=lambda records: None, published=None):
     return Bindings(
         b"own",
-        Records(Standing.ADMITTED, {}),
+        Records(AdmissionState.ADMITTED, {}),
         write=write,
         published=lambda member_id: (published or {}).get(member_id, b""),
         member_ids=lambda: (1, 2),

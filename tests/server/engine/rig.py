@@ -128,7 +128,7 @@ class Rig:
             while not condition():
                 assert not self.failures
                 if ticks:
-                    self.replica.keys_sweeper.resume()
+                    self.replica.compaction_runner.resume()
                     self.runner.tick()
                 await asyncio.sleep(0.001)
 

@@ -185,7 +185,7 @@ async def test_a_physical_compaction_waits_for_a_job_that_delays_its_sweep(job: 
             await rig.until(lambda: gate.is_reached)
             await asyncio.gather(*map(rig.delete, (b"b", b"gone", b"kept")))
             await rig.compact()
-            rig.replica.keys_sweeper.when_done(lambda: sizes.append(rig.keys.store.size_bytes))
+            rig.replica.compaction_runner.when_done(lambda: sizes.append(rig.keys.store.size_bytes))
         finally:
             gate.open()
         await rig.until(lambda: sizes)

@@ -18,7 +18,7 @@ from etcdpy.mvcc.etcd_layout import stored_entries, stored_sizes
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import WorkBudget
-from etcdpy.server.restore.snapshot_file_v3 import INVALID_BACKUP_ERRORS, BackupReader
+from etcdpy.server.restore.snapshot_file_v3 import INVALID_SNAPSHOT_ERRORS, SnapshotFileReader
 from tests.harness.bolt_writer import write
 from tests.harness.snapshot_files import history, through_a_file
 from tests.mvcc.disk import MemoryDisk
@@ -126,7 +126,7 @@ def test_a_bump_counts_from_the_compaction_if_no_entry_is_as_new(tmp_path: Path)
     path, compacted = tmp_path / "file", (1002).to_bytes(8) + b"_" + bytes(8)
     path.write_bytes(write({b"key": [], b"meta": [(b"finishedCompactRev", compacted)]}))
     with BoltFile(path) as file:
-        store, bumped = BackupReader(file, 7, 5).read()
+        store, bumped = SnapshotFileReader(file, 7, 5).read()
     assert store.revision == store.compacted == bumped == 1007
 
 
@@ -157,5 +157,5 @@ def test_a_damaged_file_is_refused_and_nothing_else_happens(tmp_path: Path) -> N
         for _ in range(source.choice([1, 4])):
             data[source.randrange(len(data))] = source.randrange(256)
         path.write_bytes(data[: source.choice([len(data), source.randrange(1, len(data))])])
-        with suppress(*INVALID_BACKUP_ERRORS), BoltFile(path) as file:
-            BackupReader(file, 7).read()
+        with suppress(*INVALID_SNAPSHOT_ERRORS), BoltFile(path) as file:
+            SnapshotFileReader(file, 7).read()

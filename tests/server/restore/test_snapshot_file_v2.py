@@ -15,8 +15,8 @@ from etcdpy.http.grpc.methods import RpcError
 from etcdpy.server.restore.snapshot_file_v2 import SavedV2, read_v2
 from etcdpy.server.v3.maintenance.v2_bucket import BUCKET, PIECE_BYTES, V2Bucket, V2Info
 from etcdpy.tree import members, old_values
-from etcdpy.tree.backup_rows import FrozenRows, has_v2_data
 from etcdpy.tree.command import Command, CommandKind
+from etcdpy.tree.frozen_rows import FrozenRows, has_v2_data
 from etcdpy.tree.node import walk_paths
 from etcdpy.tree.tree import Tree, apply
 from tests.harness.bolt_writer import file_of, write

@@ -3,7 +3,7 @@
 import asyncio
 from itertools import pairwise
 
-from etcdpy.server.v2.sweeper import SLICE_NODES, Sweeper
+from etcdpy.server.v2.sweeper import SLICE_NODES, TreeSweeper
 from etcdpy.tree.tree import Tree
 from tests.harness.virtual_time import run_virtual
 from tests.tree import writes
@@ -12,7 +12,7 @@ from tests.tree import writes
 def test_a_large_removal_is_swept_in_slices() -> None:
     async def main() -> None:
         tree = Tree()
-        sweeper = Sweeper(tree)
+        sweeper = TreeSweeper(tree)
         for number in range(3 * SLICE_NODES):
             writes.set_(tree, b"/1/d/%d" % number, now_ns=0)
         sweeper.check()
@@ -32,7 +32,7 @@ def test_a_large_removal_is_swept_in_slices() -> None:
 def test_a_sweeper_that_was_stopped_leaves_the_rest() -> None:
     async def main() -> None:
         tree = Tree()
-        sweeper = Sweeper(tree)
+        sweeper = TreeSweeper(tree)
         for number in range(1_000):
             writes.set_(tree, b"/1/d/%d" % number, now_ns=0)
         writes.delete(tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=0)

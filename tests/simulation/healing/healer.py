@@ -8,14 +8,14 @@ from etcdpy.base.levels import SELF_HEALING
 from etcdpy.cluster.membership import admission
 from etcdpy.cluster.membership.conf_changes import change_to_move, peer_urls_of, with_token
 from etcdpy.consensus.status import Status
+from etcdpy.server.bootstrap.admission_state import read_founders
 from etcdpy.server.bootstrap.bootstrap import InitialState
-from etcdpy.server.bootstrap.standing import read_founders
 from etcdpy.server.healing import join_rules, planner
 from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Verdict
 from etcdpy.server.healing.mover import next_address
 from etcdpy.server.healing.planner import Decision, Planner, View
 from etcdpy.store import set_aside
-from etcdpy.store.peer_records import Address, Standing
+from etcdpy.store.peer_records import Address, AdmissionState
 from etcdpy.tree import members
 from tests.simulation.healing.checks import Leadership
 from tests.simulation.healing.machine import HealingMachine
@@ -47,7 +47,7 @@ class SimulatedHealer:
         self._changing: dict[bytes, Callable[[], None]] = {}  # by token; at most one
         self._proposed_at = -CHANGE_TIMEOUT  # its size or its address
         self._listed: tuple[int, list[members.Member]] = (-1, [])  # as of an index of the tree
-        if start.bindings.records.standing is Standing.WAITING:  # the admission saves it
+        if start.bindings.records.admission is AdmissionState.WAITING:  # the admission saves it
             self._record(Address((machine.url,)))
 
     @property
@@ -142,7 +142,7 @@ class SimulatedHealer:
             self._observe(),
             join_rules.Consent(True, bool(self._world.healing.join), True),
         )
-        is_blank = admission.is_blank(view.term, self.start.bindings.records.standing)
+        is_blank = admission.is_blank(view.term, self.start.bindings.records.admission)
         founders = self._founders if is_blank else ()
         if self._machine.member is None and not founders:
             return JoinResponse(Verdict.WAIT, "it is not admitted itself")

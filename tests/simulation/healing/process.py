@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any, cast
 
 from etcdpy.base.errors import ConfigError, FatalError, InterruptedFoundingError, RemovedError
 from etcdpy.server.bootstrap import bootstrap
+from etcdpy.server.bootstrap.admission_state import abandon
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.server.bootstrap.initial_cluster import NewCluster, Placement, derive_members
-from etcdpy.server.bootstrap.standing import abandon
 from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Verdict
 from etcdpy.server.healing.joiner import Joiner
 from etcdpy.server.member import repair

@@ -9,12 +9,12 @@ from etcdpy.base.errors import ConfigError, RejectedStoreError, RemovedError, Ro
 from etcdpy.base.levels import SELF_HEALING
 from etcdpy.consensus.messages import Message, MessageKind, SoftState, Withdrawal
 from etcdpy.consensus.status import Status
-from etcdpy.server.bootstrap import standing
+from etcdpy.server.bootstrap import admission_state
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Loss
 from etcdpy.server.member import repair
 from etcdpy.server.settings.config import Config
-from etcdpy.store.peer_records import Standing
+from etcdpy.store.peer_records import AdmissionState
 from etcdpy.store.withdrawal_file import write_withdrawal
 from tests.simulation.admissions import Admissions, Applicant
 from tests.simulation.disk import DATA_DIR
@@ -210,7 +210,7 @@ class HealingWorld(World):
             machine.experienced_at = None
             self.reach("waiting for admission", machine)
         machine.process.healer = SimulatedHealer(self, machine, start)
-        if start.bindings.records.standing is Standing.WAITING:
+        if start.bindings.records.admission is AdmissionState.WAITING:
             self.admissions.begin(machine, start)
         else:
             self.run_member(machine, start)
@@ -433,7 +433,7 @@ class _HealingAdmissions(Admissions):
     def _reject(self, machine: HealingMachine, applicant: Applicant) -> None:
         self._check_disputed({machine.member_id}, "rejected")
         self._world.count("admission: stores rejected")
-        standing.abandon(applicant.start.data_dir)
+        admission_state.abandon(applicant.start.data_dir)
         self._world.stopped(machine, RejectedStoreError("the ID belongs to another store"))
 
     def _is_beyond_limits(

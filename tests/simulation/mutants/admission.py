@@ -8,8 +8,8 @@ from etcdpy.cluster.membership import admission
 from etcdpy.cluster.membership.admission import View
 from etcdpy.cluster.peers.bindings import Bindings
 from etcdpy.cluster.peers.protocol import Handshake, Report
-from etcdpy.server.bootstrap import bootstrap, standing
-from etcdpy.store.peer_records import Records, Standing
+from etcdpy.server.bootstrap import admission_state, bootstrap
+from etcdpy.store.peer_records import AdmissionState, Records
 from tests.cluster.membership import test_admission as rule_tests
 from tests.cluster.membership import test_reconfiguration as reconfiguration_tests
 from tests.cluster.peers import test_bindings as binding_tests
@@ -25,7 +25,7 @@ def check_rules() -> None:
     except pytest.fail.Exception as failure:  # not an Exception, so it would end a hunt
         raise AssertionError(failure) from failure
     rule_tests.test_only_an_admitted_member_with_a_current_configuration_vouches()
-    rule_tests.test_a_former_peer_is_recognized(Standing.WAITING, 1, b"", True)
+    rule_tests.test_a_former_peer_is_recognized(AdmissionState.WAITING, 1, b"", True)
     for case in rule_tests.MAJORITIES:
         rule_tests.test_a_store_needs_a_majority(*case)
 
@@ -59,18 +59,18 @@ def published_store_ignored(patches: Patches) -> None:
 
 @mutant("empty store takes part without admission")
 def no_admission(patches: Patches) -> None:
-    admitted = Records(Standing.ADMITTED, {})
-    before = standing.new_bindings
+    admitted = Records(AdmissionState.ADMITTED, {})
+    before = admission_state.new_bindings
     patches.replace(bootstrap, "new_bindings", lambda *place: before(*place, admitted))
 
 
 @mutant("empty store counts as admitted after a restart")
 def admitted_by_restart(patches: Patches) -> None:
-    before = standing.load_bindings
+    before = admission_state.load_bindings
 
     def load_bindings(*arguments: object) -> Bindings:
         bindings = before(*arguments)
-        bindings.set_standing(Standing.ADMITTED)
+        bindings.set_admission(AdmissionState.ADMITTED)
         return bindings
 
     patches.replace(bootstrap, "load_bindings", load_bindings)
@@ -120,7 +120,7 @@ def waiting_store_vouches(patches: Patches) -> None:
 
     def respond_to_claim(claim: Handshake, view: View, bindings: Bindings) -> Report:
         report = before(claim, view, bindings)
-        is_waiting = bindings.records.standing is Standing.WAITING
+        is_waiting = bindings.records.admission is AdmissionState.WAITING
         return report._replace(voters=admission._voter_ids(view.members)) if is_waiting else report
 
     patches.replace(admission, "respond_to_claim", respond_to_claim)

@@ -20,7 +20,7 @@ from etcdpy.cli.importing.errors import SourceError
 from etcdpy.cli.importing.follow.source import CALL_TIMEOUT_S, Source, is_outage
 from etcdpy.http.grpc.client_connection import Status
 from etcdpy.pb import rpc_pb2
-from etcdpy.server.restore.snapshot_file_v3 import INVALID_BACKUP_ERRORS
+from etcdpy.server.restore.snapshot_file_v3 import INVALID_SNAPSHOT_ERRORS
 from etcdpy.store.files import fatal_on_os_error
 
 #: A download that breaks off starts again from the beginning, so it is tried only a few times.
@@ -46,7 +46,7 @@ def open_snapshot(source: Source, directory: str) -> Iterator[BoltFile]:
         try:
             with BoltFile(Path(f"/dev/fd/{file.fileno()}")) as snapshot:
                 yield snapshot
-        except INVALID_BACKUP_ERRORS as error:
+        except INVALID_SNAPSHOT_ERRORS as error:
             raise SourceError(f"the snapshot of {source.name} is damaged: {error}") from error
 
 

@@ -23,7 +23,7 @@ from etcdpy.cli.importing.source import count, describe_v2
 from etcdpy.mvcc.alarms import Alarms, format_alarm
 from etcdpy.mvcc.engine.core import Engine
 from etcdpy.server.restore.new_member import NewMember, open_new_member
-from etcdpy.server.restore.snapshot_file_v3 import BackupReader
+from etcdpy.server.restore.snapshot_file_v3 import SnapshotFileReader
 from etcdpy.server.settings.config import Config
 
 #: How often the follower asks for the source's compactions and compares the changed keys.
@@ -99,7 +99,10 @@ class _Migration:
         directory = member.data_dir.path
         with open_snapshot(source, directory) as file, gc_paused():
             self._v2.take_snapshot(file)
-            reader, progress = BackupReader(file, FIRST_INDEX), Progress("loading the snapshot")
+            reader, progress = (
+                SnapshotFileReader(file, FIRST_INDEX),
+                Progress("loading the snapshot"),
+            )
 
             def write(engine: Engine) -> None:
                 progress.advance(engine.queue.size_bytes)

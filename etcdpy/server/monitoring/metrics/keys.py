@@ -9,11 +9,11 @@ Source: the `/metrics` of etcd 3.5.16.
 from etcdpy.base.go.durations import NS_PER_MS
 from etcdpy.base.histograms import DISK_BUCKETS
 from etcdpy.mvcc.metrics import (
-    BACKUP_BUCKETS,
     COMPACTION_BUCKETS_MS,
     DEFRAGMENTATION_BUCKETS,
     HASH_BUCKETS,
     PAUSE_BUCKETS_MS,
+    SNAPSHOT_SAVE_BUCKETS,
     TTL_BUCKETS,
 )
 from etcdpy.server.monitoring.metrics.exposition import Metric, counter, gauge, histogram
@@ -128,8 +128,8 @@ KEYS: tuple[Metric[MetricSources], ...] = (
     histogram(
         "etcd_disk_backend_snapshot_duration_seconds",
         "The latency distribution of backend snapshots.",
-        lambda m: m.kv_machine.metrics.backups,
-        BACKUP_BUCKETS,
+        lambda m: m.kv_machine.metrics.snapshot_saves,
+        SNAPSHOT_SAVE_BUCKETS,
     ),
     histogram(
         "etcd_disk_backend_defrag_duration_seconds",

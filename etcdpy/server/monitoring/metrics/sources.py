@@ -18,7 +18,6 @@ from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.status import Status
 from etcdpy.http.grpc.server import GrpcServer
 from etcdpy.http.server import Server
-from etcdpy.http.traffic import Traffic
 from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.server.engine.disk_space import DiskSpace
@@ -30,6 +29,7 @@ from etcdpy.server.monitoring.pauses import GcMonitor, LoopMonitor
 from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v2.quota import Quota
 from etcdpy.server.v2.stats import ServerStats
+from etcdpy.server.v2.traffic import Traffic
 from etcdpy.server.v3.quota import DbSize
 from etcdpy.store.damage import RepairKind
 from etcdpy.store.storage import Storage

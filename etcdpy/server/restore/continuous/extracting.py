@@ -209,7 +209,7 @@ def _keys_of(store: Store, interval: KeyInterval) -> Iterator[V3Key]:
 def _reading(source: Source) -> Iterator[None]:
     try:
         yield
-    except snapshot_file_v3.INVALID_BACKUP_ERRORS as error:
+    except snapshot_file_v3.INVALID_SNAPSHOT_ERRORS as error:
         raise ConfigError(f"{source.location} is not a readable snapshot file: {error}") from error
 
 

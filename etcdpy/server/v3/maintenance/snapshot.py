@@ -217,7 +217,7 @@ class _SnapshotJob:
         self._send([digest], len(digest), 0)
         self._call.finish()
         took_ns = perf_counter_ns() - self._began_ns
-        context.kv_machine.metrics.backups.observe(took_ns)
+        context.kv_machine.metrics.snapshot_saves.observe(took_ns)
         event = "successfully sent database snapshot to client"
         _log_step(event, layout.size, took=format_duration(took_ns))
 

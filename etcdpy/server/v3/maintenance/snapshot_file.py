@@ -20,7 +20,7 @@ from etcdpy.pb.generated import auth_pb2
 from etcdpy.pb.wire import number_field
 from etcdpy.server.v3.backend import Backend
 from etcdpy.server.v3.maintenance.v2_bucket import V2Bucket, V2Info
-from etcdpy.tree.backup_rows import FrozenRows, has_v2_data
+from etcdpy.tree.frozen_rows import FrozenRows, has_v2_data
 from etcdpy.tree.members import Member
 from etcdpy.tree.tree import Tree
 

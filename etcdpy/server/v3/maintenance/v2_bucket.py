@@ -1,7 +1,7 @@
 """The bucket of a backup file that holds the v2 store. etcd keeps it without reading it.
 
     info        JSON: the fields of `V2Info`
-    rows/NUMBER the rows of `tree.backup_rows` as one msgpack stream, cut into pieces of equal size
+    rows/NUMBER the rows of `tree.frozen_rows` as one msgpack stream, cut into pieces of equal size
     sum         the SHA-256 of all values before it
 
 If the caller may not read the v2 store, there are no rows, and the bucket tells a restore that data
@@ -19,7 +19,7 @@ import msgpack
 from etcdpy.base.bolt.writer import Item, ItemBatches, SizeBatches
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.methods import RpcError
-from etcdpy.tree.backup_rows import FrozenRows, TooManyChangesError
+from etcdpy.tree.frozen_rows import FrozenRows, TooManyChangesError
 
 #: Buckets are written in the order of their names. This one precedes `key`, so the tree stops
 #: keeping old values before the long transfer of the v3 data.

@@ -20,7 +20,7 @@ from etcdpy.mvcc.encoded_kv import is_tombstone, key_of
 from etcdpy.mvcc.store import FIRST_REVISION
 from etcdpy.pb.errors import COMPACTED, FUTURE_REVISION, V3Error
 from etcdpy.server.restore.snapshot_file_v3 import (
-    INVALID_BACKUP_ERRORS,
+    INVALID_SNAPSHOT_ERRORS,
     KEY_BUCKET,
     compact_revision,
     last_revision,
@@ -51,7 +51,7 @@ def hashkv(invocation: Invocation) -> None:
         raise CtlError(f"open {name}: {reason_of(error)}") from None
     except V3Error as error:
         raise CtlError(error.kind.text.removeprefix("etcdserver: ")) from None
-    except INVALID_BACKUP_ERRORS as error:
+    except INVALID_SNAPSHOT_ERRORS as error:
         raise CtlError(f"{name}: {error}") from None
     row = [str(number) for number in found]
     output.show(
@@ -66,7 +66,7 @@ def hashkv(invocation: Invocation) -> None:
 def hash_file(path: Path, revision: int) -> _Hash:
     """Hash the history up to `revision`, or all of it if `revision` is 0.
 
-    Raises: V3Error, or any of `INVALID_BACKUP_ERRORS`.
+    Raises: V3Error, or any of `INVALID_SNAPSHOT_ERRORS`.
     """
     with BoltFile(path) as file:
         compacted, last = compact_revision(file), max(last_revision(file), FIRST_REVISION)

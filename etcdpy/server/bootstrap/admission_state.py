@@ -19,7 +19,13 @@ from etcdpy.store.findings import Repaired
 from etcdpy.store.format_file import CREATING, write_format
 from etcdpy.store.layout import FORMAT_NAME, MEMBER_NAME, STORE_NAME
 from etcdpy.store.names import exactly
-from etcdpy.store.peer_records import PEERS_NAME, Records, Standing, read_records, write_records
+from etcdpy.store.peer_records import (
+    PEERS_NAME,
+    AdmissionState,
+    Records,
+    read_records,
+    write_records,
+)
 from etcdpy.store.storage import Storage
 from etcdpy.tree.members import Member, find_store_id, list_members
 from etcdpy.tree.tree import Tree
@@ -31,7 +37,7 @@ def new_bindings(data_dir: DataDir, tree: Tree, records: Records | None = None) 
     """Return the bindings of a store. Without `records`, it is waiting and knows no peer."""
     return Bindings(
         data_dir.store_id,
-        records or Records(Standing.WAITING, {}),
+        records or Records(AdmissionState.WAITING, {}),
         write=partial(write_records, data_dir.files, data_dir.path, data_dir.store_id),
         published=partial(find_store_id, tree),
         member_ids=lambda: {member.id for member in list_members(tree)},
@@ -47,12 +53,14 @@ def load_bindings(data_dir: DataDir, storage: Storage, tree: Tree) -> Bindings:
     Raises: FatalError on a disk error.
     """
     records, is_damaged = read_records(data_dir.files, data_dir.path, data_dir.store_id)
-    records = records or Records(Standing.WAITING, {})
+    records = records or Records(AdmissionState.WAITING, {})
     hard_state, meta = storage.initial_state()
-    if records.standing is Standing.WAITING and not is_blank(hard_state.term, Standing.WAITING):
-        records = records._replace(standing=Standing.ADMITTED)
-    elif records.standing is Standing.WAITING and meta.index:
-        records = records._replace(standing=Standing.RESTORED)
+    if records.admission is AdmissionState.WAITING and not is_blank(
+        hard_state.term, AdmissionState.WAITING
+    ):
+        records = records._replace(admission=AdmissionState.ADMITTED)
+    elif records.admission is AdmissionState.WAITING and meta.index:
+        records = records._replace(admission=AdmissionState.RESTORED)
     if is_damaged:
         path = join(data_dir.path, PEERS_NAME)
         with fatal_on_os_error("write", path):
@@ -65,7 +73,9 @@ def load_bindings(data_dir: DataDir, storage: Storage, tree: Tree) -> Bindings:
 def read_founders(storage: Storage, bindings: Bindings) -> tuple[Member, ...]:
     """Return the initial members in a waiting store's log. There are none in a joiner's."""
     entries: list[Entry] = []
-    while bindings.records.standing is Standing.WAITING and len(entries) < storage.last_index():
+    while (
+        bindings.records.admission is AdmissionState.WAITING and len(entries) < storage.last_index()
+    ):
         entries += storage.entries(len(entries) + 1, storage.last_index() + 1, ENTRY_BYTES_MAX)
     changes = [decode_conf_change(entry.data) for entry in entries]
     return tuple(Member(change.member_id, peer_urls_of(change)) for change in changes)

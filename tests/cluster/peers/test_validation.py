@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from etcdpy.base.errors import PeerError
-from etcdpy.cluster.peers.admission import INDEX_AHEAD_MAX, TERM_AHEAD_MAX, Admission
 from etcdpy.cluster.peers.peer import Peer
 from etcdpy.cluster.peers.protocol import Cause, PeerConnectionError
 from etcdpy.cluster.peers.stream import OutgoingStream
+from etcdpy.cluster.peers.validation import INDEX_AHEAD_MAX, TERM_AHEAD_MAX, MessageValidator
 from etcdpy.consensus.messages import (
     ConfState,
     Entry,
@@ -28,7 +28,9 @@ GARBAGE_CHANGE = (Entry(0, 0, EntryKind.CONF_CHANGE, b"garbage"),)
 def refusal(*messages: Message, is_unknown: bool, leader_id: int = 0) -> str:
     """Return why these are not admitted, nothing if they are."""
     try:
-        Admission(CHECKS).check(messages, Place(TERM, leader_id, LAST), is_unknown=is_unknown)
+        MessageValidator(CHECKS).check(
+            messages, Place(TERM, leader_id, LAST), is_unknown=is_unknown
+        )
     except PeerError as error:
         return str(error)
     return ""

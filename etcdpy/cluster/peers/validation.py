@@ -34,7 +34,7 @@ _BY_UNKNOWN_PEERS = _BY_LEADERS | {MessageKind.PRE_VOTE, MessageKind.VOTE}
 DataChecks = Mapping[EntryKind, Callable[[bytes], None]]
 
 
-class Admission:
+class MessageValidator:
     """Validates incoming messages on the event loop before they are stepped."""
 
     def __init__(self, checks: DataChecks) -> None:
