@@ -1,6 +1,6 @@
-"""What holds for every suite: no process is left behind, and what was measured is shown.
+"""Fixtures and hooks for all suites: leak checks, markers and the final report.
 
-A test that has something to show says `record_property("tally", text)`.
+To add text to the report, a test calls `record_property("tally", text)`.
 """
 
 import gc
@@ -20,7 +20,7 @@ from etcdpy.base.system.garbage_collector import gc_paused
 from etcdpy.base.system.process import is_compiled
 
 TESTS = Path(__file__).parent
-# What helps the tests shows what differed, as the tests themselves do.
+# Failed asserts in helper modules should show their values, as those in tests do.
 HELPERS = (path.parent for path in TESTS.glob("*/__init__.py"))
 pytest.register_assert_rewrite(*(f"tests.{helpers.name}" for helpers in HELPERS))
 
@@ -36,13 +36,13 @@ settings.register_profile("seeded", _UNTIMED, derandomize=True, database=None)
 settings.register_profile("soak", _UNTIMED, derandomize=False, max_examples=2_000)
 settings.load_profile("seeded")
 
-#: How long a process that was told to end may take to be gone.
+#: How long a process may take to exit after its test module has finished.
 END_DEADLINE_S = 5.0
 
 #: Seconds that `make test` may take on 2 cores, without `make check` and the start of the workers.
 TEST_BUDGET_S = 520
-#: Seconds of it that are a suite's.  Shown, not enforced: a test that fails because a
-#: machine was busy teaches people to ignore failures.
+#: Each suite's share of that time. It is reported but not enforced, because a test that fails on a
+#: busy machine teaches people to ignore failures.
 BUDGETS_S = {
     "acceptance": 1200,  # not in `make test`
     "base": 3,
@@ -69,7 +69,7 @@ BUDGETS_S = {
     "tree": 4,
 }
 
-#: Modules and tests that run on etcdpy and on the real etcd.  The `etcd` case only confirms that
+#: Modules and tests that run on etcdpy and on the real etcd. The `etcd` case only confirms that
 #: the expectations are right, or repeats the `etcdpy` case, so it runs in `make soak`.
 REFERENCE_IN_SOAK = {
     "client/test_views.py",
@@ -90,8 +90,8 @@ REFERENCE_IN_SOAK = {
 
 
 @pytest.fixture(scope="module", autouse=True)
-def survivors_are_frozen() -> Iterator[None]:
-    """Hide what outlives a module from the collector, or caches slow down every `gc.collect`."""
+def freeze_surviving_objects() -> Iterator[None]:
+    """Freeze the objects that outlive a module, so that caches do not slow down `gc.collect`."""
     # A command that runs in this process must not keep the collector for later modules.
     with mock.patch("etcdpy.base.system.garbage_collector._Collector.is_claimed", False):
         yield
@@ -100,8 +100,8 @@ def survivors_are_frozen() -> Iterator[None]:
 
 
 @pytest.fixture(scope="module", autouse=True)
-def no_process_is_left() -> Iterator[None]:
-    """Fail if a module's tests leave a child of ours running; end it, so that only they fail."""
+def check_for_leaked_processes() -> Iterator[None]:
+    """Fail if a module leaves a child process running, and kill it to protect later modules."""
     before = set(_children())
     yield
     left = [child for child in _children() if child not in before]
@@ -118,17 +118,17 @@ def no_process_is_left() -> Iterator[None]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection(session: pytest.Session) -> Generator[None, object, object]:
-    """Collect without the garbage collector, and have it never look at ten thousand tests again."""
+    """Collect with the garbage collector paused, and hide the collected tests from it."""
     with gc_paused(is_forced=True):
-        _share_the_rewriting(session)
+        _split_assert_rewriting(session)
         return (yield)
 
 
-def _share_the_rewriting(session: pytest.Session) -> None:
-    """Have workers that are to collect all tests import them in other orders first.
+def _split_assert_rewriting(session: pytest.Session) -> None:
+    """Make each worker import the test modules starting at a different position.
 
-    What pytest makes of a module's asserts takes longer than all else here, and is kept by who
-    makes it: so each worker of a first run makes a part of it, and not all do all.
+    Rewriting asserts is the slowest part of collection, and its result is cached on disk. On a
+    first run, each worker therefore rewrites only a part of the modules.
     """
     worker = getattr(session.config, "workerinput", None)
     if worker and session.config.args_source is pytest.Config.ArgsSource.TESTPATHS:
@@ -136,7 +136,7 @@ def _share_the_rewriting(session: pytest.Session) -> None:
         paths = sorted(TESTS.rglob("test_*.py"))
         first = len(paths) * number // count
         for path in paths[first:] + paths[:first]:
-            with suppress(Exception, pytest.skip.Exception):  # collecting it will say so again
+            with suppress(Exception, pytest.skip.Exception):  # collection reports the error
                 import_module(".".join(path.relative_to(TESTS.parent).with_suffix("").parts))
 
 
@@ -149,11 +149,11 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Leave out what cannot be tested of compiled modules; of plain ones it is."""
+    """In a compiled build, skip the tests that need interpreted modules."""
     if is_compiled():
         compiled = pytest.mark.skip(reason="the modules are compiled")
         for item in items:
-            # The simulator and its mutants stand in for calls, and replace methods.
+            # The simulator and its mutants replace functions and methods.
             if item.get_closest_marker("interpreted") or item.path.parent.name == "simulation":
                 item.add_marker(compiled)
 
@@ -175,7 +175,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
 
 @pytest.fixture
 def restored_logging() -> Iterator[None]:
-    """Put logging back as it was after a test that sets it up or runs the command in place."""
+    """Restore the logging configuration after a test that changes it."""
     root, ours = logging.getLogger(), logging.getLogger("etcdpy")
     before = (list(root.handlers), root.level, ours.level)
     yield
@@ -199,7 +199,7 @@ def _describe(process: psutil.Process) -> str:
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
-    """Print what tests have to show, and each suite's share of the time that it all took."""
+    """Print the tests' tallies, and each suite's duration beside its budget."""
     for report in terminalreporter.getreports("passed"):
         for name, text in report.user_properties:
             if name == "tally":

@@ -1,9 +1,9 @@
-"""What the accepting side says on a peer stream of etcdpy, taken apart by the members' proxy.
+"""Lets the link proxy hold back the messages that the accepting side of a peer stream sends.
 
-It knows frames, where the proxy otherwise knows only bytes.  Such a stream carries messages both
-ways, so that a member whose words to another are cut could go on by the connection that the other
-one has dialled.  Its messages there can be kept back while its answers to pings pass; the
-checksums, each of which follows from the last one, are computed anew.
+A stream carries messages in both directions, so a member whose outgoing link is cut could still use
+the connection that its peer opened. This module parses the frames, holds back the messages and
+passes on the responses to pings. It recomputes the checksums, because each depends on the previous
+one.
 """
 
 import re
@@ -11,7 +11,7 @@ import re
 from etcdpy.cluster.peers.frames import FrameDecoder, FrameEncoder, FrameKind
 
 FRAME_BYTES_MAX = 1 << 27
-#: Messages that wait for the end of a cut; what is more is lost.
+#: The most bytes that are held during a cut. Further messages are dropped.
 HELD_BYTES_MAX = 1 << 20
 
 _ACCEPTANCE = re.compile(
@@ -24,7 +24,7 @@ class AcceptorStream:
     """The bytes from the accepting side of one stream."""
 
     def __init__(self) -> None:
-        self.message_count = 0  # frames of messages that were said so far
+        self.message_count = 0  # message frames seen so far
         self._head = b""
         self._decoder: FrameDecoder | None = None
         self._encoder = FrameEncoder(0)
@@ -33,7 +33,7 @@ class AcceptorStream:
         self._held_bytes = 0
 
     def take(self, data: bytes, *, is_held: bool = False) -> bytes:
-        """Return what of `data` passes now; messages do not while they are held."""
+        """Return the bytes to forward now. With `is_held`, messages are held back."""
         if self._is_refusal:
             return data
         passing = b""
@@ -60,7 +60,7 @@ class AcceptorStream:
         return passing
 
     def release(self) -> bytes:
-        """Return what was held, and hold it no more."""
+        """Return the held messages and clear the buffer."""
         held, self._held, self._held_bytes = self._held, [], 0
         return b"".join(
             self._encoder.encode(FrameKind.MESSAGES, payload) + payload for payload in held

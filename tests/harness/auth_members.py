@@ -1,8 +1,8 @@
-"""Servers that let in nobody without certificate and password: TLS with verified clients, auth.
+"""Members and clusters that require both a client certificate and a v2 password.
 
-The harness asks with root's certificate, which is fast on etcd too.  Clients get one that stands
-for nobody, and root's password; guests may do nothing at all, so that a client that loses the
-password on its way is refused.
+The harness uses root's certificate, which is fast on etcd too. The clients under test get root's
+password and a certificate that names no user. Guests have no permissions, so a client that fails to
+send the password is rejected.
 """
 
 import json
@@ -23,7 +23,7 @@ _SET_UP = (
 
 
 class AuthMember(SecureMember):
-    """A member that is guarded from when it has started; clients need all that `files` have."""
+    """A member with mutual TLS that enables v2 authentication when it starts."""
 
     def __init__(
         self, kind: Kind, directory: Path, *options: str, files: Files, **others: Any
@@ -45,24 +45,24 @@ class AuthMember(SecureMember):
         }
 
     def start(self, deadline_s: float = READY_DEADLINE_S) -> Self:
-        """Start, and turn auth on unless it is on already."""
+        """Start the member, and enable authentication if necessary."""
         super().start(deadline_s)
         enable_v2_auth(self)
         return self
 
 
 def enable_v2_auth(member: SecureMember) -> None:
-    """Make the user root, leave guests nothing, and turn auth on, once."""
+    """Create root, revoke the guest's permissions and enable authentication, unless it is on."""
     with member.connect() as connection:
         if connection.request("GET", "/v2/auth/enable").json()["enabled"]:
             return
         for path, body in _SET_UP:
-            answer = connection.request("PUT", path, json.dumps(body))
-            assert answer.status in (200, 201), answer
+            response = connection.request("PUT", path, json.dumps(body))
+            assert response.status in (200, 201), response
 
 
 class AuthCluster(SecureCluster):
-    """Members that found a cluster, guarded on both sides."""
+    """A cluster of `AuthMember`s that also use mutual TLS between peers."""
 
     def __init__(self, kind: Kind, directory: Path, size: int, *options: str, files: Files):
         flags = (*files.flags("peer-"), *options)
@@ -76,16 +76,15 @@ class AuthCluster(SecureCluster):
         self.introduce()
 
     def start(self) -> Self:
-        """Start all, turn auth on, and wait until all know of it."""
+        """Start all members, enable authentication, and wait until each has applied that."""
         super().start()
         enable_v2_auth(self.members[0])
-        wait_until(self._is_guarded, READY_DEADLINE_S, "auth is on everywhere")
+        wait_until(self._is_auth_enabled, READY_DEADLINE_S, "auth is on everywhere")
         return self
 
-    def _is_guarded(self) -> bool:
+    def _is_auth_enabled(self) -> bool:
         return all(m.request("GET", "/v2/auth/enable").json()["enabled"] for m in self.members)
 
     def follower(self) -> AuthMember:
-        """Return a member that does not lead."""
         stats = {m: m.request("GET", "/v2/stats/self").json()["state"] for m in self.guarded}
         return next(m for m, state in stats.items() if state == "StateFollower")

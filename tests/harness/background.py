@@ -1,4 +1,4 @@
-"""Background: what runs in a thread beside a test or a measurement, for as long as its block."""
+"""A base class for work that runs in a thread during a `with` block."""
 
 import threading
 from abc import ABC, abstractmethod
@@ -7,10 +7,10 @@ from typing import Self
 
 
 class Background(ABC):
-    """A thread that begins with the block and has ended when the block is left."""
+    """A thread that starts when the block is entered and is joined when it is left."""
 
     def __init__(self) -> None:
-        self._ending = threading.Event()  # set when `_run` is to return
+        self._ending = threading.Event()  # asks `_run` to return
         self._thread = threading.Thread(target=self._run, daemon=True)
 
     @abstractmethod
@@ -18,7 +18,7 @@ class Background(ABC):
         """Work until `_ending` is set."""
 
     def _ended(self) -> None:  # noqa: B027  # most have nothing to do then
-        """Do what is left to do once the thread has ended."""
+        """Clean up after the thread has finished."""
 
     def __enter__(self) -> Self:
         self._thread.start()

@@ -1,4 +1,4 @@
-"""Many small cases in few tests: each test costs pytest and its workers some milliseconds."""
+"""Runs many small cases in few tests, because each test costs pytest some milliseconds."""
 
 from collections.abc import Callable, Iterable
 from functools import wraps
@@ -8,7 +8,7 @@ import pytest
 
 
 def sampled(values: Iterable[Any], stride: int) -> list[Any]:
-    """Return parameters of which every `stride`-th is ordinary, and the others are for the soak."""
+    """Return parameters of which every `stride`-th is unmarked and the others are marked `soak`."""
     return [
         pytest.param(value, marks=[pytest.mark.soak] if number % stride else [])
         for number, value in enumerate(values)
@@ -18,10 +18,10 @@ def sampled(values: Iterable[Any], stride: int) -> list[Any]:
 def parametrize_batched(
     names: str, values: Iterable[Any], at_once: int = 1000, *, stride: int = 1
 ) -> Callable[[Callable[..., None]], Any]:
-    """Do what `pytest.mark.parametrize` does, with so many cases in one test.
+    """Like `pytest.mark.parametrize`, but with `at_once` cases in each test.
 
-    The first that fails ends its test, and is named at the end of the failure.  Every
-    `stride`-th case is an ordinary test, and the others run in the soak.
+    The first failing case ends its test and is named in the failure. Every `stride`-th case runs in
+    the ordinary suite, and the others are marked `soak`.
     """
     first, *others = (name.strip() for name in names.split(","))
     cases = [value if others else (value,) for value in values]

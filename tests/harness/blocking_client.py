@@ -1,6 +1,6 @@
-"""BlockingClient: gRPC for a command that has no event loop and does one thing after the other.
+"""A blocking gRPC client that needs no event loop.
 
-What a server or the network does is told by a status, never raised.
+Server and network failures are returned as a status, never raised.
 """
 
 import select
@@ -39,9 +39,9 @@ class BlockingClient:
         connect_timeout_s: float = 5.0,
         size_max: int = MESSAGE_BYTES_MAX,
     ) -> None:
-        """`tls` is the client's own from now on; `has_tls`: for endpoints that do not say.
+        """The client takes ownership of `tls`. `has_tls` applies to endpoints without a scheme.
 
-        Raises: ValueError for what is no endpoint.
+        Raises: ValueError for an invalid endpoint.
         """
         has_tls = tls is not None if has_tls is None else has_tls
         self._rotation = deque(Endpoint.parse(text, has_tls=has_tls) for text in endpoints)
@@ -49,7 +49,7 @@ class BlockingClient:
         self._connect_timeout_s = connect_timeout_s
         self._size_max = size_max
         self._socket: socket.socket | None = None
-        self._is_tls = False  # that socket
+        self._is_tls = False  # whether `_socket` uses TLS
         self.connection: ClientConnection | None = None
 
     def __enter__(self) -> Self:
@@ -59,7 +59,7 @@ class BlockingClient:
         self.close()
 
     def close(self) -> None:
-        """Leave the server."""
+        """Close the connection."""
         if self._socket is not None:
             self._socket.close()
         self._socket = self.connection = None
@@ -72,22 +72,22 @@ class BlockingClient:
         metadata: Sequence[Field] = (),
         timeout_s: float | None = None,
     ) -> CallResult:
-        """Make a unary call; once more, elsewhere, if the server has done nothing of it."""
+        """Make a unary call, and retry it once elsewhere if the server has not processed it."""
         deadline_s = None if timeout_s is None else time.monotonic() + timeout_s
         for _ in range(len(self._rotation)):
             stream = self.open(path, metadata=metadata, timeout_s=_left(deadline_s))
             stream.send(message, is_last=True)
-            answer = stream.read_response()
+            response = stream.read_response()
             if not stream.is_unprocessed or self.connection is None:
                 break
             self.close()
             self._rotation.rotate(-1)
-        return answer
+        return response
 
     def open(
         self, path: str, *, metadata: Sequence[Field] = (), timeout_s: float | None = None
     ) -> "BlockingStream":
-        """Begin a call with any number of messages both ways."""
+        """Start a bidirectional streaming call."""
         deadline_s = None if timeout_s is None else time.monotonic() + timeout_s
         failure = self._connect(deadline_s)
         if failure is not None:
@@ -97,7 +97,7 @@ class BlockingClient:
         return BlockingStream(self, call, deadline_s)
 
     def _connect(self, deadline_s: float | None) -> Status | None:
-        """Have a connection; return why there is none."""
+        """Connect if necessary; return the error if that fails."""
         if self.connection is not None and self.connection.can_begin:
             return None
         self.close()
@@ -145,9 +145,9 @@ class BlockingClient:
             raise
 
     def wait(self, others: Sequence[int] = (), timeout_s: float | None = None) -> list[int]:
-        """Take what the server sends next, or return at once which of other files can be read.
+        """Read from the server, or return early with those of the other files that are readable.
 
-        It is for who has several streams, or hears of something else as well: `take` has the news.
+        Use it to wait for several streams or other input, and then call `next_message`.
         """
         sock, connection = self._socket, self.connection
         if sock is None or connection is None:
@@ -155,7 +155,7 @@ class BlockingClient:
         try:
             sock.settimeout(None)
             sock.sendall(connection.take_output())
-            # What TLS has read already makes no socket readable.
+            # Data that TLS has already buffered does not make the socket readable.
             is_pending = self._is_tls and cast("ssl.SSLSocket", sock).pending() > 0
             own = sock.fileno()
             ready = select.select([own, *others], (), (), 0 if is_pending else timeout_s)[0]
@@ -166,10 +166,10 @@ class BlockingClient:
             return []
         return [one for one in ready if one != own]
 
-    # What streams call
+    # Called by the streams
 
     def exchange(self, call: ClientCall, deadline_s: float | None) -> None:
-        """Send what is to be sent, and take what comes next."""
+        """Send the pending output, and read the next input."""
         sock, connection = self._socket, self.connection
         if sock is None or connection is None:
             call.status = Status(Code.CANCELED, "grpc: the client connection is closing")
@@ -195,7 +195,7 @@ class BlockingClient:
 
 
 class BlockingStream:
-    """One call.  `receive` until it returns None; then `status` tells how it has ended."""
+    """One call. Call `receive` until it returns None; `status` then has the result."""
 
     def __init__(self, client: BlockingClient, call: ClientCall, deadline_s: float | None) -> None:
         self._client = client
@@ -205,25 +205,25 @@ class BlockingStream:
 
     @property
     def status(self) -> Status | None:
-        """How it has ended, None while it goes on."""
+        """The final status, or None while the call is in progress."""
         return self._call.status
 
     @property
     def is_unprocessed(self) -> bool:
-        """Whether the server has done nothing of it, so that it can be made again."""
+        """Whether the server has not processed the call, so that it is safe to retry."""
         return self._call.is_unprocessed
 
     def send(self, message: bytes, *, is_last: bool = False) -> None:
-        """Send a message; it leaves while `receive` waits."""
+        """Queue a message, which the next `receive` sends."""
         if self._connection is not None:
             self._connection.send(self._call, message, is_last=is_last)
 
     def next_message(self) -> bytes | None:
-        """Return the next message that has come, None if there is none now."""
+        """Return the next buffered message, or None."""
         return None if self._connection is None else self._connection.next_message(self._call)
 
     def receive(self) -> bytes | None:
-        """Wait for the next message; None when no more come."""
+        """Wait for the next message; return None at the end of the stream."""
         call, connection = self._call, self._connection
         while connection is not None:
             message = connection.next_message(call)
@@ -242,7 +242,6 @@ class BlockingStream:
         return CallResult.of(self.status or TIMED_OUT, message, is_unprocessed=self.is_unprocessed)
 
     def cancel(self) -> None:
-        """Give the call up."""
         if self._connection is not None:
             status = Status(Code.CANCELED, "context canceled")
             self._connection.cancel(self._call, status)

@@ -1,4 +1,4 @@
-"""Reads a bbolt file, as etcd's tools do: what ours look like to others.
+"""An independent bbolt reader, which checks that etcd's tools can read our snapshot files.
 
 Source: spec/v3/snapshot-file.md section 1.
 """
@@ -29,7 +29,7 @@ class BoltFile:
         }
 
     def _walk(self, number: int) -> Iterator[tuple[bytes, bytes]]:
-        """Yield what a tree holds, and check that it is one that etcd can change."""
+        """Yield the items of a tree, and check that etcd could modify it."""
         begin = number * self._page_bytes
         found, flags, count, _ = _PAGE.unpack_from(self._data, begin)
         assert found == number

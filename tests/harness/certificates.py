@@ -1,4 +1,4 @@
-"""Certificates for tests: an authority that issues, revokes, and writes PEM files."""
+"""A certificate authority that issues and revokes certificates as PEM files."""
 
 import datetime
 import ipaddress
@@ -48,9 +48,9 @@ def write_key(path: Path, key: ec.EllipticCurvePrivateKey) -> None:
 
 
 class Authority:
-    """A certificate authority with its file; `directory` must exist.
+    """A certificate authority whose files are in `directory`, which must exist.
 
-    One with an `issuer` is certified by that, else by itself.
+    Its certificate is signed by `issuer`, or self-signed if there is none.
     """
 
     def __init__(
@@ -93,9 +93,9 @@ class Authority:
         serial: int = 0,
         subject: Sequence[tuple[x509.ObjectIdentifier, str]] = (),
     ) -> Pair:
-        """Write a certificate and its key below `file_name`; negative `days`: it has expired.
+        """Write a certificate and its key, named after `file_name`.
 
-        A `subject` has all of its names, in place of `cn`.
+        With negative `days`, it has already expired. `subject` is a full name that replaces `cn`.
         """
         names = x509.Name([x509.NameAttribute(*each) for each in subject])
         key = ec.generate_private_key(ec.SECP256R1())
@@ -129,7 +129,7 @@ class Authority:
         return pair
 
     def revoke(self, path: Path, *serials: int, is_der: bool = False) -> Path:
-        """Write a list of revoked certificates to `path`, and return that."""
+        """Write a certificate revocation list to `path`, and return the path."""
         builder = (
             x509.CertificateRevocationListBuilder()
             .issuer_name(self.name)
@@ -150,7 +150,7 @@ class Authority:
 
 
 def client_context(authority: Authority | None, pair: Pair | None = None) -> ssl.SSLContext:
-    """Return what a client needs that trusts `authority` (or anybody) and shows `pair`."""
+    """Return a client context that trusts `authority` (if None, anyone) and presents `pair`."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     if authority is None:
         context.check_hostname = False

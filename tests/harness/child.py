@@ -1,7 +1,7 @@
-"""Become a server that dies with its parent: `child.py PARENT FILE_SIZE OPEN_FILES COMMAND`.
+"""Runs a command that dies with its parent: `child.py PARENT FILE_SIZE OPEN_FILES COMMAND`.
 
-A program of its own because what it does belongs between fork and exec, where a parent with
-threads may not run Python.  A limit of 0 leaves that limit as it is.
+This is a separate program because a parent with threads cannot safely run Python between fork and
+exec. A limit of 0 leaves that limit unchanged.
 """
 
 import ctypes
@@ -14,7 +14,7 @@ PR_SET_PDEATHSIG = 1
 
 
 def tie(parent: int, file_size_bytes: int = 0, open_files: int = 0) -> None:
-    """Have this process end with its parent, and limit it."""
+    """Make this process die with its parent, and set its resource limits."""
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
     if os.getppid() != parent:
         sys.exit(1)

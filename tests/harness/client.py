@@ -1,7 +1,7 @@
-"""One keep-alive HTTP connection to a server, and what came back: no retries, no interpretation.
+"""A keep-alive HTTP/1 connection that neither retries nor interprets responses.
 
-Tests that count what was acknowledged must know for each request whether it was sent and whether
-it was answered, so this client never hides a broken connection.
+Tests that count acknowledged writes must know whether each request was sent and whether it got a
+response, so this client never hides a broken connection.
 """
 
 import http.client
@@ -29,12 +29,12 @@ class HttpResponse:
 
     @property
     def index(self) -> int:
-        """X-Etcd-Index, the store index when the answer was made."""
+        """X-Etcd-Index: the store index at the time of the response."""
         return int(self.headers["x-etcd-index"])
 
 
 class NotSentError(Exception):
-    """There was no connection to send the request on: it cannot have been applied."""
+    """The connection could not be opened, so the request cannot have been applied."""
 
 
 class Connection:
@@ -59,10 +59,10 @@ class Connection:
         form: Mapping[str, str] | str | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> HttpResponse:
-        """Send one request and read its whole answer; a `form` that is text is sent as it is.
+        """Send one request and read the whole response. A string `form` is sent unchanged.
 
-        Raises: NotSentError when no connection could be made; OSError or HTTPException when the
-        answer did not come, so that nobody knows whether the request was applied.
+        Raises: NotSentError if no connection could be made; OSError or HTTPException if no response
+        arrived, in which case the request may or may not have been applied.
         """
         response = self.open(method, path, form, headers)
         try:
@@ -80,7 +80,7 @@ class Connection:
         form: Mapping[str, str] | str | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> http.client.HTTPResponse:
-        """Send one request and return when the head of its answer is here (a registered watch)."""
+        """Send one request and return once the headers arrive, by when a watch is registered."""
         if self._http.sock is None:
             try:
                 self._http.connect()

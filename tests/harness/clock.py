@@ -1,8 +1,8 @@
-"""A wall clock that a test can move, for a program that is loaded after `install`.
+"""A wall clock that a test can move, for code that is imported after `install`.
 
-Everything that reads the wall clock by `time.time` or `time.time_ns` reads the moved one.  The
-offset, signed nanoseconds in eight bytes, is mapped from a file: moving it takes effect at once.
-Monotonic clocks stay as they are, as they would under `settimeofday`.
+It replaces `time.time` and `time.time_ns`. The offset, in signed nanoseconds, is mapped from a file
+of eight bytes, so a change takes effect at once. Monotonic clocks are unaffected, as with
+`settimeofday`.
 """
 
 import mmap
@@ -15,13 +15,13 @@ _offset: bytes | mmap.mmap = bytes(_OFFSET.size)
 
 
 def write_offset(path: Path, offset_s: float) -> None:
-    """Set how far the clock is off that follows this file, from now on."""
+    """Set the offset of every clock that follows this file."""
     with path.open("r+b" if path.exists() else "wb") as file:
         file.write(_OFFSET.pack(int(offset_s * 1e9)))
 
 
 def install() -> None:
-    """Put this clock in place of the system's, before anything keeps a reference to that."""
+    """Replace the system clock. Call it before any module keeps a reference to the original."""
     true_time_ns = time.time_ns
     unpack = _OFFSET.unpack_from
 
@@ -37,7 +37,7 @@ def install() -> None:
 
 
 def follow(path: str) -> None:
-    """Have the clock be off by what a file says."""
+    """Read the clock's offset from this file."""
     global _offset
     with open(path, "rb") as file:
         _offset = mmap.mmap(file.fileno(), _OFFSET.size, prot=mmap.PROT_READ)

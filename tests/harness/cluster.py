@@ -1,13 +1,13 @@
-"""A cluster of server processes on loopback, of either program: started, found, changed, ended.
+"""Starts and reconfigures a cluster of etcdpy or etcd processes on loopback.
 
     with Cluster(Kind.ETCDPY, directory, 3, links=True) as cluster:
         cluster.start()
         cluster.leader().kill()
 
-With `links` the members reach each other through a proxy that can cut (`cluster.links`); with
-`clocks` each has a wall clock that can be moved (etcdpy only).  With `steady` (etcdpy only) a stall
-of a few seconds causes no election, for tests that need the leader to stay; a leader that ends is
-still replaced at once.  Members die with the test; start them from the main thread.
+With `links`, peer traffic passes through a proxy that can cut it (`cluster.links`). With `clocks`,
+each member's wall clock can be moved (etcdpy only). With `steady` (etcdpy only), a stall of a few
+seconds causes no election, but a leader that exits is still replaced at once. Members die with the
+thread that started them, so start them from the main thread.
 """
 
 import json
@@ -33,23 +33,23 @@ from tests.harness.process import (
     wait_until,
 )
 
-#: What a member answers at once if it answers at all.
+#: For requests to which a healthy member responds immediately.
 PROBE_DEADLINE_S = 1.0
 LEADER_DEADLINE_S = 30.0
-#: A change of the members, with etcd's rule that all have been connected for five seconds.
+#: For a membership change, which requires that the members have been connected for five seconds.
 CHANGE_DEADLINE_S = 30.0
 START_TRIES = 5
 #: The timers of a steady cluster.
 STEADY_TICKS = 100
 STEADY = ("--heartbeat-interval=50", f"--election-timeout={50 * STEADY_TICKS}")
-#: Skips the longest wait for the first election.  Two members that did so could split the vote.
+#: Skips the wait for the first election. Two members that both did so could split the vote.
 CAMPAIGN_AT_ONCE = {"etcdpy.cluster.membership.first_election.TICKS_LEFT": -STEADY_TICKS}
-#: What a request raises that was not answered.
+#: The exceptions of a request that got no response.
 UNANSWERED = (NotSentError, OSError, HTTPException)
 
 
 class ClusterMember(Member):
-    """A member of a cluster: knows the others, may sit behind a proxy, may have its own clock."""
+    """A member that knows its peers, and may have a link proxy and a movable clock."""
 
     def __init__(
         self, kind: Kind, directory: Path, *options: str, name: str, has_clock: bool = False
@@ -65,7 +65,7 @@ class ClusterMember(Member):
 
     @property
     def advertised_peer_url(self) -> str:
-        """The proxy's address, the member's own without one."""
+        """The address of the link proxy, or the member's own if there is none."""
         return self.peer_url if self.proxy_port is None else f"http://127.0.0.1:{self.proxy_port}"
 
     @property
@@ -75,7 +75,7 @@ class ClusterMember(Member):
 
     @property
     def is_alone(self) -> bool:
-        """Whether no other member ever comes."""
+        """Whether this is the only member that the cluster will ever have."""
         return False
 
     def arguments(self) -> list[str]:
@@ -83,26 +83,26 @@ class ClusterMember(Member):
         return [*super().arguments(), "--initial-cluster-state", self.state]
 
     def move_clock(self, offset_s: float) -> None:
-        """Set how far this member's wall clock is off, from now on."""
+        """Set the offset of this member's wall clock."""
         if self.clock is not None:
             clock.write_offset(self.clock, offset_s)
 
     def reassign_ports(self) -> None:
-        """Draw other ports, for when somebody else was faster."""
+        """Choose new ports, after another process has taken one."""
         self._take_ports()
 
     def advertise_unreachable_url(self) -> None:
-        """Have it say that it is where nobody listens."""
+        """Advertise a peer URL at which nothing listens."""
         self.proxy_port = free_port()
 
     def probe(self, path: str) -> HttpResponse | None:
-        """Return what the member answers to a GET, None if it does not at once."""
+        """Return the response to a GET, or None if there is none within a short deadline."""
         return self.try_request("GET", path, deadline_s=PROBE_DEADLINE_S)
 
     def try_request(
         self, method: str, path: str, form: dict[str, str] | None = None, deadline_s: float = 10.0
     ) -> HttpResponse | None:
-        """Send one request; return None if it was not answered, which says nothing of its fate."""
+        """Send one request. Return None without a response; it may still have been applied."""
         if not self.is_running:
             return None
         try:
@@ -112,7 +112,7 @@ class ClusterMember(Member):
 
 
 class Cluster:
-    """Members with their names, ports and data; see the module."""
+    """A set of members with their ports and data directories."""
 
     def __init__(
         self,
@@ -125,14 +125,14 @@ class Cluster:
         steady: bool = False,
         seed: str = "0",
     ) -> None:
-        """`options` are given to every member; `seed` is for what the proxy draws."""
+        """`options` are given to every member, and `seed` seeds the link proxy."""
         self.kind = kind
         self.directory = directory
         self._is_steady = steady
         self.options = (*STEADY, *options) if steady else options
         self.links = Links(seed) if links else None
         self.members: list[ClusterMember] = []
-        self.removed: list[ClusterMember] = []  # they may still run until they have noticed
+        self.removed: list[ClusterMember] = []  # they may run until they learn of their removal
         self._has_clocks = clocks and kind is Kind.ETCDPY
         self._count = 0
         for _ in range(size):
@@ -141,7 +141,7 @@ class Cluster:
             self.members[0].constants |= CAMPAIGN_AT_ONCE
 
     def prepare(self) -> ClusterMember:
-        """Return a new member that nobody knows yet."""
+        """Return a new member that has not been added to the cluster yet."""
         self._count += 1
         name = f"m{self._count}"
         member = ClusterMember(
@@ -165,7 +165,7 @@ class Cluster:
 
     @property
     def all(self) -> list[ClusterMember]:
-        """All that ever were members."""
+        """All current and removed members."""
         return [*self.members, *self.removed]
 
     @property
@@ -177,10 +177,10 @@ class Cluster:
         """Return the member with this name."""
         return next(member for member in self.members if member.name == name)
 
-    # Start and end
+    # Starting and stopping
 
     def start(self, deadline_s: float = READY_DEADLINE_S) -> Self:
-        """Found the cluster: start all members and wait until each serves."""
+        """Bootstrap the cluster: start all members and wait until each serves."""
         for _ in range(START_TRIES):
             peers = [f"{m.name}={m.advertised_peer_url}" for m in self.members]
             for member in self.members:
@@ -213,7 +213,7 @@ class Cluster:
             self._connect(member)
 
     def restart(self, members: Iterable[ClusterMember] | None = None) -> None:
-        """Start members that have ended, all of them by default, and wait until they serve."""
+        """Start stopped members, by default all of them, and wait until they serve."""
         chosen = [m for m in (members or self.members) if not m.is_running]
         for member in chosen:
             member.launch()
@@ -226,39 +226,39 @@ class Cluster:
             member.wait_ready(deadline_s)
 
     def close(self) -> None:
-        """End everything."""
+        """Kill all members and the link proxy."""
         for member in self.all:
             member.kill()
         if self.links is not None:
             self.links.close()
 
     def log_tail(self) -> str:
-        """Return the ends of all logs."""
+        """Return the last lines of each member's log."""
         return "\n".join(member.log_tail() for member in self.all)
 
-    # Who is who
+    # Member IDs and roles
 
     def identify(self, *, through: Sequence[ClusterMember] | None = None) -> None:
-        """Learn the members' ids, by which the links tell them apart."""
+        """Fetch the member IDs, by which the link proxy identifies the sender of a connection."""
         unknown = [member for member in self.members if not member.id]
 
         def are_listed() -> bool:
-            answer = self.request_any("GET", "/v2/members", through=through)
-            by_url = {url: m["id"] for m in answer.json()["members"] for url in m["peerURLs"]}
+            response = self.request_any("GET", "/v2/members", through=through)
+            by_url = {url: m["id"] for m in response.json()["members"] for url in m["peerURLs"]}
             for member in unknown:
                 member.id = by_url.get(member.advertised_peer_url, "")
             return all(member.id for member in unknown)
 
-        # Who is asked may not have heard of the last change yet.
+        # The member that responds may not have applied the last change yet.
         wait_until(are_listed, CHANGE_DEADLINE_S, "all members are listed")
         if self.links is not None:
             for member in unknown:
                 self.links.identify(member.name, member.id)
 
     def find_leader(self) -> ClusterMember | None:
-        """Return the member that leads in the latest term that any member knows of, by one look.
+        """Return the leader of the highest term that any member reports, without waiting.
 
-        Only a leader that takes itself for one counts: others may remember a dead one.
+        A member counts only if it names itself as the leader, since others may name a dead one.
         """
         latest: tuple[int, str] = (0, "")
         for member in self.running:
@@ -289,7 +289,7 @@ class Cluster:
         leader = self.leader()
         return [member for member in self.running if member is not leader]
 
-    # Requests that do not mind who answers
+    # Requests to any member
 
     def request_any(
         self,
@@ -301,41 +301,41 @@ class Cluster:
         also: Collection[int] = (),
         deadline_s: float = CHANGE_DEADLINE_S,
     ) -> HttpResponse:
-        """Send a request with a JSON body to one member after the other until one succeeds.
+        """Send a request with a JSON body to each member in turn until one succeeds.
 
-        It may be applied twice; `also` are the statuses that tell that the first time was enough.
-        Raises: ServerError after `deadline_s`.
+        It may be applied twice, so `also` lists the statuses that mean that an earlier attempt
+        succeeded. Raises: ServerError after `deadline_s`.
         """
         answers: list[HttpResponse] = []
         problems: list[str] = []
 
-        def is_answered() -> bool:
+        def has_succeeded() -> bool:
             for member in through or self.running:
                 try:
-                    answer = request_json(member.client_url, method, path, body)
+                    response = request_json(member.client_url, method, path, body)
                 except UNANSWERED as error:
                     problems.append(f"{member.name}: {error!r}")
                     continue
-                if answer.status < 300 or answer.status in also:
-                    answers.append(answer)
+                if response.status < 300 or response.status in also:
+                    answers.append(response)
                     return True
-                problems.append(f"{member.name}: {answer.status} {answer.body!r}")
+                problems.append(f"{member.name}: {response.status} {response.body!r}")
             return False
 
         try:
-            wait_until(is_answered, deadline_s, f"{method} {path}")
+            wait_until(has_succeeded, deadline_s, f"{method} {path}")
         except ServerError as error:
             raise ServerError(f"{error}: {problems[-3:]}\n{self.log_tail()}") from None
         return answers[0]
 
-    # Changes of the members
+    # Membership changes
 
     def add(
         self, *, through: Sequence[ClusterMember] | None = None, is_hidden: bool = False
     ) -> ClusterMember:
-        """Announce a new member and return it, not started; it will join what there is now.
+        """Add a member to the cluster and return it, configured to join but not started.
 
-        One that `is_hidden` is not where it says.
+        With `is_hidden`, it advertises an unreachable peer URL.
         """
         member = self.prepare()
         if is_hidden:
@@ -348,7 +348,7 @@ class Cluster:
     def configure_join(
         self, member: ClusterMember, *, through: Sequence[ClusterMember] | None = None
     ) -> None:
-        """Have a new member join what there is now, once the others know of it."""
+        """Configure a member that has been added so that it joins the current members."""
         peers = [f"{m.name}={m.advertised_peer_url}" for m in self.members]
         member.peers = [*peers, f"{member.name}={member.advertised_peer_url}"]
         member.state = "existing"
@@ -358,20 +358,21 @@ class Cluster:
     def remove(
         self, member: ClusterMember, *, through: Sequence[ClusterMember] | None = None
     ) -> None:
-        """Have the others forget a member; its process is left to find out."""
+        """Remove a member from the cluster, without stopping its process."""
         try:
             self.request_any("DELETE", f"/v2/members/{member.id}", through=through, also=(410,))
         except ServerError:
-            # One that was to remove itself can have ended before it could answer.
+            # A member that removes itself may exit before it responds.
             if member.is_running or through is None or member not in through:
                 raise
         self.members.remove(member)
         self.removed.append(member)
 
     def replace(self, member: ClusterMember) -> ClusterMember:
-        """Lose a member's disk: remove it and return a new one, which has joined."""
+        """Replace a member as after a disk loss, and return the new member once it has joined."""
         member.kill()
-        self.leader()  # what is asked before there is one again may be lost, and is refused late
+        # A request during the election may be lost, and would fail only after a long wait.
+        self.leader()
         others = [other for other in self.running if other is not member]
         self.remove(member, through=others)
         joining = self.add(through=others)
@@ -380,9 +381,9 @@ class Cluster:
         return joining
 
     def move(self, member: ClusterMember, *, keep_old_url: bool = False) -> None:
-        """Give a member another peer address, and tell the cluster; needs `links`.
+        """Give a member a new peer URL, and update the cluster. This needs `links`.
 
-        The former one leads nowhere afterwards unless it is kept.
+        The old URL stops working unless `keep_old_url` is set.
         """
         assert self.links is not None
         former = member.proxy_port
@@ -406,7 +407,7 @@ class Cluster:
 
 
 def request_json(url: str, method: str, path: str, body: Any = None) -> HttpResponse:
-    """Send one request, with a JSON body if there is one, on a connection of its own."""
+    """Send one request on a new connection, with an optional JSON body."""
     with Connection(url) as connection:
         data = None if body is None else json.dumps(body)
         return connection.request(method, path, data, {"Content-Type": "application/json"})
@@ -419,8 +420,8 @@ def wait_until_reconfigurable(member: Member) -> None:
     Raft confirms a linearizable read only afterwards.
     """
     if member.kind is Kind.ETCD:
-        answer = request_json(member.client_url, "POST", "/v3/kv/range", {"key": "AA=="})
-        assert answer.status == 200, answer.body
+        response = request_json(member.client_url, "POST", "/v3/kv/range", {"key": "AA=="})
+        assert response.status == 200, response.body
 
 
 def _has_latest_level(member: ClusterMember) -> bool:

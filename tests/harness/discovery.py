@@ -1,4 +1,4 @@
-"""Members that are told where to meet, instead of whom: by a discovery URL or by a domain."""
+"""Members that find their peers through a discovery URL or DNS SRV records."""
 
 from pathlib import Path
 
@@ -9,7 +9,7 @@ DOMAIN = "ex.test"
 
 
 class DiscoveryMember(Member):
-    """A member that finds the others by itself; with `names` it asks that name server only."""
+    """A member that discovers its peers. With `names`, it uses only that DNS server."""
 
     def __init__(
         self,
@@ -21,7 +21,7 @@ class DiscoveryMember(Member):
         scheme: str = "http",
         trusted: Path | None = None,
     ) -> None:
-        """`trusted` is a file with the authorities that the system of this member trusts."""
+        """`trusted` is a CA file that replaces the system's trust store for this member."""
         self._names = names
         self._scheme = scheme
         self._trusted = trusted
@@ -31,7 +31,7 @@ class DiscoveryMember(Member):
 
     @property
     def host(self) -> str:
-        """What the others call this member's machine."""
+        """This member's host name."""
         return f"{self.name}.{DOMAIN}" if self._names else "127.0.0.1"
 
     @property
@@ -44,7 +44,7 @@ class DiscoveryMember(Member):
 
     @property
     def initial_cluster(self) -> str:
-        """Nothing: that is what there is to find out."""
+        """Empty, because discovery provides it."""
         return ""
 
     def arguments(self) -> list[str]:

@@ -1,11 +1,11 @@
-"""A real name server on loopback, and processes that ask it and nobody else.
+"""A real DNS server on loopback, and a way to run processes that use only it.
 
     with NameServer() as names:
         names.add("_etcd-server._tcp.ex.test", "SRV", "0 0 2380 n1.ex.test.")
         subprocess.run(names.private("etcd", ...))
 
-`/etc/resolv.conf` knows no ports, so the server has port 53 of an address of its own, and who is to
-ask it gets a `resolv.conf` of its own, in a mount namespace.  Both need rights that root has.
+`/etc/resolv.conf` cannot name a port, so the server uses port 53 on its own loopback address. Each
+client process gets its own `resolv.conf` in a mount namespace. Both require root.
 """
 
 import os
@@ -40,7 +40,7 @@ class NameServer:
     """Answers for the names that were added, with NXDOMAIN for all others."""
 
     def __init__(self, directory: Path) -> None:
-        """Skips the test where this machine does not allow it.  `directory` takes a file."""
+        """Skips the test without the necessary privileges. Its files go into `directory`."""
         self.asked: list[str] = []  # `NAME TYPE` of each question, in lower case
         self.failing: set[str] = set()  # types of records that it cannot answer for
         self.silent: set[str] = set()  # names, with a trailing dot, that get no UDP response
@@ -64,7 +64,7 @@ class NameServer:
         self._records.clear()
 
     def private(self, *command: str) -> list[str]:
-        """Return a command whose process asks this server only.
+        """Return `command`, wrapped so that it resolves names through this server only.
 
         Skips the test where mount namespaces are not allowed.
         """
@@ -77,7 +77,7 @@ class NameServer:
         return [*words, *command]
 
     def answer(self, wire: bytes, bytes_max: int) -> bytes:
-        """Return the answer to a question; a cut one where it is larger than `bytes_max`."""
+        """Return the response to a query, truncated if it is larger than `bytes_max`."""
         query = dns.message.from_wire(wire)
         response = dns.message.make_response(query, recursion_available=True)
         (question,) = query.question
@@ -118,13 +118,13 @@ class NameServer:
             thread.join()
 
     def close(self) -> None:
-        """Stop listening, where the server was never entered."""
+        """Close the sockets of a server that was not used as a context manager."""
         for server in (self._udp, self._tcp):
             server.server_close()
 
 
 def _bind(names: NameServer) -> tuple[str, "_UdpServer", "_TcpServer"]:
-    """Return an address whose port 53 is ours now."""
+    """Bind port 53 on a free loopback address, and return that address."""
     for _ in range(20):
         address = (
             f"127.{random.randrange(16, 250)}.{random.randrange(256)}.{random.randrange(1, 255)}"

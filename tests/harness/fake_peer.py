@@ -1,4 +1,4 @@
-"""The peer port of a member of a running cluster, which answers what a test wants it to."""
+"""A fake peer port of a running cluster, with responses that the test chooses."""
 
 import asyncio
 import json
@@ -23,7 +23,7 @@ def row(member_id: int, *peer_urls: str, name: str = "", client_url: str = "") -
 
 @dataclass
 class FakePeer:
-    """Serves on a loopback port while it is entered; what it answers may be changed meanwhile."""
+    """Serves on a loopback port during an `async with` block. Its fields may change meanwhile."""
 
     members: list[dict[str, Any]] = field(default_factory=list)
     cluster_id: str = f"{CLUSTER_ID:x}"
@@ -35,7 +35,7 @@ class FakePeer:
     asked: list[str] = field(default_factory=list)  # the paths of all requests
 
     async def __aenter__(self) -> Self:
-        """Listen; `url` is where."""
+        """Start listening, and set `url`."""
         self._server = web.Server(self._answer)
         self._listening = await asyncio.get_running_loop().create_server(
             self._server, "127.0.0.1", 0

@@ -1,9 +1,8 @@
-"""A server whose garbage collector is off, and which reports what that leaves behind.
+"""Runs a server without garbage collection, and reports the garbage that it accumulates.
 
-`python -m tests.harness.garbage_census PORT FLAGS...` runs etcdpy.
-The first connection to PORT stops the
-collector and sets aside all that exists.  Each later one receives, as JSON by type, the objects
-that were found in reference cycles since the last, and the live objects of requests.
+`python -m tests.harness.garbage_census PORT FLAGS...` runs etcdpy. The first connection to PORT
+stops the collector and excludes all existing objects. Each later one receives, as JSON by type, the
+new objects in reference cycles and the live objects that belong to requests.
 """
 
 import gc
@@ -19,7 +18,7 @@ from types import AsyncGeneratorType, CoroutineType, FrameType, GeneratorType
 
 from etcdpy.server.member import preload
 
-#: What exists for as long as a request, or a connection of a client, does.
+#: The types whose instances should not outlive a request or a client connection.
 PER_REQUEST = frozenset(
     {
         "etcdpy.http.connection.Connection",

@@ -1,4 +1,4 @@
-"""Programs in Go that use etcd's own client, as Debian has installed it."""
+"""Builds Go programs with etcd's own client library, as packaged by Debian."""
 
 import os
 import shutil
@@ -16,7 +16,7 @@ def has_client() -> bool:
 
 
 def build(source: Path, program: Path) -> Path:
-    """Return `program`, made of `source`."""
+    """Compile `source` into `program`, and return its path."""
     environment = os.environ | {"GO111MODULE": "off", "GOPATH": str(_PACKAGES)}
     words = ["go", "build", "-o", str(program), str(source)]
     subprocess.run(words, check=True, timeout=DEADLINE_S, env=environment)

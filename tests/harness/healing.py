@@ -65,7 +65,7 @@ class HealingCluster(Cluster):
         }
 
     def wait_for_voters(self, voters: Iterable[ClusterMember], *, but: str = "") -> None:
-        """Wait until exactly these members vote and serve, none of them under the ID `but`."""
+        """Wait until exactly these members vote and serve, and none has the ID `but`."""
         expected = {member.name: member for member in voters}
 
         def is_healed() -> bool:

@@ -30,7 +30,7 @@ class Reply:
     is_continued: bool = False
     is_ended: bool = False
     reset: int | None = None
-    #: Whether the stream's window is reopened for what arrives.  The connection's always is.
+    #: Whether the stream's window is reopened for what arrives. The connection's always is.
     is_read: bool = True
 
     @property
@@ -46,7 +46,7 @@ class Reply:
 
 
 class Http2Client:
-    """One connection.  It does not validate what it sends, so that tests can send bad requests."""
+    """One connection. It does not validate what it sends, so that tests can send bad requests."""
 
     def __init__(self, port: int, context: ssl.SSLContext) -> None:
         """`context` must not be shared with HTTP/1 clients, because its ALPN list is changed."""
@@ -150,7 +150,7 @@ class Http2Client:
         self.socket.sendall(self.h2.data_to_send())
 
     def receive(self) -> None:
-        """Handle the next bytes.  Raises: ConnectionError when the server has closed."""
+        """Handle the next bytes. Raises: ConnectionError when the server has closed."""
         data = self.socket.recv(1 << 20)
         if not data:
             raise ConnectionResetError("the server closed the connection")

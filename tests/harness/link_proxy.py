@@ -1,17 +1,18 @@
-"""The process between members: `python -m tests.harness.link_proxy SEED`, one listener per member.
+"""The proxy process between members: `python -m tests.harness.link_proxy SEED`.
 
-A process of its own, so that a loaded cluster does not wait for the test that loads it.  Commands
-come as JSON lines on standard input, each is answered by a line; it ends with its input.  Who
-dials is read from `X-Server-From` in the first request of a connection, which etcd and etcdpy both
-send; what has no such header is nobody's (`""`).
+It has one listener per member, and runs in its own process so that a busy test does not slow down
+the cluster. It reads commands as JSON lines from standard input, responds to each with one line,
+and exits at the end of the input. It identifies the dialling member by the `X-Server-From` header
+of a connection's first request, which both etcd and etcdpy send. Without that header, the sender is
+`UNIDENTIFIED`.
 
-A rule is for an ordered pair (from, to), and it is that of the member that *speaks* on the
-connection: in etcdpy the one that dialled, as in etcd's POSTs; but etcd's `GET /raft/stream/...`
-asks for the other one's messages, so there the pair is (listener, dialler).  All bytes of a
-connection obey its pair's rule in both directions, because TCP's own acknowledgements would be
-lost with them.  Messages that the accepting side of an etcdpy stream says there also obey the cut
-of their own pair: they stall while the connection goes on, or reset it, after which the next ones
-are taken for those of an older release, on which only the dialling side speaks.
+A rule applies to an ordered pair (sender, receiver). The sender is normally the member that
+dialled. The exception is etcd's `GET /raft/stream/...`, which requests the listener's messages. The
+rule affects both directions of the connection, because TCP's acknowledgements would be lost too.
+
+The accepting side of an etcdpy stream also sends messages, and those obey a cut of the reverse pair
+as well. They either stall while the connection stays open, or reset it. After a reset, new
+connections are presented as those of an older release, on which only the dialling side sends.
 """
 
 import asyncio
@@ -33,11 +34,11 @@ import uvloop
 from tests.harness.acceptor_stream import AcceptorStream
 
 HEAD_BYTES_MAX = 16 << 10
-#: Bytes that wait in one direction before the side that sends them is not read any more.
+#: The proxy stops reading from a sender once this many bytes are queued in one direction.
 WAITING_BYTES_MAX = 1 << 20
-#: What a lost packet costs before TCP sends it again: Linux's least time-out.
+#: The delay of a lost packet: Linux's minimum retransmission timeout.
 RETRANSMISSION_S = 0.2
-UNIDENTIFIED = ""  # the name of who has not said who it is
+UNIDENTIFIED = ""  # the name of a sender without an ID
 
 _SENDER = re.compile(rb"\r\nx-server-from: *([0-9a-f]+)\r\n", re.IGNORECASE)
 _TWO_WAY_STREAM = re.compile(rb"GET /raft/stream/etcdpy/")
@@ -49,28 +50,28 @@ _RESET = struct.pack("ii", 1, 0)  # SO_LINGER with no time: closing resets
 class Cut(StrEnum):
     """How a link is cut."""
 
-    RESET = "reset"  # connections are reset, new ones as soon as they say who dials
-    STALL = "stall"  # nothing passes, nobody is told; what waits goes on when the link is healed
+    RESET = "reset"  # connections are reset, new ones as soon as their sender is known
+    STALL = "stall"  # data is silently held until the link is healed
 
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """What one member's words to another suffer."""
+    """The faults of the traffic from one member to another."""
 
     cut: Cut | None = None
     delay_s: float = 0.0
-    jitter_s: float = 0.0  # up to so much more, without reordering
+    jitter_s: float = 0.0  # the maximum extra delay; data is not reordered
     bytes_s: int = 0  # 0: unlimited
-    loss: float = 0.0  # the chance of a piece to come late by a retransmission
-    reset: float = 0.0  # the chance of a piece to reset its connection
+    loss: float = 0.0  # the probability that a chunk is delayed by a retransmission
+    reset: float = 0.0  # the probability that a chunk resets its connection
 
 
 CLEAR = Rule()
-Pair = tuple[str, str]  # names: who speaks, to whom
+Pair = tuple[str, str]  # the names of the sender and the receiver
 
 
 class Pipe:
-    """One direction of a connection: bytes that wait for their time."""
+    """One direction of a connection: a queue of chunks with their delivery times."""
 
     def __init__(self, link: "Link", source: asyncio.Transport, sink: asyncio.Transport) -> None:
         self._link = link
@@ -84,7 +85,7 @@ class Pipe:
         self._has_ended = False
 
     def take(self, data: bytes) -> None:
-        """Pass `data` on, now or later."""
+        """Forward `data`, immediately or after a delay."""
         if self._sink.is_closing() or not data:
             return
         rule = self._link.rule
@@ -107,17 +108,17 @@ class Pipe:
         self.run()
 
     def end(self) -> None:
-        """Close the other side once all has been passed on."""
+        """Close the receiving side once the queue is empty."""
         self._has_ended = True
         self.run()
 
     def set_full(self, is_full: bool) -> None:
-        """Note whether the sink wants to be left alone."""
+        """Record whether the receiving side has paused writing."""
         self._is_sink_full = is_full
         self._throttle()
 
     def run(self) -> None:
-        """Pass on what is due, unless the link is cut."""
+        """Forward the chunks that are due, unless the link is cut."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -161,15 +162,14 @@ class Link:
         self._target: asyncio.Transport | None = None
         self._forth: Pipe | None = None
         self._back: Pipe | None = None
-        self._head = b""  # what waits for a connection to the listener's member
-        self._is_known = False  # the first head is here
+        self._head = b""  # data buffered until the target is connected
+        self._is_known = False  # whether the first request's headers have arrived
         self._is_connecting = False
         self._sender_id = ""
-        self._is_reversed = False  # who dialled listens, and the other one speaks
-        self._answers: AcceptorStream | None = None  # of a stream on which both speak
+        self._is_reversed = False  # whether the target is the sender
+        self._answers: AcceptorStream | None = None  # only for a two-way stream
 
-    def dialler_said(self, data: bytes) -> None:
-        """Take bytes from who dialled."""
+    def on_dialler_data(self, data: bytes) -> None:
         if self._forth is not None:
             self._forth.take(data)
             return
@@ -183,10 +183,10 @@ class Link:
             if _TWO_WAY_STREAM.match(self._head):
                 self._answers = AcceptorStream()
             self._is_known = True
-            self.obey()
+            self.apply()
 
-    def obey(self) -> None:
-        """Look up the rule and obey it from now on."""
+    def apply(self) -> None:
+        """Look up the current rule and apply it."""
         if not self._is_known:
             return
         name = self.proxy.name_of(self._sender_id)
@@ -198,16 +198,16 @@ class Link:
         elif self._forth is not None and self._back is not None:
             self._forth.run()
             self._back.run()
-            if self._answers is not None and self._cut_of_answers is None:
+            if self._answers is not None and self._reverse_cut is None:
                 self._back.take(self._answers.release())
         elif cut is None and not self._is_connecting:
             self._is_connecting = True
-            if self._cut_of_answers is Cut.RESET:
+            if self._reverse_cut is Cut.RESET:
                 self._head = _PROTOCOLS.sub(b"1", self._head)
             self.proxy.connect(self)
 
     def connected(self, target: asyncio.Transport) -> None:
-        """Begin to forward: the listener's member has accepted."""
+        """Start forwarding, now that the target has accepted the connection."""
         if self._dialler.is_closing():
             target.abort()
             return
@@ -217,12 +217,11 @@ class Link:
         head, self._head = self._head, b""
         self._forth.take(head)
 
-    def target_said(self, data: bytes) -> None:
-        """Take bytes from who was dialled."""
+    def on_target_data(self, data: bytes) -> None:
         if self._back is None:
             return
         if self._answers is not None:
-            cut, count = self._cut_of_answers, self._answers.message_count
+            cut, count = self._reverse_cut, self._answers.message_count
             data = self._answers.take(data, is_held=cut is Cut.STALL)
             if cut is Cut.RESET and self._answers.message_count > count:
                 self.reset()
@@ -230,30 +229,30 @@ class Link:
         self._back.take(data)
 
     @property
-    def _cut_of_answers(self) -> Cut | None:
-        """What is done to what the listener says to who dialled."""
+    def _reverse_cut(self) -> Cut | None:
+        """Return the cut that applies to messages from the target to the dialler."""
         return self.proxy.rule((self.listener, self.proxy.name_of(self._sender_id))).cut
 
     def set_full(self, is_full: bool, *, is_target: bool) -> None:
-        """Note that a side does not take more, or does again."""
+        """Record that one side has paused or resumed writing."""
         pipe = self._forth if is_target else self._back
         if pipe is not None:
             pipe.set_full(is_full)
 
     def dialler_ended(self) -> None:
-        """Tell the member that was dialled, after all that was said before."""
+        """Close the connection to the target after the queued data."""
         if self._forth is not None:
             self._forth.end()
         self._forget()
 
     def target_ended(self) -> None:
-        """Tell the member that dialled, after all that was said before."""
+        """Close the connection to the dialler after the queued data."""
         if self._back is not None:
             self._back.end()
         self._forget()
 
     def reset(self) -> None:
-        """End it as a reset does."""
+        """Abort both sides with a TCP reset."""
         for transport in (self._dialler, self._target):
             if transport is not None and not transport.is_closing():
                 sock: socket.socket = transport.get_extra_info("socket")
@@ -277,12 +276,12 @@ class _Dialler(asyncio.Protocol):
         self._port = port
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        transport = cast(asyncio.Transport, transport)  # uvloop's is none by inheritance
+        transport = cast(asyncio.Transport, transport)  # uvloop's transports do not inherit from it
         self._link = Link(self._proxy, transport, self._listener, self._port)
         self._proxy.links.add(self._link)
 
     def data_received(self, data: bytes) -> None:
-        self._link.dialler_said(data)
+        self._link.on_dialler_data(data)
 
     def pause_writing(self) -> None:
         self._link.set_full(True, is_target=False)
@@ -301,11 +300,11 @@ class _Target(asyncio.Protocol):
         self._link = link
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        transport = cast(asyncio.Transport, transport)  # uvloop's is none by inheritance
+        transport = cast(asyncio.Transport, transport)  # uvloop's transports do not inherit from it
         self._link.connected(transport)
 
     def data_received(self, data: bytes) -> None:
-        self._link.target_said(data)
+        self._link.on_target_data(data)
 
     def pause_writing(self) -> None:
         self._link.set_full(True, is_target=True)
@@ -335,11 +334,11 @@ class Proxy:
         return self._rules.get(pair, CLEAR)
 
     def name_of(self, member_id: str) -> str:
-        """Return the name of a member, `UNIDENTIFIED` for a stranger."""
+        """Return the name of a member, or `UNIDENTIFIED` for an unknown ID."""
         return self._names.get(member_id, UNIDENTIFIED)
 
     def connect(self, link: Link) -> None:
-        """Dial the member behind a listener for a link that may pass."""
+        """Connect a link to the member behind its listener."""
         task = self.loop.create_task(self._connect(link))
         self._dialling.add(task)
         task.add_done_callback(self._dialling.discard)
@@ -351,8 +350,8 @@ class Proxy:
         except OSError:
             link.reset()
 
-    async def obey(self, command: dict[str, Any]) -> None:
-        """Carry out one command.  Raises: OSError when a port is taken."""
+    async def apply(self, command: dict[str, Any]) -> None:
+        """Execute one command. Raises: OSError if a port is in use."""
         does: dict[str, Callable[..., Any]] = {
             "listen": self._listen,
             "close": self._close,
@@ -364,24 +363,24 @@ class Proxy:
             await result
 
     async def _listen(self, name: str, port: int, target: int) -> None:
-        """Listen for the peers of a member; on further ports as well."""
+        """Open a listener for a member, in addition to any that it has."""
         self._servers[port] = await self.loop.create_server(
             lambda: _Dialler(self, name, port), "127.0.0.1", port
         )
         self._targets[name] = target
 
     def _close(self, port: int) -> None:
-        """Listen there no more, and reset what came that way."""
+        """Close a listener, and reset its connections."""
         self._servers.pop(port).close()
         for link in list(self.links):
             if link.port == port:
                 link.reset()
 
     def _identify(self, name: str, member_id: str) -> None:
-        """Say whose id one is; links of it that are there already are put under its rules."""
+        """Record a member's ID, and apply its rules to its existing links."""
         self._names[member_id] = name
         for link in list(self.links):
-            link.obey()
+            link.apply()
 
     def _set_rules(self, rules: list[tuple[str, str, dict[str, Any]]]) -> None:
         """Replace all rules."""
@@ -390,23 +389,23 @@ class Proxy:
             cut = fields.pop("cut")
             self._rules[sender, to] = Rule(cut=None if cut is None else Cut(cut), **fields)
         for link in list(self.links):
-            link.obey()
+            link.apply()
 
 
 async def serve(seed: str) -> None:
-    """Obey the commands on standard input until it ends."""
+    """Execute the commands on standard input until it ends."""
     proxy = Proxy(seed)
     reader = asyncio.StreamReader(limit=1 << 20)
     await proxy.loop.connect_read_pipe(
         lambda: asyncio.StreamReaderProtocol(reader), sys.stdin.buffer
     )
     while line := await reader.readline():
-        answer = {"error": ""}
+        response = {"error": ""}
         try:
-            await proxy.obey(json.loads(line))
+            await proxy.apply(json.loads(line))
         except OSError as error:
-            answer["error"] = str(error) or repr(error)
-        sys.stdout.write(json.dumps(answer) + "\n")
+            response["error"] = str(error) or repr(error)
+        sys.stdout.write(json.dumps(response) + "\n")
         sys.stdout.flush()
 
 

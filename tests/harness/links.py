@@ -1,8 +1,8 @@
-"""Peer links that a test can cut: what it tells the proxy between the members.
+"""Lets a test cut, delay and heal the peer links between members.
 
-`Links` starts the proxy (`link_proxy`, where the rules' meaning is told), gives each member an
-address to advertise, and holds the rules by ordered pair of names.  In a one-way cut of (a, b)
-what a says does not reach b; what b says still reaches a.
+`Links` starts the proxy in `link_proxy`, which documents the rules. It gives each member an address
+to advertise, and keeps the rules by ordered pair of names. After a one-way cut of (a, b), messages
+from a do not reach b, but those from b still reach a.
 """
 
 import json
@@ -22,7 +22,7 @@ EXIT_DEADLINE_S = 10.0
 
 
 class Links:
-    """The links between the members of one cluster.  Made and closed in the main thread."""
+    """The links of one cluster. Create and close it in the main thread."""
 
     def __init__(self, seed: str = "0") -> None:
         self._rules: dict[Pair, Rule] = {}
@@ -36,35 +36,37 @@ class Links:
         )
 
     def listen(self, name: str, target_port: int) -> int:
-        """Return a port that leads to the member `name`, which listens at `target_port`.
+        """Return a proxy port that forwards to the member `name` at `target_port`.
 
-        A member may have several; the last target is that of all of them.
+        A member may have several proxy ports. All of them forward to its latest target.
         """
         for _ in range(PORT_TRIES - 1):
             port = free_port()
-            if not self._tell(do="listen", name=name, port=port, target=target_port):
+            if not self._send_command(do="listen", name=name, port=port, target=target_port):
                 return port
         raise OSError(f"no port was free {PORT_TRIES} times in a row")
 
     def close_port(self, port: int) -> None:
-        """Have one of the ports of a member lead nowhere any more."""
-        self._tell(do="close", port=port)
+        """Close one of a member's proxy ports."""
+        self._send_command(do="close", port=port)
 
     def identify(self, name: str, member_id: str) -> None:
-        """Say which id `name` has, as `GET /v2/members` shows it; rules need it."""
-        self._tell(do="identify", name=name, member_id=member_id)
+        """Register a member's ID, as `GET /v2/members` shows it. Rules have no effect without
+        it.
+        """
+        self._send_command(do="identify", name=name, member_id=member_id)
 
     def rule(self, sender: str, to: str) -> Rule:
-        """Return the rule for what `sender` says to `to`."""
+        """Return the rule for traffic from `sender` to `to`."""
         return self._rules.get((sender, to), CLEAR)
 
     def set_rules(self, rules: Mapping[Pair, Rule]) -> None:
-        """Set the rules of some pairs, and leave those of the others as they are."""
+        """Set the rules of some pairs, and leave the others unchanged."""
         self._rules.update(rules)
         self._apply()
 
     def cut(self, pairs: Iterable[Pair], how: Cut = Cut.STALL) -> None:
-        """Cut what is said from the first to the second of each pair."""
+        """Cut the traffic from the first to the second member of each pair."""
         self.set_rules(dict.fromkeys(pairs, Rule(cut=how)))
 
     def heal(self) -> None:
@@ -78,22 +80,22 @@ class Links:
 
     def _apply(self) -> None:
         rules = [(*pair, asdict(rule)) for pair, rule in self._rules.items()]
-        self._tell(do="rules", rules=rules)
+        self._send_command(do="rules", rules=rules)
 
-    def _tell(self, **command: object) -> str:
-        """Have the proxy obey; return what went wrong, "" if nothing did."""
+    def _send_command(self, **command: object) -> str:
+        """Send a command to the proxy; return its error, or "" on success."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.stdin.write(json.dumps(command) + "\n")
         self._process.stdin.flush()
-        answer = self._process.stdout.readline()
-        if not answer:
+        response = self._process.stdout.readline()
+        if not response:
             raise OSError("the proxy between the members has ended")
-        error: str = json.loads(answer)["error"]
+        error: str = json.loads(response)["error"]
         return error
 
     def close(self) -> None:
-        """End the proxy, and with it all links."""
+        """Stop the proxy, which closes all links."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         self._process.stdin.close()
@@ -119,7 +121,7 @@ class Links:
 def between(*sides: Iterable[str]) -> list[Pair]:
     """Return the ordered pairs of members of different sides.
 
-    Who did not say who it is (a request for the list of members) is on nobody's side.
+    Requests without a sender ID, such as those for the member list, belong to no side.
     """
     groups = [list(side) for side in sides]
     return [
@@ -133,5 +135,5 @@ def between(*sides: Iterable[str]) -> list[Pair]:
 
 
 def isolation(name: str, others: Iterable[str]) -> list[Pair]:
-    """Return the pairs that leave `name` alone, deaf to strangers too."""
+    """Return the pairs that isolate `name`, also from unidentified senders."""
     return [*between([name], others), (UNIDENTIFIED, name)]

@@ -7,7 +7,7 @@
         disk.cut_power()
 
 Freezing and shutting down apply to a whole file system, so both go through `_opened`, which rejects
-any file system that is not backed by this disk's image.  This file is also the program that thaws
+any file system that is not backed by this disk's image. This file is also the program that thaws
 and unmounts the disk when its owner closes it or dies, so it imports only the standard library.
 """
 
@@ -50,7 +50,7 @@ class LoopDisk:
         self._janitor: subprocess.Popen[bytes] | None = None
 
     def open(self) -> Self:
-        """Create and mount the disk.  Raises: LoopDiskError where that is not permitted."""
+        """Create and mount the disk. Raises: LoopDiskError where that is not permitted."""
         self.path.mkdir(parents=True)
         with self.image.open("xb") as image:
             image.truncate(self._size_bytes)
@@ -104,7 +104,7 @@ class LoopDisk:
 
     @contextmanager
     def stalled(self) -> Iterator[None]:
-        """Block all writes, but not reads.  A blocked process can't be killed until the end."""
+        """Block all writes, but not reads. A blocked process can't be killed until the end."""
         with _opened(self.path, self.image) as root:
             try:
                 fcntl.ioctl(root, FIFREEZE)
@@ -118,7 +118,7 @@ class LoopDisk:
             time.sleep(duration_s)
 
     def cut_power(self) -> None:
-        """Drop all unsynced writes and mount the disk again.  Kill its users first."""
+        """Drop all unsynced writes and mount the disk again. Kill its users first."""
         with _opened(self.path, self.image) as root:
             fcntl.ioctl(root, EXT4_IOC_SHUTDOWN, NO_LOG_FLUSH)
             device = os.fstat(root).st_dev
@@ -175,7 +175,7 @@ def _is_mounted(path: Path, image: Path) -> bool:
 
 @contextmanager
 def _opened(path: Path, image: Path) -> Iterator[int]:
-    """Yield a descriptor of `path`.  Raises: LoopDiskError unless `image` is mounted there."""
+    """Yield a descriptor of `path`. Raises: LoopDiskError unless `image` is mounted there."""
     root = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         if not _is_backed_by(os.fstat(root).st_dev, image):

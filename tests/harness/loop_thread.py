@@ -1,4 +1,4 @@
-"""A server in an event loop in a thread of its own, for tests that ask it over sockets."""
+"""Runs a server on an event loop in another thread, for tests that use blocking sockets."""
 
 import asyncio
 import threading
@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 
 class LoopThread(ABC):
-    """Serves for as long as its block; `errors` is what the loop could tell nobody else."""
+    """Serves during a `with` block. `errors` collects the loop's unhandled exceptions."""
 
     def __init__(self) -> None:
         self.errors: list[dict[str, Any]] = []
@@ -25,18 +25,18 @@ class LoopThread(ABC):
 
     @abstractmethod
     async def _start(self) -> None:
-        """Begin to serve."""
+        """Start serving."""
 
     @abstractmethod
     async def _stop(self) -> None:
-        """Serve no more; leave nothing in the loop."""
+        """Stop serving, and leave no task in the loop."""
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
-        """Return what a coroutine returns in the server's loop."""
+        """Run a coroutine in the server's loop, and return its result."""
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result(DEADLINE_S)
 
     def call(self, function: Callable[[], T]) -> T:
-        """Return what `function` returns in the server's loop."""
+        """Call `function` in the server's loop, and return its result."""
 
         async def run() -> T:
             return function()

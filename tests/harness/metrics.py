@@ -1,4 +1,4 @@
-"""What a member says of itself at `/metrics`, as numbers."""
+"""Reads a member's `/metrics` as numbers."""
 
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -18,5 +18,5 @@ def metrics(url: str) -> dict[tuple[str, str], float]:
 
 
 def raft_metric(member: ClusterMember, name: str) -> float:
-    """Return what a member tells of its consensus now."""
+    """Return the current value of one of the member's Raft metrics."""
     return metrics(member.client_url)[f"etcdpy_raft_{name}", ""]

@@ -1,6 +1,6 @@
-"""The names used by the source that a build of Python may lack, and how to run without them."""
+"""The standard library names that some Python builds lack, and a way to run without them."""
 
-#: Not in POSIX.1-2008, or in one of its options.  Each has a fallback.
+#: Not in POSIX.1-2008, or in one of its options. Each has a fallback.
 OPTIONAL = (
     "fcntl.F_FULLFSYNC",
     "os.EFD_CLOEXEC",

@@ -1,4 +1,4 @@
-"""Programs as process 1, as in a container: such a process gets no signal by default."""
+"""Runs a program as PID 1, as in a container, where signals have no default action."""
 
 import subprocess
 
@@ -8,7 +8,9 @@ _NEW_PIDS = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
 def as_pid_one(command: list[str]) -> list[str]:
-    """Return `command` run as process 1 of its own process ids; skip where that is forbidden."""
+    """Return `command`, run as PID 1 of a new PID namespace. Skips the test if that is
+    forbidden.
+    """
     try:
         subprocess.run([*_NEW_PIDS, "true"], check=True, capture_output=True, timeout=60)
     except (OSError, subprocess.CalledProcessError):
@@ -17,6 +19,6 @@ def as_pid_one(command: list[str]) -> list[str]:
 
 
 def host_pid_of_init(pid: int) -> int:
-    """Return the id, outside, of the process 1 that `as_pid_one` started as process `pid`."""
+    """Return the host's PID of the process that `as_pid_one` started through process `pid`."""
     with open(f"/proc/{pid}/task/{pid}/children") as children:
         return int(children.read().split()[0])

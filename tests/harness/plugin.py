@@ -1,8 +1,8 @@
-"""Fixtures for tests of whole processes: `pytest_plugins = ("tests.harness.plugin",)`.
+"""The pytest fixtures for server processes: `pytest_plugins = ("tests.harness.plugin",)`.
 
-A test that takes `member` or `launch` runs once against etcdpy and once against the real etcd
-(marked `live`, skipped where there is none): what holds for both is what etcd's clients rely on.
-A failed test shows the logs of the members that it used.
+A test that takes `member` or `launch` runs once against etcdpy and once against the real etcd,
+which shows that it checks behaviour that etcd's clients rely on. The etcd case is marked `live`,
+and is skipped if etcd is not installed. A failed test shows the logs of its members.
 """
 
 from collections.abc import Generator, Iterator
@@ -18,7 +18,7 @@ KINDS = [
 ]
 
 
-#: For tests of what harms clusters: `tests/integration/test_faults.py` does all of it to etcdpy's.
+#: For tests of cluster faults, which `tests/integration/test_faults.py` also covers for etcdpy.
 ORIGINAL_FIRST = [
     pytest.param(Kind.ETCDPY, id="etcdpy", marks=pytest.mark.soak),
     pytest.param(Kind.ETCD, id="etcd", marks=pytest.mark.live),
@@ -34,14 +34,14 @@ def kind(request: pytest.FixtureRequest) -> Kind:
 
 @pytest.fixture(scope="module")
 def member(kind: Kind, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
-    """A running member that the tests of a module share: each uses keys of its own."""
+    """A running member that the tests of a module share. Each test must use its own keys."""
     with Member(kind, tmp_path_factory.mktemp("member")) as one:
         yield one.start()
 
 
 @pytest.fixture
 def launch(kind: Kind, tmp_path: Path) -> Iterator[Launcher]:
-    """Make members for this test alone."""
+    """A factory for members that belong to this test."""
     launcher = Launcher(kind, tmp_path)
     yield launcher
     launcher.close()
@@ -49,7 +49,7 @@ def launch(kind: Kind, tmp_path: Path) -> Iterator[Launcher]:
 
 @pytest.fixture
 def launch_etcdpy(tmp_path: Path) -> Iterator[Launcher]:
-    """Make members of etcdpy, for what etcd does otherwise."""
+    """A factory for etcdpy members, for behaviour that differs from etcd's."""
     launcher = Launcher(Kind.ETCDPY, tmp_path)
     yield launcher
     launcher.close()

@@ -1,9 +1,8 @@
-"""Loopback ports that no other test run, no worker and no outgoing connection will take.
+"""Allocates loopback ports that no other test run, worker or outgoing connection will use.
 
-All test runs on one machine must agree on them.  A member that is down for a restart leaves its
-port free for a while; whoever draws a port then must not find that one.  So each process draws from
-a block of ports that it has locked in a directory of its user, for as long as it lives, and no
-block has a port that the system gives to outgoing connections.
+A member's port is free while it restarts, and no other test may pick it then. Each process
+therefore takes its ports from blocks that it locks, for its lifetime, in a directory shared by the
+user's test runs. No block overlaps the ephemeral port range.
 """
 
 import contextlib
@@ -17,27 +16,27 @@ from pathlib import Path
 from typing import IO
 
 EPHEMERAL = Path("/proc/sys/net/ipv4/ip_local_port_range")
-#: What other systems give to outgoing connections: IANA's range.
+#: IANA's ephemeral port range, which other operating systems use.
 EPHEMERAL_ELSEWHERE = range(49152, 65536)
-#: Below are the ports that services are known by.
+#: Lower ports belong to well-known services.
 PORT_LOW, PORT_END = 10000, 65536
-#: For who runs the Procfile beside the tests.
+#: Left free, so that the Procfile can run beside the tests.
 PORTS_OF_PROCFILE = frozenset({22379, 22380, 32379, 32380})
-#: More than one test draws, fewer than would leave the workers of a large machine without any.
+#: Enough for any one test, and few enough that every worker on a large machine gets a block.
 BLOCK_PORTS = 100
-#: A port that was drawn comes again only after this many blocks of others.
+#: A port is reused only after this many blocks have been used up.
 BLOCKS_PER_PROCESS = 3
 
 
 class NoPortError(Exception):
-    """All ports are taken; the text says by what."""
+    """All ports are taken. The message gives the reason."""
 
 
 class PortBlocks:
-    """The ports of one process, of which `draw` returns one after the other."""
+    """The port blocks that one process has locked."""
 
     def __init__(self, directory: Path, ports: range, blocks_max: int = BLOCKS_PER_PROCESS) -> None:
-        """Lock blocks of `ports` in `directory`, which all runs share, once they are needed."""
+        """Blocks of `ports` are locked on demand in `directory`, which all runs share."""
         self._directory = directory
         self._ports = ports
         self._blocks_max = blocks_max
@@ -46,7 +45,7 @@ class PortBlocks:
         self._drawn = 0
 
     def draw(self) -> int:
-        """Return a port that is free now, another one each time while there are others.
+        """Return a free port. Ports repeat only after all others have been used.
 
         Raises: NoPortError.
         """
@@ -57,7 +56,7 @@ class PortBlocks:
         raise NoPortError(f"something else uses all ports of {self._blocks}")
 
     def close(self) -> None:
-        """Leave the ports to others."""
+        """Release the locks."""
         for lock in self._locks:
             lock.close()
         self._locks.clear()
@@ -73,7 +72,7 @@ class PortBlocks:
         return self._blocks[number][offset]
 
     def _lock_one(self) -> bool:
-        """Take one more block; return whether there was one.
+        """Lock one more block; return whether one was available.
 
         Raises: NoPortError if this process has none at all.
         """
@@ -98,7 +97,7 @@ class PortBlocks:
 
 
 def is_free(port: int) -> bool:
-    """Tell whether a server could listen at this loopback port now."""
+    """Return whether a server could listen at this loopback port now."""
     with socket.socket() as probe, contextlib.suppress(OSError):
         probe.bind(("127.0.0.1", port))
         return True
@@ -106,14 +105,14 @@ def is_free(port: int) -> bool:
 
 
 def ports_to_listen_at(ephemeral: range) -> range:
-    """Return the longer of the stretches of ports beside those of outgoing connections."""
+    """Return the larger of the port ranges below and above the ephemeral range."""
     below = range(PORT_LOW, max(PORT_LOW, min(ephemeral.start, PORT_END)))
     above = range(min(PORT_END, max(PORT_LOW, ephemeral.stop)), PORT_END)
     return max(below, above, key=len)
 
 
 def read_ephemeral(path: Path = EPHEMERAL) -> range:
-    """Return the ports that this system gives to outgoing connections."""
+    """Return this system's ephemeral port range."""
     try:
         low, high = path.read_text().split()
     except FileNotFoundError:
@@ -123,11 +122,11 @@ def read_ephemeral(path: Path = EPHEMERAL) -> range:
 
 @functools.cache
 def _own() -> PortBlocks:
-    """Return the blocks of this process, which end with it."""
+    """Return the blocks of this process, which stay locked until it exits."""
     directory = Path(tempfile.gettempdir()) / f"etcdpy-test-ports-{os.getuid()}"
     return PortBlocks(directory, ports_to_listen_at(read_ephemeral()))
 
 
 def free_port() -> int:
-    """Return a loopback port that only this process will draw.  Raises: NoPortError."""
+    """Return a loopback port that is reserved for this process. Raises: NoPortError."""
     return _own().draw()

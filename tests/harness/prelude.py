@@ -1,4 +1,4 @@
-"""A server whose interpreter runs a few statements first, to inject a fault or shrink a limit."""
+"""Runs Python statements before a server starts, to inject a fault or lower a limit."""
 
 import sys
 from textwrap import dedent
@@ -7,7 +7,7 @@ from tests.harness.process import Kind, Member
 
 
 def with_prelude(prelude: str, module: str = "etcdpy") -> list[str]:
-    """Return what stands for `python -m module`, with `prelude` run before it."""
+    """Return a replacement for `python -m module` that runs `prelude` first."""
     run = f"import runpy; runpy.run_module({module!r}, run_name='__main__', alter_sys=True)"
     return [sys.executable, "-c", f"{dedent(prelude)}\n{run}"]
 

@@ -1,7 +1,7 @@
-"""A server as a process: started, awaited, stopped, killed; never left behind.
+"""Starts, waits for, stops and kills one etcdpy or etcd process.
 
-A child dies with the thread that started it (`child.py`), so that a killed or interrupted test
-run leaves nothing; therefore start members from the main thread.
+A child dies with the thread that started it (`child.py`), so that an interrupted test run leaves no
+process behind. Therefore start members from the main thread.
 """
 
 import contextlib
@@ -27,26 +27,26 @@ from tests.harness.reference import as_plain
 ROOT = Path(__file__).resolve().parents[2]
 READY_DEADLINE_S = 30.0
 EXIT_DEADLINE_S = 20.0
-#: How long to wait before the next look: a tenth of what was waited, within these.
+#: The polling interval is a tenth of the time waited so far, within these limits.
 POLL_MIN_S, POLL_MAX_S = 0.01, 0.1
-#: Before it votes for itself an etcd waits for others to do so, up to this time-out, which is a
-#: second by itself.  Its shortest leases go by it too.
+#: A short election timeout, because a lone etcd waits that long before it elects itself (by default
+#: a second). It also determines the minimum lease TTL.
 ALONE = ("--heartbeat-interval=20", "--election-timeout=100")
 #: A new single member listens for former peers for over a second, and few tests have any.
 LISTEN_MS = "etcdpy.server.member.admission.LISTEN_MS"
 NO_LISTENING = {LISTEN_MS: 0}
-#: For comparisons with etcd 3.5 or its recordings.  The real etcd is started without it.
+#: For comparisons with etcd 3.5 or its recordings. The real etcd is started without it.
 AS_3_5 = "--reported-version=3.5.30"
 
 
 class Kind(StrEnum):
-    """Which program: ours or the reference."""
+    """The program to run: etcdpy or the real etcd."""
 
     ETCDPY = "etcdpy"
     ETCD = "etcd"
 
     def command(self) -> list[str]:
-        """Return the words that start the program, before its flags."""
+        """Return the command that starts the program, without flags."""
         if self is Kind.ETCDPY:
             return [sys.executable, "-m", "etcdpy"]
         return [find_original("etcd") or "etcd", "--enable-v2"]
@@ -56,19 +56,19 @@ class Kind(StrEnum):
 
 
 class ServerError(Exception):
-    """The server did not do what the harness waited for; the text ends with its log."""
+    """The server did not reach the expected state. The message ends with its log."""
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """What the kernel is to hold the process to; 0 leaves it as it is."""
+    """Resource limits for the process. 0 leaves a limit unchanged."""
 
     file_size_bytes: int = 0
     open_files: int = 0
 
 
 def wait_until(condition: Callable[[], bool], deadline_s: float, what: str) -> None:
-    """Poll `condition` until it holds.  Raises: ServerError naming `what` after `deadline_s`."""
+    """Poll `condition` until it holds. Raises: ServerError naming `what` after `deadline_s`."""
     began = time.monotonic()
     while not condition():
         waited_s = time.monotonic() - began
@@ -78,9 +78,10 @@ def wait_until(condition: Callable[[], bool], deadline_s: float, what: str) -> N
 
 
 class Member:
-    """One server process with its directory; can be started again after it ended.
+    """One server process with its directory. It can be started again after it exits.
 
-    `ctl_flags` and `python_options` are what etcdctl and python-etcd need beside the address.
+    `ctl_flags` and `python_options` are the settings that etcdctl and python-etcd need in addition
+    to the address.
     """
 
     ctl_flags: Sequence[str] = ()
@@ -104,9 +105,9 @@ class Member:
         self.options = options
         self.limits = limits or Limits()
         self.sources = ROOT  # where etcdpy is imported from
-        self.clock: Path | None = None  # the file that moves its wall clock; of etcdpy only
-        self.resolv_conf: Path | None = None  # that of its name server; of etcdpy only
-        self.constants: dict[str, int] = {}  # overrides, by `module.NAME`; of etcdpy only
+        self.clock: Path | None = None  # the file with its wall clock offset; etcdpy only
+        self.resolv_conf: Path | None = None  # replaces /etc/resolv.conf; etcdpy only
+        self.constants: dict[str, int] = {}  # overrides, by `module.NAME`; etcdpy only
         self._process: subprocess.Popen[bytes] | templates.Adopted | None = None
         self._has_booted = False
         self._take_ports()
@@ -125,22 +126,22 @@ class Member:
 
     @property
     def advertised_peer_url(self) -> str:
-        """Where the other members are told to reach this one."""
+        """The peer URL that the other members use."""
         return self.peer_url
 
     @property
     def initial_cluster(self) -> str:
-        """The members that found the cluster, or that make it up when this one joins."""
+        """The value of `--initial-cluster`."""
         return f"{self.name}={self.advertised_peer_url}"
 
     @property
     def is_alone(self) -> bool:
-        """Whether it founds a cluster that never has another member."""
+        """Whether this is the only member that its cluster will ever have."""
         return self.initial_cluster.count("=") == 1 and "--initial-cluster" not in self.options
 
     @property
     def pid(self) -> int:
-        """The process's id.  Raises: ServerError when it is not running."""
+        """The process ID. Raises: ServerError if the process is not running."""
         if self._process is None:
             raise ServerError(f"{self.name} is not running")
         return self._process.pid
@@ -151,7 +152,7 @@ class Member:
 
     @property
     def has_died(self) -> bool:
-        """Whether it ran once and does not run now."""
+        """Whether the process was started and has exited."""
         return self._process is not None and not self.is_running
 
     def arguments(self) -> list[str]:
@@ -177,7 +178,7 @@ class Member:
         ]
 
     def environment(self) -> dict[str, str]:
-        """Return the environment of the process: without settings, with our sources."""
+        """Return the process's environment, with `sources` and without etcd's variables."""
         environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCD")}
         path = environment.get("PYTHONPATH")
         sources = str(self.sources)
@@ -218,7 +219,7 @@ class Member:
         )
 
     def start(self, deadline_s: float = READY_DEADLINE_S) -> Self:
-        """Start the process and wait until it answers; a port lost to a race is tried again."""
+        """Start the process and wait until it is ready. Retry if another process took a port."""
         for _ in range(5):
             self.launch()
             try:
@@ -236,7 +237,7 @@ class Member:
         raise ServerError("no port was free five times in a row")
 
     def wait_ready(self, deadline_s: float = READY_DEADLINE_S) -> None:
-        """Wait until the cluster version is decided and reads of keys are answered."""
+        """Wait until the cluster version is decided and the member serves reads."""
 
         def is_settled() -> bool:
             return not self.is_running or self.is_ready()
@@ -251,7 +252,7 @@ class Member:
             raise ServerError(f"{self.name} exited with {code}\n{self.log_tail()}")
 
     def is_ready(self) -> bool:
-        """Tell whether the member serves clients and has an agreed cluster version."""
+        """Return whether the member serves clients and has an agreed cluster version."""
         try:
             with self.connect(deadline_s=2.0) as connection:
                 version = connection.request("GET", "/version")
@@ -262,13 +263,13 @@ class Member:
             return False
 
     def connect(self, *, deadline_s: float = 10.0) -> Connection:
-        """Return a connection on which anything may be asked."""
+        """Return a new connection to the client port."""
         return Connection(self.client_url, deadline_s)
 
     def request(
         self, method: str, path: str, form: dict[str, str] | None = None, deadline_s: float = 10.0
     ) -> HttpResponse:
-        """Send one request on a connection of its own."""
+        """Send one request on a new connection."""
         with self.connect(deadline_s=deadline_s) as connection:
             return connection.request(method, path, form)
 
@@ -276,7 +277,7 @@ class Member:
         os.kill(self.pid, number)
 
     def wait_exit(self, deadline_s: float = EXIT_DEADLINE_S) -> int:
-        """Wait for the process's end and return its code: negative for a signal."""
+        """Wait until the process exits, and return its code, which is negative for a signal."""
         if self._process is None:
             raise ServerError(f"{self.name} was never started")
         try:
@@ -287,32 +288,32 @@ class Member:
             ) from None
 
     def stop(self, number: signal.Signals = signal.SIGTERM) -> int:
-        """Ask the process to end and return its code."""
+        """Stop the process gracefully, and return its exit code."""
         self.send_signal(number)
         return self.wait_exit()
 
     def kill(self) -> None:
-        """End the process as power loss would: nothing of it runs any more."""
+        """Kill the process with SIGKILL."""
         if self._process is not None and self._process.poll() is None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait(EXIT_DEADLINE_S)
 
     def log_text(self) -> str:
-        """Return what the process has written since it was last started; etcd's `as_plain`."""
+        """Return the log since the last start. The real etcd's is converted by `as_plain`."""
         with self.log_path.open("rb") as log:
             log.seek(self._log_offset)
             text = log.read().decode(errors="replace")
         return as_plain(text) if self.kind is Kind.ETCD else text
 
     def wait_for_log(self, text: str, count: int = 1, deadline_s: float = READY_DEADLINE_S) -> str:
-        """Wait until `text` was written so many times, for a thread does that; return the log."""
+        """Wait until `text` occurs `count` times, and return the log. Logging is asynchronous."""
         is_there = lambda: self.log_text().count(text) >= count  # noqa: E731
         wait_until(is_there, deadline_s, f"{text!r} is in the log of {self.name}")
         return self.log_text()
 
     def log_tail(self, lines_max: int = 40) -> str:
-        """Return the last lines of the log, with a head that says whose they are."""
+        """Return the last lines of the log, under a heading that names the member."""
         if not self.log_path.exists():
             return f"--- {self.kind} {self.name}: no log"
         lines = self.log_path.read_text(errors="replace").splitlines()[-lines_max:]
@@ -331,7 +332,7 @@ class Member:
 
 
 class BareMember(Member):
-    """One that is given its options and nothing else."""
+    """A member that gets no flags other than its `options`."""
 
     def arguments(self) -> list[str]:
         """Return the whole command line."""
@@ -339,14 +340,14 @@ class BareMember(Member):
 
 
 def run_to_end(kind: Kind, directory: Path, *options: str) -> tuple[int, list[str]]:
-    """Return the exit code of a server that ends by itself, and the lines that it wrote."""
+    """Run a server that exits by itself, and return its exit code and its output lines."""
     with BareMember(kind, directory, *options) as server:
         server.launch()
         return server.wait_exit(), server.log_text().splitlines()
 
 
 class Launcher:
-    """Makes members below one directory and ends them all; `make` is the kind of member."""
+    """Creates members of the class `make` below one directory, and kills them on `close`."""
 
     def __init__(self, kind: Kind, directory: Path, make: Callable[..., Member] = Member) -> None:
         self.kind = kind
@@ -373,13 +374,14 @@ class Launcher:
 
 
 def tied_to_parent(command: Sequence[str], limits: Limits | None = None) -> list[str]:
-    """Return `command` run through `child.py`: it ends when this process does."""
+    """Return `command`, wrapped in `child.py` so that it dies with this process."""
     held = limits or Limits()
     words = [str(os.getpid()), str(held.file_size_bytes), str(held.open_files)]
     program = str(Path(__file__).with_name("child.py"))
-    return [sys.executable, "-I", "-S", program, *words, *command]  # no site: half of its start
+    # Skipping `site` halves the start-up time.
+    return [sys.executable, "-I", "-S", program, *words, *command]
 
 
 def kinds_present() -> Sequence[Kind]:
-    """Return the servers that can be run here."""
+    """Return the kinds of server that are installed."""
     return [kind for kind in Kind if kind.is_present()]

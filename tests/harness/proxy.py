@@ -1,4 +1,4 @@
-"""Proxies as processes, of either kind, in front of members of either kind."""
+"""The v2 proxy and the gRPC proxy as processes, from either etcdpy or etcd."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -8,7 +8,7 @@ from tests.harness.process import Kind, Limits, Member
 
 
 class Proxy(Member):
-    """A proxy that knows `members` by their peer URLs; started and stopped as a member is."""
+    """A v2 proxy that finds `members` by their peer URLs. It starts and stops like a member."""
 
     def __init__(
         self,
@@ -26,7 +26,7 @@ class Proxy(Member):
 
     @property
     def initial_cluster(self) -> str:
-        """The members that it asks first."""
+        """The members that the proxy contacts first."""
         return ",".join(f"{member.name}={member.advertised_peer_url}" for member in self._members)
 
     def arguments(self) -> list[str]:
@@ -43,7 +43,7 @@ class Proxy(Member):
         ]
 
     def is_ready(self) -> bool:
-        """Tell whether clients are served, with or without a member behind."""
+        """Return whether the proxy serves clients, even if it has no reachable member."""
         try:
             with Connection(self.client_url, deadline_s=2.0) as connection:
                 return connection.request("GET", "/v2/config/local/proxy").status == 200
@@ -51,21 +51,21 @@ class Proxy(Member):
             return False
 
     def endpoints_are_known(self) -> bool:
-        """Tell whether it has found a member that it can reach."""
+        """Return whether the proxy has found a reachable member."""
         return bool(self.endpoints())
 
     def endpoints_are_unknown(self) -> bool:
-        """Tell whether it has nobody to ask."""
+        """Return whether the proxy has no endpoints."""
         return not self.endpoints()
 
     def endpoints(self) -> list[str]:
-        """Return the members' URLs that it sends requests to now."""
+        """Return the client URLs to which the proxy currently forwards."""
         found: list[str] = self.request("GET", "/v2/config/local/proxy").json()["endpoints"]
         return found
 
 
 class GrpcProxy(Member):
-    """A gRPC proxy before `members`; started and stopped as a member is."""
+    """A gRPC proxy in front of `members`. It starts and stops like a member."""
 
     def __init__(
         self, kind: Kind, directory: Path, members: Sequence[Member], *options: str
@@ -75,7 +75,7 @@ class GrpcProxy(Member):
 
     @property
     def address(self) -> str:
-        """Where it listens, and what it tells clients."""
+        """The address that the proxy listens on and advertises."""
         return f"127.0.0.1:{self.client_port}"
 
     def arguments(self) -> list[str]:
@@ -94,7 +94,7 @@ class GrpcProxy(Member):
         ]
 
     def is_ready(self) -> bool:
-        """Tell whether it serves clients out of a member."""
+        """Return whether the proxy serves clients through a member."""
         try:
             return self.request("GET", "/health", deadline_s=2.0).status == 200
         except (NotSentError, OSError):

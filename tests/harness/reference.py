@@ -1,4 +1,4 @@
-"""Which release the etcd on the PATH is, and what comparisons with it have to allow for.
+"""Detects the release of the real etcd, and normalizes its output for comparisons.
 
 The reference is 3.5. etcdpy also keeps the v2 behaviour that 3.5 lost (docs/differences.md), so
 tests marked `etcd_3_4` use a 3.4 if the PATH has one as well. Either may be missing, so tests ask
@@ -13,7 +13,7 @@ from tests.harness.originals import find_original, version_of
 
 
 class Trait(StrEnum):
-    """What only one of the releases has."""
+    """A behaviour that only one of the releases has."""
 
     PLAIN_LOG = "plain lines of the log, --debug and /config/local/log"
     DIRECTORY_UPDATES = "updates of a directory with prevExist=true"
@@ -43,11 +43,11 @@ def is_at_least(release: str) -> bool:
 
 
 def lacks(trait: Trait) -> bool:
-    """Tell whether there is an etcd on the PATH that has not got `trait`."""
+    """Return whether the etcd on the PATH exists and lacks `trait`."""
     return bool(version()) and trait not in _TRAITS[version().rpartition(".")[0]]
 
 
-#: The words of 3.4, and those that 3.5 has for them.
+#: Phrases of 3.4, and their equivalents in 3.5.
 _REWORDED = {
     "400 Bad Request: invalid header value": "400 Bad Request",
     "verify client certificate": "verify certificate",
@@ -60,14 +60,14 @@ _REWORDED = {
 
 
 def in_3_5_wording(text: str) -> str:
-    """Return what the etcd on the PATH has said, as 3.5 says it."""
+    """Return output of the etcd on the PATH, with 3.4's phrases replaced by those of 3.5."""
     if version().startswith("3.4."):
         for old, new in _REWORDED.items():
             text = re.sub(old, new, text)
     return text
 
 
-#: By the `msg` of a JSON line of 3.5: the plain lines of the same event, made of its fields.
+#: Templates for the plain lines that correspond to a JSON line of 3.5, by its `msg`.
 _PLAIN = {
     # Flags and the start
     "failed to verify flags": "E | etcdmain: error verifying flags, {error}. See 'etcd --help'.",
@@ -81,12 +81,12 @@ _PLAIN = {
         'C | pkg/flags: conflicting environment variable "{environment-variable}" is shadowed by'
         " corresponding command-line flag (either unset environment variable or disable flag)"
     ),
-    "discovery failed": "C | etcdmain: {error}",  # whatever has failed
+    "discovery failed": "C | etcdmain: {error}",  # for any failure
     "invalid datadir; both member and proxy directories exist": (
         "C | etcdmain: invalid datadir. Both member and proxy directories exist."
     ),
     "check file permission": "W | pkg/fileutil: {msg}: {error}.",
-    # A member's life
+    # Normal operation
     "starting local member": (
         "I | etcdserver: starting member {local-member-id} in cluster {cluster-id}"
     ),
@@ -163,7 +163,7 @@ _PLAIN = {
     "zero endpoints currently available": "I | proxy/httpproxy: {msg}",
     "endpoints found": "I | proxy/httpproxy: {msg} {endpoints:q}",
 }
-#: Plain lines without a JSON line of their own: settings, advice, a reason that is said twice.
+#: Plain lines that have no JSON equivalent: settings, advice and repeated reasons.
 _ONLY_PLAIN = re.compile(
     r"embed: (discovery (URL|proxy)|couldn't resolve)|etcdmain: ([Pp]lease |or use a new|Loading)"
     r"|is no longer supported - ignoring"
@@ -177,7 +177,7 @@ def as_plain(log: str) -> str:
 
 
 def comparable(lines: list[str]) -> list[str]:
-    """Return those lines of a log that both we and the etcd on the PATH have."""
+    """Return the log lines that both etcdpy and the etcd on the PATH write."""
     if not lacks(Trait.PLAIN_LOG):
         return lines
     return [line for line in lines if not (line.startswith("{") or _ONLY_PLAIN.search(line))]
@@ -189,12 +189,12 @@ def _plain_lines(found: re.Match[str]) -> str:
     fields = json.loads(found[0])
     names = ", IPAddresses {ip-addresses:q}, DNSNames {dns-names:q}" * ("dns-names" in fields)
     form = _PLAIN[found[1]].replace("{names}", names)
-    text = re.sub(r"\{([\w-]+)(:q)?\}", lambda at: _shown(fields[at[1]], bool(at[2])), form)
+    text = re.sub(r"\{([\w-]+)(:q)?\}", lambda at: _format_field(fields[at[1]], bool(at[2])), form)
     return "".join(f"{fields['ts'].replace('T', ' ')} {line}\n" for line in text.splitlines())
 
 
-def _shown(value: object, is_quoted: bool) -> str:
-    """Return a field as Go's %v shows it, or its %q."""
+def _format_field(value: object, is_quoted: bool) -> str:
+    """Format a field like Go's %v or %q."""
     if isinstance(value, list):
-        return f"[{' '.join(_shown(item, is_quoted) for item in value)}]"
+        return f"[{' '.join(_format_field(item, is_quoted) for item in value)}]"
     return json.dumps(value) if is_quoted else str(value)

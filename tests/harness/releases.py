@@ -1,4 +1,4 @@
-"""Former releases of etcdpy, from the repository's own history, to be run beside today's."""
+"""Unpacks earlier releases of etcdpy from the git history, for compatibility tests."""
 
 import io
 import subprocess
@@ -12,7 +12,7 @@ from tests.harness.process import ROOT
 
 RELEASES = ROOT / "build" / "releases"
 
-#: The last one that knows the v2 API only, and no level.
+#: The last one with only the v2 API and no feature levels.
 V2_ONLY = "1e02830"
 #: The last one that drops large rows from snapshots; it writes format 4.
 FORMAT_4 = "dc9be8a"

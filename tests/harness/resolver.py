@@ -1,4 +1,4 @@
-"""A name server that tests bring along."""
+"""Replaces the event loop's name resolution with a fixed table."""
 
 import asyncio
 import socket
@@ -11,9 +11,9 @@ import pytest
 def fake_resolver(
     monkeypatch: pytest.MonkeyPatch, addresses: Mapping[str, str], *, failures: int = 0
 ) -> list[str]:
-    """Resolve these names and no others, the first `failures` times nothing at all.
+    """Resolve only these names, and fail the first `failures` lookups.
 
-    Returns the names that are asked for, as they are.
+    Returns a list to which each requested name is appended.
     """
     asked: list[str] = []
 

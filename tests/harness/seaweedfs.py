@@ -4,7 +4,7 @@
         url = s3.url("prefix")
 
 Inside the block, the environment of this process points the S3 library at this server only, and
-every process started there inherits it.  Start the server from the main thread: it is killed when
+every process started there inherits it. Start the server from the main thread: it is killed when
 the thread that started it ends.
 """
 
@@ -40,7 +40,7 @@ _RECEIVED = "SeaweedFS_s3_bucket_traffic_received_bytes_total"
 
 
 def program() -> str:
-    """Return `weed` from the PATH, or install it once.  Skips the test if that fails."""
+    """Return `weed` from the PATH, or install it once. Skips the test if that fails."""
     path = INSTALLED / "bin" / "weed"
     found = shutil.which("weed")
     if found is None and not path.exists():
@@ -113,7 +113,7 @@ class SeaweedFS:
 
     @contextlib.contextmanager
     def killed(self) -> Iterator[None]:
-        """Refuse all connections while the block runs.  The restart takes 15 s more."""
+        """Refuse all connections while the block runs. The restart takes 15 s more."""
         self._kill()
         yield
         self._start()

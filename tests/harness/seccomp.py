@@ -1,8 +1,8 @@
-"""Become a command under a filter of system calls: `seccomp.py MODE NUMBERS COMMAND`.
+"""Runs a command under a system call filter: `seccomp.py MODE NUMBERS COMMAND`.
 
-With `only`, any call but those of NUMBERS ends the process, and no memory can become executable, as
-in a hardened unit of systemd's; with `refuse`, those of NUMBERS are not permitted.  A program of
-its own because a filter stays until the process ends.
+In mode `only`, any call outside NUMBERS kills the process and no memory can become executable, as
+in a hardened systemd unit. In mode `refuse`, the calls in NUMBERS fail. This is a separate program
+because a filter cannot be removed.
 """
 
 import ctypes
@@ -19,7 +19,7 @@ _LOAD_NUMBER, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
 
 
 def service_calls(machine: str) -> str:
-    """Return the numbers of all that a hardened service may call.  Raises: ValueError."""
+    """Return the system call numbers that a hardened service may use. Raises: ValueError."""
     column = ["", "x86_64", "aarch64"].index(machine)
     table = Path(__file__).with_name("service_calls.txt").read_text().splitlines()
     rows = (line.split() for line in table if not line.startswith("#"))
@@ -40,7 +40,7 @@ def _program(numbers: list[int], for_these: int, for_others: int) -> Iterator[by
 
 
 def main() -> None:
-    """Filter, then execute the command; exit with 1 where that is not possible."""
+    """Install the filter and execute the command; exit with 1 if that is not possible."""
     mode, words, *command = sys.argv[1:]
     actions = (ALLOW, KILL) if mode == "only" else (REFUSE, ALLOW)
     program = list(_program([int(word) for word in words.split(",")], *actions))

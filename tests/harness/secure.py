@@ -1,4 +1,4 @@
-"""Servers that speak TLS, to clients and to each other; of either program."""
+"""Members and clusters that use TLS for clients and peers, from either etcdpy or etcd."""
 
 import http.client
 import ssl
@@ -16,7 +16,7 @@ UNANSWERED = (NotSentError, OSError, http.client.HTTPException)
 
 
 class SecureMember(Member):
-    """A member whose clients' side speaks TLS, and whose peers' side does if asked."""
+    """A member that uses TLS for clients, and optionally for peers."""
 
     def __init__(
         self,
@@ -27,7 +27,7 @@ class SecureMember(Member):
         has_peer_tls: bool = False,
         **others: Any,
     ) -> None:
-        """`tls` is with what the tests ask it; `others` are a member's."""
+        """`tls` is the context that tests connect with. `others` are passed to `Member`."""
         super().__init__(kind, directory, *options, **others)
         self.tls = tls
         self.has_peer_tls = has_peer_tls
@@ -47,19 +47,19 @@ class SecureMember(Member):
         return ",".join(self.peers) or super().initial_cluster
 
     def connect(self, tls: ssl.SSLContext | None = None, *, deadline_s: float = 10.0) -> Connection:
-        """Return a connection, by default with the certificate that every test may use."""
+        """Return a connection that uses the member's `tls` context."""
         return Connection(self.client_url, deadline_s, tls or self.tls)
 
     def is_ready(self) -> bool:
         try:
             return super().is_ready()
-        except http.client.HTTPException:  # cut in the middle of a handshake
+        except http.client.HTTPException:  # the connection was closed during the handshake
             return False
 
 
 @dataclass(slots=True)
 class Files:
-    """An authority, the certificate that all servers use, and the one of the tests' client."""
+    """A CA, the certificate that all servers share, and the certificate of the test client."""
 
     authority: Authority
     server: Pair
@@ -79,7 +79,7 @@ class Files:
         return client_context(self.authority, self.client)
 
     def flags(self, prefix: str = "") -> list[str]:
-        """Return the flags of one side with verified clients; `prefix` is `` or `peer-`."""
+        """Return the flags for mutual TLS on one port; `prefix` is `` or `peer-`."""
         return [
             *self.server.flags(prefix),
             f"--{prefix}trusted-ca-file={self.authority.path}",
@@ -87,9 +87,9 @@ class Files:
         ]
 
     def renew(self) -> None:
-        """Replace certificates by those of another authority, each file in one step.
+        """Atomically replace each certificate with one from a new CA.
 
-        The authorities' file holds both authorities from then on, as an operator would have it.
+        The CA file then holds both CAs, as it would during a real rotation.
         """
         fresh = Files.make(self.authority.directory / "next")
         old = self.authority.path.read_bytes()
@@ -101,7 +101,7 @@ class Files:
 
 
 class SecureCluster:
-    """Members that found a cluster over TLS."""
+    """A cluster whose members use TLS."""
 
     def __init__(self, kind: Kind, directory: Path, size: int, *options: str, tls: ssl.SSLContext):
         self.members = [
@@ -113,7 +113,7 @@ class SecureCluster:
         self.introduce()
 
     def introduce(self) -> None:
-        """Tell each member of all."""
+        """Give each member the list of all members."""
         peers = [f"{member.name}={member.peer_url}" for member in self.members]
         for member in self.members:
             member.peers = peers

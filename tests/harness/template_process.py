@@ -1,7 +1,7 @@
-"""Load etcdpy once, and become a member for each request: `template_process.py PARENT SOCKET`.
+"""Imports etcdpy once and forks a member per request: `template_process.py PARENT SOCKET`.
 
-What is asked for is told in `templates`.  A member is forked by a process that ends at once: so
-PARENT, which adopts orphans, can wait for it and end it as if it had started it.
+`templates` sends the requests. Each member is forked by an intermediate process that exits at once.
+PARENT adopts the orphan, and can then wait for it and kill it like a child of its own.
 """
 
 import ctypes
@@ -24,13 +24,13 @@ MS_BIND, MS_REC, MS_PRIVATE = 1 << 12, 1 << 14, 1 << 18
 
 
 def main() -> None:
-    """Fork for each request; return only in a new process, which is to run the command then."""
+    """Fork for each request. Return only in the new member process, which runs the command."""
     parent, channel = int(sys.argv[1]), socket.socket(fileno=int(sys.argv[2]))
     tie(parent)
     clock.install()
     _load()
     gc.collect()
-    gc.freeze()  # a look at what is loaded would copy it for each member
+    gc.freeze()  # a collection would touch the shared pages and copy them into each member
     while True:
         request, descriptors, _, _ = socket.recv_fds(channel, REQUEST_BYTES_MAX, 1)
         if not request:
@@ -46,7 +46,7 @@ def main() -> None:
         os._exit(0)
     while os.getppid() == between:
         time.sleep(_ADOPTION_POLL_S)
-    _take_over(json.loads(request), parent, log)
+    _apply_request(json.loads(request), parent, log)
     channel.send(str(os.getpid()).encode())
     channel.close()
 
@@ -61,16 +61,16 @@ def _load() -> None:
 
 
 def _has(path: str) -> bool:
-    """Look at the files, because an editable installation would supply a missing module."""
+    """Check the files, because an editable installation would supply a missing module."""
     return os.path.exists(f"{import_module('etcdpy').__path__[0]}/{path}.py")
 
 
-def _take_over(request: dict[str, Any], parent: int, log: int) -> None:
-    """Have what a process gets from who starts it."""
+def _apply_request(request: dict[str, Any], parent: int, log: int) -> None:
+    """Set up what a process normally inherits from the one that starts it."""
     tie(parent, *request["limits"])
     os.setsid()
     if request.get("resolv_conf"):
-        _ask_only(request["resolv_conf"])
+        _use_resolv_conf(request["resolv_conf"])
     os.chdir(request["directory"])
     null = os.open(os.devnull, os.O_RDONLY)
     for source, number in ((null, 0), (log, 1), (log, 2)):
@@ -104,8 +104,8 @@ def _override(name: str, value: int) -> None:
             setattr(module, constant, value)
 
 
-def _ask_only(resolv_conf: str) -> None:
-    """Have this process see another `/etc/resolv.conf`, as `NameServer.private` does."""
+def _use_resolv_conf(resolv_conf: str) -> None:
+    """Replace `/etc/resolv.conf` for this process, as `NameServer.private` does."""
     libc = ctypes.CDLL(None, use_errno=True)
     for failed in (
         libc.unshare(CLONE_NEWNS),

@@ -1,8 +1,8 @@
-"""Members without the second and a half of processor time that Python takes to load them.
+"""Starts members by forking a template, which saves 1.5 s of CPU time for imports each.
 
-A `template` has loaded a program; each member is a copy of it, which does all that comes after.
-The order of strings in a set is drawn when Python starts, and no member may depend on it: so the
-current program has two templates, which take turns. A former release has one.
+A template (`template_process`) has already imported the program. The order of strings in a set is
+chosen when Python starts, and no member may depend on it. The current program therefore has two
+templates, which are used alternately. An earlier release has one.
 """
 
 import atexit
@@ -25,7 +25,7 @@ TEMPLATES = 2
 START_DEADLINE_S = 60.0
 PR_SET_CHILD_SUBREAPER = 36
 _PROGRAM = Path(__file__).with_name("template_process.py")
-#: Variables with such names are read while a program is loaded.
+#: Environment variables with these names are read at import time.
 _READ_EARLY = ("PYTHON", "SSL_", "LD_")
 
 _Variables = tuple[tuple[str, str], ...]
@@ -34,7 +34,7 @@ _ids: set[int] = set()
 
 
 class Adopted:
-    """A process that became ours; like `subprocess.Popen` as far as the harness needs it."""
+    """An adopted process, with the part of `subprocess.Popen`'s interface that the harness uses."""
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
@@ -49,7 +49,7 @@ class Adopted:
         return self.returncode
 
     def wait(self, timeout: float) -> int:
-        """Return the exit code.  Raises: subprocess.TimeoutExpired."""
+        """Return the exit code. Raises: subprocess.TimeoutExpired."""
         if self.poll() is None:
             descriptor = os.pidfd_open(self.pid)
             poller = select.poll()
@@ -63,7 +63,7 @@ class Adopted:
 
 
 def is_template(pid: int) -> bool:
-    """Tell whether a process is to stay until the tests end."""
+    """Return whether a process is a template, which stays until the test run ends."""
     return pid in _ids
 
 
@@ -79,7 +79,7 @@ def start(
     resolv_conf: Path | None,
     constants: Mapping[str, int],
 ) -> Adopted:
-    """Start a member with these flags; `command` is what would start it otherwise."""
+    """Fork a member with these flags. `command` is the equivalent command line."""
     early = tuple(sorted((k, v) for k, v in environment.items() if k.startswith(_READ_EARLY)))
     is_current = environment["PYTHONPATH"].partition(os.pathsep)[0] == str(ROOT)
     channel = _load(early, next(_turns) if is_current else 0)
@@ -100,13 +100,14 @@ def start(
 
 @cache
 def _load(early: _Variables, turn: int) -> socket.socket:
-    """Start a template of a program and return the way to ask it; it ends with us.
+    """Start a template that dies with this process, and return its request socket.
 
-    `turn` is its number: many programs are run once, and need no second one.
+    `turn` numbers the templates of a program. They start on demand, since many programs run only
+    once.
     """
     assert ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0
     variables = dict(early)
-    # The program comes from where the member's does, and what it takes to copy it from here.
+    # Import the program from the member's sources, and the harness from this checkout.
     variables["PYTHONPATH"] = f"{variables['PYTHONPATH']}{os.pathsep}{ROOT}"
     return _start({**os.environ, **variables})
 
@@ -123,7 +124,7 @@ def _start(environment: Mapping[str, str]) -> socket.socket:
             pass_fds=[its.fileno()],
             start_new_session=True,
         )
-    process.returncode = 0  # nobody waits for it
+    process.returncode = 0  # it is never waited for
     _ids.add(process.pid)
     atexit.register(ours.close)
     return ours

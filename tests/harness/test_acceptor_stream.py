@@ -1,4 +1,4 @@
-"""The proxy keeps the messages of a stream's accepting side back, and nothing else of it."""
+"""The proxy holds back the messages of a stream's accepting side, and nothing else."""
 
 import pytest
 
@@ -10,45 +10,45 @@ HEAD = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: etcdpy-peer\r\nX-Etcdpy-St
 MESSAGE, PONG = (FrameKind.MESSAGES, b"m" * 300), (FrameKind.PONG, b"12345678")
 
 
-def said(*frames: Frame) -> bytes:
+def encode_frames(*frames: Frame) -> bytes:
     encoder = FrameEncoder(SEED ^ 0xFFFFFFFF)
     return b"".join(encoder.encode(kind, payload) + payload for kind, payload in frames)
 
 
-def heard(data: bytes) -> list[Frame]:
+def decode_frames(data: bytes) -> list[Frame]:
     decoder = FrameDecoder(SEED ^ 0xFFFFFFFF, frozenset(FrameKind), 1000)
     return decoder.feed(data)
 
 
-def test_all_passes_while_nothing_is_cut_in_whatever_pieces() -> None:
-    answers, passed = AcceptorStream(), b""
-    data = HEAD + said(PONG, MESSAGE, PONG)
+def test_everything_passes_without_a_cut_however_it_is_chunked() -> None:
+    stream, passed = AcceptorStream(), b""
+    data = HEAD + encode_frames(PONG, MESSAGE, PONG)
     for start in range(0, len(data), 7):
-        passed += answers.take(data[start : start + 7])
+        passed += stream.take(data[start : start + 7])
     assert passed == data
 
 
 def test_messages_are_held_until_they_are_released() -> None:
-    answers = AcceptorStream()
-    passed = answers.take(HEAD + said(PONG, MESSAGE, PONG), is_held=True)
+    stream = AcceptorStream()
+    passed = stream.take(HEAD + encode_frames(PONG, MESSAGE, PONG), is_held=True)
     assert passed.startswith(HEAD)
-    passed += answers.release()
-    assert heard(passed.removeprefix(HEAD)) == [PONG, PONG, MESSAGE]
-    assert answers.release() == b""
+    passed += stream.release()
+    assert decode_frames(passed.removeprefix(HEAD)) == [PONG, PONG, MESSAGE]
+    assert stream.release() == b""
 
 
 def test_messages_are_counted() -> None:
-    answers = AcceptorStream()
-    answers.take(HEAD + said(PONG), is_held=True)
-    assert answers.message_count == 0
-    answers = AcceptorStream()
-    answers.take(HEAD + said(MESSAGE, PONG, MESSAGE), is_held=True)
-    assert answers.message_count == 2
+    stream = AcceptorStream()
+    stream.take(HEAD + encode_frames(PONG), is_held=True)
+    assert stream.message_count == 0
+    stream = AcceptorStream()
+    stream.take(HEAD + encode_frames(MESSAGE, PONG, MESSAGE), is_held=True)
+    assert stream.message_count == 2
 
 
 @pytest.mark.parametrize("status", [b"HTTP/1.1 410 Gone", b"HTTP/1.1 101 X"])
-def test_what_is_no_stream_passes(status: bytes) -> None:
-    answers = AcceptorStream()
+def test_a_response_that_is_not_a_stream_passes(status: bytes) -> None:
+    stream = AcceptorStream()
     data = status + b"\r\nContent-Length: 3\r\n\r\nabc"
-    passed = answers.take(data[:20], is_held=True)
-    assert passed + answers.take(data[20:], is_held=True) == data
+    passed = stream.take(data[:20], is_held=True)
+    assert passed + stream.take(data[20:], is_held=True) == data

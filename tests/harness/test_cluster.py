@@ -1,4 +1,4 @@
-"""A cluster of processes can be changed and harmed from a test, whichever program it runs."""
+"""The harness can reconfigure a cluster of etcdpy or etcd, and inject faults into it."""
 
 import time
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]
         yield one.start()
 
 
-def test_a_killed_leader_is_followed_by_another_and_comes_back(cluster: Cluster) -> None:
+def test_a_killed_leader_is_replaced_and_rejoins(cluster: Cluster) -> None:
     former = cluster.leader()
     former.kill()
     assert cluster.leader() is not former

@@ -1,4 +1,4 @@
-"""Programs of ours are not taken for the real ones."""
+"""etcdpy's own programs are not mistaken for the real etcd programs."""
 
 from pathlib import Path
 
@@ -7,7 +7,7 @@ import pytest
 from tests.harness.originals import find_original, preferring
 
 
-def test_ours_are_passed_over(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_our_programs_are_skipped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     texts = {
         "ours": "#!/usr/bin/python3\nfrom etcdpy.cli.etcdctl.__main__ import main\n",
         "theirs": "#!/bin/sh\n",

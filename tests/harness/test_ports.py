@@ -1,4 +1,4 @@
-"""Test runs on one machine share its ports without ever drawing the same."""
+"""Test runs on one machine never get the same port."""
 
 import socket
 import subprocess
@@ -33,13 +33,13 @@ sys.stdin.read()
 
 
 def two_blocks() -> range:
-    """Return two blocks that this process's own draws have not come to."""
+    """Return two blocks of ports that this process has not used."""
     return PORTS[-2 * BLOCK_PORTS :]
 
 
 @pytest.fixture
 def two(tmp_path: Path) -> Iterator[tuple[PortBlocks, PortBlocks]]:
-    """Two processes' ports, of which there is one block for each."""
+    """The allocators of two processes, with one block available for each."""
     with (
         closing(PortBlocks(tmp_path, two_blocks())) as one,
         closing(PortBlocks(tmp_path, two_blocks())) as other,
@@ -47,7 +47,7 @@ def two(tmp_path: Path) -> Iterator[tuple[PortBlocks, PortBlocks]]:
         yield one, other
 
 
-def test_two_processes_never_draw_the_same(two: tuple[PortBlocks, PortBlocks]) -> None:
+def test_two_processes_never_get_the_same_port(two: tuple[PortBlocks, PortBlocks]) -> None:
     one, other = two
     mine, theirs = {one.draw()}, {other.draw()}
     mine |= {one.draw() for _ in range(3 * BLOCK_PORTS)}
@@ -56,7 +56,7 @@ def test_two_processes_never_draw_the_same(two: tuple[PortBlocks, PortBlocks]) -
     assert not mine & theirs
 
 
-def test_a_port_comes_again_only_after_all_others(tmp_path: Path) -> None:
+def test_a_port_is_reused_only_after_all_others(tmp_path: Path) -> None:
     with closing(PortBlocks(tmp_path, two_blocks(), blocks_max=2)) as ports:
         first = ports.draw()
         drawn = []
@@ -65,7 +65,7 @@ def test_a_port_comes_again_only_after_all_others(tmp_path: Path) -> None:
         assert len(set(drawn)) == len(drawn) > BLOCK_PORTS
 
 
-def test_a_port_in_use_is_not_drawn(tmp_path: Path) -> None:
+def test_a_port_in_use_is_skipped(tmp_path: Path) -> None:
     block = PORTS[-BLOCK_PORTS:]
     with closing(PortBlocks(tmp_path, block)) as ports, socket.socket() as server:
         port = ports.draw()
@@ -74,7 +74,7 @@ def test_a_port_in_use_is_not_drawn(tmp_path: Path) -> None:
         assert port not in {ports.draw() for _ in range(2 * BLOCK_PORTS)}
 
 
-def test_who_finds_all_blocks_locked_is_told_where(
+def test_the_error_names_the_lock_directory_if_all_blocks_are_locked(
     tmp_path: Path, two: tuple[PortBlocks, PortBlocks]
 ) -> None:
     for ports in two:
@@ -83,7 +83,7 @@ def test_who_finds_all_blocks_locked_is_told_where(
         PortBlocks(tmp_path, two_blocks()).draw()
 
 
-def test_a_killed_run_leaves_its_ports(tmp_path: Path) -> None:
+def test_a_killed_run_releases_its_ports(tmp_path: Path) -> None:
     block = PORTS[-BLOCK_PORTS:]
     words = [sys.executable, "-c", HOLDER, str(tmp_path), str(block.start), str(block.stop)]
     run = subprocess.Popen(words, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -97,7 +97,7 @@ def test_a_killed_run_leaves_its_ports(tmp_path: Path) -> None:
         wait_until(lambda: ports.draw() in block, 5, "a port of the ended run")
 
 
-def test_ports_are_none_of_outgoing_connections() -> None:
+def test_ports_are_outside_the_ephemeral_range() -> None:
     ephemeral = read_ephemeral()
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
@@ -117,9 +117,9 @@ def test_ports_are_none_of_outgoing_connections() -> None:
         (EPHEMERAL_ELSEWHERE, range(10000, 49152)),
     ],
 )
-def test_the_longer_stretch_beside_them_is_taken(ephemeral: range, ports: range) -> None:
+def test_the_larger_range_beside_the_ephemeral_one_is_used(ephemeral: range, ports: range) -> None:
     assert ports_to_listen_at(ephemeral) == ports
 
 
-def test_a_system_that_does_not_say_has_the_usual_ones(tmp_path: Path) -> None:
+def test_the_default_ephemeral_range_is_used_if_the_system_reports_none(tmp_path: Path) -> None:
     assert read_ephemeral(tmp_path / "none") == EPHEMERAL_ELSEWHERE

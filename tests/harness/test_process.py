@@ -1,4 +1,4 @@
-"""The harness leaves nothing behind, whatever becomes of the test run."""
+"""The harness leaves no process behind, however the test run ends."""
 
 import os
 import signal
@@ -30,7 +30,7 @@ FOOT = """
 print(child.pid, flush=True)
 sys.stdin.read()
 """
-#: Runs of tests that start something by each way that the harness has.
+#: A script for each way in which the harness starts a process.
 STARTERS = {
     "a program": 'child = subprocess.Popen(tied_to_parent(["sleep", "60"]))',
     "a copy of a template": "child = Member(Kind.ETCDPY, Path(sys.argv[1])); child.launch()",
@@ -38,10 +38,10 @@ STARTERS = {
 
 
 def is_alive(pid: int) -> bool:
-    """Tell whether a process runs (a dead one that nobody has waited for does not)."""
+    """Return whether a process is running. A zombie is not."""
     try:
         status = Path(f"/proc/{pid}/stat").read_text()
-    except (FileNotFoundError, ProcessLookupError):  # the latter if it goes while being read
+    except (FileNotFoundError, ProcessLookupError):  # the latter if it exits during the read
         return False
     return status.rpartition(")")[2].split()[0] != "Z"
 
@@ -69,7 +69,7 @@ def test_limits_reach_the_command() -> None:
     assert shown == ["1024", "77"]
 
 
-def test_what_a_copy_of_a_template_gets_is_its_own(tmp_path: Path) -> None:
+def test_a_forked_member_gets_its_own_settings(tmp_path: Path) -> None:
     limits = Limits(1024 * 1024, 777)
     members = [Member(Kind.ETCDPY, tmp_path / f"{n}", limits=limits) for n in range(4)]
     with ExitStack() as stack:
@@ -85,13 +85,13 @@ def test_what_a_copy_of_a_template_gets_is_its_own(tmp_path: Path) -> None:
     assert all("etcdserver" in member.log_text() for member in members)
 
 
-def test_a_server_that_ends_at_once_is_said_with_its_log(tmp_path: Path) -> None:
+def test_an_early_exit_is_reported_with_the_log(tmp_path: Path) -> None:
     member = Member(Kind.ETCDPY, tmp_path, "no-such-flag")
     with pytest.raises(ServerError, match=r"(?s)exited with 1.*no-such-flag"):
         member.start()
 
 
-def test_a_condition_that_never_holds_ends_at_its_deadline() -> None:
+def test_waiting_fails_at_the_deadline() -> None:
     with pytest.raises(ServerError, match="the impossible: not within"):
         wait_until(lambda: False, 0.05, "the impossible")
 

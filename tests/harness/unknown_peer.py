@@ -1,4 +1,4 @@
-"""Messages that are well-formed, and that nobody honest sends."""
+"""Generates well-formed Raft messages that no correct member would send."""
 
 import random
 from collections.abc import Sequence
@@ -17,18 +17,18 @@ from etcdpy.consensus.messages import (
 
 @dataclass
 class UnknownPeer:
-    """Who is no member and speaks to one; what it says is drawn from `source`."""
+    """A sender that is not a cluster member. Its messages are drawn from `source`."""
 
     source: random.Random
     sender: int
     to: int
     conf: ConfState
-    datas: Sequence[bytes] = (b"x",)  # of the entries that it sends
+    datas: Sequence[bytes] = (b"x",)  # the payloads of its entries
 
     def random_message(self, kind: MessageKind, term: int, index: int) -> Message:
-        """Return a message that the codec takes, around where a log ends or beyond all."""
+        """Return a message that the codec accepts, with positions near the log's end or extreme."""
         source = self.source
-        said = Message(
+        message = Message(
             kind,
             self.to,
             self.sender,
@@ -41,30 +41,30 @@ class UnknownPeer:
             context=source.choice((0, 1, source.randrange(2**64))),
         )
         if kind is MessageKind.APPEND:
-            return self._with_run(said)
+            return self._with_entries(message)
         if kind is MessageKind.PROPOSE:
             entries = [Entry(0, 0, EntryKind.NORMAL, data) for data in self.datas]
-            return said._replace(entries=entries)
+            return message._replace(entries=entries)
         if kind is MessageKind.SNAPSHOT:
-            snapshot_term = max(1, min(said.term, self._near(term)))
-            meta = SnapshotMeta(max(1, said.index), snapshot_term, self.conf)
-            return said._replace(snapshot=meta)
-        return said
+            snapshot_term = max(1, min(message.term, self._near(term)))
+            meta = SnapshotMeta(max(1, message.index), snapshot_term, self.conf)
+            return message._replace(snapshot=meta)
+        return message
 
-    def _with_run(self, said: Message) -> Message:
-        """Return an append whose entries follow on each other, which is all that a codec sees."""
-        log_term = min(said.log_term, said.term)
-        index = min(said.index, POSITION_MAX - 10)
+    def _with_entries(self, message: Message) -> Message:
+        """Add consecutive entries to an append, which is all that the codec checks."""
+        log_term = min(message.log_term, message.term)
+        index = min(message.index, POSITION_MAX - 10)
         entries = []
         term = max(1, log_term)
         for position in range(1, self.source.randrange(1, 5)):
-            term = self.source.choice((term, said.term))
+            term = self.source.choice((term, message.term))
             data = self.source.choice(self.datas)
             entries.append(Entry(term, index + position, EntryKind.NORMAL, data))
-        return said._replace(index=index, log_term=log_term, entries=entries)
+        return message._replace(index=index, log_term=log_term, entries=entries)
 
     def _near(self, number: int) -> int:
-        """Return a number around another one, or far from it."""
+        """Return a number close to `number`, or an extreme one."""
         far = self.source.choice((0, 1, number + 2**32, POSITION_MAX))
         drawn = self.source.choice((number + self.source.randrange(-2, 3), far))
         return max(0, min(POSITION_MAX, drawn))

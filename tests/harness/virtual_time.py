@@ -1,11 +1,11 @@
-"""An event loop whose clock jumps: a wait of seven seconds is over at once, and always the same.
+"""An event loop with a virtual clock, on which timers fire at once and deterministically.
 
     def test_it_gives_up() -> None:
         async def main() -> None: ...
         run_virtual(main)
 
-For what waits on the loop's own timers only.  A test that waits for a thread or a socket with no
-timer set still waits for real; one that waits for nothing that could ever come fails.
+Use it for code that waits only on the loop's timers. With no timer set, a wait for a thread or a
+socket takes real time, and a wait that never ends fails the test.
 """
 
 import asyncio
@@ -13,14 +13,14 @@ import selectors
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any
 
-#: Far from 0, so that a time that somebody forgot to set is not taken for a recent one.
+#: Far from 0, so that an uninitialized timestamp does not look recent.
 START_S = 1_000.0
 #: Real seconds that a wait without any timer may take.
 STUCK_S = 10.0
 
 
 class _JumpingSelector(selectors.DefaultSelector):
-    """Waits for no time; notes how far the clock has to jump instead."""
+    """Advances the virtual clock instead of waiting."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -39,7 +39,7 @@ class _JumpingSelector(selectors.DefaultSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """The loop; `time` is seconds from `START_S` on."""
+    """A loop whose `time` starts at `START_S`."""
 
     def __init__(self) -> None:
         self._jumping = _JumpingSelector()
@@ -49,19 +49,19 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return self._jumping.now_s
 
     async def shutdown_default_executor(self, timeout: float | None = None) -> None:  # noqa: ASYNC109
-        """Wait for threads without the time-out of Python 3.12: they know no virtual time."""
+        """Wait for threads without Python 3.12's timeout, which would run in virtual time."""
         await super().shutdown_default_executor()
 
 
 def run_virtual(main: Callable[[], Coroutine[None, None, None]]) -> None:
-    """Run `main()` on a loop of its own; what it leaves running or unretrieved fails."""
+    """Run `main()` on a new loop. Leaked tasks and unretrieved exceptions fail the test."""
     problems: list[Mapping[str, Any]] = []
 
     async def body() -> None:
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(lambda _, context: problems.append(context))
         await main()
-        await asyncio.sleep(0)  # what was cancelled last ends
+        await asyncio.sleep(0)  # let the last cancelled tasks finish
         assert asyncio.all_tasks() == {asyncio.current_task()}
 
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
