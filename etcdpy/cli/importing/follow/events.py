@@ -1,8 +1,9 @@
 """A watch on all keys of the source, which returns whole revisions and survives lost streams.
 
-`client.core.streams.Watcher` does not ask for fragments. Without them, one response to a watcher
-that is catching up can hold a thousand revisions of any size. Source: spec/v3/watch.md sections 4
-and 6.
+It asks for fragments. Without them, one response to a watcher that is catching up can hold a
+thousand revisions of any size. It also differs from `client.core.streams.Watcher` in how it
+recovers: it retries every outage, even before the watch is created, and a connection attempt gets
+`CALL_TIMEOUT_S` however short the poll is. Source: spec/v3/watch.md sections 4 and 6.
 """
 
 from time import monotonic
