@@ -11,7 +11,7 @@ from etcdpy.cli.common.command import Command, Flag, Invocation
 from etcdpy.cli.importing.copying import Imported, copy
 from etcdpy.cli.importing.follow import flags as follow_flags
 from etcdpy.cli.importing.follow.migration import migrate, preview
-from etcdpy.cli.importing.source import count, describe_v2, open_source
+from etcdpy.cli.importing.source import count, open_source, report_contents
 from etcdpy.mvcc.alarms import ALARM_NAMES
 from etcdpy.server.restore.new_member import open_new_member
 from etcdpy.server.settings.config import Config
@@ -87,12 +87,7 @@ def _check_apart(config: Config, sources: list[Path]) -> None:
 def _report(imported: Imported, config: Config) -> None:
     store = imported.store
     say(f"Compared {count(imported.version_count, 'version')} with the source: all are equal.")
-    say(
-        f"  v3: {count(len(store.live), 'key')} at revision {store.revision},"
-        f" {count(len(store.leases), 'lease')}, {count(len(store.users.by_name), 'user')},"
-        f" authentication {'on' if store.users.is_enabled else 'off'}"
-    )
-    say(f"  v2: {describe_v2(imported.tree)}")
+    report_contents(store, imported.tree)
     for kind in sorted({kind for kind, _ in store.alarms.active}):
         _warn(
             f"the source's {ALARM_NAMES.get(kind, kind)} alarm was copied too, and rejects writes"

@@ -5,11 +5,13 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from etcdpy.base.go.sizes import size_text
+from etcdpy.base.progress import say
 from etcdpy.cli.importing.database import Database, open_database
 from etcdpy.cli.importing.directory import EtcdDirectory, find_member_directory
 from etcdpy.cli.importing.errors import SourceError, reading
 from etcdpy.cli.importing.releases import V3_6
 from etcdpy.cli.importing.wal import EtcdLog
+from etcdpy.mvcc.store import Store
 from etcdpy.server.restore.from_snapshot_file import check_digest
 from etcdpy.server.restore.snapshot_file_v2 import read_v2
 from etcdpy.server.restore.snapshot_file_v3 import last_revision
@@ -41,7 +43,7 @@ class Source:
         self.tree, v2_warnings = choose_v2_store(database, directory)
         self.warnings += v2_warnings
         if has_v2_data(self.tree):
-            self.plan.append(f"the v2 store: {describe_v2(self.tree)}")
+            self.plan.append(f"the v2 store: {_describe_v2(self.tree)}")
         self._stamps = self._read_stamps()
 
     def check_unchanged(self) -> None:
@@ -121,7 +123,17 @@ def choose_v2_store(database: Database, directory: EtcdDirectory | None) -> tupl
     return own, []
 
 
-def describe_v2(tree: Tree) -> str:
+def report_contents(store: Store, tree: Tree) -> None:
+    """Print one line each about the imported v3 and v2 data."""
+    say(
+        f"  v3: {count(len(store.live), 'key')} at revision {store.revision},"
+        f" {count(len(store.leases), 'lease')}, {count(len(store.users.by_name), 'user')},"
+        f" authentication {'on' if store.users.is_enabled else 'off'}"
+    )
+    say(f"  v2: {_describe_v2(tree)}")
+
+
+def _describe_v2(tree: Tree) -> str:
     """Return the numbers of keys and users in a v2 store, and whether it requires a login."""
     users, enabled = tree.find_node(USERS), tree.find_node(ENABLED_KEY)
     user_count = 0 if users is None else len(users.children or ())

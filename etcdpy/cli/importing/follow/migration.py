@@ -19,7 +19,7 @@ from etcdpy.cli.importing.follow.source import Source
 from etcdpy.cli.importing.follow.switch import Switch
 from etcdpy.cli.importing.follow.trigger import Trigger
 from etcdpy.cli.importing.follow.v2_copy import V2Copy, V2Options
-from etcdpy.cli.importing.source import count, describe_v2
+from etcdpy.cli.importing.source import count, report_contents
 from etcdpy.mvcc.alarms import Alarms, format_alarm
 from etcdpy.mvcc.engine.core import Engine
 from etcdpy.server.restore.new_member import NewMember, open_new_member
@@ -183,9 +183,4 @@ class _Migration:
             f"Compared {count(len(store.live), 'key')} with the source: all are equal"
             + (f", and so is HashKV at revision {hashed}." if hashed else ".")
         )
-        say(
-            f"  v3: {count(len(store.live), 'key')} at revision {store.revision},"
-            f" {count(len(store.leases), 'lease')}, {count(len(store.users.by_name), 'user')},"
-            f" authentication {'on' if store.users.is_enabled else 'off'}"
-        )
-        say(f"  v2: {describe_v2(tree)}")
+        report_contents(store, tree)
