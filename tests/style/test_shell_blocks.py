@@ -42,6 +42,7 @@ NOT_RUN = {
     ("docs/deployment.md", "systemctl stop"): "needs systemd; tests/deploy runs the other command",
     ("docs/install.md", "apt-get install python3-venv"): "installs system packages",
     ("docs/install.md", "apt-get install gcc"): "installs system packages",
+    ("docs/install.md", "--no-deps"): "tests/packaging/test_client_only.py tests its result",
     ("docs/kubernetes.md", "k3s server"): "needs Kubernetes",
     ("docs/undo.md", "etcdctl top"): "needs a deletion; tests/cli/etcdctl/undo_recipe.py runs it",
     ("docs/undo.md", "1h ago"): "needs a deletion; tests/cli/etcdctl/undo_recipe.py runs it",
