@@ -68,7 +68,8 @@ def check_server(arguments: list[str]) -> None:
         play_command.parse(arguments[1:])
         return
     if arguments and arguments[0] in _OFFLINE_COMMANDS:
-        module, _, name = _OFFLINE_COMMANDS[arguments[0]].partition(":")
+        place = _OFFLINE_COMMANDS.get(" ".join(arguments[:2]), _OFFLINE_COMMANDS[arguments[0]])
+        module, _, name = place.partition(":")
         parsed = getattr(import_module(f"etcdpy.cli.{module}"), name)._replace(run=lambda _: 0)
         assert offline_command.run(parsed, arguments, lambda _: Config()) == 0, arguments
         return
