@@ -9,6 +9,7 @@ from typing import Final
 
 from etcdpy.mvcc.history import IS_TOMBSTONE
 from etcdpy.mvcc.store import Store
+from etcdpy.mvcc.work_budget import KEYS_PER_SLICE
 from etcdpy.pb.errors import COMPACTED, FUTURE_REVISION, V3Error
 
 #: Cleaning one part of the tombstone index takes about as long as this many changes.
@@ -25,6 +26,21 @@ def compact(store: Store, revision: int) -> None:
     if revision > store.revision:
         raise V3Error(FUTURE_REVISION)
     store.compacted = revision
+
+
+def bump_store(store: Store, revision: int) -> None:
+    """Move the store to a higher revision and compact it there, without copying any version.
+
+    The result equals that of `snapshot restore --bump-revision --mark-compacted`. The discarded
+    versions stay in their files until the member rewrites those. The whole sweep runs in this call.
+    """
+    assert revision > store.revision
+    assert not store.readers_count
+    store.compacted = revision
+    sweeper = Sweeper(store)
+    while not sweeper.is_done:
+        sweeper.sweep(KEYS_PER_SLICE)
+    store.skip_to(revision)
 
 
 class Sweeper:

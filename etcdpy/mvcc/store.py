@@ -382,6 +382,13 @@ class Store:
             self.revisions.append(self.engine.queue.end - self.revisions.end)
             self.revision = self.next_revision
 
+    def skip_to(self, revision: int) -> None:
+        """Continue at a higher revision, without history. See `compaction.bump_store`."""
+        assert self.revision < revision == self.swept
+        self.revision = self.next_revision = revision
+        self.revisions = Revisions(revision + 1, self.engine.queue.end)
+        self.history = History()
+
     def discard(self, serial: int) -> None:
         """Discard a version that no read can return. It may have been discarded before."""
         size = self.engine.discard(serial)

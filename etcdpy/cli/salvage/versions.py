@@ -12,13 +12,13 @@ from etcdpy.cli.salvage.records import Record
 from etcdpy.cli.salvage.source import Source
 from etcdpy.cli.verify.files import ScratchVersions
 from etcdpy.cli.verify.report import CannotCheckError
+from etcdpy.mvcc.compaction import bump_store
 from etcdpy.mvcc.encoded_kv import is_tombstone, key_of, lease_of, mod_revision
 from etcdpy.mvcc.engine.batch import CHECKSUM_BYTES
 from etcdpy.mvcc.engine.damage import Remains
 from etcdpy.mvcc.engine.stubs import entry_of, is_loaded, metadata_of, size_of
 from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.store import Store
-from etcdpy.server.restore.continuous.bump import bump_store
 
 
 class Found(NamedTuple):

@@ -5,11 +5,8 @@ a continuation of the one that they saw.
 from typing import Final
 
 from etcdpy.mvcc.alarms import Alarms
-from etcdpy.mvcc.compaction import Sweeper
-from etcdpy.mvcc.history import History
-from etcdpy.mvcc.revisions import Revisions
+from etcdpy.mvcc.compaction import bump_store
 from etcdpy.mvcc.store import Store
-from etcdpy.mvcc.work_budget import KEYS_PER_SLICE
 from etcdpy.tree.history import History as EventHistory
 from etcdpy.tree.tree import Tree
 
@@ -35,20 +32,3 @@ def begin_new_history(store: Store, tree: Tree, revision: int) -> None:
     # above those of the timelines that earlier restores began.
     tree.index = max(revision, far_above(tree.index))
     tree.history = EventHistory()
-
-
-def bump_store(store: Store, revision: int) -> None:
-    """Move the store to a higher revision and compact it there, without copying any version.
-
-    The result equals that of `snapshot restore --bump-revision --mark-compacted`. The discarded
-    versions stay in their files until the member rewrites those.
-    """
-    assert revision > store.revision
-    assert not store.readers_count
-    store.compacted = revision
-    sweeper = Sweeper(store)
-    while not sweeper.is_done:
-        sweeper.sweep(KEYS_PER_SLICE)
-    store.revision = store.next_revision = revision
-    store.revisions = Revisions(revision + 1, store.engine.queue.end)
-    store.history = History()
