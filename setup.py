@@ -121,6 +121,7 @@ _PATTERNS = (
     "cluster/apply/linearizer",
     "cluster/apply/proposer",
     "server/member/replica",
+    "server/member/state",
     "store/record",
     "store/replay",
     "store/spans",

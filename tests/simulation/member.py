@@ -9,20 +9,17 @@ fsync takes virtual time, and its effect on the disk happens at its end, or at a
 
 from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
-from functools import partial
 from random import Random
 from typing import Any
 
 from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.base.levels import LATEST, V3, V3_ENGINE
 from etcdpy.cluster.apply import level as levels
-from etcdpy.cluster.apply.applier import EntryApplier
 from etcdpy.cluster.apply.applier import Outcome as Waiter
-from etcdpy.cluster.apply.level import Level
 from etcdpy.cluster.apply.level_upgrade import find_upgrade
 from etcdpy.cluster.membership.conf_changes import apply_change
 from etcdpy.cluster.snapshots import term_rows
-from etcdpy.cluster.snapshots.receiving import ReceivedSnapshots, RestoredSnapshot
+from etcdpy.cluster.snapshots.receiving import RestoredSnapshot
 from etcdpy.consensus.core import Raft
 from etcdpy.consensus.inbox import Batch, EntriesRead, SnapshotReport
 from etcdpy.consensus.keepalive import Keepalive
@@ -51,18 +48,15 @@ from etcdpy.consensus.status import Status
 from etcdpy.mvcc.command import Command as KeysCommand
 from etcdpy.mvcc.machine import NUMBER as KEYS
 from etcdpy.mvcc.machine import KVStateMachine
-from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import KEYS_PER_SLICE
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.server.engine.legacy import limit_level
-from etcdpy.server.engine.transfer import IncomingVersions
-from etcdpy.server.v2.notifier import Notifier
+from etcdpy.server.member.state import ReplicatedState, StateCallbacks, StateSettings
 from etcdpy.server.v3.backend import TimeSettings
 from etcdpy.store.withdrawal_file import find_withdrawal
 from etcdpy.tree import members
 from etcdpy.tree.command import Command, CommandKind, encode
 from etcdpy.tree.machine import NUMBER as TREE
-from etcdpy.tree.machine import TreeMachine
 from tests.cluster.apply import ledger
 from tests.cluster.apply.ledger import Ledger, Note
 from tests.simulation.disk import CLUSTER_ID, Sent, restorers_of
@@ -122,16 +116,14 @@ class SimulatedMember:
         self._clock_skew = clock_skew
         profile = host.profile
         self.data_dir, self.storage, self.tree = start.data_dir, start.storage, start.tree
-        states, level, meta = start.states, start.level, start.storage.snapshot_meta()
-        notes = states.get(ledger.NUMBER, ())
-        self.ledger = Ledger(Random(f"{member_id}/{boot}"), notes, since=V3)
+        self.ledger = Ledger(Random(f"{member_id}/{boot}"), since=V3)
         self.keys = KVStateMachine(slice_keys=host.profile.slice_keys or KEYS_PER_SLICE)
-        self.keys.replace(states.pop(KEYS, None) or Store())
-        tree_machine = TreeMachine(self.tree, Notifier(self.tree.hub).notify)
-        self.machines = (tree_machine, self.keys, self.ledger)
-        self.level = Level(level, self._prepare)
-        assert level <= self.data_dir.format_version  # else an older release would read it
-        self.applier = self._new_applier(boot, meta.index)
+        assert start.level <= self.data_dir.format_version  # else an older release would read it
+        loop = VirtualLoop(
+            host.scheduler, lambda: -1 if self.is_dead else self.paused_until, self.fail
+        )
+        self.engine = SimulatedEngine(host, self, loop, random)
+        self._init_state(start, boot)
         config = RaftConfig(
             member_id,
             election_ticks=profile.election_ticks,
@@ -140,22 +132,20 @@ class SimulatedMember:
             inflight_count_max=profile.inflight_count_max,
             apply_count_max=profile.apply_count_max,
             removed=members.removed_ids(self.tree),
-            term_starts=states.get(term_rows.NUMBER, ()),
+            term_starts=start.states.get(term_rows.NUMBER, ()),
             withdrawal=find_withdrawal(self.data_dir),
             first_entry=self.applier.first_entry,
         )
+        start.states.clear()  # or they would stay in memory after a snapshot has replaced them
         self.core = Raft(config, self.storage, random)
         self.pump = Pump(self.core)
         self._keepalive = Keepalive(self.core.state)
-        loop = VirtualLoop(
-            host.scheduler, lambda: -1 if self.is_dead else self.paused_until, self.fail
-        )
-        self.engine = SimulatedEngine(host, self, loop, start.held_files, random)
-        self.announces = limit_level(knows, level, self.keys.store.engine)
+        self.announces = limit_level(knows, start.level, self.keys.store.engine)
         times = _time_settings(profile)
         self.services = Services(self, loop, times, boot)
         self._init_seen()
-        self._init_snapshots(meta.index)
+        self.sending: list[Generator[Sent | None, None, None]] = []  # snapshots that are open
+        self.snapshotter = SimulatedSnapshotter(host, self, random, self.applied)
         self.writing: Persist | Install | None = None
         self._actions: Sequence[Action] = ()
         self._position = 0
@@ -166,17 +156,24 @@ class SimulatedMember:
         self._last_token = 0
         self._init_inbox()
 
-    def _init_snapshots(self, index: int) -> None:
-        self.received = ReceivedSnapshots(
-            self.storage,
-            self.data_dir.upgrade_format,
-            restorers_of(self.data_dir),
-            self._install,
-            new_versions=partial(IncomingVersions, self.data_dir.versions),
-            on_discarded=self._discard_states,
+    def _init_state(self, start: InitialState, boot: int) -> None:
+        state = ReplicatedState(
+            start,
+            self.keys,
+            StateSettings(self._host.profile.engine.cache_bytes, boot, PENDING_MAX),
+            StateCallbacks(
+                prepare_level=self._prepare,
+                apply_conf_change=self._apply_conf_change,
+                snapshot_installed=self._snapshot_installed,
+                request_snapshot=self.request_snapshot,
+                fail=self.engine.fail,
+            ),
+            restorers=restorers_of(self.data_dir),
+            other_machines=[self.ledger],
         )
-        self.sending: list[Generator[Sent | None, None, None]] = []  # snapshots that are open
-        self.snapshotter = SimulatedSnapshotter(self._host, self, self._random, index)
+        self.machines, self.level = state.machines, state.level
+        self.applier, self.received = state.applier, state.received
+        self.engine.attach(state.engine_runner)
 
     def _init_seen(self) -> None:
         """Begin with what the invariants have looked at."""
@@ -199,17 +196,6 @@ class SimulatedMember:
         self._recalled: list[EntriesRead] = []
         self._has_input = False
         self._has_rare = False  # anything but messages and ticks
-
-    def _new_applier(self, boot: int, applied: int) -> EntryApplier:
-        return EntryApplier(
-            self.machines,
-            self.level,
-            member_id=self.id,
-            boot=boot,
-            applied=applied,
-            on_conf_change=self._apply_conf_change,
-            pending_max=PENDING_MAX,
-        )
 
     def _prepare(self, level: int) -> bool:
         """Take a turn or more, as a thread would."""
@@ -576,6 +562,7 @@ class SimulatedMember:
                 self.storage.mark_persisted(*action)
                 self._host.persisted(self, action.entries)
             else:
+                self.engine.tasks.enter()
                 self.received.mark_persisted(action.hard_state, action.meta)
             self._execute()
         except FatalError as error:
@@ -608,16 +595,9 @@ class SimulatedMember:
             return None
         return SnapshotMeta(self.applied, state.log.term(self.applied), state.conf)
 
-    def _discard_states(self, states: dict[int, Any]) -> None:
-        if KEYS in states:
-            self.engine.runner.disposal.add(states[KEYS])
-
-    def _install(self, installed: RestoredSnapshot) -> None:
-        meta, level, states = installed
-        if KEYS in states:
-            self.engine.runner.disposal.add(self.keys.store)
-        self.applier.replace(states, meta.index, level)
-        self.engine.on_installed(meta.index, level)
+    def _snapshot_installed(self, installed: RestoredSnapshot) -> None:
+        meta, level, _ = installed
+        self.engine.on_installed()
         if self.keys.store.revision > 1:
             self._host.count(f"engine: installs {format_name(level)}")
         self.snapshotter.postpone(meta.index)

@@ -11,7 +11,7 @@ import secrets
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from etcdpy.base.error_texts import STOPPED
 from etcdpy.base.errors import EtcdError, FatalError
@@ -19,12 +19,10 @@ from etcdpy.base.go.durations import parse_duration_s
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.base.loops import is_embedded, running_loop
-from etcdpy.base.machine import Machine
 from etcdpy.base.versions import PEER_VERSION
-from etcdpy.cluster.apply.applier import EntryApplier
 from etcdpy.cluster.apply.data_format import DataFormat
 from etcdpy.cluster.apply.level import NUMBER as LEVEL_MACHINE
-from etcdpy.cluster.apply.level import Level, encode_no_op
+from etcdpy.cluster.apply.level import encode_no_op
 from etcdpy.cluster.apply.linearizer import Linearizer
 from etcdpy.cluster.apply.proposer import Proposer
 from etcdpy.cluster.apply.withdrawal import WithdrawalHandler
@@ -34,7 +32,7 @@ from etcdpy.cluster.membership.journal import Journal
 from etcdpy.cluster.peers.protocol import Identity, PeerLimits
 from etcdpy.cluster.peers.transport import PeerTransport
 from etcdpy.cluster.snapshots import term_rows
-from etcdpy.cluster.snapshots.receiving import ReceivedSnapshots, RestoredSnapshot
+from etcdpy.cluster.snapshots.receiving import RestoredSnapshot
 from etcdpy.cluster.snapshots.taking import SnapshotPolicy, SnapshotSource, Snapshotter
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.interfaces import Applied
@@ -43,21 +41,18 @@ from etcdpy.consensus.state import RaftConfig
 from etcdpy.consensus.writer import INLINE_S_MAX, WriteTiming
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.mvcc.command import LEASE_REVOKE, Command
-from etcdpy.mvcc.machine import NUMBER as KEYS_MACHINE
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.server.bootstrap.bootstrap import InitialState, restorers_of
 from etcdpy.server.engine.end_recorder import EndRecorder
-from etcdpy.server.engine.runner import EngineCallbacks, EngineRunner
-from etcdpy.server.engine.transfer import IncomingVersions, outgoing_versions
+from etcdpy.server.engine.transfer import outgoing_versions
 from etcdpy.server.healing.scrubber import Scrubber, ScrubberComponents
 from etcdpy.server.healing.value_exchange import ValueExchange
+from etcdpy.server.member.state import ReplicatedState, StateCallbacks, StateSettings
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.expirer import Expirer
-from etcdpy.server.v2.notifier import Notifier
 from etcdpy.server.v2.sweeper import TreeSweeper
 from etcdpy.server.v3.compaction_runner import CompactionRunner
 from etcdpy.tree import members
-from etcdpy.tree.machine import TreeMachine
 
 #: How often an entry that waits for the disk is retried, unless Raft has input sooner.
 BLOCKED_RETRY_S = 0.001
@@ -100,18 +95,12 @@ class Replica:
         # A test's server starts sooner if its first writes are not handed to threads.
         self._is_disk_quick = config.unsafe_no_fsync and is_embedded()
         self._format = DataFormat(start.data_dir, is_inline=self._is_disk_quick)
-        self.level = Level(start.level, self._format.prepare)
-        tree_machine = self.tree_machine = TreeMachine(start.tree, Notifier(start.tree.hub).notify)
-        machines: list[Machine[Any]] = [tree_machine, self.kv_machine]
-        self.applier = self._make_applier(config, start, machines)
-        self.received = ReceivedSnapshots(
-            start.storage,
-            start.data_dir.upgrade_format,
-            restorers_of(start.data_dir),
-            self._snapshot_installed,
-            new_versions=partial(IncomingVersions, start.data_dir.versions),
-            on_discarded=self._discard_states,
-        )
+        state = self._make_state(config, start, fail)
+        self.level = state.level
+        self.tree_machine = state.tree_machine
+        self.applier = state.applier
+        self.engine_runner = state.engine_runner
+        self.received = state.received
         self.transport = self._make_transport(config, start, tls)
         self.transport.on_fatal = fail
         self.level.on_upgraded = self.transport.require_level
@@ -124,20 +113,12 @@ class Replica:
         self.proposer = Proposer(self.driver, self.applier, timeout_s, loop.time)
         self.linearizer = Linearizer(self.driver, timeout_s)
         self.expirer = Expirer(self.driver.status, self.proposer, start.tree, clock)
-        tree_machine.on_sync = self.expirer.synced
-        self.engine_runner = EngineRunner(
-            self.kv_machine,
-            start.data_dir.versions,
-            start.storage,
-            EngineCallbacks(self._current_level, self.request_snapshot, fail),
-            held=start.held_files,
-            cache_bytes=config.effective_value_cache_bytes(),
-        )
+        self.tree_machine.on_sync = self.expirer.synced
         self.snapshotter = Snapshotter(
             start.storage,
             self.driver,
             SnapshotSource(
-                machines, self._current_level, self._is_entry_in_progress, self.engine_runner
+                state.machines, state.current_level, self._is_entry_in_progress, self.engine_runner
             ),
             SnapshotPolicy(config.snapshot_count, config.catch_up_count),
             fail=fail,
@@ -156,32 +137,37 @@ class Replica:
         return Scrubber(parts, fail), ValueExchange(keys, runner, self.transport, journal, fail)
 
     def _make_compaction_runner(self, config: Config) -> CompactionRunner:
-        sweeper = CompactionRunner(
+        runner = CompactionRunner(
             self.kv_machine,
             running_loop().call_later,
             config.experimental_compaction_batch_limit,
             parse_duration_s(config.experimental_compaction_sleep_interval),
         )
-        sweeper.is_delayed = self._is_sweep_delayed
-        return sweeper
+        runner.is_delayed = self._is_sweep_delayed
+        return runner
 
-    def _make_applier(
-        self, config: Config, start: InitialState, machines: Sequence[Machine[Any]]
-    ) -> EntryApplier:
-        applied = start.storage.snapshot_meta().index
-        applier = EntryApplier(
-            machines,
-            self.level,
-            member_id=start.member_id,
-            boot=secrets.randbits(64),
-            applied=applied,
-            on_conf_change=self._apply_conf_change,
-            pending_max=config.proposals_max,
-            slow_ns=config.slow_ns,
-            has_priority=_is_lease_revoke if config.is_enabled("PriorityRequest") else None,
+    def _make_state(
+        self, config: Config, start: InitialState, fail: Callable[[FatalError], None]
+    ) -> ReplicatedState:
+        return ReplicatedState(
+            start,
+            self.kv_machine,
+            StateSettings(
+                cache_bytes=config.effective_value_cache_bytes(),
+                boot=secrets.randbits(64),
+                pending_max=config.proposals_max,
+                slow_ns=config.slow_ns,
+                has_priority=_is_lease_revoke if config.is_enabled("PriorityRequest") else None,
+            ),
+            StateCallbacks(
+                prepare_level=self._format.prepare,
+                apply_conf_change=self._apply_conf_change,
+                snapshot_installed=self._snapshot_installed,
+                request_snapshot=self.request_snapshot,
+                fail=fail,
+            ),
+            restorers=restorers_of(start.data_dir),
         )
-        applier.replace(start.states, applied, start.level)
-        return applier
 
     def _make_transport(
         self, config: Config, start: InitialState, tls: ClientTls | None
@@ -274,9 +260,6 @@ class Replica:
 
     # Callbacks from the snapshotter and the storage engine
 
-    def _current_level(self) -> int:
-        return self.level.current
-
     def _is_entry_in_progress(self) -> bool:
         return self.applier.is_entry_in_progress
 
@@ -335,19 +318,10 @@ class Replica:
         assert self._callbacks is not None
         return self._callbacks.apply_conf_change(change)
 
-    def _snapshot_installed(self, installed: RestoredSnapshot) -> None:
+    def _snapshot_installed(self, _installed: RestoredSnapshot) -> None:
         assert self._callbacks is not None
-        meta, level, states = installed
-        if KEYS_MACHINE in states:
-            self.engine_runner.disposal.add(self.kv_machine.store)
-        self.applier.replace(states, meta.index, level)
-        self.engine_runner.on_installed(meta.index, level)
         self._callbacks.snapshot_installed()
         self._tree_sweeper.check()
-
-    def _discard_states(self, states: dict[int, Any]) -> None:
-        if KEYS_MACHINE in states:
-            self.engine_runner.disposal.add(states[KEYS_MACHINE])
 
     def _soft_state_changed(self, state: SoftState) -> None:
         assert self._callbacks is not None

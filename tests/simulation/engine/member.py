@@ -1,4 +1,4 @@
-"""One member's storage engine: the real `EngineRunner`, wired as in `server.member.replica`."""
+"""Faults and checks around the real `EngineRunner` of one member."""
 
 from collections import Counter, deque
 from collections.abc import Iterator, Sequence
@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, cast
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.mvcc.engine.version_file import FileState, versions_name
-from etcdpy.server.engine.retention import HeldFiles
-from etcdpy.server.engine.runner import EngineCallbacks, EngineRunner
+from etcdpy.server.engine.runner import EngineRunner
 from etcdpy.store.damage import RepairKind
 from etcdpy.store.files import Files
 from tests.simulation.engine.reads import FaultyReads
@@ -32,29 +31,21 @@ class SimulatedEngine:
     """The engine of one boot of a member."""
 
     def __init__(
-        self,
-        host: Host,
-        member: "SimulatedMember",
-        loop: VirtualLoop,
-        held: list[HeldFiles],
-        random: Random,
+        self, host: Host, member: "SimulatedMember", loop: VirtualLoop, random: Random
     ) -> None:
+        """Put the faults in place. Create the runner after this, and pass it to `attach`."""
         sizes, directory = host.profile.engine, member.data_dir.versions
         self.failure: FatalError | None = None  # for which the engine has stopped the member
         self.tasks = Tasks(loop, member.draw_disk_time, partial(host.writing, member))
         self.reads = FaultyReads(directory.files, self.tasks, random, sizes.miss_share, host.count)
         directory.files = cast("Files", self.reads)
-        self.runner = EngineRunner(
-            member.keys,
-            directory,
-            member.storage,
-            EngineCallbacks(lambda: member.level.current, member.request_snapshot, self._fail),
-            held=held,
-            cache_bytes=sizes.cache_bytes,
-        )
         self._host = host
         self._member = member
-        self._written_serial = member.keys.store.engine.queue.first
+
+    def attach(self, runner: EngineRunner) -> None:
+        """Start checking the runner, whose store has just been loaded."""
+        self.runner = runner
+        self._written_serial = self._member.keys.store.engine.queue.first
         self._rewritten_bytes = 0
         #: The numbers of the files that the newest snapshots name, the oldest snapshot first.
         self._named = deque([self._manifest_numbers()], maxlen=2)
@@ -104,10 +95,8 @@ class SimulatedEngine:
         self.tasks.enter()
         self.runner.writer.check()
 
-    def on_installed(self, index: int, level: int) -> None:
+    def on_installed(self) -> None:
         """Continue with the store of an installed snapshot."""
-        self.tasks.enter()
-        self.runner.on_installed(index, level)
         self._named = deque([self._manifest_numbers()], maxlen=2)
         self._written_serial = self._member.keys.store.engine.queue.first
 
@@ -130,7 +119,7 @@ class SimulatedEngine:
             if self.failure is None:
                 raise
 
-    def _fail(self, error: FatalError) -> None:
+    def fail(self, error: FatalError) -> None:
         """Stop the member in the next event, because a request may be in progress."""
         if self.failure is None:
             self.failure = error
