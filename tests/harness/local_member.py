@@ -30,7 +30,7 @@ async def until(condition: Callable[[], bool]) -> None:
 async def running(
     path: Path, clock: WallClock | None = None, **settings: object
 ) -> AsyncIterator[Member]:
-    """A member that has started, stopped in the end."""
+    """Start a member, and stop it on exit."""
     config = Config(data_dir=str(path), **settings)
     data_dir = DataDir.open(OsFiles(), config.data_dir, config.wal_dir)
     try:

@@ -6,7 +6,7 @@ from tests.harness.loop_thread import DEADLINE_S
 
 
 def ask(port: int, data: bytes, *, is_last: bool = True) -> bytes:
-    """Return all that comes back until the connection ends."""
+    """Send `data`, and return everything received until the connection closes."""
     with socket.create_connection(("127.0.0.1", port), DEADLINE_S) as client:
         client.sendall(data)
         if is_last:

@@ -7,7 +7,7 @@ from tests.harness.proxy import GrpcProxy
 
 
 class SecureProxy(GrpcProxy):
-    """A proxy whose clients speak TLS, asked with the certificate that `tls` has."""
+    """A proxy that serves TLS. `connect` presents the client certificate in `tls`."""
 
     tls: ssl.SSLContext
 

@@ -27,7 +27,7 @@ WRITES = (
 
 
 def history(seed: int) -> Session:
-    """Return what is left of a random history."""
+    """Return a session after a random series of writes and compactions."""
     session, chance = Session(), Chance(seed)
     for _ in range(chance.random.choice([0, 3, 60])):
         kind, draw = chance.random.choice(WRITES)
@@ -44,7 +44,7 @@ def history(seed: int) -> Session:
 
 
 def through_a_file(session: Session, path: Path, bump: int = 0) -> KVStateMachine:
-    """Save a store and make another one of it."""
+    """Save a store to a snapshot file, and return the state machine restored from it."""
     backend = SmallBackend()
     backend.kv_machine = session.keys
     path.write_bytes(file_of(buckets_of(backend), sizes_of(backend)))

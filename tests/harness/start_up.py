@@ -11,9 +11,9 @@ from tests.harness.fake_peer import FakePeer
 
 
 class Start:
-    """A start of a member in `path`, and its end.
+    """Bootstraps a member in `path`. As a context manager, it closes the files on exit.
 
-    `peer` is what the others answer meanwhile; its URL stands for `PEER` in `initial_cluster`.
+    `peer` plays the other members. Its URL replaces `PEER` in `initial_cluster`.
     """
 
     def __init__(self, path: Path, peer: FakePeer | None = None, **settings: object) -> None:

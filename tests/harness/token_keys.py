@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 
 def pems(key: Any) -> tuple[bytes, bytes]:
-    """Return a private key and its public one."""
+    """Return a private key and its public key in PEM format."""
     private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     public = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
     return private, public

@@ -24,7 +24,7 @@ def basic(user: str, password: str = SECRET) -> str:
 
 
 def read_lines(path: Path) -> list[Line]:
-    """Return the complete lines of a file, after checking that they are printable and discreet."""
+    """Return a file's complete lines, after checking that they are printable and hold no secret."""
     data = path.read_bytes()
     assert not data.translate(None, bytes(range(32, 127)) + b"\n")
     for forbidden in (SECRET, b64(SECRET), "$2a$", "$2b$"):
@@ -65,7 +65,7 @@ class Audited:
         return self.send("POST", f"/v3/{path}", body, auth)[1]
 
     def metric(self, start: str) -> float:
-        """Return the sum of the series whose lines have this start."""
+        """Return the sum of the series whose lines begin with `start`."""
         with closing(http.client.HTTPConnection(self.address, timeout=30)) as connection:
             connection.request("GET", "/metrics")
             lines = connection.getresponse().read().decode().splitlines()

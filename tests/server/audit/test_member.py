@@ -1,4 +1,4 @@
-"""What a running member records: who deleted a key, who was rejected, and what is unknown."""
+"""What a running member records: deletions, rejections, and writes with an unknown outcome."""
 
 import json
 import re
@@ -48,7 +48,7 @@ def delete_in_every_way(server: Etcd, audited: Audited) -> None:
 
 
 @pytest.mark.skipif(not shutil.which("jq"), reason="needs jq")
-def test_the_manual_finds_who_deleted_a_key(server: Etcd, audited: Audited) -> None:
+def test_the_manuals_commands_find_who_deleted_a_key(server: Etcd, audited: Audited) -> None:
     delete_in_every_way(server, audited)
     audited.send("GET", "/v2/keys/a?wait=maybe")
     audited.take()
@@ -210,7 +210,7 @@ def test_rejections_by_quota_and_rate_limit_are_recorded(tmp_path: Path) -> None
     assert found >= {("Get", "rate_limited"), ("Range", "rate_limited")}
 
 
-def test_a_write_is_recorded_after_its_client_has_left_and_is_otherwise_unknown(
+def test_a_write_whose_client_has_left_is_recorded_with_its_outcome_or_as_unknown(
     tmp_path: Path,
 ) -> None:
     path = tmp_path / "audit.log"

@@ -58,7 +58,7 @@ def path(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def disk() -> Iterator[threading.Event]:
-    """The disk of `hanging` accepts data once this is set."""
+    """An event that unblocks the writes of the `hanging` fixture."""
     event = threading.Event()
     yield event
     event.set()

@@ -1,4 +1,4 @@
-"""Stored objects come back unchanged, or are rejected with the cause."""
+"""Stored objects round-trip unchanged, or are rejected with the cause."""
 
 import random
 import zlib
@@ -16,7 +16,7 @@ CONTENTS = [b"", b"a", b"password" * 10_000, random.Random(1).randbytes(20_000)]
 
 @pytest.mark.parametrize("key", [None, KEY], ids=["plain", "encrypted"])
 @pytest.mark.parametrize("content", CONTENTS, ids=len)
-def test_content_comes_back_and_never_grows_much(key, content):
+def test_content_round_trips_and_never_grows_much(key, content):
     data = seal(key, "t/log/1", content)
     assert unseal(key, "t/log/1", data) == content
     assert len(data) <= len(content) + 50

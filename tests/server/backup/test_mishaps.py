@@ -1,4 +1,4 @@
-"""A wrong clock or an unmounted file system must not cost what has been backed up."""
+"""A wrong clock or an unmounted file system must not destroy backed-up data."""
 
 import os
 from pathlib import Path
@@ -38,7 +38,7 @@ def test_a_checkpoint_from_a_clock_that_was_ahead_does_not_stop_the_retention(
     assert expired_checkpoints(tmp_path, [100, 9000, 200, 300], 250, 600) == [1, 2]
 
 
-def test_nothing_is_written_in_the_place_of_a_file_system_that_was_unmounted(
+def test_nothing_is_written_to_the_mount_point_of_an_unmounted_file_system(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     mount, aside = tmp_path / "mount", tmp_path / "aside"

@@ -30,7 +30,7 @@ def target(tmp_path: Path) -> DirectoryTarget:
 
 @pytest.fixture
 def inject(monkeypatch: pytest.MonkeyPatch) -> Inject:
-    """Make the first `count` calls of `os.NAME` or `open` fail for which `when` is true."""
+    """Make `os.NAME` or `open` fail for the first `count` calls that satisfy `when`."""
 
     def inject(name: str, number: int, when: Callable[..., object], count: int = 1000) -> None:
         real = builtins.open if name == "open" else getattr(os, name)
@@ -125,7 +125,7 @@ def test_a_timeline_whose_status_cannot_be_read_is_not_hidden(
     assert target.list_folders() == ["t"]
 
 
-def test_a_rename_that_failed_only_when_it_was_retransmitted_counts(
+def test_a_rename_succeeds_if_only_its_retransmission_failed(
     target: DirectoryTarget, inject: Inject
 ) -> None:
     rename = os.rename

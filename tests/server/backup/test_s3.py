@@ -1,4 +1,4 @@
-"""`S3Target` with a scripted server: what it sends, and the failures that a real one rarely has."""
+"""`S3Target` with a scripted server: its requests, and failures that are rare on a real one."""
 
 import base64
 import hashlib
@@ -137,7 +137,7 @@ def test_retries_are_limited(server: Scripted, target: S3Target) -> None:
     assert server.requests[-1].body == b"data"
 
 
-def test_a_long_error_message_is_cut(server: Scripted, target: S3Target) -> None:
+def test_a_long_error_message_is_truncated(server: Scripted, target: S3Target) -> None:
     server.responses = [error(400, "Long" * 1000)]
     with pytest.raises(BackupError, match=r"responded with (Long){50}$"):
         target.get("a")

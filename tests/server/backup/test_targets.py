@@ -15,7 +15,7 @@ from etcdpy.server.backup.target import BackupError, MissingObjectError, Target
 from tests.harness import seaweedfs
 from tests.harness.seaweedfs import SeaweedFS
 
-#: The server may have to be downloaded first.  `make test` has `test_s3.py` instead.
+#: The server may have to be downloaded first. `make test` has `test_s3.py` instead.
 with_s3 = pytest.mark.soak
 
 

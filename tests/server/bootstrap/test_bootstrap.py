@@ -1,4 +1,4 @@
-"""What a founder plans, and refusals against etcd's texts."""
+"""The bootstrap plan of an initial member, and errors that match etcd's messages."""
 
 import asyncio
 
@@ -56,7 +56,7 @@ def test_plan_names_the_local_member_and_its_cluster() -> None:
         ),
     ],
 )
-def test_contradicting_settings_are_refused(
+def test_contradicting_settings_are_rejected(
     initial_cluster: dict[str, list[str]], advertised: list[str], message: str
 ) -> None:
     with pytest.raises(ConfigError) as refusal:
@@ -64,7 +64,7 @@ def test_contradicting_settings_are_refused(
     assert str(refusal.value) == message
 
 
-def test_founders_are_the_same_for_each_of_them() -> None:
+def test_all_initial_members_plan_the_same_cluster() -> None:
     cluster = {f"m{port}": [f"http://127.0.0.1:{port}"] for port in (22480, 22490, 22500)}
     plans = [
         asyncio.run(plan_new_cluster(name, cluster, urls, "tok3")) for name, urls in cluster.items()
@@ -79,7 +79,7 @@ def test_founders_are_the_same_for_each_of_them() -> None:
     assert [f.id for f in plans[0].initial_members] == sorted(plan.local_id for plan in plans)
 
 
-def test_own_urls_may_be_a_name_here_and_an_address_there(
+def test_own_urls_match_whether_given_by_name_or_by_address(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     fake_resolver(monkeypatch, {"one.example": "10.0.0.1"})

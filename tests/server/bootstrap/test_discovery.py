@@ -1,6 +1,6 @@
-"""How founders meet under a URL: retries, order, and who changes what meanwhile.
+"""Bootstrap through a discovery URL: retries, member order and concurrent changes.
 
-Its refusals beside etcd's: tests/conformance/test_discovery_live.py.
+tests/conformance/test_discovery_live.py compares the errors with etcd's.
 Source: spec/v2/cluster.md section 4.1.
 """
 
@@ -25,13 +25,13 @@ OTHER = "o=http://o:1"
 
 
 class FakeRegistry:
-    """One token in memory; fails as often as it is told to."""
+    """One discovery token in memory. Requests raise the errors in `failures`."""
 
     def __init__(self, size: str = "2") -> None:
         self.size = size
         self.index = 10
         self.nodes: list[Node] = []
-        self.failures: list[Exception] = []  # one for each question, first ones first
+        self.failures: list[Exception] = []  # one per request, in order
         self.events: asyncio.Queue[Node | Exception] = asyncio.Queue()
         self.waited_from: list[int] = []
 
@@ -80,7 +80,7 @@ def registry(monkeypatch: pytest.MonkeyPatch) -> FakeRegistry:
 
 
 def join() -> str:
-    """Return what comes of joining, within virtual time."""
+    """Join on virtual time, and return the result."""
     results: list[str] = []
 
     async def main() -> None:
@@ -96,12 +96,12 @@ def failure_of(action: Callable[[], object]) -> DiscoveryError:
     return refused.value
 
 
-def test_founders_stand_in_the_order_in_which_they_came(registry: FakeRegistry) -> None:
+def test_members_are_listed_in_order_of_registration(registry: FakeRegistry) -> None:
     registry.register("f0", OTHER)
     assert join() == f"{OTHER},{OWN}"
 
 
-def test_who_comes_later_is_waited_for_from_the_next_index_on(registry: FakeRegistry) -> None:
+def test_later_members_are_awaited_from_the_next_index(registry: FakeRegistry) -> None:
     registry.size = "3"
     registry.events.put_nowait(Node("/t/b", OTHER, 20, 20))
     registry.events.put_nowait(Node("/t/c", "p=http://p:1", 23, 25))
@@ -109,8 +109,8 @@ def test_who_comes_later_is_waited_for_from_the_next_index_on(registry: FakeRegi
     assert registry.waited_from == [12, 21]
 
 
-def test_only_the_first_so_many_count(registry: FakeRegistry) -> None:
-    registry.register("a1", OWN)  # in an earlier life
+def test_members_beyond_the_cluster_size_are_excluded(registry: FakeRegistry) -> None:
+    registry.register("a1", OWN)  # registered before a restart
     registry.register("f0", OTHER)
     registry.register("f1", "late=http://late:1")
     results: list[str] = []
@@ -123,7 +123,7 @@ def test_only_the_first_so_many_count(registry: FakeRegistry) -> None:
     assert failure_of(lambda: asyncio.run(join_cluster(URL, "", 0xB, OWN))).failure is Failure.FULL
 
 
-def test_waits_double_up_to_a_bound_and_begin_nowhere_anew(
+def test_retry_delays_double_up_to_a_limit_and_never_reset(
     registry: FakeRegistry, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -141,7 +141,7 @@ def test_waits_double_up_to_a_bound_and_begin_nowhere_anew(
     assert caplog.messages.count("error #0: dial tcp: no") == 10
 
 
-def test_a_wait_that_breaks_is_begun_again_after_a_look(
+def test_a_failed_watch_is_retried(
     registry: FakeRegistry, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -153,8 +153,8 @@ def test_a_wait_that_breaks_is_begun_again_after_a_look(
     ) in caplog.messages
 
 
-def test_a_history_that_has_moved_on_is_no_reason_to_fail(registry: FakeRegistry) -> None:
-    """A registry with much to do has forgotten the index by then; etcd gives up."""
+def test_a_cleared_index_is_not_fatal(registry: FakeRegistry) -> None:
+    """A busy registry may have cleared the index by then, in which case etcd gives up."""
     registry.events.put_nowait(RegistryApiError(EVENT_INDEX_CLEARED, "cleared", "", 0))
     registry.events.put_nowait(Node("/t/b", OTHER, 20, 20))
     assert join() == f"{OWN},{OTHER}"
@@ -167,7 +167,7 @@ def test_a_history_that_has_moved_on_is_no_reason_to_fail(registry: FakeRegistry
         ([RegistryError("context deadline exceeded")], "context deadline exceeded"),
     ],
 )
-def test_what_no_try_can_help_is_final(
+def test_a_permanent_error_is_not_retried(
     registry: FakeRegistry, failures: list[Exception], words: str
 ) -> None:
     registry.failures = failures
@@ -180,18 +180,18 @@ def test_what_no_try_can_help_is_final(
     "size", ["", "0", "-1", "+1", "1_0", "1.5", "0x1", "²", str(2**64), "9" * 21]
 )
 def test_a_size_is_a_decimal_number_of_members(registry: FakeRegistry, size: str) -> None:
-    """With 0 of them etcd crashes."""
+    """etcd crashes with a size of 0."""
     registry.size = size
     assert failure_of(join).failure is Failure.BAD_SIZE
 
 
-def test_a_size_is_at_most_what_64_bits_hold(registry: FakeRegistry) -> None:
+def test_a_size_must_fit_into_64_bits(registry: FakeRegistry) -> None:
     registry.size = str(2**64 - 1)
     registry.events.put_nowait(RegistryError("others were waited for"))
     assert str(failure_of(join)).endswith("(others were waited for)")
 
 
-def test_a_size_may_have_any_number_of_zeros_in_front(registry: FakeRegistry) -> None:
+def test_a_size_may_have_any_number_of_leading_zeros(registry: FakeRegistry) -> None:
     registry.size = "2".zfill(5000)
     registry.register("f0", OTHER)
     assert join() == f"{OTHER},{OWN}"
@@ -201,7 +201,7 @@ def test_a_size_may_have_any_number_of_zeros_in_front(registry: FakeRegistry) ->
     ("value", "failure"),
     [("", Failure.DUPLICATE_NAME), ("x", Failure.INVALID_URL), (OWN, Failure.DUPLICATE_NAME)],
 )
-def test_what_others_have_written_is_checked(
+def test_the_registrations_of_other_members_are_validated(
     registry: FakeRegistry, value: str, failure: Failure
 ) -> None:
     registry.register("f0", value)
@@ -209,6 +209,6 @@ def test_what_others_have_written_is_checked(
 
 
 @pytest.mark.parametrize("proxy", ["::", "http://"])
-def test_a_proxy_has_a_host(registry: FakeRegistry, proxy: str) -> None:
+def test_a_discovery_proxy_url_needs_a_host(registry: FakeRegistry, proxy: str) -> None:
     refusal = failure_of(lambda: asyncio.run(join_cluster(URL, proxy, OWN_ID, OWN)))
     assert "invalid proxy address" in str(refusal)

@@ -1,6 +1,6 @@
-"""Founders as a domain names them: whose record is whose, and what is said where there is none.
+"""Bootstrap from DNS SRV records: finding the local member's record, and the errors.
 
-Its refusals beside etcd's: tests/conformance/test_discovery_live.py.
+tests/conformance/test_discovery_live.py compares the errors with etcd's.
 Source: spec/v2/cluster.md section 4.2.
 """
 
@@ -23,7 +23,7 @@ TLS, PLAIN = "etcd-server-ssl", "etcd-server"
 
 @pytest.fixture
 def records(monkeypatch: pytest.MonkeyPatch) -> dict[str, list[Record]]:
-    """What the domain has, by service; the caller fills it."""
+    """The domain's SRV records by service, which the test fills in."""
     found: dict[str, list[Record]] = {}
 
     async def lookup_srv(service: str, domain: str) -> Sequence[Record]:
@@ -47,7 +47,7 @@ def refusal(*urls: str) -> str:
     return str(refused.value).removeprefix("error setting up initial cluster: ")
 
 
-def test_the_record_that_leads_here_has_our_name(
+def test_the_record_of_the_local_member_gets_its_name(
     records: dict[str, list[Record]], caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
@@ -59,12 +59,14 @@ def test_the_record_that_leads_here_has_our_name(
     ]
 
 
-def test_it_is_found_by_address_and_port(records: dict[str, list[Record]]) -> None:
+def test_the_local_record_is_matched_by_address_and_port(records: dict[str, list[Record]]) -> None:
     records[PLAIN] = [Record("m.ex.test.", 2380), Record("m.ex.test.", 2381)]
     assert find("http://127.0.0.1:2381")["m"] == ("http://m.ex.test:2381",)
 
 
-def test_records_of_both_kinds_count_and_are_numbered_on(records: dict[str, list[Record]]) -> None:
+def test_tls_and_plain_records_are_both_used_and_numbered_consecutively(
+    records: dict[str, list[Record]],
+) -> None:
     records[TLS] = [Record("o.ex.test.", 1)]
     records[PLAIN] = [Record("p.ex.test.", 2), Record("m.ex.test.", 2380)]
     assert find() == {
@@ -84,14 +86,16 @@ def test_a_target_without_an_address_is_left_out(records: dict[str, list[Record]
     assert [*find()] == ["m"]
 
 
-def test_who_is_no_member_need_not_be_there(records: dict[str, list[Record]]) -> None:
+def test_only_a_member_needs_its_own_record(records: dict[str, list[Record]]) -> None:
     records[PLAIN] = [Record("o.ex.test.", 1)]
     assert [*find(is_member=False)] == ["0"]
     assert refusal() == 'cannot find local etcd member "m" in SRV records'
 
 
-def test_of_two_reasons_the_one_that_was_found_is_said(records: dict[str, list[Record]]) -> None:
-    """That there are no records for https is no news where there are some for http."""
+def test_the_error_comes_from_the_service_that_has_records(
+    records: dict[str, list[Record]],
+) -> None:
+    """The absence of https records is not worth reporting if there are http records."""
     absent = "lookup _etcd-server-ssl._tcp.ex.test on s:53: no such host"
     assert refusal() == f"error querying DNS SRV records for _etcd-server-ssl {absent}"
     records[PLAIN] = [Record("m.ex.test.", 2380)]

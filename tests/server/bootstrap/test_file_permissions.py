@@ -1,4 +1,4 @@
-"""What is said of files that others can reach; a directory is judged beside etcd elsewhere."""
+"""Warnings about files and directories that other users can access."""
 
 from pathlib import Path
 
@@ -14,7 +14,7 @@ from etcdpy.server.bootstrap.file_permissions import (
     ("mode", "shown"),
     [(0o700, ""), (0o755, "drwxr-xr-x"), (0o770, "drwxrwx---"), (0o500, "dr-x------")],
 )
-def test_a_directory_is_its_owners_alone(
+def test_a_directory_should_be_accessible_only_to_its_owner(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, mode: int, shown: str
 ) -> None:
     directory = tmp_path / "data"
@@ -43,7 +43,7 @@ def test_a_key_may_be_read_by_a_group_but_not_by_everybody(
     assert bool(caplog.messages) == is_said
 
 
-def test_what_is_not_there_is_not_said(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_missing_file_causes_no_warning(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     for path in ("", str(tmp_path / "none"), "a\0b"):
         warn_if_directory_is_shared(path)
         warn_if_key_is_public(path)

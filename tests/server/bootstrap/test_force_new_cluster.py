@@ -1,4 +1,4 @@
-"""A log that goes on alone: what is kept, who is removed, and what is committed in the end.
+"""`--force-new-cluster`: which entries are kept, which members are removed, and what commits.
 
 Source: spec/v2/cluster.md section 7.
 """
@@ -48,7 +48,7 @@ def data_dir(tmp_path: Path) -> Iterator[DataDir]:
 
 
 def new_log(data_dir: DataDir, entries: Sequence[Entry], commit: int) -> Storage:
-    """Return a log of these entries, the last of which tells its term."""
+    """Return a log of these entries, with the term of the last one."""
     storage = Storage.create(data_dir, b"")
     write(storage, HardState(max((e.term for e in entries), default=0), 0, commit), entries)
     return storage
@@ -73,7 +73,7 @@ def entries_of(storage: Storage) -> list[Entry]:
 
 
 def members_after(entries: Sequence[Entry], tree: Tree | None = None) -> list[Member]:
-    """Return who is left when all is applied."""
+    """Return the members that remain after all entries are applied."""
     tree = Tree() if tree is None else tree
     for entry in entries:
         if entry.kind == EntryKind.CONF_CHANGE:
@@ -96,7 +96,7 @@ def test_all_others_are_removed_in_a_later_term(data_dir: DataDir) -> None:
     assert [member.id for member in members_after(after)] == [ME]
 
 
-def test_it_is_durable(data_dir: DataDir) -> None:
+def test_the_change_is_durable(data_dir: DataDir) -> None:
     storage = new_log(data_dir, log_of(*FOUNDERS), 3)
     force_new_cluster(storage, Tree(), ME)
     after = entries_of(storage)
@@ -107,7 +107,7 @@ def test_it_is_durable(data_dir: DataDir) -> None:
     found.close()
 
 
-def test_a_second_time_nothing_is_left_to_do(data_dir: DataDir) -> None:
+def test_forcing_again_changes_nothing(data_dir: DataDir) -> None:
     storage = new_log(data_dir, log_of(*FOUNDERS), 3)
     force_new_cluster(storage, Tree(), ME)
     state, entries = storage.initial_state(), entries_of(storage)
@@ -118,7 +118,7 @@ def test_a_second_time_nothing_is_left_to_do(data_dir: DataDir) -> None:
 def test_a_write_whose_commit_never_reached_the_disk_is_kept(
     data_dir: DataDir, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The last acknowledged write of an idle cluster is such a one."""
+    """This is true of the last acknowledged write of an idle cluster."""
     caplog.set_level("INFO")
     storage = new_log(data_dir, log_of(*FOUNDERS, b"w1", b"w2"), 4)
     force_new_cluster(storage, Tree(), ME)
@@ -127,7 +127,7 @@ def test_a_write_whose_commit_never_reached_the_disk_is_kept(
     assert caplog.messages == ["keeping 1 WAL entries that may be uncommitted"]
 
 
-def test_a_tail_is_kept_where_nobody_is_to_be_removed(data_dir: DataDir) -> None:
+def test_the_uncommitted_tail_is_kept_if_no_member_is_removed(data_dir: DataDir) -> None:
     storage = new_log(data_dir, log_of(FOUNDERS[0], b"w"), 1)
     force_new_cluster(storage, Tree(), ME)
     assert storage.last_index() == 2
@@ -141,7 +141,7 @@ def test_a_member_whose_addition_is_not_committed_is_removed_too(data_dir: DataD
     assert [member.id for member in members_after(entries_of(storage))] == [ME]
 
 
-def test_an_uncommitted_removal_of_this_member_is_taken_out_and_no_write_with_it(
+def test_an_uncommitted_removal_of_this_member_is_dropped_without_losing_writes(
     data_dir: DataDir,
 ) -> None:
     tail: list[ConfChange | bytes] = [b"w1", change_to_remove(ME), b"w2"]
@@ -154,13 +154,13 @@ def test_an_uncommitted_removal_of_this_member_is_taken_out_and_no_write_with_it
     assert [member.id for member in members_after(after)] == [ME]
 
 
-def test_who_was_removed_for_good_is_refused(data_dir: DataDir) -> None:
+def test_a_member_whose_removal_is_committed_is_rejected(data_dir: DataDir) -> None:
     storage = new_log(data_dir, log_of(*FOUNDERS, change_to_remove(ME)), 4)
     with pytest.raises(ConfigError, match="member 1 was removed from its cluster"):
         force_new_cluster(storage, Tree(), ME)
 
 
-def test_who_was_removed_before_the_snapshot_is_refused(data_dir: DataDir) -> None:
+def test_a_member_removed_before_the_snapshot_is_rejected(data_dir: DataDir) -> None:
     tree = Tree()
     for change in [*FOUNDERS, change_to_remove(ME)]:
         apply_change(tree, change, 1)
@@ -182,7 +182,7 @@ def test_members_that_only_the_snapshot_knows_are_removed(data_dir: DataDir) -> 
     ]
 
 
-def test_members_are_found_in_all_of_a_log_that_memory_does_not_hold(data_dir: DataDir) -> None:
+def test_members_are_found_in_a_log_that_does_not_fit_in_memory(data_dir: DataDir) -> None:
     fourth = change_to_add(Member(4, ("http://127.0.0.1:4",)))
     storage = new_log(data_dir, log_of(*FOUNDERS), 3)
     write(storage, HardState(2, 0, 4), log_of(*FOUNDERS, fourth, term=2)[3:])
@@ -208,7 +208,7 @@ def test_a_learner_is_promoted_and_keeps_its_urls(data_dir: DataDir) -> None:
     assert members_after(entries_of(storage)) == [Member(ME, ("http://127.0.0.1:1",))]
 
 
-def test_an_update_does_not_make_a_member(data_dir: DataDir) -> None:
+def test_an_update_does_not_add_a_member(data_dir: DataDir) -> None:
     update = ConfChange(ConfChangeKind.UPDATE, 9, FOUNDERS[0].context)
     storage = new_log(data_dir, log_of(FOUNDERS[0], update), 2)
     force_new_cluster(storage, Tree(), ME)

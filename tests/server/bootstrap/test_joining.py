@@ -1,4 +1,4 @@
-"""What a member without data asks the others, and which answers it believes.
+"""How a member without data queries its peers, and which responses it trusts.
 
 Source: spec/v2/cluster.md section 2.
 """
@@ -21,7 +21,7 @@ from etcdpy.tree.members import Member
 from tests.harness.fake_peer import CLUSTER_ID, FakePeer, row
 
 DEADLINE_S = 20.0
-#: Nobody listens on it: it is none that a listener is given.
+#: A port that no listener is ever assigned.
 DEAD_URL = "http://127.0.0.1:1"
 NOTHING_FOUND = (
     "cannot fetch cluster info from peer urls:"
@@ -46,7 +46,7 @@ def refusal_of(question: Awaitable[object]) -> str:
     return asyncio.run(ask())
 
 
-def test_the_first_url_that_can_tell_is_believed(caplog: pytest.LogCaptureFixture) -> None:
+def test_the_first_usable_response_is_used(caplog: pytest.LogCaptureFixture) -> None:
     async def test() -> None:
         async with FakePeer([row(2, "http://b:1"), row(1, "http://a:1", name="a")]) as peer:
             found = await fetch_cluster_to_join([DEAD_URL, peer.url, "http://never.asked:1"])
@@ -84,7 +84,7 @@ def test_the_first_url_that_can_tell_is_believed(caplog: pytest.LogCaptureFixtur
     ],
     ids=lambda body: repr(body[:40]),
 )
-def test_an_answer_that_is_no_list_of_members_is_not_believed(body: bytes) -> None:
+def test_a_response_that_is_not_a_member_list_is_rejected(body: bytes) -> None:
     async def test() -> None:
         async with FakePeer(body=body) as peer:
             with pytest.raises(ConfigError) as refused:
@@ -94,7 +94,7 @@ def test_an_answer_that_is_no_list_of_members_is_not_believed(body: bytes) -> No
     run(test)
 
 
-def test_a_list_of_members_from_no_cluster_is_not_believed() -> None:
+def test_a_member_list_with_an_invalid_cluster_id_is_rejected() -> None:
     async def test() -> None:
         async with FakePeer([row(1, "http://a:1")], cluster_id="none") as peer:
             with pytest.raises(ConfigError, match="could not retrieve cluster information"):
@@ -103,7 +103,7 @@ def test_a_list_of_members_from_no_cluster_is_not_believed() -> None:
     run(test)
 
 
-def test_another_status_is_not_believed() -> None:
+def test_an_unexpected_status_is_rejected() -> None:
     async def test() -> None:
         async with FakePeer([row(1, "http://a:1")], status=503) as peer:
             with pytest.raises(ConfigError, match="could not retrieve cluster information"):
@@ -112,7 +112,7 @@ def test_another_status_is_not_believed() -> None:
     run(test)
 
 
-def test_a_silent_peer_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_silent_peer_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(joining, "JOIN_TIMEOUT_S", 0.05)
 
     async def test() -> None:
@@ -123,7 +123,7 @@ def test_a_silent_peer_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     run(test)
 
 
-def test_a_member_that_knows_no_members_yet_is_left_for_the_next() -> None:
+def test_a_peer_that_knows_no_members_yet_is_skipped() -> None:
     async def test() -> None:
         async with FakePeer() as empty, FakePeer([row(1, "http://a:1")]) as peer:
             assert (await fetch_cluster_to_join([empty.url, peer.url])).members
@@ -164,7 +164,7 @@ def test_a_member_is_bootstrapped_once_a_cluster_has_its_client_urls() -> None:
     run(test)
 
 
-def test_founders_that_are_silent_hold_each_other_up_for_one_timeout(
+def test_silent_initial_members_delay_each_other_by_one_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(joining, "BOOTSTRAP_TIMEOUT_S", 0.2)
@@ -192,12 +192,12 @@ def listed(**urls: str) -> list[Member]:
     return [Member(at, (url,), name) for at, (name, url) in enumerate(urls.items(), 1)]
 
 
-def test_the_id_is_found_by_peer_urls_whatever_the_others_are_called() -> None:
+def test_the_id_is_found_by_peer_urls_regardless_of_names() -> None:
     others = listed(x="http://127.0.0.1:22490", b="http://127.0.0.1:22500")
     assert asyncio.run(get_local_id(RUNNING, "b", others)) == 0xB2
 
 
-def test_another_count_of_members_is_refused() -> None:
+def test_a_different_member_count_is_rejected() -> None:
     assert refusal_of(get_local_id(RUNNING, "b", listed(b="http://127.0.0.1:22500"))) == (
         "error validating peerURLs {ClusterID:c3c3e1fe6b491ed9 Members:["
         "&{ID:a1 RaftAttributes:{PeerURLs:[http://127.0.0.1:22490] IsLearner:false}"
@@ -208,7 +208,7 @@ def test_another_count_of_members_is_refused() -> None:
     )
 
 
-def test_a_member_that_is_not_listed_is_refused() -> None:
+def test_a_member_that_is_not_listed_is_rejected() -> None:
     wrong = listed(x="http://127.0.0.1:22490", b="http://127.0.0.1:1")
     assert refusal_of(get_local_id(RUNNING, "b", wrong)).endswith(
         "}: PeerURLs: no match found for existing member (b2, [http://127.0.0.1:22500]),"
@@ -217,7 +217,7 @@ def test_a_member_that_is_not_listed_is_refused() -> None:
 
 
 def check(versions: list[str]) -> None:
-    """Ask as member 9 a cluster whose other members know these versions."""
+    """Run the version check as member 9, against peers that report these versions."""
 
     async def test() -> None:
         peers = [FakePeer(cluster_version=version) for version in versions]
@@ -237,7 +237,7 @@ def check(versions: list[str]) -> None:
 @pytest.mark.parametrize(
     "versions", [["3.4.0"], ["3.0.0"], ["3.4.0", "not_decided"], ["3.4.0", "3.5.0"]]
 )
-def test_a_cluster_of_a_version_that_is_known_is_joined(versions: list[str]) -> None:
+def test_a_cluster_of_a_supported_version_is_joined(versions: list[str]) -> None:
     check(versions)
 
 

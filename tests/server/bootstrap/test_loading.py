@@ -253,7 +253,7 @@ def test_an_older_snapshot_supplies_a_change_that_the_log_has_lost():
     member.assert_opens_whole()
 
 
-def test_a_change_that_is_nowhere_is_named_and_nothing_is_touched():
+def test_an_unrecoverable_change_is_named_and_no_file_is_modified():
     member = OldMember()
     member.fill(60)
     member.snapshot()
@@ -264,7 +264,7 @@ def test_a_change_that_is_nowhere_is_named_and_nothing_is_touched():
     assert member.snapshot_names() == names
 
 
-def test_a_write_that_may_have_failed_does_not_stand_in_for_a_purged_one():
+def test_a_write_that_may_have_failed_is_not_used_in_place_of_a_purged_one():
     member = OldMember()
     member.put(b"key")
     for _ in range(60):

@@ -1,4 +1,4 @@
-"""Member or proxy: the directory decides, then the settings."""
+"""The data directory decides between member and proxy. If it is unused, the settings decide."""
 
 from pathlib import Path
 
@@ -16,7 +16,7 @@ def role(path: Path, mode: str = "off") -> str:
 @pytest.mark.parametrize(
     ("mode", "wanted"), [("off", "member"), ("on", "proxy"), ("readonly", "proxy")]
 )
-def test_an_unused_directory_is_what_the_settings_say(
+def test_the_settings_decide_for_an_unused_directory(
     tmp_path: Path, mode: str, wanted: str
 ) -> None:
     assert role(tmp_path / "missing", mode) == wanted
@@ -32,27 +32,27 @@ def put(path: Path) -> None:
 
 @pytest.mark.parametrize("sign", ["member/snap/db", "etcdpy.format"])
 @pytest.mark.parametrize("mode", ["off", "on"])
-def test_a_members_directory_stays_a_members(tmp_path: Path, sign: str, mode: str) -> None:
+def test_a_member_directory_starts_a_member(tmp_path: Path, sign: str, mode: str) -> None:
     put(tmp_path / sign)
     assert role(tmp_path, mode) == "member"
 
 
 @pytest.mark.parametrize("mode", ["off", "on"])
-def test_a_proxys_directory_stays_a_proxys(tmp_path: Path, mode: str) -> None:
+def test_a_proxy_directory_starts_a_proxy(tmp_path: Path, mode: str) -> None:
     put(tmp_path / "proxy/cluster")
     assert role(tmp_path, mode) == "proxy"
 
 
 @pytest.mark.parametrize("folder", ["member/wal", "member/snap/db", "proxy/cluster"])
 @pytest.mark.parametrize(("mode", "wanted"), [("off", "member"), ("on", "proxy")])
-def test_folders_make_a_directory_nobodys(
+def test_empty_subdirectories_do_not_decide_the_role(
     tmp_path: Path, folder: str, mode: str, wanted: str
 ) -> None:
     (tmp_path / folder).mkdir(parents=True)
     assert role(tmp_path, mode) == wanted
 
 
-def test_both_at_once_and_what_is_no_directory_are_refused(tmp_path: Path) -> None:
+def test_a_directory_with_both_roles_and_a_plain_file_are_rejected(tmp_path: Path) -> None:
     put(tmp_path / "proxy/cluster")
     put(tmp_path / "etcdpy.format")
     with pytest.raises(FatalError, match="Both member and proxy directories exist"):

@@ -1,6 +1,4 @@
-"""Wherever the data directory and the log are put, and whatever folders are there beforehand: what
-a first start accepts each later one does, and it has what was written.
-"""
+"""Any placement of the data directory and the log that a first start accepts survives a restart."""
 
 from pathlib import Path
 
@@ -12,7 +10,7 @@ from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 from tests.harness.local_member import put, run, running
 
-#: Data directory and `--wal-dir`; `alias` leads to `d`, and `deep/alias` to `w`.
+#: The data directory and `--wal-dir`. `alias` links to `d`, and `deep/alias` to `w`.
 PLACEMENTS = [
     ("d", ""),
     ("d/", "d/wal/"),
@@ -35,7 +33,7 @@ PLACEMENTS = [
     ("w/wal", "w"),
     ("./d/../w", "d/./member//wal"),
 ]
-#: Mount points, and what an image may bring.
+#: Mount points, and directories that a container image may contain.
 FOLDERS = ["lost+found", "member/snap", "member/wal", "proxy", "snap", "snapshots", "wal"]
 
 
@@ -64,7 +62,7 @@ def write_and_restart(data: str, wal: str) -> None:
 
 
 @pytest.mark.parametrize(("data", "wal"), PLACEMENTS)
-def test_a_restart_has_what_was_written(data: str, wal: str) -> None:
+def test_a_restart_keeps_the_data(data: str, wal: str) -> None:
     write_and_restart(data, wal)
     data_dir = DataDir.open(OsFiles(), data, wal)
     assert set(data_dir.unknown_files) <= {"fixtures"}, "the log's place is none"
@@ -72,7 +70,7 @@ def test_a_restart_has_what_was_written(data: str, wal: str) -> None:
 
 
 @pytest.mark.parametrize(("data", "wal"), [("d", ""), ("d", "d/member/wal"), ("d", "w")])
-def test_folders_that_were_there_are_no_obstacle(data: str, wal: str) -> None:
+def test_existing_directories_do_not_prevent_a_start(data: str, wal: str) -> None:
     for place in ("d", "w"):
         for name in FOLDERS:
             Path(place, name).mkdir(parents=True)

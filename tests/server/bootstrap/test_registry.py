@@ -1,4 +1,4 @@
-"""What a member makes of the answers of a registry.
+"""How a member handles the responses of a discovery registry.
 
 Source: spec/v2/cluster.md section 4.1.
 """
@@ -31,7 +31,7 @@ NODE = b'{"node":{"key":"/a","value":"v","createdIndex":2,"modifiedIndex":3}}'
 
 @dataclass
 class FakeServer:
-    """Gives these answers, the last one for ever."""
+    """Sends the given responses in order, and then repeats the last one."""
 
     answers: list[web.Response]
     asked: list[str] = field(default_factory=list)
@@ -76,7 +76,7 @@ def answer(status: int = 200, body: bytes = NODE, **headers: str) -> web.Respons
     return web.Response(status=status, body=body, headers=named)
 
 
-def test_the_questions_are_etcds() -> None:
+def test_the_requests_match_etcds() -> None:
     server = FakeServer([answer(X_Etcd_Index="7")])
 
     async def all_of_them(client: Registry) -> Node:
@@ -93,7 +93,7 @@ def test_the_questions_are_etcds() -> None:
     assert server.forms == ["", "value=m%3Dhttp%3A%2F%2Fh%3A1", ""]
 
 
-def test_a_wait_that_ends_with_nothing_is_begun_again() -> None:
+def test_a_watch_that_ends_without_an_event_is_repeated() -> None:
     server = FakeServer([answer(body=b""), answer()])
     assert ask(server, lambda c: c.wait("/a", 1, is_recursive=False)).value == "v"
     assert len(server.asked) == 2
@@ -147,7 +147,9 @@ def test_a_redirect_is_followed() -> None:
         (answer(200, b"[" * 100_000), InvalidResponseError, "client: response is invalid"),
     ],
 )
-def test_what_is_no_answer_is_said(given: web.Response, error: type[Exception], words: str) -> None:
+def test_an_invalid_response_is_reported(
+    given: web.Response, error: type[Exception], words: str
+) -> None:
     server = FakeServer([given])
     with pytest.raises(error) as refused:
         ask(server, get)
@@ -155,13 +157,13 @@ def test_what_is_no_answer_is_said(given: web.Response, error: type[Exception], 
     assert str(refused.value).startswith(words.format(url=f"http://127.0.0.1:{server.port}"))
 
 
-def test_a_stranger_may_not_say_too_much(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_oversized_response_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(registry, "RESPONSE_BYTES_MAX", 1000)
     with pytest.raises(RegistryError, match="larger than 1000 bytes"):
         ask(FakeServer([answer(body=b" " * 1001)]), get)
 
 
-def test_redirects_that_lead_nowhere_end() -> None:
+def test_a_redirect_loop_ends() -> None:
     server = FakeServer([])
 
     async def around(client: Registry) -> Node:
@@ -173,7 +175,7 @@ def test_redirects_that_lead_nowhere_end() -> None:
     assert len(server.asked) == registry.REDIRECTS_MAX + 1
 
 
-def test_who_is_not_there_is_worth_another_try() -> None:
+def test_an_unreachable_registry_is_a_retryable_error() -> None:
     async def run() -> None:
         async with open_registry(URL("http://127.0.0.1:1"), None) as client:
             await client.get("/x")
@@ -183,7 +185,7 @@ def test_who_is_not_there_is_worth_another_try() -> None:
     assert str(refused.value) == "dial tcp 127.0.0.1:1: connect: connection refused"
 
 
-def test_a_certificate_that_is_not_trusted_is_said_to_be_the_cause(tmp_path: Path) -> None:
+def test_an_untrusted_certificate_is_reported_as_the_cause(tmp_path: Path) -> None:
     pair = Authority(tmp_path).issue("registry")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.cert, pair.key)

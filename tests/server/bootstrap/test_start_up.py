@@ -1,4 +1,4 @@
-"""What a member starts with, on real files: a new cluster, a restart, and a start cut short."""
+"""A member's initial state, on real files: a new cluster, a restart and an interrupted start."""
 
 from pathlib import Path
 from typing import Any
@@ -48,7 +48,7 @@ def test_a_restart_ignores_initial_settings(tmp_path: Path) -> None:
         assert start.storage.last_index() == 1
 
 
-def test_a_start_killed_before_its_first_entry_founds_again(
+def test_a_start_killed_before_its_first_entry_bootstraps_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as patch:
@@ -61,7 +61,7 @@ def test_a_start_killed_before_its_first_entry_founds_again(
         assert start.storage.last_index() == 1
 
 
-def test_a_start_cut_short_is_not_taken_over_by_other_settings(
+def test_an_interrupted_start_cannot_be_resumed_with_other_settings(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as patch:
@@ -96,7 +96,7 @@ def test_a_new_cluster_begins_with_all_founders_in_the_same_order(tmp_path: Path
         assert start.member_id in ids
 
 
-# Founding beside a cluster that runs
+# Bootstrapping while the cluster already runs
 
 SELF_URL = "http://localhost:2380"
 SELF_ID = 0x8E9E05C52164694D
@@ -107,7 +107,9 @@ def files_in(path: Path) -> list[str]:
     return sorted(file.name for file in (path / "data").iterdir())
 
 
-def test_a_founder_that_the_others_know_as_started_does_not_found_again(tmp_path: Path) -> None:
+def test_an_initial_member_that_peers_know_as_started_does_not_bootstrap_again(
+    tmp_path: Path,
+) -> None:
     peer = FakePeer([row(SELF_ID, SELF_URL, name="default", client_url="http://localhost:2379")])
     with pytest.raises(ConfigError) as refused:
         Start(tmp_path, peer, initial_cluster=TWO)
@@ -115,12 +117,12 @@ def test_a_founder_that_the_others_know_as_started_does_not_found_again(tmp_path
     assert files_in(tmp_path) == ["LOCK"]
 
 
-def test_a_founder_beside_one_that_has_not_heard_of_it_yet_founds(tmp_path: Path) -> None:
+def test_an_initial_member_that_peers_have_not_seen_yet_bootstraps(tmp_path: Path) -> None:
     with Start(tmp_path, FakePeer([row(SELF_ID, SELF_URL)]), initial_cluster=TWO) as start:
         assert start.storage.last_index() == 2
 
 
-def test_a_restart_asks_nobody(tmp_path: Path) -> None:
+def test_a_restart_queries_no_peer(tmp_path: Path) -> None:
     with Start(tmp_path):
         pass
     peer = FakePeer([row(SELF_ID, SELF_URL, name="default", client_url="http://localhost:2379")])
@@ -148,7 +150,7 @@ def test_a_joiner_takes_its_ids_from_the_cluster_and_begins_empty(tmp_path: Path
         assert other == Member(7, other.peer_urls, "o")
 
 
-def test_a_joiner_that_was_killed_goes_on_with_its_empty_log(tmp_path: Path) -> None:
+def test_a_joiner_that_was_killed_resumes_with_its_empty_log(tmp_path: Path) -> None:
     with joined(tmp_path):
         pass
     for state in ("existing", "new"):
@@ -158,7 +160,7 @@ def test_a_joiner_that_was_killed_goes_on_with_its_empty_log(tmp_path: Path) -> 
             assert start.storage.last_index() == 0
 
 
-def test_a_founding_cut_short_goes_on_though_the_settings_say_existing(
+def test_an_interrupted_bootstrap_resumes_even_with_cluster_state_existing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as patch:
@@ -171,7 +173,7 @@ def test_a_founding_cut_short_goes_on_though_the_settings_say_existing(
         assert start.storage.last_index() == 1
 
 
-def test_a_log_of_a_time_before_joiners_is_read(
+def test_a_log_from_before_joining_was_supported_is_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as patch:
@@ -185,7 +187,7 @@ def test_a_log_of_a_time_before_joiners_is_read(
         assert (start.member_id, start.storage.last_index()) == (SELF_ID, 1)
 
 
-def test_a_member_that_has_lost_its_data_does_not_come_back_as_itself(tmp_path: Path) -> None:
+def test_a_member_that_has_lost_its_data_cannot_rejoin_with_its_old_id(tmp_path: Path) -> None:
     with pytest.raises(ConfigError) as refused:
         joined(tmp_path, name="default")
     assert str(refused.value) == (
@@ -223,7 +225,7 @@ def test_a_cluster_that_cannot_be_joined_leaves_nothing_on_the_disk(
         (f"default={SELF_URL},other=foo", "error setting up initial cluster: URL scheme must be"),
     ],
 )
-def test_a_joiner_with_other_settings_than_the_cluster_is_refused(
+def test_a_joiner_with_other_settings_than_the_cluster_is_rejected(
     tmp_path: Path, initial_cluster: str, words: str
 ) -> None:
     peer = FakePeer([row(7, "PEER"), row(0xABC, SELF_URL)])
@@ -231,7 +233,7 @@ def test_a_joiner_with_other_settings_than_the_cluster_is_refused(
         Start(tmp_path, peer, initial_cluster=initial_cluster, initial_cluster_state="existing")
 
 
-def test_a_joiner_is_not_asked_for_its_advertised_urls_or_its_token(tmp_path: Path) -> None:
+def test_a_joiners_advertised_urls_and_token_are_not_checked(tmp_path: Path) -> None:
     peer = FakePeer([row(7, "PEER"), row(0xABC, SELF_URL)])
     with Start(
         tmp_path,
@@ -247,7 +249,7 @@ def test_a_joiner_is_not_asked_for_its_advertised_urls_or_its_token(tmp_path: Pa
 # --force-new-cluster
 
 
-def test_a_forced_restart_leaves_this_member_alone(tmp_path: Path) -> None:
+def test_a_forced_restart_leaves_only_this_member(tmp_path: Path) -> None:
     with Start(tmp_path, FakePeer(), initial_cluster=TWO) as start:
         others = {decode_conf_change(e.data).member_id for e in entries_of(start.storage)}
         others -= {SELF_ID}

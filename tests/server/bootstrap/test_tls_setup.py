@@ -1,4 +1,4 @@
-"""From settings to TLS: what stops a start, what is said, and what is made.
+"""Building TLS from the settings: start-up errors, log messages and generated certificates.
 
 Source: spec/v2/tls.md sections 2 and 5, spec/v2/config.md section 5.
 """
@@ -63,19 +63,19 @@ def test_every_suite_is_known_to_openssl_or_left_out() -> None:
     assert to_openssl(list(SUITES)).count(":") + 1 == sum(map(bool, SUITES.values()))
 
 
-def test_half_a_pair_stops_a_start(pair: Pair) -> None:
+def test_a_certificate_or_key_alone_stops_the_start(pair: Pair) -> None:
     cert = str(pair.cert)
     text = f"KeyFile and CertFile must both be present[key: , cert: {cert}]"
     assert refusal(listen_client_urls=HTTPS, cert_file=cert) == text
     assert refusal(listen_peer_urls=HTTP, peer_cert_file=cert) == text
 
 
-def test_clients_files_are_not_read_for_plain_urls(pair: Pair) -> None:
+def test_client_tls_files_are_not_read_for_plain_urls(pair: Pair) -> None:
     config = Config(listen_client_urls=HTTP, cert_file="/nope", key_file="/nope")
     assert build_client_tls(config) is None
 
 
-def test_a_certificate_turns_no_plain_url_into_tls_and_it_is_said(
+def test_a_certificate_for_a_plain_url_is_ignored_with_a_warning(
     pair: Pair, caplog: pytest.LogCaptureFixture
 ) -> None:
     config = Config(
@@ -101,7 +101,7 @@ def test_a_certificate_turns_no_plain_url_into_tls_and_it_is_said(
     ]
 
 
-def test_what_is_used_is_said(pair: Pair, caplog: pytest.LogCaptureFixture) -> None:
+def test_the_tls_settings_in_use_are_logged(pair: Pair, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO", "etcdpy.embed")
     assert build_client_tls(Config(listen_client_urls=HTTPS, **of_pair(pair)))
     assert caplog.messages == [
@@ -110,7 +110,7 @@ def test_what_is_used_is_said(pair: Pair, caplog: pytest.LogCaptureFixture) -> N
     ]
 
 
-def test_a_certificate_of_our_own_is_made_below_the_data_directory(tmp_path: Path) -> None:
+def test_auto_tls_generates_a_certificate_in_the_data_directory(tmp_path: Path) -> None:
     config = Config(
         data_dir=str(tmp_path / "d"),
         listen_client_urls=HTTPS,
@@ -127,7 +127,7 @@ def test_a_certificate_of_our_own_is_made_below_the_data_directory(tmp_path: Pat
     assert not dialing.context().check_hostname
 
 
-def test_certificates_that_are_given_go_before_those_of_our_own(
+def test_given_certificates_take_precedence_over_auto_tls(
     pair: Pair, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     config = Config(
@@ -140,7 +140,9 @@ def test_certificates_that_are_given_go_before_those_of_our_own(
     assert not (tmp_path / "d").exists()
 
 
-def test_who_is_dialled_is_shown_a_certificate_of_its_own(pair: Pair, tmp_path: Path) -> None:
+def test_outgoing_peer_connections_can_use_a_separate_certificate(
+    pair: Pair, tmp_path: Path
+) -> None:
     authority = Authority(tmp_path, "their ca")
     served, shown = authority.issue("member", "member"), authority.issue("dialler", "dialler")
     own = of_pair(shown, "peer_client_")
@@ -155,7 +157,7 @@ def test_who_is_dialled_is_shown_a_certificate_of_its_own(pair: Pair, tmp_path: 
     assert half.startswith("ClientKeyFile and ClientCertFile must both be present or both absent")
 
 
-def test_names_that_clients_must_have_count(pair: Pair) -> None:
+def test_the_allowed_client_names_reach_the_tls_settings(pair: Pair) -> None:
     config = Config(listen_client_urls=HTTPS, client_cert_allowed_cn="a,b", **of_pair(pair))
     clients = build_client_tls(config)
     assert clients is not None

@@ -1,4 +1,4 @@
-"""Lists of URLs against each other, as texts and as addresses.
+"""Comparing lists of URLs, as text and by resolved address.
 
 Source: spec/v2/cluster.md section 2.
 """
@@ -19,7 +19,7 @@ def differ(one: list[str], other: list[str]) -> str:
     return asyncio.run(ask())
 
 
-def test_equal_texts_in_another_order_are_equal_and_nobody_is_asked(
+def test_equal_urls_in_another_order_match_without_a_lookup(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     asked = fake_resolver(monkeypatch, {})
@@ -27,7 +27,7 @@ def test_equal_texts_in_another_order_are_equal_and_nobody_is_asked(
     assert asked == []
 
 
-def test_another_count_differs() -> None:
+def test_lists_of_different_length_differ() -> None:
     assert differ(["http://a:1"], ["http://a:1", "http://b:1"]) == (
         'len(["http://a:1"]) != len(["http://a:1" "http://b:1"])'
     )
@@ -39,7 +39,7 @@ def test_a_name_equals_its_address(monkeypatch: pytest.MonkeyPatch) -> None:
     assert not differ(["http://a.example:1", "http://b.example:1"], addresses)
 
 
-def test_an_address_of_version_six_is_written_in_brackets(
+def test_an_ipv6_address_is_written_in_brackets(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     fake_resolver(monkeypatch, {"a.example": "fd00::1"})
@@ -61,13 +61,13 @@ def test_localhost_and_addresses_are_never_resolved(monkeypatch: pytest.MonkeyPa
     assert asked == []
 
 
-def test_a_socket_in_the_file_system_is_never_resolved(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_unix_socket_is_never_resolved(monkeypatch: pytest.MonkeyPatch) -> None:
     asked = fake_resolver(monkeypatch, {})
     assert differ(["unix://a:1"], ["unix://b:1"])
     assert asked == []
 
 
-def test_a_name_that_comes_late_is_asked_for_again(
+def test_a_failed_lookup_is_retried(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(url_comparison, "RETRY_S", 0.001)
@@ -80,7 +80,7 @@ def test_a_name_that_comes_late_is_asked_for_again(
     )
 
 
-def test_a_name_that_never_comes_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_name_that_never_resolves_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(url_comparison, "RETRY_S", 0.001)
     monkeypatch.setattr(url_comparison, "RESOLVE_DEADLINE_S", 0.01)
     asked = fake_resolver(monkeypatch, {})
@@ -90,7 +90,7 @@ def test_a_name_that_never_comes_is_given_up(monkeypatch: pytest.MonkeyPatch) ->
     assert asked
 
 
-def test_a_name_server_that_is_silent_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_silent_name_server_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     async def wait_for_ever(self: object, *_: object, **__: object) -> None:
         await asyncio.get_running_loop().create_future()
 

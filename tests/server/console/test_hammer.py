@@ -1,6 +1,6 @@
-"""Among 50 clients of a real cluster, the one that hammers a prefix is found and can be limited.
+"""Among 50 clients of a real cluster, the one that floods a prefix is found and can be limited.
 
-The times are only reported.  `python -m benchmarks --activity hammer` measures them properly.
+The times are only reported. `python -m benchmarks --activity hammer` measures them properly.
 """
 
 import time
@@ -27,7 +27,7 @@ Record = Callable[[str, object], None]
 
 @contextmanager
 def busy_cluster(directory: Path, *options: str) -> Iterator[tuple[Cluster, traffic.Traffic]]:
-    """Provide three members that serve 49 clients, and a hammer that has not been started."""
+    """Provide three members that serve 49 clients, and a flooding client that has not started."""
     with Cluster(Kind.ETCDPY, directory, 3, *options) as cluster:
         traffic.wait_for_v3(cluster.start().members)
         with (
@@ -35,7 +35,7 @@ def busy_cluster(directory: Path, *options: str) -> Iterator[tuple[Cluster, traf
             traffic.hammer(cluster.members[0], HAMMER_CONNECTIONS) as hammer,
         ):
             others.start()
-            time.sleep(1 / OTHERS_PER_S)  # so that each has had its turn before the hammer
+            time.sleep(1 / OTHERS_PER_S)  # so that each client has sent a request before the flood
             yield cluster, hammer
             served = others.stop()
     assert served.requests >= OTHER_COUNT

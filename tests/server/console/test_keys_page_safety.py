@@ -92,7 +92,7 @@ def test_a_v2_directory_is_not_reported_as_a_deleted_key(etcd: Etcd, page: Page)
     expect(page.get_by_role("alert")).to_have_text("A directory has this name.")
 
 
-def test_a_guests_text_passes_to_the_user_who_logs_in_and_to_no_other(
+def test_a_guests_unsaved_text_is_kept_only_for_the_user_who_logs_in_next(
     etcd: Etcd, page: Page
 ) -> None:
     enable_v2_auth(etcd, ["/*"])

@@ -175,7 +175,7 @@ def test_the_mounts_enforce_permissions_and_are_never_shared_or_cached(protected
     assert send(protected_url, "POST", "/v3/kv/range", alice, KEY).status == 404
 
 
-def test_other_pages_are_rejected_on_every_route_and_told_the_flag(url: str) -> None:
+def test_other_origins_are_rejected_on_every_route_and_the_error_names_the_flag(url: str) -> None:
     for method, target, headers in [
         ("PUT", "/v2/keys/foreign", FOREIGN),
         ("PUT", "/v2/keys/%66oreign", FOREIGN),
@@ -194,7 +194,7 @@ def test_other_pages_are_rejected_on_every_route_and_told_the_flag(url: str) -> 
     assert send(url, "GET", "/v2/keys/foreign").status == 404
 
 
-def test_a_rebound_name_is_rejected_and_told_the_flag(url: str) -> None:
+def test_a_rebound_name_is_rejected_and_the_error_names_the_flag(url: str) -> None:
     rebound = CONSOLE | {"Host": "rebound.test:1", "Origin": "http://rebound.test:1"}
     for target in ("/ui/", "/ui/api/session", "/v2/keys"):
         reply = send(url, "GET", target, rebound)

@@ -86,7 +86,7 @@ def test_nothing_is_served_without_the_v2_api(etcd: Etcd) -> None:
     assert browse_v2(etcd, "list")[0] == 404
 
 
-def test_usage_adds_up_a_directory_for_those_who_may_read_all_of_it(
+def test_usage_sums_a_directory_for_users_who_may_read_all_of_it(
     etcd: Etcd, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(v2_nodes, "MEASURED_STEP_NODES", 2)

@@ -1,4 +1,4 @@
-"""Passwords: etcd's hashes, checks in turn and off the loop."""
+"""Passwords use etcd's hash format, and are checked in a queue, off the event loop."""
 
 import asyncio
 import threading
@@ -14,7 +14,7 @@ from etcdpy.server.credentials import passwords as auth_passwords
 from etcdpy.server.credentials.passwords import WAITING_MAX, Passwords, new_keyed_hasher
 
 # What a member of etcd 3.4.23 has stored for the password "pw".
-OF_ETCD = "$2a$10$uV31uLh1ekRfGsn7d4JH/ew688nfDTXSWtyIFsGJWElPzLcJn9fN6"
+ETCD_HASH = "$2a$10$uV31uLh1ekRfGsn7d4JH/ew688nfDTXSWtyIFsGJWElPzLcJn9fN6"
 
 
 def run(work: Coroutine[Any, Any, Any]) -> Any:
@@ -28,16 +28,16 @@ def cheap(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.real_hashes
-def test_a_hash_is_of_etcds_form(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_hash_has_etcds_format(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.undo()
     hashed = run(Passwords().hash("pw"))
     assert hashed.startswith("$2a$10$")
     assert bcrypt.checkpw(b"pw", hashed.encode())
 
 
-def test_a_hash_of_etcds_is_understood() -> None:
-    assert run(Passwords().check(OF_ETCD, b"pw")) is True
-    assert run(Passwords().check(OF_ETCD, b"pw2")) is False
+def test_a_hash_made_by_etcd_is_verified() -> None:
+    assert run(Passwords().check(ETCD_HASH, b"pw")) is True
+    assert run(Passwords().check(ETCD_HASH, b"pw2")) is False
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def test_a_hash_of_etcds_is_understood() -> None:
         ("a", b"\xff", False),
     ],
 )
-def test_the_first_72_bytes_count(password: str, given: bytes, is_right: bool) -> None:
+def test_only_the_first_72_bytes_count(password: str, given: bytes, is_right: bool) -> None:
     async def check() -> bool:
         passwords = Passwords()
         return await passwords.check(await passwords.hash(password), given)
@@ -65,13 +65,13 @@ def test_the_first_72_bytes_count(password: str, given: bytes, is_right: bool) -
     assert run(check()) is is_right
 
 
-@pytest.mark.parametrize("hashed", ["", "x", "$2a$10$", "pw", OF_ETCD + "x"])
-def test_what_is_no_hash_matches_nothing(hashed: str) -> None:
+@pytest.mark.parametrize("hashed", ["", "x", "$2a$10$", "pw", ETCD_HASH + "x"])
+def test_an_invalid_hash_matches_nothing(hashed: str) -> None:
     assert run(Passwords().check(hashed, b"pw")) is False
 
 
 class Counted:
-    """Counts the checks that bcrypt makes, and holds them until they may end."""
+    """Counts bcrypt's checks, and blocks them until `gate` opens."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.count = 0
@@ -92,7 +92,9 @@ class Counted:
         return secret == hashed.encode()
 
 
-def test_the_same_credentials_are_checked_once_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_concurrent_checks_of_the_same_credentials_are_shared(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     counted = Counted(monkeypatch)
 
     async def check() -> list[bool]:
@@ -100,7 +102,7 @@ def test_the_same_credentials_are_checked_once_at_a_time(monkeypatch: pytest.Mon
         tasks = [asyncio.create_task(passwords.check("pw", b"pw")) for _ in range(50)]
         tasks += [asyncio.create_task(passwords.check("pw", b"other")) for _ in range(50)]
         await asyncio.sleep(0)
-        tasks[0].cancel()  # whose client is gone; the others still want to know
+        tasks[0].cancel()  # this client is gone, but the others still need the result
         counted.gate.set()
         found = await asyncio.gather(*tasks, return_exceptions=True)
         assert isinstance(found[0], asyncio.CancelledError)
@@ -125,7 +127,7 @@ def test_password_checks_use_only_half_of_the_cpus(monkeypatch: pytest.MonkeyPat
     assert counted.at_once_max <= 2
 
 
-def test_too_many_that_wait_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checks_beyond_the_queue_limit_are_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     counted = Counted(monkeypatch)
 
     async def check() -> tuple[int, list[EtcdError]]:
@@ -158,10 +160,10 @@ def test_an_unknown_user_costs_a_password_check_and_is_rejected(
     ((secret, hashed),) = asked
     assert secret == b"x" * 72
     assert hashed.startswith("$2a$10$")
-    assert len(hashed) == len(OF_ETCD)
+    assert len(hashed) == len(ETCD_HASH)
 
 
-def test_a_digest_tells_nothing_without_its_key() -> None:
+def test_a_digest_depends_on_its_secret_key() -> None:
     one, other = new_keyed_hasher(), new_keyed_hasher()
     assert one(b"secret") == one(b"secret")
     assert one(b"secret") != one(b"secret2")

@@ -1,4 +1,4 @@
-"""Tokens: whose they are, how long they count, and what is none."""
+"""Simple and signed tokens: their user, their lifetime, and invalid tokens."""
 
 import asyncio
 import subprocess
@@ -30,8 +30,8 @@ SINCE = 5
 SINCE_TERM = 2
 
 
-class Rig:
-    """Tokens of a member where bob has had his password since entry 3."""
+class TokenMember:
+    """The simple tokens of a member on which bob's password was set by entry 3."""
 
     def __init__(self) -> None:
         self.now_s = 0.0
@@ -45,61 +45,61 @@ class Rig:
 
 
 def test_peeking_at_a_token_does_not_extend_its_life() -> None:
-    rig = Rig()
-    rig.log_in(b"token", 7)
-    rig.now_s += 9
-    assert [rig.tokens.peek(each) for each in (b"token.7", b"token.8", b"x.7")] == [
+    member = TokenMember()
+    member.log_in(b"token", 7)
+    member.now_s += 9
+    assert [member.tokens.peek(each) for each in (b"token.7", b"token.8", b"x.7")] == [
         b"bob",
         b"",
         b"",
     ]
-    rig.now_s += 1
-    assert (rig.tokens.peek(b"token.7"), rig.tokens.find(b"token.7")) == (b"", None)
+    member.now_s += 1
+    assert (member.tokens.peek(b"token.7"), member.tokens.find(b"token.7")) == (b"", None)
 
 
-def test_a_token_counts_for_a_while_after_its_last_use() -> None:
-    rig = Rig()
+def test_a_token_stays_valid_for_its_ttl_after_its_last_use() -> None:
+    member = TokenMember()
     for letters in (b"used", b"idle"):
-        rig.log_in(letters, 7)
+        member.log_in(letters, 7)
     for _ in range(3):
-        rig.now_s += 9
-        assert rig.tokens.find(b"used.7") == BOB
-    assert rig.tokens.find(b"idle.7") is None
-    rig.now_s += 10
-    assert rig.tokens.find(b"used.7") is None
+        member.now_s += 9
+        assert member.tokens.find(b"used.7") == BOB
+    assert member.tokens.find(b"idle.7") is None
+    member.now_s += 10
+    assert member.tokens.find(b"used.7") is None
 
 
-def test_another_one_does_not_end_it() -> None:
-    rig = Rig()
-    rig.log_in(b"letters", 7)
+def test_a_similar_token_is_invalid_and_does_not_affect_the_real_one() -> None:
+    member = TokenMember()
+    member.log_in(b"letters", 7)
     for other in (b"letters", b"letters.8", b"letters.7.7", b"letters.", b"x.7", b"", b".7"):
-        assert rig.tokens.find(other) is None
-    assert rig.tokens.find(b"letters.7") == BOB
+        assert member.tokens.find(other) is None
+    assert member.tokens.find(b"letters.7") == BOB
 
 
-def test_what_a_restart_reads_again_is_no_login() -> None:
-    rig = Rig()
-    rig.log_in(b"letters", SINCE)
-    assert rig.tokens.find(b"letters.5") is None
+def test_a_login_replayed_at_a_restart_creates_no_token() -> None:
+    member = TokenMember()
+    member.log_in(b"letters", SINCE)
+    assert member.tokens.find(b"letters.5") is None
 
 
 def test_a_login_that_replaces_the_tail_of_the_log_is_new() -> None:
-    rig = Rig()
-    rig.log_in(b"replayed", SINCE - 1, SINCE_TERM - 1)
-    rig.log_in(b"new", SINCE, SINCE_TERM + 1)
-    assert rig.tokens.find(b"replayed.4") is None
-    assert rig.tokens.find(b"new.5") == BOB
+    member = TokenMember()
+    member.log_in(b"replayed", SINCE - 1, SINCE_TERM - 1)
+    member.log_in(b"new", SINCE, SINCE_TERM + 1)
+    assert member.tokens.find(b"replayed.4") is None
+    assert member.tokens.find(b"new.5") == BOB
 
 
-def test_a_new_password_ends_it() -> None:
-    rig = Rig()
-    rig.log_in(b"letters", 7)
-    rig.keys.store.users.by_name[b"bob"].since = 8
-    assert rig.tokens.find(b"letters.7") is None
+def test_a_password_change_invalidates_a_token() -> None:
+    member = TokenMember()
+    member.log_in(b"letters", 7)
+    member.keys.store.users.by_name[b"bob"].since = 8
+    assert member.tokens.find(b"letters.7") is None
 
 
 def test_tokens_differ() -> None:
-    tokens = {Rig().tokens.generate() for _ in range(10)}
+    tokens = {TokenMember().tokens.generate() for _ in range(10)}
     assert len(tokens) == 10
     assert {len(token) for token in tokens} == {16}
 
@@ -116,7 +116,7 @@ KEYS = {
 
 
 @pytest.mark.parametrize("algorithm", KEYS)
-def test_whoever_has_the_key_knows_whose_a_signed_token_is(algorithm: str) -> None:
+def test_any_member_with_the_key_can_verify_a_signed_token(algorithm: str) -> None:
     private, public = KEYS[algorithm]
     tokens = SignedTokens(algorithm, private, public, None)
     token = tokens.sign(b"b\xc3\xb6b", 7)
@@ -145,19 +145,19 @@ def test_whoever_has_the_key_knows_whose_a_signed_token_is(algorithm: str) -> No
     ],
     ids=repr,
 )
-def test_a_token_that_says_too_little_or_is_old_is_none(claims: dict[str, Any]) -> None:
+def test_an_incomplete_or_expired_token_is_invalid(claims: dict[str, Any]) -> None:
     tokens = SignedTokens("HS256", *SECRET, None)
     assert tokens.find(jwt.encode(claims, SECRET[0], "HS256").encode()) is None
 
 
-def test_a_token_of_another_algorithm_is_none() -> None:
+def test_a_token_of_another_algorithm_is_invalid() -> None:
     tokens = SignedTokens("HS256", *SECRET, 60.0)
     claims = {"username": "bob", "revision": 7}
     assert tokens.find(jwt.encode(claims, SECRET[0], "HS512").encode()) is None
     assert tokens.find(jwt.encode(claims, "", "none").encode()) is None
 
 
-def test_keys_that_are_none_are_refused() -> None:
+def test_invalid_keys_are_rejected() -> None:
     with pytest.raises(ConfigError, match="not valid for RS256"):
         SignedTokens("RS256", b"x", b"", None)
     with pytest.raises(ConfigError, match="not valid for ES256"):
@@ -209,7 +209,7 @@ def test_keys_come_from_files(tmp_path: Path) -> None:
         opened(TokenOptions("jwt", "HS256", f"{tmp_path}/d"))
 
 
-def test_without_tokens_nobody_logs_in() -> None:
+def test_login_fails_if_tokens_are_disabled() -> None:
     assert isinstance(opened(TokenOptions("simple")), SimpleTokens)
     tokens = opened(TokenOptions(""))
     assert isinstance(tokens, NoTokens)
@@ -218,38 +218,38 @@ def test_without_tokens_nobody_logs_in() -> None:
         tokens.sign(b"root", 1)
 
 
-class Answers:
-    """What was told of passwords."""
+class Results:
+    """Records the results of password operations."""
 
     def __init__(self) -> None:
-        self.told: list[object] = []
+        self.results_seen: list[object] = []
 
     def set_result(self, result: object, /) -> None:
-        self.told.append(result)
+        self.results_seen.append(result)
 
     def set_exception(self, error: EtcdError, /) -> None:
-        self.told.append(error.code)
+        self.results_seen.append(error.code)
 
 
-def test_services_are_called_back_about_passwords(monkeypatch: pytest.MonkeyPatch) -> None:
-    answers = Answers()
+def test_the_password_service_calls_back_with_its_results(monkeypatch: pytest.MonkeyPatch) -> None:
+    answers = Results()
 
-    async def told(count: int) -> None:
-        while len(answers.told) < count:  # noqa: ASYNC110 - what is called back has no event
+    async def results_seen(count: int) -> None:
+        while len(answers.results_seen) < count:  # noqa: ASYNC110 - what is called back has no event
             await asyncio.sleep(0.001)
 
     async def ask() -> None:
         secrets = PasswordService(4)
         secrets.hash("pw", answers)
-        await told(1)
-        hashed = str(answers.told[0]).encode()
+        await results_seen(1)
+        hashed = str(answers.results_seen[0]).encode()
         assert hashed.startswith(b"$2a$04$")
         for count, (stored, password) in enumerate(((hashed, "pw"), (hashed, "x"), (b"", "")), 2):
             secrets.check(stored, password, answers)
-            await told(count)
+            await results_seen(count)
         monkeypatch.setattr(passwords, "WAITING_MAX", 0)
         secrets.hash("pw", answers)
-        await told(5)
+        await results_seen(5)
 
     asyncio.run(ask())
-    assert answers.told[1:] == [True, False, False, RAFT_INTERNAL]
+    assert answers.results_seen[1:] == [True, False, False, RAFT_INTERNAL]

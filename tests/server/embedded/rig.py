@@ -1,4 +1,4 @@
-"""Requests to an embedded member, and a census of what it could leave behind."""
+"""Requests to an embedded member, and a count of the resources that it could leak."""
 
 import base64
 import http.client
@@ -65,7 +65,7 @@ def member_of(server: Server) -> Member:
 
 
 def on_loop(server: Server, callback: Callable[[], object]) -> None:
-    """Schedule `callback` as the member's own work."""
+    """Schedule `callback` on the member's event loop, as one of its own callbacks."""
     instance = slot_of(server).instance
     assert instance is not None
     assert instance.loop is not None

@@ -16,7 +16,7 @@ def find_leader(*servers: Server) -> Server:
     return max(servers, key=lambda server: control.status(server).is_leader)
 
 
-def test_a_lasting_cluster_restarts_with_its_data(tmp_path: Path) -> None:
+def test_a_persistent_cluster_restarts_with_its_data(tmp_path: Path) -> None:
     with Cluster(data_dir=tmp_path / "data", unsafe_no_fsync=True) as cluster:
         put(cluster.servers[2], "a", "kept")
         with pytest.raises(ConfigError, match="may already be running"):

@@ -151,7 +151,7 @@ def test_a_remote_peer_joins_only_with_the_token_or_a_verified_certificate(
     with ExitStack() as stack:
         stack.callback(first.stop)
         first.start(wait=False)
-        if proof == "tls_only":  # not even a founder is believed
+        if proof == "tls_only":  # not even an initial member is trusted
             wait_until(lambda: UNTRUSTED in caplog.text, DEADLINE_S, "it is rejected")
             assert not control.status(first).is_ready
         else:

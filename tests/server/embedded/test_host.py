@@ -81,7 +81,7 @@ def test_log_records_have_standard_level_names(caplog: pytest.LogCaptureFixture)
 
 
 @pytest.mark.soak
-def test_many_servers_leave_no_memory() -> None:
+def test_many_servers_leak_no_memory() -> None:
     def run(count: int) -> int:
         for _ in range(count):
             with Server(unsafe_no_fsync=True) as server:

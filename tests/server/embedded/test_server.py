@@ -50,7 +50,7 @@ def test_a_temporary_server_starts_empty_each_time() -> None:
             assert put(server, "a") == 2
 
 
-def test_a_lasting_directory_keeps_its_data_and_learns_the_new_peer_url(tmp_path: Path) -> None:
+def test_a_persistent_directory_keeps_its_data_and_learns_the_new_peer_url(tmp_path: Path) -> None:
     with Server(data_dir=tmp_path) as server:
         put(server, "a", "kept")
     with Server(data_dir=tmp_path) as server:

@@ -237,7 +237,7 @@ async def running(disk: Disk, level: int = V3_ENGINE, **settings: Any) -> AsyncI
 
 
 async def add_sparse_file(rig: Rig, name: bytes, kept_count: int = 1) -> None:
-    """Write a file of which everything under `gone` is about to die, and end it."""
+    """Write and seal a version file, most of which `discard_gone` will turn into dead versions."""
     await rig.fill(b"gone" + name, 4, 100_000)
     await rig.fill(b"kept" + name, kept_count, 50_000)
     await rig.snapshot()

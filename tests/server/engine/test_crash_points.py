@@ -22,7 +22,7 @@ OLD_LEVEL = V3_ENGINE - 1
 class Crash(NamedTuple):
     name: str
     files: SimulatedFiles
-    acknowledged_count: int  # of the digests
+    acknowledged_count: int  # the number of digests that were acknowledged
 
 
 class Recording:

@@ -122,7 +122,7 @@ async def test_the_log_yields_the_value_of_the_right_revision() -> None:
 
 
 @in_loop
-async def test_values_that_end_in_their_own_crc_are_not_taken_for_each_other() -> None:
+async def test_values_that_end_in_their_own_crc_are_not_confused() -> None:
     """All such values of one size give their record the same checksum."""
     crc = google_crc32c.value if google_crc32c.implementation == "c" else zlib.crc32
     first, second = (data + crc(data).to_bytes(4, "little") for data in (b"1" * 999, b"2" * 999))

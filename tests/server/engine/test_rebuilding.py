@@ -1,4 +1,4 @@
-"""Every flip, cut and removal of a version file's parts, against a store with a varied history."""
+"""Bit flips, truncation and removal of a version file's parts, in a store with a varied history."""
 
 from collections.abc import Iterator
 from random import Random

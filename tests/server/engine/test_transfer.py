@@ -1,4 +1,4 @@
-"""The versions of a snapshot travel between two data directories, on disks that can fail."""
+"""Transferring a snapshot's versions between two data directories, on disks that can fail."""
 
 import asyncio
 import errno
@@ -75,7 +75,7 @@ class Member:
 
 
 class Leader(Member):
-    """Has inline and large values, tombstones, a lease, dead versions and three files."""
+    """A store with inline and large values, tombstones, a lease, dead versions and three files."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -145,7 +145,7 @@ class Follower(Member):
         self.discarded_count += 1
 
     def receive(self, meta: SnapshotMeta, blocks: Iterable[Block], level: int = V3_ENGINE) -> None:
-        """Do what the peer port does."""
+        """Receive a snapshot as the peer port does."""
         file = self.received.begin(meta, 2)
         try:
             for kind, machine, item_count, data in blocks:
@@ -501,7 +501,7 @@ def test_peers_and_metrics_have_a_share_of_the_descriptors(available, configured
     assert descriptors_for_listener(available, configured) == expected
 
 
-def test_an_ignored_snapshot_does_not_displace_the_one_to_fall_back_on() -> None:
+def test_an_ignored_snapshot_does_not_displace_the_fallback_snapshot() -> None:
     member = Leader()
     earlier_names = member.version_names()
     # Raft ignores a snapshot that the log has caught up with, and its file stays.

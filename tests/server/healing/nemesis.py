@@ -23,12 +23,12 @@ from tests.integration.storage.nemesis import LEFT_BYTES
 HEAL_DEADLINE_S = 120.0
 POLL_S = 0.2
 RESTART_DELAY_S = 1.0
-#: Damage to the log's last second before a crash cannot be told from an interrupted write.
+#: Damage to the log's last second before a crash looks the same as an interrupted write.
 DURABLE_END_LAG_S = 1.5
 
 
 class Fault(StrEnum):
-    """What happens to one member, unless it says otherwise."""
+    """A kind of fault. It affects one member, unless its value says otherwise."""
 
     WIPE = "wipe"
     WIPE_AND_KILL = "wipe, then kill -9 during the repair"
@@ -144,7 +144,7 @@ class HealingNemesis:
         self._flip(member)
 
     def _flip_running(self, member: ClusterMember, hold_s: float) -> None:
-        """It ends with a restart, which reads the log. The next fault could be a second loss."""
+        """Flip bits and restart, so that the log is read before the next fault adds a loss."""
         self._flip(member)
         self.supervise(DURABLE_END_LAG_S + hold_s)
         member.kill()

@@ -218,7 +218,7 @@ def test_recover_consults_a_survivor_whose_new_address_is_not_registered(tmp_pat
 
 
 class Pod(ClusterMember):
-    """A member whose peer port is the same as that of all others, on an address of its own."""
+    """A member with its own address, and the same peer port as all others."""
 
     host = ""
 

@@ -36,7 +36,7 @@ from tests.sizes.draws import Padding
 DISK_BYTES = 512 << 20
 #: The longest that a round may take after the time is up.
 ROUND_DEADLINE_S = 600
-#: Each round has these, in a drawn order.
+#: Each round injects these faults in random order.
 FAULTS = (*Fault, Fault.WIPE, Fault.FLIP_STOPPED, Fault.FLIP_RUNNING, Fault.FLIP_RUNNING)
 #: Values of more than 512 bytes are read from the version files.
 PADDING = Padding(0.3, 4096)
@@ -108,7 +108,7 @@ def check_cold_values(member: ClusterMember) -> None:
 
 
 def run_round(directory: Path, label: str, end_s: float) -> Tally:
-    """Inject `FAULTS` into a new cluster, or as many as fit before `end_s`, and judge."""
+    """Inject as many of `FAULTS` as fit before `end_s` into a new cluster, and check it."""
     source = random.Random(label)
     with ExitStack() as stack:
         cluster, disks = make_cluster(stack, directory, source)

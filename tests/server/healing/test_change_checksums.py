@@ -96,7 +96,7 @@ def test_the_lineage_that_a_restore_has_written_does_not_count():
     assert Copy().set(b"a", BACKUP_LINEAGE).last == Copy().set(b"b", BACKUP_LINEAGE).last
 
 
-def test_a_snapshot_spoils_only_its_own_window():
+def test_a_snapshot_invalidates_only_its_own_window():
     whole, installing = Copy().put().put(), Copy().put()
     store = Store()
     for _ in range(3):
@@ -136,7 +136,7 @@ def test_only_the_start_of_a_large_v2_value_counts():
     assert (len(found(VALUE_BYTES_MAX)), len(found(VALUE_BYTES_MAX + 1))) == (2, 1)
 
 
-def test_more_events_than_the_history_holds_do_not_depend_on_earlier_ones():
+def test_the_checksum_of_more_events_than_the_history_holds_ignores_earlier_ones():
     def found(copy: Copy) -> Sample:
         for number in range(EVENTS_MAX + 1):
             copy.tree.set(Command(CommandKind.SET, 0, b"/1/%d" % number, b"value"))

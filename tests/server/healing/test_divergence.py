@@ -43,7 +43,7 @@ def test_samples_of_one_index_are_compared(third, expected):
     assert find_mismatches({1: [RIGHT], 2: [RIGHT], 3: [third]}) == expected
 
 
-def test_a_member_without_the_whole_window_takes_no_side_on_its_changes():
+def test_a_member_without_the_whole_window_is_left_out_of_the_comparison_of_changes():
     samples = {1: [RIGHT], 2: [Sample(512, 10)], 3: [RIGHT._replace(changes=21)]}
     assert find_mismatches(samples) == [mismatch("1", "3")]
 
@@ -119,7 +119,7 @@ USUAL = Circumstances(True, False, can_rebuild=True, has_alarm=False, is_overdue
         (NO_MAJORITY, {"is_from_hashes": True}, Response.RAISE_ALARM),
     ],
 )
-def test_the_response(finding, changed, response):
+def test_the_response_to_each_kind_of_finding(finding, changed, response):
     assert choose_response(finding, USUAL._replace(**changed)) is response
 
 
@@ -141,6 +141,6 @@ def test_a_message_survives_encoding(message):
         *map(msgpack.packb, ([1, True, "1", 5], [2, "x", []], [2, 1, [None]], {1: 2})),
     ],
 )
-def test_a_malformed_message_is_the_peers_fault(body):
+def test_a_malformed_message_is_a_peer_error(body):
     with pytest.raises(PeerError):
         protocol.decode(protocol.PREFIX + body)

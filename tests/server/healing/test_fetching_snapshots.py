@@ -110,7 +110,7 @@ class _Killed(BaseException):
 
 
 class _DyingFiles(UnsyncedFiles):
-    """Makes `step_count` changes, and then none any more."""
+    """Performs `step_count` changes, and then behaves as if the process had been killed."""
 
     def __init__(self, step_count):
         def guard(change):

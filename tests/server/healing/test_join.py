@@ -206,7 +206,7 @@ def test_a_running_member_that_is_evicted_still_obeys_signals(tmp_path):
         c.send_signal(signal.SIGSTOP)
         cluster.wait_for_voters([a, b, standby])
         b.kill()
-        standby.kill()  # so that its request is not granted
+        standby.kill()  # so that its join request is not granted
         c.send_signal(signal.SIGCONT)
         wait_for_reason(c, "the member waits to join its cluster")
         assert c.stop(signal.SIGINT) == -signal.SIGINT

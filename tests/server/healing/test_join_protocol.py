@@ -67,7 +67,7 @@ def mutate(value, chance):
 
 
 @pytest.mark.parametrize("message", [REQUEST, *RESPONSES], ids=["request", "ok", "joiner", "wait"])
-def test_a_changed_message_is_rejected_or_can_be_sent_on(message):
+def test_a_mutated_message_is_rejected_or_can_be_forwarded(message):
     kind, body, chance = type(message), message.encode(), random.Random(0)
     assert kind.decode(body) == message
     bodies = [b"[" * 100_000, b"9" * 5_000, *(body[:end] for end in range(0, len(body), 7))]

@@ -27,7 +27,7 @@ from tests.server.healing.views import (
 )
 
 ALL = Consent(may_replace=True, may_add=True, is_trusted=True)
-#: Member 3 is down, and a joiner at its address asks.
+#: Member 3 is down, and a joiner at its address sends a request.
 LOST, WIPED = view_of(*VOTERS, down=(3,)), request_of(3)
 SIZED, NEWCOMER = view_of(*VOTERS, size=3), request_of(4, size=3)
 
@@ -112,7 +112,7 @@ def test_a_repeated_request_is_accepted_by_any_member_without_a_change() -> None
         ),
     ],
 )
-def test_a_joiner_is_told_why_it_waits(request_: JoinRequest, view: View, reason: str) -> None:
+def test_a_waiting_joiner_gets_the_reason(request_: JoinRequest, view: View, reason: str) -> None:
     assert reason in reason_of(respond(request_, view))
 
 
@@ -157,7 +157,7 @@ def test_a_joiner_may_lose_its_id_before_it_learns_of_it() -> None:
     assert respond(NEWCOMER, SIZED._replace(removals={first_id: ""})).verdict is Verdict.REJECTED
 
 
-def test_a_member_is_repaired_three_times_a_day() -> None:
+def test_a_member_is_repaired_at_most_three_times_a_day() -> None:
     recent, old = NOW_UNIX_S - REPAIRS_PERIOD_S + 1, NOW_UNIX_S - REPAIRS_PERIOD_S
     third = voter(3, is_managed=True, repairs=(old, recent, recent))
     assert successor(third).repairs == (recent, recent, NOW_UNIX_S)
@@ -214,7 +214,7 @@ def test_a_confirmation_needs_the_same_joiner_and_the_same_change() -> None:
         assert not join_rules.is_confirmed(dialled, respond(WIPED, view))
 
 
-def test_a_joiner_whose_log_conflicts_is_not_taken() -> None:
+def test_a_joiner_whose_log_conflicts_is_not_accepted() -> None:
     evidence = "it has committed entry 9 of term 2, which this log lacks"
     for taken in (respond(WIPED, LOST), JoinResponse(Verdict.ACCEPTED, member_id=3)):
         assert join_rules.unless_conflicting(taken, "") == taken
@@ -223,7 +223,7 @@ def test_a_joiner_whose_log_conflicts_is_not_taken() -> None:
         assert join_rules.unless_conflicting(other, evidence) == other
 
 
-def test_a_store_id_that_spells_a_members_id_does_not_get_that_id() -> None:
+def test_a_store_id_equal_to_a_member_id_does_not_get_that_id() -> None:
     """A change that replaces a member by itself is malformed, so no member could apply it."""
     request = WIPED._replace(store_id=(3).to_bytes(8, "big") + bytes(8))
     change = respond(request, LOST).change

@@ -41,7 +41,7 @@ def test_only_the_first_of_the_listed_members_founds_the_cluster() -> None:
     assert reason_of(decide(founder(2), responses)) == "m1 founds the cluster"
 
 
-def test_members_beyond_the_size_are_no_founders() -> None:
+def test_members_beyond_the_cluster_size_are_not_founders() -> None:
     requests = [founder(number, size=2) for number in (1, 2, 3)]
     assert len(decide(requests[0], responses_of(*requests)).members) == 2
 
@@ -101,7 +101,7 @@ def test_a_running_cluster_takes_precedence() -> None:
 
 
 @pytest.mark.parametrize("request_", [request_of(1), founder(1)])
-def test_a_joiner_that_has_met_its_cluster_never_founds_one(request_: JoinRequest) -> None:
+def test_a_joiner_that_has_reached_its_cluster_never_founds_one(request_: JoinRequest) -> None:
     joiner = Joiner(request_, "token")
     assert joiner.decide({url_of(2): NO_LEADER}, 0) == NO_LEADER
     assert [*joiner.urls] == [url_of(2), url_of(3)]

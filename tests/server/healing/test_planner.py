@@ -1,4 +1,4 @@
-"""Each condition of the leader's promotions and evictions, and what it says while it waits."""
+"""The conditions for the leader's promotions and evictions, and its reasons for waiting."""
 
 from typing import Any
 
@@ -165,12 +165,12 @@ def test_a_silent_learner_is_removed_only_if_it_is_spare() -> None:
     assert summary(plan_after(EVICT_STANDBY_AFTER_S, view)) == (Action.EVICT, 4)
     assert plan_after(1e6, view._replace(size=4)) is None
     assert plan_after(1e6, view._replace(size=0)) is None
-    # Otherwise joiners that keep dying at new addresses could fill the cluster for ever.
+    # Otherwise joiners that keep dying at new addresses could fill the cluster permanently.
     crowded = view_of(*VOTERS, learner(4), learner(5), down=(4, 5), size=4)
     assert summary(plan_after(1e6, crowded)) == (Action.EVICT, 4)
 
 
-def test_the_leader_says_what_each_member_waits_for() -> None:
+def test_the_leader_reports_what_each_member_waits_for() -> None:
     members = (*VOTERS, learner(4), learner(5), learner(6))
     view = view_of(*members, down=(3, 6), size=3, match={1: COMMIT, 2: COMMIT, 4: COMMIT})
     later = view._replace(now_s=100)

@@ -31,7 +31,7 @@ from tests.harness.shipping import wait_until_shipped
 from tests.server.healing.recover_command import recover
 
 ACCEPT = "--accept-data-loss"
-#: A survey must not take a member for lost because the machine is busy.
+#: A survey must not report a member as lost because the machine is busy.
 CONSTANTS = {
     "etcdpy.server.healing.recovery.POLL_S": 0.05,
     "etcdpy.server.healing.recovery.TIMEOUT_S": 30,

@@ -29,7 +29,7 @@ def survey(voter_count, *running, learner_count=0, has_pending_change=False):
         (survey(2, survivor(1)), Plan(("m2",), False, ())),
         (survey(2, survivor(1), has_pending_change=True), Plan(("m2",), True, ("store2",))),
         (survey(4, survivor(2), survivor(1)), Plan(("m3", "m4"), False, ())),
-        # A learner is no witness, but may have the most recent log.
+        # A learner does not count towards a majority, but may have the most recent log.
         (survey(2, survivor(3), learner_count=1), Plan(("m1", "m2"), True, ("store1", "store2"))),
         (
             survey(2, survivor(3, last_index=11), survivor(1), learner_count=1),
@@ -75,7 +75,7 @@ def test_writes_may_be_lost_unless_every_majority_has_a_survivor(found, plan):
         (survey(3, survivor(1, has_data=False)), "has not received the cluster's data"),
     ],
 )
-def test_a_recovery_is_refused(found, reason):
+def test_a_recovery_is_rejected(found, reason):
     assert reason in decide(found)
 
 

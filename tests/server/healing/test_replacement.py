@@ -199,7 +199,7 @@ def test_the_first_node_of_kubeadm_is_replaced_each_time(tmp_path):
             first.launch()
             check_replaced(cluster, first)
 
-        # Without a running peer it cannot know, so it founds a cluster until a peer arrives.
+        # With no peer running it cannot know of the cluster, so it founds one until a peer arrives.
         cluster.close()
         wipe(first)
         first.constants[LISTEN_MS] = 0

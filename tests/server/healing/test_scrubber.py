@@ -1,4 +1,4 @@
-"""The scrubber of one member on a simulated disk: what it repairs, its pace and its schedule."""
+"""The scrubber of one member on a simulated disk: its repairs, its rate and its schedule."""
 
 import errno
 import json
@@ -122,7 +122,7 @@ async def test_damage_that_the_page_cache_hides_is_repaired(monkeypatch, caplog)
 
 
 @in_loop
-async def test_what_cannot_be_repaired_is_reported_and_the_pass_goes_on(monkeypatch) -> None:
+async def test_unrepairable_damage_is_reported_and_the_pass_continues(monkeypatch) -> None:
     def fail(path: str) -> None:
         if path.endswith(".snapshot"):
             raise OSError(errno.EMFILE, "Too many open files")
@@ -139,7 +139,7 @@ async def test_what_cannot_be_repaired_is_reported_and_the_pass_goes_on(monkeypa
 
 
 @in_loop
-async def test_large_frames_are_read_at_the_pace_and_leave_the_cache_alone(monkeypatch) -> None:
+async def test_large_frames_are_read_at_the_rate_limit_and_bypass_the_cache(monkeypatch) -> None:
     pauses_s: list[float] = []
 
     async def pause(_: object, duration_s: float) -> None:

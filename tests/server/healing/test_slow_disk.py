@@ -1,4 +1,4 @@
-"""Leadership leaves a slow disk, with real processes whose syncs sleep."""
+"""Leadership moves away from a member with a slow disk, in real processes whose syncs sleep."""
 
 import time
 from functools import partial

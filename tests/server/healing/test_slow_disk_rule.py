@@ -1,4 +1,4 @@
-"""When leadership leaves a slow disk."""
+"""The rule that decides when a leader with a slow disk transfers its leadership."""
 
 import pytest
 
@@ -63,7 +63,7 @@ def test_a_fast_sample_or_a_new_term_restarts_the_timer():
     assert run(SLOW, 100, led_term=lambda now_s: 2 if now_s < 29 else 3) == [(59, 3)]
 
 
-def test_rare_writes_are_judged_but_one_slow_sync_is_not():
+def test_rare_writes_are_enough_to_decide_but_one_slow_sync_is_not():
     assert run(SLOW, 100, every_s=10) == [(30, 3)]
     assert run(SLOW, every_s=1000) == []
 

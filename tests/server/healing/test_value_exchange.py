@@ -160,7 +160,7 @@ async def test_a_decided_comparison_does_not_count_as_stuck() -> None:
         rig, driver = peers.rig, peers.rig.replica.driver
         damage_value(rig)
         peers.levels = {2: ABSENT}
-        for _ in range(2):  # the second finds the damage known
+        for _ in range(2):  # the second time, the damage is already known
             assert (await compare(rig, "EQUAL", LARGE)).succeeded
         for _ in range(50):
             driver.advance(10)

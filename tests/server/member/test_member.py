@@ -1,4 +1,4 @@
-"""One member in this process, on real files and sockets: life, snapshots, expiry, faults."""
+"""One member in this process, on real files and sockets: restarts, snapshots, expiry, faults."""
 
 import asyncio
 import time
@@ -27,7 +27,7 @@ def test_a_first_write_has_index_4_and_a_restart_adds_1(tmp_path: Path) -> None:
     async def test() -> None:
         async with running(tmp_path / "d") as member:
             event = await member.v2.propose(put(member, "a"))
-            # The raise of the level is an entry of the log, and no step of the store.
+            # The feature level upgrade is a log entry, but does not advance the store's index.
             assert (event.index, member.v2.raft_status().commit) == (4, 6)
         async with running(tmp_path / "d") as member:
             assert (index_of(member), member.v2.raft_status().term) == (5, 3)
@@ -35,7 +35,7 @@ def test_a_first_write_has_index_4_and_a_restart_adds_1(tmp_path: Path) -> None:
     run(test)
 
 
-def test_bookkeeping_counts_as_in_etcd(tmp_path: Path) -> None:
+def test_internal_operations_are_counted_as_in_etcd(tmp_path: Path) -> None:
     async def test() -> None:
         async with running(tmp_path / "d") as member:
             stats = {name: count for name, count in member.v2.store_stats().items() if count}
@@ -60,7 +60,7 @@ def test_snapshots_follow_the_count_and_retention(tmp_path: Path) -> None:
             for number in range(writes):
                 await member.v2.propose(put(member, f"k{number}"))
             deadline_s = asyncio.get_running_loop().time() + DEADLINE_S
-            while newest() <= 80:  # what is written while one is being taken counts for the next
+            while newest() <= 80:  # writes during a snapshot count towards the next one
                 assert asyncio.get_running_loop().time() < deadline_s
                 await member.v2.propose(put(member, "k0"))
                 writes += 1
@@ -89,7 +89,7 @@ def test_a_restart_takes_no_snapshot_of_what_it_replays(tmp_path: Path) -> None:
     run(test)
 
 
-def test_more_expired_nodes_than_one_sync_removes_go_in_one_tick(tmp_path: Path) -> None:
+def test_one_tick_expires_more_nodes_than_fit_into_one_sync(tmp_path: Path) -> None:
     count = SYNC_LIMIT * 2 + 5
 
     async def test() -> None:
@@ -103,7 +103,7 @@ def test_more_expired_nodes_than_one_sync_removes_go_in_one_tick(tmp_path: Path)
 
 
 class Reader:
-    """The owner of a watcher that takes whatever there is, when it is told."""
+    """A watcher's owner that reads all events whenever it is woken."""
 
     def __init__(self, watcher: Watcher) -> None:
         self.watcher = watcher
@@ -126,14 +126,14 @@ def test_a_stream_that_is_read_survives_a_flood_of_expiries(tmp_path: Path, path
             now_ns += 2 * 10**9
             await until(lambda: member.v2.store_stats()["expireCount"] == 500)
             assert watcher.is_registered
-            # One event each; where a watched node itself is removed, etcd tells of it twice.
+            # One event each. If the watched node itself were removed, etcd would send it twice.
             assert len(reader.indexes) == (500 if path == b"/1" else 2)
 
     run(test)
 
 
 @pytest.mark.interpreted
-def test_a_request_that_is_not_committed_in_time_is_refused(
+def test_a_request_that_is_not_committed_in_time_is_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def test() -> None:
@@ -153,7 +153,7 @@ def test_a_request_that_is_not_committed_in_time_is_refused(
 
 
 @pytest.mark.interpreted
-def test_a_write_that_the_disk_refuses_ends_the_member(
+def test_a_failed_disk_write_stops_the_member(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def test() -> None:

@@ -1,4 +1,4 @@
-"""A real member whose apply waits for the disk: health, the log line, and what is progress."""
+"""A real member whose apply waits for the disk: health, logging, and what counts as progress."""
 
 from pathlib import Path
 

@@ -6,7 +6,7 @@ from etcdpy.server.member.member import Member
 
 
 def scrape(member: Member) -> dict[tuple[str, str], float]:
-    """Return all samples by name and labels; the parser ends the names of all counters alike."""
+    """Return all samples by name and labels. The parser ends every counter's name in `_total`."""
     samples: dict[tuple[str, str], float] = {}
     for family in text_string_to_metric_families(member.monitor.render_metrics().decode()):
         for sample in family.samples:

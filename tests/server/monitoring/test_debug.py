@@ -19,14 +19,14 @@ def put(backend: TreeBackend, body: bytes, error: bytes = b"") -> Response:
     return with_exchange(partial(put_log_level, backend), request)
 
 
-def test_variables_stand_one_in_a_line() -> None:
+def test_each_variable_is_on_its_own_line() -> None:
     response = call_handler(get_vars, TreeBackend())
     assert response.headers == b"Content-Type: application/json; charset=utf-8\r\n"
     assert response.body == b'{\n"cmdline": ["etcdpy"],\n"raft.status": {"term":2}\n}\n'
     assert json.loads(response.body)["raft.status"]["term"] == 2
 
 
-# What the real etcd answered to these bodies.
+# The real etcd's responses to these bodies.
 @pytest.mark.parametrize(
     ("body", "level"),
     [
@@ -39,7 +39,7 @@ def test_variables_stand_one_in_a_line() -> None:
         (b'{"Level":"c","Level":null}', "CRITICAL"),
     ],
 )
-def test_a_level_is_taken_by_name_letter_or_digit(body: bytes, level: str) -> None:
+def test_a_level_is_accepted_by_name_letter_or_digit(body: bytes, level: str) -> None:
     backend = TreeBackend()
     response = put(backend, body)
     assert (response.status, response.headers, response.body) == (204, b"", b"")
@@ -62,7 +62,7 @@ def test_a_level_is_taken_by_name_letter_or_digit(body: bytes, level: str) -> No
         (b'{"Level":5}', b"Invalid json body"),
     ],
 )
-def test_what_is_no_level_is_refused_and_changes_nothing(body: bytes, words: bytes) -> None:
+def test_an_invalid_level_is_rejected_and_changes_nothing(body: bytes, words: bytes) -> None:
     backend = TreeBackend()
     response = put(backend, body)
     assert (response.status, response.headers) == (400, JSON)
@@ -70,7 +70,7 @@ def test_what_is_no_level_is_refused_and_changes_nothing(body: bytes, words: byt
     assert backend.monitor.level == "INFO"
 
 
-def test_a_body_that_does_not_come_whole_is_no_json() -> None:
+def test_a_truncated_body_is_invalid_json() -> None:
     response = put(TreeBackend(), b"", b"unexpected EOF")
     assert (response.status, response.body) == (400, b'{"message":"Invalid json body"}')
 
@@ -79,9 +79,7 @@ def test_a_body_that_does_not_come_whole_is_no_json() -> None:
     ("method", "path", "allowed"),
     [("GET", b"/config/local/log", b"PUT"), ("HEAD", b"/debug/vars", b"GET")],
 )
-def test_another_method_is_told_which_one_there_is(
-    method: str, path: bytes, allowed: bytes
-) -> None:
+def test_a_wrong_method_gets_the_allowed_one(method: str, path: bytes, allowed: bytes) -> None:
     response = CLIENT_ROUTES.resolve(method, path)
     assert isinstance(response, Response)
     assert response.status == 405

@@ -1,4 +1,4 @@
-"""The files of a member are measured by what they hold."""
+"""Disk metrics count writes and syncs by the kind of file."""
 
 import select
 from pathlib import Path
@@ -36,7 +36,7 @@ def test_a_snapshot_is_counted_in_syncs(tmp_path: Path, name: str) -> None:
     assert sum(stats.snapshot_syncs.counts) == 1
 
 
-def test_what_is_neither_is_not_counted(tmp_path: Path) -> None:
+def test_other_files_are_not_counted(tmp_path: Path) -> None:
     files = MeasuredFiles()
     write(files, tmp_path / "etcdpy.format")
     stats = files.stats
@@ -44,17 +44,17 @@ def test_what_is_neither_is_not_counted(tmp_path: Path) -> None:
     assert sum(stats.wal_syncs.counts) + sum(stats.snapshot_syncs.counts) == 0
 
 
-def test_an_opened_file_is_known_again_and_a_closed_one_forgotten(tmp_path: Path) -> None:
+def test_a_reopened_file_is_tracked_and_a_closed_one_is_not(tmp_path: Path) -> None:
     files = MeasuredFiles()
     write(files, tmp_path / "1.segment")
     handle = files.open(str(tmp_path / "1.segment"))
     files.write(handle, 5, b"67")
     files.close(handle)
-    write(files, tmp_path / "other")  # most likely under the same number
+    write(files, tmp_path / "other")  # probably with the same descriptor
     assert files.stats.wal_written_bytes == 7
 
 
-def test_a_data_directory_is_one_like_any_other(tmp_path: Path) -> None:
+def test_a_data_directory_opens_on_measured_files(tmp_path: Path) -> None:
     with_sync, without = MeasuredFiles(), MeasuredUnsyncedFiles()
     for name, files in (("a", with_sync), ("b", without)):
         DataDir.open(files, str(tmp_path / name), "").close()
@@ -62,7 +62,7 @@ def test_a_data_directory_is_one_like_any_other(tmp_path: Path) -> None:
     assert (tmp_path / "b").is_dir()
 
 
-def test_a_slow_sync_is_said_in_etcds_words(
+def test_a_slow_sync_is_logged_with_etcds_message(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     times = iter([0, 0, 0, 1_000_000_000, 0, 0, 0, 2_500_000_000])
@@ -74,7 +74,7 @@ def test_a_slow_sync_is_said_in_etcds_words(
     assert caplog.messages == ["sync duration of 2.5s, expected less than 1s"]
 
 
-def test_what_is_made_durable_beside_counts_too(tmp_path: Path) -> None:
+def test_asynchronous_syncs_are_counted(tmp_path: Path) -> None:
     files = MeasuredFiles()
     flusher = files.flusher()
     if flusher is None:
@@ -91,5 +91,5 @@ def test_what_is_made_durable_beside_counts_too(tmp_path: Path) -> None:
     files.close(handle)
 
 
-def test_without_sync_nothing_is_made_durable_beside() -> None:
+def test_unsynced_files_have_no_flusher() -> None:
     assert MeasuredUnsyncedFiles().flusher() is None

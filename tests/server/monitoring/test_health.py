@@ -1,4 +1,4 @@
-"""/health, /livez and /readyz: as etcd 3.5.30 answers, and as a member finds it."""
+"""/health, /livez and /readyz: responses as in etcd 3.5.30, and the checks of a real member."""
 
 import asyncio
 from functools import partial
@@ -57,7 +57,7 @@ def test_unhealthy_is_503_with_a_newline() -> None:
         (b"", False),
     ],
 )
-def test_who_asks_for_the_member_alone_says_so(query: bytes, is_local: bool) -> None:
+def test_the_query_selects_a_local_health_check(query: bytes, is_local: bool) -> None:
     backend = TreeBackend()
     ask(b"/health?" + query, backend)
     assert backend.monitor.health.is_local == is_local
@@ -85,7 +85,7 @@ READY = (
         (b"/readyz/data_corruption", b"ok\n"),
     ],
 )
-def test_checks_that_are_passed(target: bytes, body: bytes) -> None:
+def test_the_response_when_all_checks_pass(target: bytes, body: bytes) -> None:
     assert ask(target, TreeBackend()) == Response(200, TEXT + NOSNIFF, body)
 
 
@@ -102,7 +102,7 @@ def test_a_check_that_fails_is_shown_with_the_others() -> None:
     assert ask(b"/livez", backend).status == 200
 
 
-def test_what_cannot_be_left_out_is_said(caplog: pytest.LogCaptureFixture) -> None:
+def test_checks_that_cannot_be_excluded_are_logged(caplog: pytest.LogCaptureFixture) -> None:
     ask(b"/livez?exclude=foo&exclude=bar&exclude=serializable_read", TreeBackend())
     assert caplog.messages == ["some health checks cannot be excluded: bar, foo"]
 
@@ -120,7 +120,7 @@ def test_the_checks_have_paths_of_their_own(routes: type(CLIENT_ROUTES)) -> None
         assert refused.status == 404
 
 
-def test_a_member_finds_what_is_wrong(
+def test_a_real_member_reports_each_problem(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr("etcdpy.server.monitoring.health.HEALTH_TIMEOUT_S", 0.01)

@@ -1,4 +1,4 @@
-"""/metrics, and what a listener for metrics only has."""
+"""/metrics, and the routes of a metrics-only listener."""
 
 import gzip
 from functools import partial
@@ -15,14 +15,14 @@ from tests.http.direct_calls import call_handler, with_exchange
 TYPE = b"Content-Type: text/plain; version=0.0.4; charset=utf-8; escaping=underscores\r\n"
 
 
-def test_the_text_has_the_type_of_its_format() -> None:
+def test_the_content_type_names_the_text_format() -> None:
     backend = TreeBackend()
     response = call_handler(get_metrics, backend)
     assert (response.status, response.headers) == (200, TYPE)
     assert response.body == backend.monitor.text
 
 
-def test_the_text_is_compressed_for_who_accepts_it() -> None:
+def test_the_text_is_compressed_if_the_client_accepts_gzip() -> None:
     backend = TreeBackend()
     request = Request("GET", b"/metrics")
     response = with_exchange(partial(get_metrics, backend), request, b"Accept-Encoding: gzip\r\n")
@@ -46,17 +46,17 @@ def test_gzip_is_accepted_by_name(header: str, is_accepted: bool) -> None:
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "POST", "DELETE"])
-def test_any_method_will_do(method: str) -> None:
+def test_any_method_is_accepted(method: str) -> None:
     assert isinstance(CLIENT_ROUTES.resolve(method, b"/metrics"), Match)
 
 
 @pytest.mark.parametrize("path", [b"/metrics", b"/health"])
-def test_a_listener_for_metrics_tells_figures_and_health(path: bytes) -> None:
+def test_a_metrics_listener_serves_metrics_and_health(path: bytes) -> None:
     assert isinstance(METRICS_ROUTES.resolve("GET", path), Match)
 
 
 @pytest.mark.parametrize("path", [b"/v2/keys/a", b"/version", b"/debug/vars", b"/config/local/log"])
-def test_a_listener_for_metrics_has_nothing_else(path: bytes) -> None:
+def test_a_metrics_listener_serves_nothing_else(path: bytes) -> None:
     response = METRICS_ROUTES.resolve("GET", path)
     assert isinstance(response, Response)
     assert response.status == 404

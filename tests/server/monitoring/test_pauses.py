@@ -1,4 +1,4 @@
-"""How late the loop is and how long the collector takes."""
+"""Measuring event loop lag and garbage collection pauses."""
 
 import asyncio
 import gc
@@ -9,22 +9,22 @@ from etcdpy.server.monitoring.pauses import GcMonitor, LoopMonitor
 from tests.harness.virtual_time import run_virtual
 
 
-def test_the_loop_is_looked_at_once_an_interval() -> None:
+def test_loop_lag_is_sampled_once_per_interval() -> None:
     watch = LoopMonitor()
-    looks = []
+    sample_count = []
 
     async def main() -> None:
-        watch.start(0.1, lambda: looks.append(asyncio.get_running_loop().time()))
+        watch.start(0.1, lambda: sample_count.append(asyncio.get_running_loop().time()))
         await asyncio.sleep(1.05)
         watch.stop()
         await asyncio.sleep(1)
 
     run_virtual(main)
-    assert len(looks) == 10
+    assert len(sample_count) == 10
     assert sum(watch.lags.counts) == 10
 
 
-def test_a_loop_that_stands_still_for_two_intervals_is_said(
+def test_a_stall_of_two_intervals_is_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     watch = LoopMonitor()
@@ -48,7 +48,7 @@ def test_stopping_before_the_start_is_harmless() -> None:
     GcMonitor().stop()
 
 
-def test_each_run_of_the_collector_is_measured_until_the_end() -> None:
+def test_each_garbage_collection_is_measured_until_the_stop() -> None:
     watch = GcMonitor()
     watch.start()
     try:

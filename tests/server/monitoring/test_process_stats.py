@@ -1,4 +1,4 @@
-"""What the system tells of this process is what it tells others of it."""
+"""The process metrics agree with what the operating system reports."""
 
 import resource
 import socket
@@ -11,19 +11,19 @@ import pytest
 from etcdpy.server.monitoring import process_stats
 
 
-def test_memory_and_start_are_those_that_the_system_shows() -> None:
-    judge = psutil.Process()
+def test_memory_and_start_time_match_the_systems() -> None:
+    reference = psutil.Process()
     resident, virtual = process_stats.find_resident_bytes(), process_stats.find_virtual_bytes()
-    assert resident == pytest.approx(judge.memory_info().rss, rel=0.2)
-    assert virtual == pytest.approx(judge.memory_info().vms, rel=0.2)
+    assert resident == pytest.approx(reference.memory_info().rss, rel=0.2)
+    assert virtual == pytest.approx(reference.memory_info().vms, rel=0.2)
     started_s = process_stats.find_start_s()
-    assert started_s == pytest.approx(judge.create_time(), abs=2)
+    assert started_s == pytest.approx(reference.create_time(), abs=2)
     assert started_s is not None
     assert started_s < time.time()
 
 
-def test_the_start_does_not_move(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever counts restarts counts its changes; clocks are set, and read one after the other."""
+def test_the_start_time_never_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Alerts count its changes as restarts, so clock adjustments and jitter must not move it."""
     first = process_stats.find_start_s()
     now_s = time.time()
     monkeypatch.setattr(time, "time", lambda: now_s + 100)
@@ -31,10 +31,10 @@ def test_the_start_does_not_move(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("uptime", [None, "12.34 5.00"])
-def test_neither_start_nor_memory_depends_on_the_uptime_that_is_shown(
+def test_start_time_and_memory_do_not_depend_on_proc_uptime(
     uptime: str | None, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    """It is a container's own under lxcfs, and not there with `ProcSubset=pid`."""
+    """The uptime is the container's own under lxcfs, and is missing with `ProcSubset=pid`."""
     own = tmp_path / "self"
     own.mkdir()
     (own / "stat").write_bytes(Path("/proc/self/stat").read_bytes())
@@ -54,19 +54,19 @@ def test_an_open_descriptor_is_counted() -> None:
     assert after == before + 1
 
 
-def test_processor_time_goes_forward() -> None:
+def test_cpu_time_increases() -> None:
     before_s = process_stats.cpu_s()
     sum(range(100_000))
     assert process_stats.cpu_s() > before_s
 
 
-def test_limits_are_the_systems() -> None:
+def test_limits_match_the_systems() -> None:
     assert process_stats.descriptors_max() == resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     limit = resource.getrlimit(resource.RLIMIT_AS)[0]
     assert process_stats.virtual_bytes_max() == (2**64 - 1 if limit < 0 else limit)
 
 
-def test_a_system_without_proc_leaves_figures_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_system_without_proc_omits_some_metrics(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(process_stats, "_PROC", Path("/nonexistent/self"))
     monkeypatch.setattr(process_stats, "_DESCRIPTORS", "/nonexistent/fd")
     process_stats.find_start_s.cache_clear()

@@ -1,4 +1,4 @@
-"""A member seen from outside: every metric is there, and moves with what it counts.
+"""A real member exports every metric, and each changes with what it measures.
 
 Source: spec/v2/observability.md sections 2, 4, 5 and 6.
 """
@@ -15,7 +15,7 @@ from tests.harness.local_member import put, run, running, until
 from tests.server.monitoring.scraping import scrape
 
 FAMILIES = {metric.name: metric for metric in METRICS}
-#: Families that a member alone has no value for: they are of peers, or of what has not happened.
+#: Families that a new single member lacks: they describe peers, or events that have not occurred.
 NEEDS_MORE = {
     *(name for name in FAMILIES if name.startswith(("etcd_network_", "etcdpy_peer_"))),
     *(name for name in FAMILIES if name.startswith(("etcd_http_", "etcdpy_backup_"))),
@@ -26,7 +26,7 @@ NEEDS_MORE = {
     "etcd_server_healthcheck",
     "etcd_server_healthchecks_total",
     "etcdpy_clock_difference_seconds",
-    "etcdpy_disk_free_bytes",  # from the first check of the disks on
+    "etcdpy_disk_free_bytes",  # exported after the first disk check
     "etcdpy_disk_reserve_bytes",
     "etcdpy_raft_follower_lag_entries",
     "etcdpy_log_lines_total",
@@ -39,7 +39,7 @@ def types_of(text: bytes) -> dict[str, str]:
     return {words[2]: words[3] for words in lines if words[:2] == ["#", "TYPE"]}
 
 
-def test_a_member_shows_every_metric_that_needs_no_other(tmp_path: Path) -> None:
+def test_a_single_member_exports_every_metric_that_needs_no_peer(tmp_path: Path) -> None:
     async def test() -> None:
         async with running(tmp_path / "d", metrics="extensive") as member:
             await member.v2.propose(put(member, "a"))
@@ -50,7 +50,7 @@ def test_a_member_shows_every_metric_that_needs_no_other(tmp_path: Path) -> None
     run(test)
 
 
-def test_basic_leaves_out_what_is_for_few(tmp_path: Path) -> None:
+def test_the_basic_level_omits_extensive_metrics(tmp_path: Path) -> None:
     async def test() -> None:
         async with running(tmp_path / "d") as member:
             shown = types_of(member.monitor.render_metrics())
@@ -82,7 +82,7 @@ def test_writes_move_the_indexes(tmp_path: Path) -> None:
     run(test)
 
 
-def test_a_leader_is_seen_once(tmp_path: Path) -> None:
+def test_one_leader_change_is_counted(tmp_path: Path) -> None:
     async def test() -> None:
         async with running(tmp_path / "d") as member:
             seen = scrape(member)
@@ -126,7 +126,7 @@ def test_a_snapshot_is_timed(tmp_path: Path) -> None:
     run(test)
 
 
-def test_variables_tell_where_raft_stands(tmp_path: Path) -> None:
+def test_debug_vars_show_the_raft_status(tmp_path: Path) -> None:
     async def test() -> None:
         async with running(tmp_path / "d") as member:
             await member.v2.propose(put(member, "a"))
@@ -149,7 +149,7 @@ def test_variables_tell_where_raft_stands(tmp_path: Path) -> None:
     run(test)
 
 
-def test_the_level_of_the_log_can_be_set(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_the_log_level_can_be_set(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     ours = logging.getLogger("etcdpy")
     before = ours.level
 

@@ -13,7 +13,7 @@ def test_both_versions_without_a_newline() -> None:
     assert response.body == b'{"etcdserver":"3.7.1","etcdcluster":"3.7.0","storage":"3.7.0"}'
 
 
-def test_a_cluster_that_has_not_agreed_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_undecided_cluster_version_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(TreeBackend, "cluster_version", None)
     response = call_handler(get_version, TreeBackend())
     assert response.body == b'{"etcdserver":"3.7.1","etcdcluster":"not_decided","storage":"3.7.0"}'

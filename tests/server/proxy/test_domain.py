@@ -1,4 +1,4 @@
-"""Endpoints of a domain that do not prove who they are."""
+"""Endpoints from DNS discovery whose certificate cannot be verified."""
 
 import asyncio
 import ssl
@@ -11,7 +11,7 @@ from etcdpy.server.proxy.domain import discover_endpoints
 from tests.harness.certificates import Authority
 
 
-def test_a_certificate_that_is_not_trusted_is_said_to_be_the_cause(
+def test_an_untrusted_certificate_is_reported_as_the_cause(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     pair = Authority(tmp_path).issue("member", dns=("ex.test",))

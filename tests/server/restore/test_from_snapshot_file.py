@@ -1,6 +1,6 @@
-"""A store that went through etcd's file is the store that it was: at any revision, and by its hash.
+"""A store survives a round trip through etcd's snapshot format, at every revision and by hash.
 
-Whether the real tools read and write such files alike: tests/conformance/v3/test_snapshot.py.
+tests/conformance/v3/test_snapshot.py checks that etcd's tools read and write the same files.
 """
 
 import random
@@ -31,7 +31,7 @@ def versions_at(store: Store, revision: int) -> list[bytes]:
 
 
 @pytest.mark.parametrize("seed", range(150))
-def test_any_history_comes_back(seed: int, tmp_path: Path) -> None:
+def test_any_history_round_trips(seed: int, tmp_path: Path) -> None:
     before, after = history(seed), Session()
     after.keys = through_a_file(before, tmp_path / "file")
     old, new = before.keys.store, after.keys.store
@@ -46,7 +46,7 @@ def test_any_history_comes_back(seed: int, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_no_revision_is_given_twice_where_it_is_bumped(seed: int, tmp_path: Path) -> None:
+def test_a_bump_prevents_the_reuse_of_revisions(seed: int, tmp_path: Path) -> None:
     before, after = history(seed), Session()
     after.keys = through_a_file(before, tmp_path / "file", 1000)
     old, new = before.keys.store, after.keys.store
@@ -147,7 +147,7 @@ def test_a_snapshot_after_a_bump_keeps_the_restored_revision(seed: int, tmp_path
     assert again.digest() == keys.digest()
 
 
-def test_a_damaged_file_is_refused_and_nothing_else_happens(tmp_path: Path) -> None:
+def test_a_damaged_file_raises_only_the_expected_errors(tmp_path: Path) -> None:
     session, path, source = history(5), tmp_path / "file", random.Random(1)
     session.write(command.PUT, b"\x0a\x01a")
     through_a_file(session, path)

@@ -177,7 +177,7 @@ def back_up(files: SimulatedFiles) -> None:
         copy_store(data_dir, COPY)
 
 
-def test_an_interrupted_directory_backup_is_complete_or_refused() -> None:
+def test_an_interrupted_directory_backup_is_complete_or_rejected() -> None:
     member, states = Member(simulated()), set()
     script(member)
     for fault, files in interrupted(lambda: member.files.crash(1.0), back_up):

@@ -71,7 +71,9 @@ def between(parts: ItemBatches, action: Callable[[], object]) -> Iterator[object
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_the_bucket_has_the_tree_of_its_start_whatever_changes(seed: int, tmp_path: Path) -> None:
+def test_the_bucket_has_the_tree_as_it_was_when_the_backup_started(
+    seed: int, tmp_path: Path
+) -> None:
     chance = random.Random(seed)
     tree = change(Tree(), chance, 120)
     members.add_member(tree, members.Member(1, ("http://a:1",)), 0)

@@ -1,4 +1,4 @@
-"""Config: defaults, what follows from what, and the rules between settings.
+"""Config: defaults, derived values, and the rules between settings.
 
 Source: spec/v2/config.md section 2.
 """
@@ -23,7 +23,7 @@ def refusal(**values: Any) -> str:
     return str(refused.value)
 
 
-def test_without_settings_it_is_etcds_single_member() -> None:
+def test_the_defaults_are_etcds_single_member_cluster() -> None:
     config = Config()
     assert config.data_dir == "default.etcd"
     assert config.listen_client_urls == ("http://localhost:2379",)
@@ -39,7 +39,7 @@ def test_a_config_cannot_be_changed() -> None:
 
 
 @pytest.mark.parametrize("values", [{"max_wals": "5"}, {"max_walls": 5}])
-def test_types_are_not_coerced_and_names_not_made_up(values: dict[str, object]) -> None:
+def test_wrong_types_and_unknown_names_are_rejected(values: dict[str, object]) -> None:
     with pytest.raises(ValidationError):
         Config(**values)
 
@@ -63,7 +63,7 @@ def test_an_explicit_initial_cluster_stays() -> None:
     assert Config(name="a", initial_cluster="b=http://x:1").initial_cluster == "b=http://x:1"
 
 
-def test_a_bad_initial_cluster_is_refused_only_when_it_is_needed() -> None:
+def test_a_bad_initial_cluster_is_rejected_only_when_it_is_needed() -> None:
     config = Config(initial_cluster="default=foo")
     with pytest.raises(ConfigError) as refused:
         config.initial_cluster_urls()
@@ -121,18 +121,20 @@ def test_snapshot_count_of_zero_is_the_default() -> None:
         ),
     ],
 )
-def test_contradictions_are_refused_in_etcds_words(values: dict[str, Any], message: str) -> None:
+def test_contradictions_are_rejected_with_etcds_message(
+    values: dict[str, Any], message: str
+) -> None:
     assert refusal(**values) == message
 
 
 @pytest.mark.parametrize("field", ["discovery", "discovery_srv", "discovery_srv_name"])
-def test_who_meets_elsewhere_has_no_initial_cluster(field: str) -> None:
+def test_discovery_leaves_the_initial_cluster_empty(field: str) -> None:
     elsewhere: dict[str, Any] = {field: "x"}
     assert Config(**elsewhere).initial_cluster == ""
     assert Config(name="m", **elsewhere).initial_cluster == ""
 
 
-def test_the_bounds_themselves_are_allowed() -> None:
+def test_values_at_the_limits_are_allowed() -> None:
     assert Config(election_timeout_ms=50_000).election_timeout_ms == 50_000
     assert Config(election_timeout_ms=500).election_ticks == 5
 
@@ -143,19 +145,19 @@ def test_times_are_checked_after_urls_and_before_the_missing_advertise_url() -> 
     assert refusal(**both, listen_peer_urls=("http://x:1",)).startswith("expected IP")
 
 
-def test_every_setting_has_a_flag_of_its_own_and_a_sentence() -> None:
+def test_every_setting_has_a_unique_flag_and_a_help_sentence() -> None:
     flags = [row.flag for row in FIELDS]
     assert len(set(flags)) == len(flags)
     assert all(row.help.endswith(".") for row in FIELDS)
 
 
 @pytest.mark.parametrize("suffix", ["_ms", "_s", "_bytes"])
-def test_a_field_that_has_a_unit_in_its_name_says_it_to_operators_too(suffix: str) -> None:
+def test_a_field_with_a_unit_suffix_declares_that_unit(suffix: str) -> None:
     for row in FIELDS:
         if row.name.endswith(suffix):
             assert row.unit == suffix[1:]
 
 
-def test_a_name_that_is_no_utf8_is_shown_as_go_shows_it() -> None:
+def test_a_name_that_is_not_utf8_is_shown_as_go_shows_it() -> None:
     config = Config(name="a\udcff")
     assert (config.name, config.data_dir) == ("a\ufffd", "a\ufffd.etcd")

@@ -20,12 +20,12 @@ from etcdpy.server.settings.definitions import BOOLEAN, UINT, choice, flag_to_en
         ("18446744073709551615", 2**64 - 1),
     ],
 )
-def test_numbers_are_gos(text: str, value: int) -> None:
+def test_numbers_follow_go_syntax(text: str, value: int) -> None:
     assert UINT.parse(text) == value
 
 
 @pytest.mark.parametrize("text", ["", "abc", "-1", "+1", "1.5", "09", "1__0", "_1", " 1", "٣"])
-def test_what_is_no_number_is_a_parse_error(text: str) -> None:
+def test_an_invalid_number_is_a_parse_error(text: str) -> None:
     with pytest.raises(ValueError, match=r"^parse error$"):
         UINT.parse(text)
 
@@ -35,7 +35,7 @@ def test_a_number_of_more_than_64_bits_is_out_of_range() -> None:
         UINT.parse("18446744073709551616")
 
 
-def test_booleans_are_gos() -> None:
+def test_booleans_follow_go_syntax() -> None:
     assert [BOOLEAN.parse(text) for text in ("1", "t", "T", "true", "True", "TRUE")] == [True] * 6
     assert [BOOLEAN.parse(text) for text in ("0", "f", "F", "false", "False", "FALSE")] == [
         False
@@ -44,7 +44,7 @@ def test_booleans_are_gos() -> None:
         BOOLEAN.parse("yes")
 
 
-def test_a_choice_takes_its_words_only() -> None:
+def test_a_choice_accepts_only_its_listed_values() -> None:
     assert choice("new", "existing").parse("existing") == "existing"
     with pytest.raises(ValueError, match=r"^invalid value$"):
         choice("new", "existing").parse("Existing")

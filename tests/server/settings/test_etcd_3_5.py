@@ -1,6 +1,6 @@
-"""The flags that came with etcd 3.5: each does its work, or is warned of once.
+"""Each flag that etcd 3.5 added either takes effect or logs one warning.
 
-The list is what etcd 3.5.16 takes and 3.4.23 does not.
+The list has the flags that etcd 3.5.16 accepts and 3.4.23 does not.
 """
 
 import pytest
@@ -63,7 +63,7 @@ def read(*arguments: str) -> dict[str, object]:
 
 
 @pytest.mark.parametrize(("flag", "text", "expected"), WITH_EFFECT)
-def test_a_flag_that_can_have_its_effect_has_it(
+def test_a_supported_flag_takes_effect(
     flag: str, text: str, expected: dict[str, object], caplog: pytest.LogCaptureFixture
 ) -> None:
     assert read(f"-{flag}={text}") == expected
@@ -72,7 +72,7 @@ def test_a_flag_that_can_have_its_effect_has_it(
 
 
 @pytest.mark.parametrize(("flag", "text"), WITHOUT.items())
-def test_another_one_is_taken_with_one_warning(
+def test_an_unsupported_flag_is_accepted_with_one_warning(
     flag: str, text: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert read(f"--{flag}={text}") == {}
@@ -94,7 +94,7 @@ def test_another_one_is_taken_with_one_warning(
         ),
     ],
 )
-def test_nonsense_is_refused_in_etcds_words(words: list[str], reason: str) -> None:
+def test_invalid_values_are_rejected_with_etcds_message(words: list[str], reason: str) -> None:
     with pytest.raises(ConfigError) as refused:
         read(*words)
     assert str(refused.value) == reason
@@ -125,7 +125,9 @@ def test_nonsense_is_refused_in_etcds_words(words: list[str], reason: str) -> No
         ),
     ],
 )
-def test_contradictions_are_refused_in_etcds_words(values: dict[str, object], reason: str) -> None:
+def test_contradictions_are_rejected_with_etcds_message(
+    values: dict[str, object], reason: str
+) -> None:
     with pytest.raises(ConfigError) as refused:
         Config(**values)
     assert str(refused.value) == reason
@@ -135,7 +137,7 @@ def test_contradictions_are_refused_in_etcds_words(values: dict[str, object], re
     ("read_timeout", "write_timeout", "read_timeout_s"),
     [("1s", "2s", 5.0), ("7s", "5s", 7.0), ("5s", "1m", 60.0)],
 )
-def test_members_may_be_silent_for_the_longer_time_and_never_for_less_than_etcds(
+def test_the_peer_idle_timeout_is_the_longer_raft_timeout_and_at_least_etcds(
     read_timeout: str, write_timeout: str, read_timeout_s: float
 ) -> None:
     config = Config(raft_read_timeout=read_timeout, raft_write_timeout=write_timeout)
@@ -154,7 +156,7 @@ OLD = {
 
 
 @pytest.mark.parametrize(("flag", "advice"), OLD.items())
-def test_a_flag_of_etcd_2_is_refused_with_what_took_its_place(
+def test_a_flag_of_etcd_2_is_rejected_and_its_replacement_named(
     flag: str, advice: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     with pytest.raises(sources.UsageError) as refused:
@@ -183,7 +185,7 @@ def test_a_flag_of_etcd_2_is_refused_with_what_took_its_place(
         ),
     ],
 )
-def test_members_compare_their_keys_as_often_as_either_flag_asks(
+def test_either_flag_sets_the_corruption_check_interval(
     values: dict[str, object], seconds: float
 ) -> None:
     assert Config(**values).corruption_check_s == seconds

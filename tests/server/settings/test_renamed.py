@@ -58,7 +58,7 @@ def test_a_stage_sets_the_gates_that_are_not_named():
         ("X=x", 'invalid value of X=x, err: strconv.ParseBool: parsing "x": invalid syntax'),
     ],
 )
-def test_a_malformed_gate_is_rejected_in_etcds_words(gates, reason, tmp_path):
+def test_a_malformed_gate_is_rejected_with_etcds_message(gates, reason, tmp_path):
     with pytest.raises(ConfigError) as raised:
         from_flags(f"--feature-gates={gates}")
     assert str(raised.value) == f'invalid value "{gates}" for flag -feature-gates: {reason}'
@@ -88,7 +88,7 @@ def test_a_malformed_gate_is_rejected_in_etcds_words(gates, reason, tmp_path):
         ),
     ],
 )
-def test_settings_that_conflict_are_rejected_in_etcds_words(flags, message):
+def test_settings_that_conflict_are_rejected_with_etcds_message(flags, message):
     with pytest.raises(ConfigError) as raised:
         from_flags(*flags.split())
     assert (str(raised.value), raised.value.exit_code) == (message, 1)

@@ -1,4 +1,4 @@
-"""Flags and environment: what each gives, which one counts, and what is refused.
+"""Flags and environment variables: parsing, precedence and errors.
 
 Source: spec/v2/config.md section 1.
 """
@@ -25,7 +25,7 @@ def usage_error(*arguments: str) -> str:
     return str(refused.value)
 
 
-def test_one_dash_or_two_equals_or_space() -> None:
+def test_a_flag_takes_one_or_two_dashes_and_an_equals_sign_or_a_space() -> None:
     expected = {"name": "x"}
     assert read("-name", "x") == read("--name", "x") == read("-name=x") == expected
     assert read("--name=x") == expected
@@ -54,7 +54,7 @@ def test_a_value_may_look_like_a_flag() -> None:
         ([""], [""]),
     ],
 )
-def test_reading_stops_at_the_first_word_that_is_no_flag(
+def test_parsing_stops_at_the_first_argument_that_is_not_a_flag(
     words: list[str], extra: list[str]
 ) -> None:
     assert sources.read_command_line(words).extra == extra
@@ -80,7 +80,9 @@ def test_reading_stops_at_the_first_word_that_is_no_flag(
         ),
     ],
 )
-def test_a_bad_command_line_is_refused_in_gos_words(arguments: list[str], message: str) -> None:
+def test_a_bad_command_line_is_rejected_with_gos_message(
+    arguments: list[str], message: str
+) -> None:
     assert usage_error(*arguments) == message
 
 
@@ -90,7 +92,7 @@ def test_help_counts_only_before_a_mistake() -> None:
     assert usage_error("--bogus", "-h") == "flag provided but not defined: -bogus"
 
 
-def test_an_old_flag_is_warned_of_and_has_no_effect(caplog: pytest.LogCaptureFixture) -> None:
+def test_an_old_flag_logs_a_warning_and_has_no_effect(caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.WARNING, "etcdpy"):
         assert read("--snapshot=5", "-v") == {}
     assert caplog.messages == [
@@ -112,7 +114,9 @@ def test_an_empty_url_list_leaves_the_default() -> None:
     assert read("--listen-peer-urls=") == {}
 
 
-def test_the_environment_sets_what_the_line_does_not(caplog: pytest.LogCaptureFixture) -> None:
+def test_the_environment_sets_what_the_command_line_does_not(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     with caplog.at_level(logging.INFO, "etcdpy"):
         values = read("--name=a", ETCD_MAX_WALS="7", ETCD_DATA_DIR="", PATH="/bin", ETCD_BOGUS="1")
     assert values == {"name": "a", "max_wals": 7}
@@ -124,7 +128,7 @@ def test_the_environment_sets_what_the_line_does_not(caplog: pytest.LogCaptureFi
 
 
 @pytest.mark.parametrize("value", ["b", ""])
-def test_line_and_environment_together_are_a_conflict(value: str) -> None:
+def test_a_setting_in_both_a_flag_and_a_variable_is_a_conflict(value: str) -> None:
     with pytest.raises(sources.EnvironmentConflictError) as refused:
         read("--name=a", ETCD_NAME=value)
     assert str(refused.value) == (
@@ -143,7 +147,7 @@ def test_line_and_environment_together_are_a_conflict(value: str) -> None:
         ),
     ],
 )
-def test_a_bad_variable_is_refused_the_last_one_first(
+def test_of_several_bad_variables_the_last_is_reported(
     environ: dict[str, str], message: str
 ) -> None:
     with pytest.raises(ConfigError) as refused:
@@ -160,14 +164,16 @@ def test_a_bad_variable_is_refused_the_last_one_first(
         (["--discovery-fallback=proxy"], False),
     ],
 )
-def test_who_may_become_a_proxy_need_not_say_what_to_advertise(
+def test_a_member_that_may_become_a_proxy_needs_no_advertise_url(
     words: list[str], is_waived: bool
 ) -> None:
     line = sources.read_command_line(["--listen-client-urls=http://127.0.0.1:1", *words])
     assert ("advertise_client_urls" not in sources.values_of_command_line(line)) == is_waived
 
 
-def test_what_has_no_effect_is_checked_and_said_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_setting_without_effect_is_validated_and_logged_once(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     assert read("--backend-batch-limit=1", "--backend-batch-limit=2", "--enable-pprof") == {}
     assert caplog.messages == [
         '"--backend-batch-limit" has no effect: there is no database file',
@@ -176,7 +182,7 @@ def test_what_has_no_effect_is_checked_and_said_once(caplog: pytest.LogCaptureFi
 
 
 @pytest.mark.parametrize("text", ['"7"', "'7'", " 7", "7\r", ' "7" '])
-def test_what_docker_leaves_around_a_variable_is_no_part_of_it(
+def test_quotes_and_spaces_that_docker_leaves_around_a_variable_are_stripped(
     text: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert read(ETCD_MAX_WALS=text, ETCD_NAME='a "b"') == {"max_wals": 7, "name": 'a "b"'}
@@ -194,12 +200,12 @@ def test_a_directory_that_has_quotes_in_its_name_stays_in_use(
     assert read(ETCD_NAME='"b"', ETCD_DATA_DIR="'e'") == {"name": "b", "data_dir": "e"}
 
 
-def test_blanks_between_members_belong_to_no_name() -> None:
+def test_spaces_between_members_are_not_part_of_a_name() -> None:
     wanted = {"initial_cluster": "a=http://a:1,b=http://b:1"}
     assert read("--initial-cluster", "a=http://a:1, b=http://b:1 ") == wanted
 
 
-def test_the_default_host_is_asked_for_only_where_a_wildcard_needs_it() -> None:
+def test_the_default_host_is_looked_up_only_for_a_wildcard() -> None:
     def never() -> str | None:
         raise AssertionError("the network was asked")
 
@@ -259,7 +265,7 @@ def test_a_comment_in_a_variable_is_reported(text: str, caplog: pytest.LogCaptur
         ("ETCD_DISCOVERY_PASSWORD", '"hunter2"'),
         ("ETCD_DISCOVERY_PASSWORD", "hunter2 # note"),
         ("ETCD_BACKUP_URL", '"s3://a:hunter2@b"'),
-        ("ETCD_ROOT_PASSWORD", "hunter2"),  # of Bitnami's image
+        ("ETCD_ROOT_PASSWORD", "hunter2"),  # from Bitnami's image
     ],
 )
 def test_a_warning_about_a_variable_omits_its_secret(

@@ -1,4 +1,4 @@
-"""YAML files as people, templates and Windows write them: what is taken, and how else is refused.
+"""YAML files as people, templates and Windows write them: what is accepted, and the errors.
 
 Source: spec/v2/config.md section 3.
 """
@@ -22,7 +22,7 @@ def from_file(tmp_path: Path, text: str | bytes) -> dict[str, object]:
 
 
 def refusal(tmp_path: Path, text: str | bytes) -> str:
-    """Return why a file is refused, without its folder."""
+    """Return the error message for a file, without the directory in its path."""
     with pytest.raises(ConfigError) as refused:
         from_file(tmp_path, text)
     return str(refused.value).removeprefix(f"{tmp_path}/")
@@ -88,7 +88,7 @@ def test_an_empty_file_leaves_the_defaults(tmp_path: Path, text: str) -> None:
         ("x: &tls {cert-file: c}\nclient-transport-security:\n  <<: *tls", {"cert_file": "c"}),
     ],
 )
-def test_what_can_only_mean_one_thing_is_taken(
+def test_unambiguous_variants_are_accepted(
     tmp_path: Path, text: str, expected: dict[str, object]
 ) -> None:
     assert from_file(tmp_path, text) == expected
@@ -106,11 +106,11 @@ def test_what_can_only_mean_one_thing_is_taken(
         "“name”: “bé”\nmax-wals: ‘7’\n".encode(),
     ],
 )
-def test_it_does_not_matter_which_program_has_saved_it(tmp_path: Path, data: bytes) -> None:
+def test_encodings_and_line_endings_do_not_matter(tmp_path: Path, data: bytes) -> None:
     assert from_file(tmp_path, data) == {"name": "bé", "max_wals": 7}
 
 
-def test_what_is_in_quotes_stays_as_it_is(tmp_path: Path) -> None:
+def test_quoted_text_is_kept_verbatim(tmp_path: Path) -> None:
     assert from_file(tmp_path, "name: 'a\u00a0b'\ndata-dir: '“c”'\n") == {
         "name": "a\u00a0b",
         "data_dir": "“c”",
@@ -245,29 +245,29 @@ def test_what_is_in_quotes_stays_as_it_is(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_a_refusal_names_file_line_and_cause_with_etcds_words_behind(
+def test_an_error_names_file_line_and_cause_followed_by_etcds_message(
     tmp_path: Path, text: str | bytes, line: int, cause: str, etcds: str
 ) -> None:
     assert refusal(tmp_path, text) == f"etcd.yml, line {line}: {cause} ({etcds})"
 
 
 @pytest.mark.parametrize("text", ["{{ settings }}", "socket-options: {{ options }}", "[a]: b"])
-def test_a_key_that_is_no_text_is_refused(tmp_path: Path, text: str) -> None:
+def test_a_key_that_is_not_a_string_is_rejected(tmp_path: Path, text: str) -> None:
     assert refusal(tmp_path, text).startswith("etcd.yml, line 1: a key is not a string")
 
 
-def test_a_list_is_one_whatever_its_tag_says(tmp_path: Path) -> None:
+def test_a_list_is_a_list_regardless_of_its_tag(tmp_path: Path) -> None:
     assert "name must be a string, not a list" in refusal(tmp_path, "name: !!str [a]")
 
 
-def test_half_a_file_of_utf_16_is_refused(tmp_path: Path) -> None:
+def test_a_truncated_utf_16_file_is_rejected(tmp_path: Path) -> None:
     cause = "the file has a UTF-16 byte order mark but is not valid UTF-16"
     words = f"etcd.yml: {cause} ({YAML}incomplete UTF-16 character)"
     assert refusal(tmp_path, b"\xff\xfe\n") == words
 
 
 @pytest.mark.parametrize("text", ["name: !!python/object/apply:os.getcwd []", "name: !x a"])
-def test_a_tag_that_would_run_code_is_refused(tmp_path: Path, text: str) -> None:
+def test_a_tag_that_would_run_code_is_rejected(tmp_path: Path, text: str) -> None:
     assert f"({YAML}could not determine a constructor" in refusal(tmp_path, text)
 
 
@@ -303,7 +303,7 @@ def test_a_missing_file_is_named(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_what_etcd_refuses_outside_its_log_is_refused_so(
+def test_errors_that_etcd_prints_outside_its_log_are_not_logged(
     tmp_path: Path, text: str, cause: str, etcds: str
 ) -> None:
     with pytest.raises(UnloggedConfigError):
@@ -312,23 +312,25 @@ def test_what_etcd_refuses_outside_its_log_is_refused_so(
     assert refusal(tmp_path, text) == words
 
 
-# What is left out, and said
+# Omitted and ignored settings
 
 
-def test_a_file_need_not_say_what_to_advertise(tmp_path: Path) -> None:
+def test_a_file_needs_no_advertise_url(tmp_path: Path) -> None:
     values = from_file(tmp_path, "listen-client-urls: http://127.0.0.1:1\n")
     assert values == {"listen_client_urls": ("http://127.0.0.1:1",)}
 
 
-def test_where_to_meet_may_stand_in_a_file(tmp_path: Path) -> None:
+def test_discovery_can_be_set_in_a_file(tmp_path: Path) -> None:
     default = "initial-cluster: default=http://localhost:2380\n"
-    meeting = {"discovery": "http://r:1/x", "discovery_fallback": "exit"}
+    discovery = {"discovery": "http://r:1/x", "discovery_fallback": "exit"}
     text = "discovery: http://r:1/x\ndiscovery-fallback: exit\n"
-    assert from_file(tmp_path, text) == meeting
-    assert from_file(tmp_path, text + default) == meeting  # etcd cannot tell that it was written
+    assert from_file(tmp_path, text) == discovery
+    assert (
+        from_file(tmp_path, text + default) == discovery
+    )  # etcd cannot tell this from its default
 
 
-def test_lists_in_a_file_are_one_text(tmp_path: Path) -> None:
+def test_lists_in_a_file_are_comma_separated_strings(tmp_path: Path) -> None:
     text = "cors: http://b:1,http://a:1\nhost-whitelist: b,a,b\nlisten-metrics-urls: http://c:1\n"
     assert from_file(tmp_path, text) == {
         "cors": ("http://a:1", "http://b:1"),
@@ -361,7 +363,7 @@ def test_lists_in_a_file_are_one_text(tmp_path: Path) -> None:
         ("client-transport-security: {x: 1}", '"client-transport-security.x", which is ignored'),
     ],
 )
-def test_what_does_not_count_is_said_with_what_was_probably_meant(
+def test_an_ignored_key_is_logged_with_a_suggestion(
     tmp_path: Path, text: str, said: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert from_file(tmp_path, text) in ({}, {"name": "b"})

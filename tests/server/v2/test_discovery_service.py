@@ -39,7 +39,7 @@ def size_at(backend: TreeBackend, url: bytes) -> bytes:
         (b"size=1&size=2", b"1"),
     ],
 )
-def test_a_url_is_made_at_the_address_that_was_asked(query: bytes, size: bytes) -> None:
+def test_the_discovery_url_uses_the_host_of_the_request(query: bytes, size: bytes) -> None:
     backend = TreeBackend()
     first, second = ask(backend, query), ask(backend, query)
     for response in (first, second):
@@ -51,7 +51,7 @@ def test_a_url_is_made_at_the_address_that_was_asked(query: bytes, size: bytes) 
     assert first.body != second.body
 
 
-def test_what_was_made_goes_by_itself() -> None:
+def test_a_discovery_token_expires() -> None:
     backend = TreeBackend()
     now_ns = backend.now_ns()
     key = b"/1" + ask(backend).body.removeprefix(b"https://h:1/v2/keys")
@@ -72,8 +72,8 @@ def test_what_was_made_goes_by_itself() -> None:
         (b"%d" % (SIZE_MAX + 1), b"size 257: a cluster has from 1 to 256 members\n"),
     ],
 )
-def test_a_size_that_no_cluster_has_is_refused(size: bytes, words: bytes) -> None:
-    """The service itself takes any number, of which etcd then makes nothing, or crashes."""
+def test_an_impossible_cluster_size_is_rejected(size: bytes, words: bytes) -> None:
+    """etcd's discovery service accepts any number, even one that etcd cannot use or crashes on."""
     backend = TreeBackend()
     before = backend.tree.index
     response = ask(backend, b"size=" + size)
@@ -81,11 +81,11 @@ def test_a_size_that_no_cluster_has_is_refused(size: bytes, words: bytes) -> Non
     assert backend.tree.index == before
 
 
-def test_who_does_not_say_whom_he_asks_gets_no_url() -> None:
+def test_a_request_without_a_host_is_rejected() -> None:
     assert ask(TreeBackend(), host=b"").status == 400
 
 
-def test_what_cannot_be_written_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_write_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     backend = TreeBackend()
 
     def fail(command: Command) -> object:
@@ -97,7 +97,9 @@ def test_what_cannot_be_written_is_said(monkeypatch: pytest.MonkeyPatch) -> None
 
 
 @pytest.mark.interpreted
-def test_with_auth_who_may_not_write_the_keys_gets_no_url(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_with_auth_a_url_requires_permission_to_write_its_keys(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     backend = TreeBackend()
     asked = []
 
@@ -114,7 +116,7 @@ def test_with_auth_who_may_not_write_the_keys_gets_no_url(monkeypatch: pytest.Mo
     assert what == {"is_write": True, "is_recursive": True}
 
 
-def test_it_is_there_only_where_it_is_wanted() -> None:
+def test_the_route_exists_only_when_enabled() -> None:
     for routes, status in ((CLIENT_ROUTES, 404), (CLIENT_ROUTES_WITH_DISCOVERY, 200)):
         with ServerThread(routes=routes) as server:
             answer = exchange(server.port, request(b"GET", b"/new?size=2"))

@@ -1,4 +1,4 @@
-"""Events and errors as JSON: fields, their order, what is left out."""
+"""Events and errors as JSON: the fields, their order, and which are omitted."""
 
 import json
 
@@ -79,7 +79,7 @@ def test_a_node_shows_its_fields_in_order(shown: NodeView, text: bytes) -> None:
     assert render_node(shown) == text
 
 
-def test_nested_nodes_stand_behind_their_parents_fields() -> None:
+def test_nested_nodes_follow_their_parents_fields() -> None:
     inner = node(b"/1/d/e", None, is_dir=True, nodes=[node(b"/1/d/e/f")], index=6)
     empty = node(b"/1/d/g", None, is_dir=True)
     top = node(
@@ -143,7 +143,7 @@ def test_an_event_has_a_previous_node_or_none() -> None:
         ),
     ],
 )
-def test_an_error_shows_its_cause_as_the_client_knows_it(error: EtcdError, text: bytes) -> None:
+def test_an_error_shows_its_cause_with_the_clients_path(error: EtcdError, text: bytes) -> None:
     assert render_error(error) == text
 
 
@@ -154,7 +154,7 @@ def test_every_code_is_rendered(code: int) -> None:
     assert parsed["message"] == error_texts.ERROR_TEXTS[code].message
 
 
-def test_a_listing_reads_like_the_listing_made_at_once() -> None:
+def test_an_incremental_listing_equals_one_rendered_at_once() -> None:
     tree = Tree()
     expiration_ns = 1_900_000_000 * 10**9
     writes.set_(tree, b"/1/z", value=b"<v>", expiration_ns=expiration_ns, now_ns=0)

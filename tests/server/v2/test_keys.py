@@ -1,4 +1,4 @@
-"""From a keys request to what is to be done, and from its outcome to the answer."""
+"""Translating a keys request into a command or read, and its result into a response."""
 
 import pytest
 from hypothesis import given
@@ -35,7 +35,7 @@ def command(method: str, target: bytes, body: bytes | None = None) -> Command:
 @pytest.mark.parametrize(
     ("path", "inside"), [(b"", b"/1"), (b"/", b"/1"), (b"/a", b"/1/a"), (b"/a/b/", b"/1/a/b")]
 )
-def test_keys_live_below_their_part_of_the_tree(path: bytes, inside: bytes) -> None:
+def test_keys_are_stored_below_their_prefix_in_the_tree(path: bytes, inside: bytes) -> None:
     assert plan("GET", path) == Read(inside)
     assert command("PUT", path).path == inside
 
@@ -54,7 +54,7 @@ def test_keys_live_below_their_part_of_the_tree(path: bytes, inside: bytes) -> N
         (b"prevIndex=1", CommandKind.COMPARE_AND_SWAP),
     ],
 )
-def test_which_change_a_put_is(query: bytes, kind: CommandKind) -> None:
+def test_the_parameters_of_a_put_select_the_command(query: bytes, kind: CommandKind) -> None:
     assert command("PUT", b"/a?" + query).kind == kind
 
 
@@ -68,18 +68,18 @@ def test_which_change_a_put_is(query: bytes, kind: CommandKind) -> None:
         (b"prevValue=x&dir=true&recursive=true", CommandKind.COMPARE_AND_DELETE),
     ],
 )
-def test_which_change_a_delete_is(query: bytes, kind: CommandKind) -> None:
+def test_the_parameters_of_a_delete_select_the_command(query: bytes, kind: CommandKind) -> None:
     assert command("DELETE", b"/a?" + query).kind == kind
 
 
-def test_a_post_creates_a_child_whatever_else_it_says() -> None:
+def test_a_post_creates_a_child_regardless_of_other_parameters() -> None:
     found = command("POST", b"/q?prevExist=true&prevValue=x&prevIndex=4", b"value=1")
     assert (found.kind, found.is_unique, found.value) == (CommandKind.CREATE, True, b"1")
     assert (found.prev_value, found.prev_index, found.is_refresh) == (None, 0, False)
     assert command("PUT", b"/q?prevExist=false").is_unique is False
 
 
-def test_what_a_change_carries() -> None:
+def test_a_command_carries_the_request_parameters() -> None:
     found = command("PUT", b"/a", b"prevValue=%00&prevIndex=7&value=v&ttl=5&dir=true")
     assert found == Command(
         CommandKind.COMPARE_AND_SWAP,
@@ -98,7 +98,7 @@ def test_what_a_change_carries() -> None:
     assert not command("DELETE", b"/a?dir=true").is_recursive
 
 
-def test_which_read_a_get_is() -> None:
+def test_the_parameters_of_a_get_select_the_kind_of_read() -> None:
     assert plan("GET", b"/a?recursive=true&sorted=true") == Read(b"/1/a", True, True, False)
     assert plan("GET", b"/a?wait=true&quorum=true&stream=true") == Read(b"/1/a", is_quorum=True)
     assert plan("GET", b"/a?waitIndex=5&stream=true") == Read(b"/1/a")
@@ -118,7 +118,7 @@ def test_which_read_a_get_is() -> None:
         (8_000_000_000, NOW_NS + 8 * 10**18 - 2**64),
     ],
 )
-def test_expirations_wrap_as_64_bits_do(ttl_s: int, expiration_ns: int) -> None:
+def test_expirations_wrap_around_at_64_bits(ttl_s: int, expiration_ns: int) -> None:
     assert keys.expiration(NOW_NS, ttl_s) == expiration_ns
 
 
@@ -144,17 +144,17 @@ def event(action: str, *, is_new: bool = False) -> Event:
         ("get", True, 200),
     ],
 )
-def test_only_new_nodes_are_created(action: str, is_new: bool, status: int) -> None:
+def test_only_a_new_node_gets_status_201(action: str, is_new: bool, status: int) -> None:
     assert keys.status_of(event(action, is_new=is_new)) == status
 
 
 @pytest.mark.parametrize("action", ["set", "create", "update", "compareAndSwap"])
-def test_the_value_can_be_left_out_of_a_writes_answer(action: str) -> None:
+def test_the_value_can_be_omitted_from_a_write_response(action: str) -> None:
     assert keys.body_of(event(action), True) == b'{"action":"%b"}\n' % action.encode()
 
 
 @pytest.mark.parametrize("action", ["delete", "compareAndDelete", "get"])
-def test_other_answers_are_always_whole(action: str) -> None:
+def test_other_responses_are_always_complete(action: str) -> None:
     assert keys.body_of(event(action), True) == keys.body_of(event(action), False)
 
 
@@ -174,7 +174,7 @@ def test_headers_of_success_and_error() -> None:
     st.builds(RaftStatus, st.integers(0, 9), st.integers(0, 2), st.integers(0, 2)),
     st.binary(max_size=wire.UNCHUNKED_BYTES_MAX),
 )
-def test_a_plain_answer_is_the_general_one(
+def test_the_fast_encoder_agrees_with_the_general_one(
     status: int, index: int, raft: RaftStatus, body: bytes
 ) -> None:
     renderer = KeysRenderer(CLUSTER_ID)
@@ -189,7 +189,7 @@ def test_a_plain_answer_is_the_general_one(
     st.sampled_from((b"", b"/", b"/a", b"/a/", b"/a/b")),
     st.lists(st.sampled_from((b"value=", b"a", b"%41", b"%4", b"+", b"&", b";", b"=", b"ttl=1"))),
 )
-def test_a_plain_put_is_what_it_is_in_general(path: bytes, parts: list[bytes]) -> None:
+def test_the_fast_put_parser_agrees_with_the_general_one(path: bytes, parts: list[bytes]) -> None:
     body = b"".join(parts)
     found = keys.try_parse_plain_put(keys.PREFIX + path, body, NOW_NS)
     if found is not None:
@@ -207,6 +207,6 @@ def test_a_plain_put_is_what_it_is_in_general(path: bytes, parts: list[bytes]) -
         (b"bad bad", False),
     ],
 )
-def test_only_forms_are_read(content_type: bytes, is_read: bool) -> None:
+def test_only_form_bodies_are_read(content_type: bytes, is_read: bool) -> None:
     request = Request("PUT", b"/v2/keys/k", content_type=content_type)
     assert keys.has_form(request) is is_read

@@ -1,4 +1,4 @@
-"""Large listings: whole, of one index, and in nobody's way."""
+"""Large listings are complete, show a single index, and do not block other clients."""
 
 import asyncio
 import http.client
@@ -47,7 +47,7 @@ def expected(server: ServerThread) -> bytes:
 
 
 def unchunked(data: bytes) -> tuple[bytes, bytes, bytes]:
-    """Return head, body and what follows of a response in chunks."""
+    """Return the head and body of a chunked response, and the bytes after it."""
     head, _, rest = data.partition(b"\r\n\r\n")
     assert b"Transfer-Encoding: chunked" in head
     body = b""
@@ -65,7 +65,7 @@ def is_any_listing_open(server: ServerThread) -> bool:
 
 
 def small_buffer(port: int) -> socket.socket:
-    """Return a connection whose client takes little at a time."""
+    """Return a connection with a small receive buffer."""
     sock = socket.socket()
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     sock.settimeout(30)
@@ -73,7 +73,7 @@ def small_buffer(port: int) -> socket.socket:
     return sock
 
 
-def test_the_body_is_the_listing_and_the_connection_goes_on(server: ServerThread) -> None:
+def test_the_body_is_the_listing_and_the_connection_stays_open(server: ServerThread) -> None:
     first = request(target=TARGET, is_last=False)
     head, body, rest = unchunked(exchange(server.port, first + request(target=TARGET)).data)
     assert head.startswith(b"HTTP/1.1 200 OK\r\n")
@@ -86,26 +86,28 @@ def test_the_body_is_the_listing_and_the_connection_goes_on(server: ServerThread
     assert not is_any_listing_open(server)
 
 
-def test_not_recursive_is_a_listing_too_beyond_its_bound(server: ServerThread) -> None:
+def test_a_large_non_recursive_listing_is_streamed_too(server: ServerThread) -> None:
     assert FILES > INLINE_LISTING_NODES_MAX
     data = exchange(server.port, request(target=b"/v2/keys/d000?sorted=true")).data
     nodes = json.loads(unchunked(data)[1])["node"]["nodes"]
     assert len(nodes) == FILES
 
 
-def test_an_old_client_gets_it_to_the_end_of_the_connection(server: ServerThread) -> None:
+def test_an_http_1_0_listing_ends_with_the_connection(server: ServerThread) -> None:
     data = exchange(server.port, b"GET %b HTTP/1.0\r\nConnection: keep-alive\r\n\r\n" % TARGET)
     assert b"Transfer-Encoding" not in data.data
     assert b"keep-alive" not in data.data
     assert data.body == expected(server)
 
 
-def test_a_client_that_has_ended_its_side_gets_it_all(server: ServerThread) -> None:
+def test_a_half_closed_client_gets_the_whole_listing(server: ServerThread) -> None:
     reply = exchange(server.port, request(target=TARGET, is_last=False), half_close=True)
     assert unchunked(reply.data)[1] == expected(server)
 
 
-def test_a_broken_body_that_nobody_reads_ends_the_connection_after_it(server: ServerThread) -> None:
+def test_a_malformed_unread_body_closes_the_connection_after_the_listing(
+    server: ServerThread,
+) -> None:
     headers = b"Transfer-Encoding: chunked\r\n"
     data = request(b"GET", TARGET, headers, is_last=False) + b"zz\r\n"
     head, body, _ = unchunked(exchange(server.port, data).data)
@@ -124,7 +126,7 @@ def test_head_has_no_body(server: ServerThread, version: bytes) -> None:
     assert not is_any_listing_open(server)
 
 
-def test_a_slow_client_sees_one_index_and_others_go_on(server: ServerThread) -> None:
+def test_a_slow_client_sees_one_index_and_blocks_no_other(server: ServerThread) -> None:
     before = expected(server)
     with small_buffer(server.port) as sock:
         sock.sendall(request(target=TARGET))
@@ -146,7 +148,7 @@ def test_a_slow_client_sees_one_index_and_others_go_on(server: ServerThread) -> 
     assert not is_any_listing_open(server)
 
 
-def test_a_client_that_reads_more_slowly_than_keys_change_is_cut(
+def test_a_client_that_reads_more_slowly_than_keys_change_is_disconnected(
     server: ServerThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(old_values, "OLD_BYTES_MAX", 100 * old_values.OLD_VALUE_BYTES)
@@ -160,7 +162,7 @@ def test_a_client_that_reads_more_slowly_than_keys_change_is_cut(
     assert not is_any_listing_open(server)
 
 
-def test_a_client_that_goes_away_leaves_nothing(server: ServerThread) -> None:
+def test_a_disconnect_releases_the_listing(server: ServerThread) -> None:
     with small_buffer(server.port) as sock:
         sock.sendall(request(target=TARGET))
         sock.recv(2_000)
@@ -182,12 +184,12 @@ def test_stop_ends_a_listing_that_is_being_sent(server: ServerThread) -> None:
     assert not server.backend.tree.old_values.is_wanted
 
 
-def test_a_directory_that_goes_at_once_is_listed_as_it_was() -> None:
+def test_a_directory_that_is_removed_immediately_is_listed_as_it_was() -> None:
     with ServerThread() as server:
         refuse, tree = server.backend.get, server.backend.tree
 
         def get_and_remove(path: bytes, **asked: bool) -> object:
-            """Have the directory removed before the loop's next turn."""
+            """Remove the directory before the next event loop iteration."""
             remove = partial(writes.delete, tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
             asyncio.get_running_loop().call_soon(remove)
             return refuse(path, **asked)
@@ -201,7 +203,7 @@ def test_a_directory_that_goes_at_once_is_listed_as_it_was() -> None:
     assert len(shown["node"]["nodes"]) == INLINE_LISTING_NODES_MAX + 1
 
 
-def test_a_listing_that_is_being_sent_is_one_request() -> None:
+def test_a_listing_in_progress_counts_as_one_request() -> None:
     with ServerThread() as server:
         server.call(lambda: fill(server))
         assert server.server is not None

@@ -8,7 +8,7 @@ from tests.http.backend import TreeBackend
 from tests.http.direct_calls import call_handler
 
 
-def test_all_urls_sorted_as_text_in_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_all_urls_are_sorted_as_text_on_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     backend = TreeBackend()
     members = [
         Member(1, (), "b", ("http://b:1", "http://z:1")),

@@ -1,6 +1,6 @@
-"""Which requests that change members are refused before the cluster is asked, in which order.
+"""Validation of membership requests before they are proposed, and the order of the checks.
 
-The words were recorded from etcd 3.4.23.
+The messages were recorded from etcd 3.4.23.
 """
 
 import json
@@ -79,14 +79,14 @@ def test_an_id_is_any_hexadecimal_number_of_64_bits(
         b"abc\n",
     ],
 )
-def test_what_is_no_id_is_no_member(method: str, text: bytes) -> None:
+def test_an_invalid_id_is_reported_as_an_unknown_member(method: str, text: bytes) -> None:
     request = Request(method, PATH + b"/" + text, content_type=b"any", body=b"?")
     assert refusal_of(request) == (404, b"No such member: " + text)
 
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
 @pytest.mark.parametrize("path", [PATH, PATH + b"/"])
-def test_without_an_id_there_is_nothing_to_change(method: str, path: bytes) -> None:
+def test_a_change_without_an_id_is_rejected(method: str, path: bytes) -> None:
     assert refusal_of(Request(method, path)) == (405, b"Method Not Allowed\n")
 
 
@@ -125,7 +125,7 @@ def test_json_is_read(content_type: bytes, method: str, path: bytes) -> None:
     ],
 )
 @pytest.mark.parametrize(("method", "path"), [("POST", PATH), ("PUT", OWN)])
-def test_another_type_is_refused_without_reading(
+def test_another_content_type_is_rejected_without_reading_the_body(
     content_type: bytes, shown: bytes, method: str, path: bytes
 ) -> None:
     request = Request(method, path, content_type=content_type, body=b"?", body_error=b"broken")
@@ -134,7 +134,7 @@ def test_another_type_is_refused_without_reading(
     assert refusal_of(request) == (415, words)
 
 
-def test_an_id_is_judged_before_the_type_and_the_type_before_the_body() -> None:
+def test_the_id_is_checked_before_the_type_and_the_type_before_the_body() -> None:
     assert not is_body_read(Request("PUT", PATH + b"/zz", content_type=JSON, body=BODY))
     assert refusal_of(Request("PUT", PATH + b"/zz"))[0] == 404
     assert refusal_of(Request("PUT", OWN))[0] == 415
@@ -179,7 +179,7 @@ ELEMENT = "Go struct field .peerURLs of type string"
         (b'{"a":[1],"peerURLs":["foo",1]}', "number", ELEMENT),
     ],
 )
-def test_the_first_value_of_another_kind_is_refused(body: bytes, kind: str, target: str) -> None:
+def test_the_first_value_of_a_wrong_type_is_reported(body: bytes, kind: str, target: str) -> None:
     words = f"json: cannot unmarshal {kind} into {target}"
     assert refusal_of(post(body)) == (400, words.encode())
 
@@ -193,7 +193,7 @@ def test_the_first_value_of_another_kind_is_refused(body: bytes, kind: str, targ
         (b"peerURLs=http://a:1", "invalid character 'p' looking for beginning of value"),
     ],
 )
-def test_what_is_no_json_is_refused_as_that(body: bytes, words: str) -> None:
+def test_invalid_json_is_rejected(body: bytes, words: str) -> None:
     assert refusal_of(post(body)) == (400, words.encode())
 
 
@@ -213,7 +213,7 @@ def test_what_is_no_json_is_refused_as_that(body: bytes, words: str) -> None:
         b'{"\xef\xbd\x90eerURLs":1}',
     ],
 )
-def test_no_urls_are_refused(body: bytes) -> None:
+def test_a_body_without_urls_is_rejected(body: bytes) -> None:
     assert refusal_of(post(body)) == (400, b"no valid URLs given")
 
 
@@ -233,7 +233,7 @@ def test_no_urls_are_refused(body: bytes) -> None:
         (["\u00a0foo\u2003"], "URL scheme must be http, https, unix, or unixs: foo"),
     ],
 )
-def test_the_first_bad_url_is_refused(urls: list[str | None], words: str) -> None:
+def test_the_first_bad_url_is_rejected(urls: list[str | None], words: str) -> None:
     body = json.dumps({"peerURLs": urls}).encode()
     assert refusal_of(post(body)) == (400, words.encode())
 
@@ -249,7 +249,7 @@ def test_the_first_bad_url_is_refused(urls: list[str | None], words: str) -> Non
         (b'{"peerURLs":["http://a\xff:1"]}', ("http://a%EF%BF%BD:1",)),
     ],
 )
-def test_good_urls_are_taken(body: bytes, peer_urls: tuple[str, ...]) -> None:
+def test_valid_urls_are_accepted(body: bytes, peer_urls: tuple[str, ...]) -> None:
     assert with_exchange(read_change, post(body)) == Change(0, peer_urls)
 
 
@@ -264,13 +264,13 @@ def test_good_urls_are_taken(body: bytes, peer_urls: tuple[str, ...]) -> None:
         ),
     ],
 )
-def test_a_null_leaves_what_an_earlier_list_had_in_its_place(
+def test_a_null_keeps_the_element_of_an_earlier_duplicate_field(
     body: bytes, peer_urls: tuple[str, ...]
 ) -> None:
     assert with_exchange(read_change, post(body)).peer_urls == peer_urls
 
 
 @pytest.mark.parametrize("later", [b"null", b"[]"])
-def test_an_empty_list_leaves_nothing_for_nulls(later: bytes) -> None:
+def test_an_empty_duplicate_field_discards_the_earlier_elements(later: bytes) -> None:
     body = b'{"peerURLs":["http://a:1"],"peerURLs":%b,"peerURLs":[null]}' % later
     assert refusal_of(post(body)) == (400, b"URL scheme must be http, https, unix, or unixs: ")

@@ -47,7 +47,7 @@ def backend() -> TreeBackend:
 def change(
     backend: TreeBackend, method: str, path: bytes, *peer_urls: str, body: bytes | None = None
 ) -> Response:
-    """Return the answer to a change, which brings the URLs as JSON."""
+    """Send a change with the URLs as JSON, and return the response."""
     if body is None:
         body = json.dumps({"peerURLs": peer_urls}).encode()
     values = Request(method, path, content_type=JSON, body=body)
@@ -96,7 +96,7 @@ def test_anything_below_is_not_found(listed: TreeBackend, rest: bytes) -> None:
     assert ID_LINE in response.headers
 
 
-def test_peers_see_numbers_and_no_empty_fields(listed: TreeBackend) -> None:
+def test_the_peer_route_shows_numeric_ids_and_omits_empty_fields(listed: TreeBackend) -> None:
     response = call_handler(get_peer_members, listed)
     rows: Any = json.loads(response.body)
     assert rows[0]["id"] == 0x5302E706B84D961
@@ -110,7 +110,7 @@ def test_peers_see_numbers_and_no_empty_fields(listed: TreeBackend) -> None:
 
 
 @pytest.mark.parametrize("rest", [b"", b"/", b"/zz", b"/leader"])
-def test_an_added_member_is_answered_whole_and_listed(backend: TreeBackend, rest: bytes) -> None:
+def test_an_added_member_is_returned_in_full_and_listed(backend: TreeBackend, rest: bytes) -> None:
     response = change(backend, "POST", b"/v2/members" + rest, "http://b:1", "http://a:1")
     shown = json.loads(response.body)
     assert response == Response(
@@ -140,7 +140,7 @@ def test_an_update_changes_nothing_but_the_peer_urls(backend: TreeBackend, peer_
 
 
 @pytest.mark.parametrize("spelling", [str.lower, str.upper, lambda text: "000" + text])
-def test_a_removed_member_is_gone_for_good(backend: TreeBackend, spelling: Any) -> None:
+def test_a_removal_is_permanent(backend: TreeBackend, spelling: Any) -> None:
     member_id = add(backend, "http://b:1")["id"]
     path = b"/v2/members/" + spelling(member_id).encode()
     response = call_handler(serve_members, backend, path, "DELETE")
@@ -154,7 +154,7 @@ def test_a_removed_member_is_gone_for_good(backend: TreeBackend, spelling: Any) 
 
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
-def test_an_unknown_id_is_named_as_it_is_understood(backend: TreeBackend, method: str) -> None:
+def test_an_unknown_id_is_reported_in_normalized_form(backend: TreeBackend, method: str) -> None:
     response = change(backend, method, b"/v2/members/00ABC", "http://b:1")
     assert (response.status, response.body) == (404, b'{"message":"No such member: abc"}')
     assert response.headers == b"Content-Type: application/json\r\n" + ID_LINE
@@ -190,7 +190,7 @@ GERUNDS = {"POST": "adding", "PUT": "updating", "DELETE": "removing"}
 @pytest.mark.parametrize(
     "cause", [*(r.value for r in MembershipFailure), UNHEALTHY, NOT_STARTED, TIMED_OUT]
 )
-def test_a_refusal_by_the_cluster_has_its_status_or_its_line_in_the_log(
+def test_a_rejection_by_the_cluster_gets_its_status_or_is_logged(
     backend: TreeBackend,
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
@@ -219,7 +219,9 @@ def test_a_refusal_by_the_cluster_has_its_status_or_its_line_in_the_log(
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
 @pytest.mark.parametrize("rest", [b"", b"/"])
-def test_no_id_is_a_405_that_allows_nothing(backend: TreeBackend, method: str, rest: bytes) -> None:
+def test_a_missing_id_gets_405_with_no_allowed_methods(
+    backend: TreeBackend, method: str, rest: bytes
+) -> None:
     response = change(backend, method, b"/v2/members" + rest, body=b"never read")
     assert (response.status, response.body) == (405, b"Method Not Allowed\n")
     assert response.headers == (
@@ -227,7 +229,7 @@ def test_no_id_is_a_405_that_allows_nothing(backend: TreeBackend, method: str, r
     )
 
 
-def test_refused_words_are_escaped_as_json(backend: TreeBackend) -> None:
+def test_error_messages_are_escaped_as_json(backend: TreeBackend) -> None:
     response = call_handler(serve_members, backend, b'/v2/members/<"\xff', "DELETE")
     assert (response.status, response.body) == (
         404,
@@ -235,7 +237,7 @@ def test_refused_words_are_escaped_as_json(backend: TreeBackend) -> None:
     )
 
 
-def test_a_refused_request_asks_nothing_of_the_cluster(backend: TreeBackend) -> None:
+def test_a_rejected_request_proposes_nothing(backend: TreeBackend) -> None:
     index, commit = backend.tree.index, backend.commit
     for body in (b"", b"{}", b'{"peerURLs":["http://a"]}'):
         assert change(backend, "POST", b"/v2/members", body=body).status == 400
@@ -244,12 +246,12 @@ def test_a_refused_request_asks_nothing_of_the_cluster(backend: TreeBackend) -> 
 
 
 @pytest.mark.parametrize(("method", "probes"), [("GET", 0), ("POST", 1), ("PUT", 1), ("DELETE", 1)])
-def test_a_change_looks_up_the_auth_switch_first(
+def test_a_change_first_checks_whether_auth_is_enabled(
     backend: TreeBackend, method: str, probes: int
 ) -> None:
     before = backend.tree.stats.gets_fail
     status = call_handler(serve_members, backend, b"/v2/members", method).status
-    assert status == {"GET": 200, "POST": 415, "PUT": 405, "DELETE": 405}[method]  # was let pass
+    assert status == {"GET": 200, "POST": 415, "PUT": 405, "DELETE": 405}[method]  # authorized
     assert backend.tree.stats.gets_fail - before == probes
 
 
@@ -267,7 +269,7 @@ JSON_HEAD = b"Content-Type: application/json\r\n"
 
 
 def body_of(size: int) -> bytes:
-    """Return a body of so many bytes, which is refused only when it has been read."""
+    """Return a body of the given size, which is rejected only after it has been read."""
     return b'{"peerURLs":[]' + b" " * (size - 15) + b"}"
 
 
@@ -280,7 +282,9 @@ def body_of(size: int) -> bytes:
         (ADMIN_BODY_BYTES_MAX * 40, b"http: request body too large"),
     ],
 )
-def test_a_body_has_a_bound(server: ServerThread, method: bytes, size: int, words: bytes) -> None:
+def test_the_body_size_is_limited(
+    server: ServerThread, method: bytes, size: int, words: bytes
+) -> None:
     data = request(method, b"/v2/members/5f", JSON_HEAD, body_of(size))
     reply = exchange(server.port, data)
     assert (reply.status, reply.body) == (400, b'{"message":"%b"}' % words)
@@ -294,7 +298,7 @@ def test_a_body_in_chunks_is_read(server: ServerThread) -> None:
     assert b"cannot unmarshal number into Go struct field" in reply.body
 
 
-def test_a_body_that_breaks_off_is_answered(server: ServerThread) -> None:
+def test_a_truncated_body_gets_a_response(server: ServerThread) -> None:
     data = request(b"POST", b"/v2/members", JSON_HEAD, body_of(100))[:-1]
     reply = exchange(server.port, data, half_close=True)
     assert (reply.status, reply.body) == (400, b'{"message":"unexpected EOF"}')
@@ -311,7 +315,7 @@ def test_a_body_that_breaks_off_is_answered(server: ServerThread) -> None:
         (b"DELETE", b"/v2/members/5f", JSON_HEAD, False),
     ],
 )
-def test_only_who_is_heard_is_told_to_go_on(
+def test_only_a_request_whose_body_is_needed_gets_100_continue(
     server: ServerThread, method: bytes, target: bytes, head: bytes, is_told: bool
 ) -> None:
     data = request(method, target, head + b"Expect: 100-continue\r\n", body_of(20))
@@ -319,10 +323,10 @@ def test_only_who_is_heard_is_told_to_go_on(
     assert reply.data.startswith(b"HTTP/1.1 100 Continue\r\n\r\n") is is_told
 
 
-def test_answers_without_a_body_say_nothing_of_one(server: ServerThread) -> None:
+def test_a_response_without_a_body_has_no_body_headers(server: ServerThread) -> None:
     body = b'{"peerURLs":["%b"]}' % PEER_URL.encode()
     data = request(b"PUT", OWN_PATH, JSON_HEAD, body, is_last=False)
-    # What follows on the same connection shows that the client's idea of the length is right.
+    # The next response on the same connection shows that the framing is right.
     reply = exchange(server.port, data + request(b"DELETE", b"/v2/members"))
     head, _, rest = reply.data.partition(b"\r\n\r\n")
     assert head.startswith(b"HTTP/1.1 204 No Content\r\n")

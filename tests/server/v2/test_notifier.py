@@ -1,4 +1,4 @@
-"""Many watchers are told in slices, each of each event, and none is told late of a next one."""
+"""Many watchers are notified in slices, and each receives every event in order."""
 
 import asyncio
 
@@ -14,7 +14,7 @@ MANY = INLINE_WAKE_MAX * 5
 
 
 class Owner:
-    """Takes what its watcher was told."""
+    """Collects the events of its watcher."""
 
     def __init__(self, watcher: Watcher) -> None:
         self._watcher = watcher
@@ -41,39 +41,43 @@ class Crowd:
         self.notifier.notify()
         return index
 
-    def told(self, index: int) -> int:
+    def notified(self, index: int) -> int:
         return sum(index in owner.indexes for owner in self.owners)
 
 
 @pytest.fixture(autouse=True)
-def slices_of_no_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def zero_length_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(notifier, "SLICE_S", 0.0)
 
 
-def test_a_few_are_told_at_once() -> None:
-    crowd = Crowd(INLINE_WAKE_MAX, is_stream=False)  # no loop: nothing can be put off
-    assert crowd.told(crowd.write()) == INLINE_WAKE_MAX
+def test_a_few_watchers_are_notified_at_once() -> None:
+    crowd = Crowd(
+        INLINE_WAKE_MAX, is_stream=False
+    )  # without an event loop, nothing can be deferred
+    assert crowd.notified(crowd.write()) == INLINE_WAKE_MAX
 
 
-def test_many_are_told_in_slices_between_which_others_run() -> None:
+def test_other_tasks_run_between_the_slices_of_many_watchers() -> None:
     async def run() -> None:
         crowd = Crowd(MANY, is_stream=False)
         index = crowd.write()
-        seen = [crowd.told(index)]
+        seen = [crowd.notified(index)]
         while seen[-1] < MANY:
             await asyncio.sleep(0)
-            seen.append(crowd.told(index))
+            seen.append(crowd.notified(index))
         assert seen[0] == 0
         assert len(seen) > 10
 
     asyncio.run(run())
 
 
-def test_nobody_is_told_of_a_next_event_before_all_know_the_one_before() -> None:
+def test_no_watcher_gets_an_event_before_all_have_the_previous_one() -> None:
     async def run() -> None:
         crowd = Crowd(MANY, is_stream=True)
-        indexes = [crowd.write() for _ in range(PENDING_MAX * 3)]  # the loop has no turn meanwhile
-        assert crowd.told(indexes[-2]) == MANY
+        indexes = [
+            crowd.write() for _ in range(PENDING_MAX * 3)
+        ]  # without yielding to the event loop
+        assert crowd.notified(indexes[-2]) == MANY
         for _ in range(MANY):
             await asyncio.sleep(0)
         assert all(owner.indexes == indexes for owner in crowd.owners)
@@ -81,7 +85,7 @@ def test_nobody_is_told_of_a_next_event_before_all_know_the_one_before() -> None
     asyncio.run(run())
 
 
-def test_a_watcher_that_has_lost_its_owner_meanwhile_is_passed_over() -> None:
+def test_a_watcher_that_loses_its_owner_meanwhile_is_skipped() -> None:
     async def run() -> None:
         crowd = Crowd(MANY, is_stream=False)
         index = crowd.write()

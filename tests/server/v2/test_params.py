@@ -1,4 +1,4 @@
-"""Parameters: types, the order of refusals, where values come from."""
+"""Request parameters: their types, their sources, and the order of validation."""
 
 import itertools
 
@@ -18,7 +18,7 @@ def parse(query: bytes = b"", body: bytes | None = None, method: str = "PUT") ->
 
 
 def given_in(asked: Params) -> dict[str, object]:
-    """Return what is not as by default."""
+    """Return the fields that differ from the defaults."""
     found = {name: getattr(asked, name) for name in dir(asked) if not name.startswith("_")}
     return {name: value for name, value in found.items() if value != getattr(Params(), name)}
 
@@ -30,7 +30,7 @@ def refusal(query: bytes, body: bytes | None = None, method: str = "PUT") -> tup
     return caught.value.code, caught.value.cause
 
 
-# In the order in which they are found: spec/v2/keys.md section 5.
+# In the order of validation: spec/v2/keys.md section 5.
 ORDERED = (
     (b"prevIndex=x", 203, b'invalid value for "prevIndex"'),
     (b"waitIndex=x", 203, b'invalid value for "waitIndex"'),
@@ -68,13 +68,13 @@ def name_of(query: bytes) -> bytes:
         if name_of(pair[0][0]) != name_of(pair[1][0])
     ],
 )
-def test_the_first_in_the_order_wins(
+def test_the_first_error_in_validation_order_is_reported(
     first: tuple[bytes, int, bytes], second: tuple[bytes, int, bytes]
 ) -> None:
     assert refusal(second[0] + b"&" + first[0]) == first[1:]
 
 
-def test_a_form_error_comes_before_all_of_them() -> None:
+def test_a_form_error_precedes_all_parameter_errors() -> None:
     assert refusal(b"prevIndex=x&y=%zz")[0] == 210
     assert refusal(b"prevIndex=x", b"y=%zz")[0] == 210
 
@@ -87,13 +87,13 @@ def test_every_parameter_is_checked_for_every_verb(method: str) -> None:
 
 
 @pytest.mark.parametrize("text", [b"1", b"t", b"T", b"TRUE", b"true", b"True"])
-def test_true(text: bytes) -> None:
+def test_the_spellings_of_true(text: bytes) -> None:
     assert parse(b"recursive=" + text).is_recursive is True
     assert parse(b"prevExist=" + text).prev_exist is True
 
 
 @pytest.mark.parametrize("text", [b"0", b"f", b"F", b"FALSE", b"false", b"False"])
-def test_false(text: bytes) -> None:
+def test_the_spellings_of_false(text: bytes) -> None:
     assert parse(b"recursive=" + text).is_recursive is False
     assert parse(b"prevExist=" + text).prev_exist is False
 
@@ -137,13 +137,13 @@ def test_no_other_text_is_a_number(text: bytes) -> None:
     assert refusal(b"ttl=" + text)[0] == 202
 
 
-def test_empty_numbers_are_bad_but_an_empty_ttl_is_none() -> None:
+def test_empty_numbers_are_invalid_but_an_empty_ttl_means_no_ttl() -> None:
     assert refusal(b"prevIndex=")[0] == 203
     assert refusal(b"waitIndex")[0] == 203
     assert parse(b"ttl=").ttl_s is None
 
 
-def test_the_body_comes_first_and_later_values_are_not_looked_at() -> None:
+def test_the_body_takes_precedence_and_later_values_are_ignored() -> None:
     assert parse(b"value=query", b"value=body").value == b"body"
     assert parse(b"ttl=bad", b"ttl=100").ttl_s == 100
     assert parse(b"ttl=100", b"ttl=").ttl_s is None
@@ -151,13 +151,13 @@ def test_the_body_comes_first_and_later_values_are_not_looked_at() -> None:
     assert parse(b"recursive=1&recursive=bad").is_recursive is True
 
 
-def test_the_body_is_read_by_its_type_only() -> None:
+def test_the_content_type_alone_decides_whether_the_body_is_read() -> None:
     for kind in (b"", b"text/plain", b"application/json", b"multipart/form-data; boundary=B"):
         request = Request("PUT", b"/v2/keys/a", b"", kind, b"value=x&ttl=%zz", b"unexpected EOF")
         assert given_in(params.parse(request)) == {}
 
 
-def test_a_bad_type_comes_before_a_bad_body_and_that_before_a_bad_query() -> None:
+def test_errors_are_reported_in_the_order_type_body_query() -> None:
     def cause(kind: bytes, body: bytes, error: bytes) -> bytes:
         with pytest.raises(EtcdError) as caught:
             params.parse(Request("PUT", b"/v2/keys/a", b"a;b", kind, body, error))

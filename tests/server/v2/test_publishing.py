@@ -1,4 +1,4 @@
-"""A member publishes itself until the cluster knows it."""
+"""A member proposes its name and client URLs until the proposal is applied."""
 
 import asyncio
 
@@ -12,8 +12,8 @@ from etcdpy.tree.event import Event
 from tests.http.backend import MEMBER_ID, TreeBackend
 
 
-class Reluctant(TreeBackend):
-    """Has no leader for its first proposals."""
+class LeaderlessBackend(TreeBackend):
+    """A backend that has no leader for its first proposals."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -26,12 +26,12 @@ class Reluctant(TreeBackend):
         return super().propose(command)
 
 
-def test_publishing_goes_on_until_it_is_applied(
+def test_publishing_is_retried_until_it_is_applied(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(publishing, "RETRY_INTERVAL_S", 0.0)
     caplog.set_level("INFO", logger="etcdpy.etcdserver")
-    backend = Reluctant()
+    backend = LeaderlessBackend()
 
     async def test() -> None:
         await publishing.publish(backend, MEMBER_ID, "new", ("http://127.0.0.1:1",), b"store")

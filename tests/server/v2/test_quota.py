@@ -1,4 +1,4 @@
-"""From its quota on a store can only be read and emptied, on the member that is asked."""
+"""A member whose v2 store has reached its quota accepts only reads and deletions."""
 
 import logging
 from typing import Any
@@ -56,31 +56,31 @@ HARMLESS = [
 
 
 @pytest.mark.parametrize("asked", GROWING, ids=repr)
-def test_what_may_add_to_the_store_is_refused(asked: Command) -> None:
+def test_writes_that_may_grow_the_store_are_rejected(asked: Command) -> None:
     assert is_refused(Quota(filled(10), 10, 0), asked)
     assert not is_refused(Quota(filled(9), 10, 0), asked)
     assert not is_refused(Quota(filled(10), 0, 0), asked)
 
 
 @pytest.mark.parametrize("asked", HARMLESS, ids=repr)
-def test_what_adds_nothing_and_what_the_cluster_writes_is_taken(asked: Command) -> None:
+def test_writes_that_add_nothing_and_internal_writes_are_accepted(asked: Command) -> None:
     assert not is_refused(Quota(filled(10), 10, 1), asked)
 
 
-def test_bytes_count_by_themselves() -> None:
+def test_the_byte_quota_applies_without_a_key_quota() -> None:
     tree = filled(10, b"1234567")
     assert is_refused(Quota(tree, 0, 100), command(SET, b"/1/new"))
     assert not is_refused(Quota(tree, 0, 101), command(SET, b"/1/new"))
 
 
-def test_a_refusal_says_how_much_is_used_and_of_what() -> None:
+def test_a_rejection_reports_the_usage_and_the_quota() -> None:
     tree = filled(10, b"x")
     with pytest.raises(EtcdError, match=r"10 keys of 10, 40 bytes of 1000") as refused:
         Quota(tree, 10, 1000).admit(command(SET, b"/1/new"))
     assert refused.value.index == tree.index
 
 
-def test_refusals_are_counted_by_what_is_exceeded() -> None:
+def test_rejections_are_counted_by_the_exceeded_quota() -> None:
     quota = Quota(filled(10, b"x"), 10, 1000)
     for _ in range(3):
         assert is_refused(quota, command(SET, b"/1/new"))
@@ -90,7 +90,9 @@ def test_refusals_are_counted_by_what_is_exceeded() -> None:
     assert quota.rejected == {Limit.QUOTA_KEYS: 1, Limit.QUOTA_BYTES: 1}
 
 
-def test_it_ends_a_little_below_and_is_said_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_writes_resume_slightly_below_the_quota_and_each_change_is_logged_once(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     caplog.set_level(logging.INFO)
     tree = filled(100)
     quota = Quota(tree, 100, 0)

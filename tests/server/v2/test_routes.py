@@ -1,4 +1,4 @@
-"""Which face answers, and what is answered before any face."""
+"""Routing of requests to handlers, and the responses that the router sends itself."""
 
 import pytest
 
@@ -63,7 +63,7 @@ def test_other_paths_are_not_found(method: str, raw: bytes) -> None:
         (b"/v2/stats/store", b"GET"),
     ],
 )
-def test_a_wrong_method_is_told_the_right_ones(raw: bytes, allowed: bytes) -> None:
+def test_a_wrong_method_gets_the_list_of_allowed_ones(raw: bytes, allowed: bytes) -> None:
     methods = allowed.decode().split(",")
     for method in ("HEAD", "GET", "PUT", "POST", "DELETE", "PATCH", "get", "TRACE"):
         found = CLIENT_ROUTES.resolve(method, raw)
@@ -94,7 +94,7 @@ def test_unclean_paths_are_redirected_wherever_they_lead() -> None:
     assert answer("CONNECT", b"/v2/keys//a").status == 405
 
 
-def test_targets_that_cannot_be_are_left_to_the_caller() -> None:
+def test_malformed_targets_raise_an_error_for_the_caller() -> None:
     with pytest.raises(TargetError):
         CLIENT_ROUTES.resolve("GET", b"/%zz")
     with pytest.raises(TargetError):

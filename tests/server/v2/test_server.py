@@ -1,4 +1,4 @@
-"""The server's life: silent until ready, gone within milliseconds, nothing left behind."""
+"""The server's life cycle: no responses until it is ready, and a quick, clean stop."""
 
 import socket
 import time
@@ -31,7 +31,7 @@ def is_silent(sock: socket.socket) -> bool:
 
 
 @pytest.mark.parametrize("target", [b"/v2/keys/", b"/version", b"/health", b"/unknown"])
-def test_before_ready_connections_are_taken_and_get_no_answer(
+def test_before_readiness_connections_are_accepted_but_get_no_response(
     waiting: ServerThread, target: bytes
 ) -> None:
     assert waiting.server is not None
@@ -52,7 +52,7 @@ def test_a_server_that_never_became_ready_stops(waiting: ServerThread) -> None:
         assert read_all(sock) == b""
 
 
-def test_stop_cuts_everything_within_milliseconds() -> None:
+def test_stop_closes_all_connections_within_milliseconds() -> None:
     with ServerThread() as server:
         socks = [connect(server.port) for _ in range(30)]
         for number, sock in enumerate(socks):
@@ -123,7 +123,7 @@ def test_accepted_sockets_probe_dead_clients() -> None:
             assert accepted.getsockopt(level, name) == value
 
 
-def test_the_peer_port_has_its_own_faces_and_no_cors() -> None:
+def test_the_peer_port_has_its_own_routes_and_no_cors() -> None:
     with ServerThread(PEER_ROUTES, cors=b"") as server:
         members = exchange(server.port, request(target=b"/members"))
         assert members.status == 200

@@ -1,4 +1,4 @@
-"""What a member tells of its own life: spec/v2/observability.md section 3."""
+"""A member's statistics about itself: spec/v2/observability.md section 3."""
 
 from typing import Any
 
@@ -17,7 +17,7 @@ def shown(of: ServerStats, after_s: float) -> Any:
     return of.render_self(STARTED_NS + int(after_s * SECOND_NS), {})
 
 
-def test_before_any_leader_the_start_is_when_none_was_seen() -> None:
+def test_without_a_leader_the_leader_info_counts_from_the_members_start() -> None:
     assert shown(stats(), 1.5) == {
         "name": "m1",
         "id": "a",
@@ -35,7 +35,7 @@ def test_the_fields_come_in_the_apis_order() -> None:
     ]
 
 
-def test_a_leader_is_known_since_it_was_first_seen() -> None:
+def test_leader_uptime_counts_from_when_the_leader_was_first_seen() -> None:
     told = stats()
     told.led_by(OTHER, STARTED_NS + SECOND_NS)
     told.led_by(OTHER, STARTED_NS + 5 * SECOND_NS)
@@ -46,7 +46,7 @@ def test_a_leader_is_known_since_it_was_first_seen() -> None:
     assert shown(told, 11)["leaderInfo"] == leader
 
 
-def test_the_state_follows_who_leads() -> None:
+def test_the_state_follows_leadership_changes() -> None:
     told = stats()
     states = []
     for leader_id in (ME, OTHER, ME):
@@ -55,6 +55,6 @@ def test_the_state_follows_who_leads() -> None:
     assert states == ["StateLeader", "StateFollower", "StateLeader"]
 
 
-def test_the_leaders_view_names_it_and_its_followers() -> None:
+def test_leader_stats_name_the_leader_and_its_followers() -> None:
     followers = {"b": {"counts": {"fail": 0}}}
     assert stats().render_leader(followers) == {"leader": "a", "followers": followers}

@@ -1,4 +1,4 @@
-"""What a large removal leaves is swept without anybody's help, and clients are served meanwhile."""
+"""The nodes of a large removal are swept in the background while clients are served."""
 
 import asyncio
 from itertools import pairwise

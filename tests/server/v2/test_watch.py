@@ -24,7 +24,7 @@ from tests.tree import writes
 
 
 class Client:
-    """A client's exchange that remembers what was written to it, and how it ended."""
+    """A client's exchange that records what was written to it and how it ended."""
 
     def __init__(
         self, tree: Tree, *, is_stream: bool = False, is_http10: bool = False, since: int = 0
@@ -101,7 +101,7 @@ def test_a_stream_writes_each_event_as_a_chunk() -> None:
 
 
 @pytest.mark.interpreted
-def test_an_event_of_the_past_leaves_with_the_head() -> None:
+def test_a_past_event_is_sent_together_with_the_head() -> None:
     tree = Tree()
     event = set_key(tree)
     client = Client(tree, since=1)
@@ -110,7 +110,7 @@ def test_an_event_of_the_past_leaves_with_the_head() -> None:
 
 
 @pytest.mark.interpreted
-def test_without_chunks_the_end_is_only_the_connections() -> None:
+def test_without_chunked_encoding_the_body_ends_with_the_connection() -> None:
     tree = Tree()
     client = Client(tree, is_http10=True)
     client.start()
@@ -120,7 +120,7 @@ def test_without_chunks_the_end_is_only_the_connections() -> None:
 
 
 @pytest.mark.interpreted
-def test_a_paused_feed_takes_nothing_and_goes_on_where_it_was() -> None:
+def test_a_paused_feed_sends_nothing_and_resumes_where_it_stopped() -> None:
     tree = Tree()
     client = Client(tree, is_stream=True)
     client.start()
@@ -132,7 +132,7 @@ def test_a_paused_feed_takes_nothing_and_goes_on_where_it_was() -> None:
 
 
 @pytest.mark.interpreted
-def test_a_feed_that_begins_paused_sends_its_head_and_nothing_of_the_past() -> None:
+def test_a_feed_that_starts_paused_sends_its_head_but_no_past_event() -> None:
     tree = Tree()
     event = set_key(tree)
     client = Client(tree, is_stream=True, since=1)
@@ -159,7 +159,7 @@ def test_a_client_that_never_reads_loses_its_watcher_after_100_events() -> None:
 
 
 @pytest.mark.interpreted
-def test_a_client_that_sends_no_more_gets_the_end_of_the_body_and_a_cut_does_not() -> None:
+def test_a_half_close_ends_the_body_properly_and_an_abort_does_not() -> None:
     tree = Tree()
     first, second = Client(tree), Client(tree)
     for client in (first, second):
@@ -202,7 +202,7 @@ def wait_for_watchers(server: ServerThread, count: int) -> None:
 
 
 def open_watch(server: ServerThread, query: bytes, *, is_last: bool = False) -> socket.socket:
-    """Return a connection whose watch has answered with its head."""
+    """Return a connection whose watch has received its response head."""
     sock = connect(server.port)
     sock.sendall(request(target=b"/v2/keys/k?wait=true" + query, is_last=is_last))
     head = b""
@@ -231,7 +231,7 @@ def test_a_connection_is_used_again_after_a_one_shot(server: ServerThread) -> No
                 pass
 
 
-def test_requests_behind_a_watch_are_answered_after_it(server: ServerThread) -> None:
+def test_requests_pipelined_after_a_watch_are_answered_after_it(server: ServerThread) -> None:
     with open_watch(server, b"") as sock:
         sock.sendall(request(target=b"/v2/keys/k"))
         write_key(server)
@@ -277,7 +277,7 @@ def test_http_1_0_watch_has_no_chunks_and_closes(server: ServerThread) -> None:
     assert json.loads(body)["action"] == "set"
 
 
-def test_a_stream_that_is_not_read_is_dropped_and_the_server_goes_on(
+def test_an_unread_stream_is_dropped_and_the_server_keeps_serving(
     server: ServerThread,
 ) -> None:
     with connect(server.port) as sock:
@@ -290,7 +290,7 @@ def test_a_stream_that_is_not_read_is_dropped_and_the_server_goes_on(
                 read_chunked(writer)
         assert watcher_count(server) == 0
         received = b""
-        while received.count(b'"action":"set"') < 100:  # as many are held for it
+        while received.count(b'"action":"set"') < 100:  # the server buffers this many events
             part = sock.recv(1 << 20)
             assert part, "the connection stays open"
             received += part
@@ -301,14 +301,14 @@ def test_a_stream_that_is_not_read_is_dropped_and_the_server_goes_on(
 
 
 def read_chunked(sock: socket.socket) -> None:
-    """Read one answer with a chunked body."""
+    """Read one response with a chunked body."""
     data = b""
     while not data.endswith(b"\r\n0\r\n\r\n"):
         data = data[-10:] + sock.recv(1 << 20)
 
 
 def drain(sock: socket.socket) -> bytes:
-    """Return what comes until nothing does."""
+    """Return all data that arrives until the socket is idle."""
     parts = []
     try:
         while part := sock.recv(1 << 20):
@@ -318,7 +318,7 @@ def drain(sock: socket.socket) -> bytes:
     return b"".join(parts)
 
 
-def test_stopping_cuts_a_watch_without_its_last_chunk(server: ServerThread) -> None:
+def test_stopping_aborts_a_watch_without_its_last_chunk(server: ServerThread) -> None:
     with (
         open_watch(server, b"") as one_shot,
         open_watch(server, b"&stream=true") as stream,

@@ -1,7 +1,7 @@
-"""A member of one, without log, network and disk: the smallest backend of the services.
+"""A minimal backend for the v3 services: a single member without a log, network or disk.
 
-Commands wait until `apply`, reads until `make_current`, so that a test decides what happens between
-a call and its answer.
+While `is_held` is set, commands wait for `apply` and reads for `make_current`, so that a test
+controls what happens between a request and its response.
 """
 
 from collections.abc import Callable, Sequence
@@ -26,7 +26,7 @@ MEMBER_ID = 0xA1
 
 
 class Raft:
-    """Where it stands in a log that is not there."""
+    """The Raft status of a member that has no real log."""
 
     def __init__(self, backend: "SmallBackend") -> None:
         self._backend = backend
@@ -40,8 +40,8 @@ class Raft:
         return self.leader_id == self._backend.member_id and self.applied >= self.term_start_index
 
 
-class Nobody:
-    """Who waits for what nobody waits for."""
+class IgnoringWaiter:
+    """A waiter that discards its result."""
 
     def done(self) -> bool:
         return True
@@ -52,7 +52,7 @@ class Nobody:
 
 
 class OpenSecrets:
-    """Hashes passwords to something that everybody can read, at once."""
+    """A synchronous password hasher whose hashes are plain text."""
 
     def hash(self, password: str, waiter: PasswordWaiter, /) -> None:
         waiter.set_result(f"hash of {password}")
@@ -62,7 +62,7 @@ class OpenSecrets:
 
 
 class SmallBackend:
-    """Applies what is proposed, when it is told to."""
+    """Applies each proposal at once, unless `is_held` is set."""
 
     def __init__(self, slice_keys: int = 500) -> None:
         self.cluster_id = CLUSTER_ID
@@ -99,7 +99,7 @@ class SmallBackend:
             self.apply()
 
     def apply(self) -> None:
-        """Apply what waits, each from its bytes."""
+        """Apply the pending commands, each after encoding and decoding it."""
         proposed, self.proposed = self.proposed, []
         for command, waiter in proposed:
             self.raft.applied = self.raft.commit = self.raft.commit + 1
@@ -116,7 +116,7 @@ class SmallBackend:
             self.kv_machine.notify_watchers()
 
     def propose_internal(self, command: Command) -> None:
-        self.propose(command, Nobody())
+        self.propose(command, IgnoringWaiter())
 
     def repeat(self, interval_s: float, action: Callable[[], None]) -> None:
         self.repeated.append((interval_s, action))
@@ -136,12 +136,12 @@ class SmallBackend:
             self.make_current()
 
     def make_current(self) -> None:
-        """Let the reads that wait go on."""
+        """Complete the pending linearizable reads."""
         reading, self.reading = self.reading, []
         for waiter in reading:
             if not waiter.done():
                 waiter.set_result(self.raft.applied)
-                assert waiter.done()  # or the member takes it for one that was never answered
+                assert waiter.done()  # otherwise the member treats the read as unanswered
 
     def after_compaction(self, call_back: Callable[[], None]) -> None:
         self.kv_machine.sweeper.sweep(1_000_000)

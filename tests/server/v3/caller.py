@@ -1,4 +1,4 @@
-"""A client of the services over a `SmallBackend`: protobuf's messages on h2's frames."""
+"""A gRPC client of the v3 services on a `SmallBackend`, which sends real HTTP/2 frames."""
 
 from collections.abc import Callable
 from time import perf_counter
@@ -16,7 +16,7 @@ M = TypeVar("M", bound=Message)
 
 
 class Caller(Client):
-    """Calls a member's services; `turn` runs its loop."""
+    """Calls a member's services. `turn` runs the fake event loop."""
 
     def __init__(
         self,
@@ -25,7 +25,7 @@ class Caller(Client):
         arrival: ConnectionInfo = PLAIN,
         origin: Origin = NO_ORIGIN,
     ) -> None:
-        """`clock` tells for how long the loop is kept from others."""
+        """The scheduler uses `clock` to measure how long a job has occupied the event loop."""
         super().__init__(info=arrival, origin=origin)
         self.methods.update(methods_of(backend, self.loop, clock))
         for interval_s, action in backend.repeated:
@@ -39,33 +39,33 @@ class Caller(Client):
         self.loop.call_later(interval_s, run)
 
     def pass_time(self, time_s: float) -> None:
-        """Let time pass, and all hear what has come of that."""
+        """Advance the clock, and deliver the resulting responses."""
         self.loop.pass_time(time_s)
         self.turn()
 
     def timers(self) -> int:
-        """Return how many timers wait."""
+        """Return the number of pending timers."""
         return sum(not timer.is_cancelled for _, timer in self.loop.later)
 
     def open(self, method: str, request: Message | bytes, *fields: tuple[str, str]) -> int:
-        """Make a call of `Service/Method` and return its stream."""
+        """Start a call of `Service/Method` and return its stream ID."""
         data = request if isinstance(request, bytes) else request.SerializeToString()
         return self.ask(f"/etcdserverpb.{method}", data, *fields)
 
     def answer(self, kind: type[M], stream: int) -> M:
-        """Return the answer that a call has got."""
+        """Return the response of a call that has succeeded."""
         assert self.status(stream) == (0, "")
         (data,) = self.messages(stream)
         return kind.FromString(data)
 
     def call(self, method: str, request: Message, kind: type[M], *fields: tuple[str, str]) -> M:
-        """Make a call and return its answer."""
+        """Make a call and return its response."""
         return self.answer(kind, self.open(method, request, *fields))
 
     def refusal(
         self, method: str, request: Message | bytes, *fields: tuple[str, str]
     ) -> tuple[int, str]:
-        """Make a call and return the status with which it has failed."""
+        """Make a call that must fail, and return its status."""
         stream = self.open(method, request, *fields)
         assert not self.messages(stream)
         return self.status(stream)

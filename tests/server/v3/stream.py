@@ -1,4 +1,4 @@
-"""Stream: a call of several messages, as its client has it, over a `Caller`."""
+"""The client's side of a streaming gRPC call, on top of a `Caller`."""
 
 from typing import Generic, TypeVar
 
@@ -10,7 +10,7 @@ M = TypeVar("M", bound=Message)
 
 
 class Stream(Generic[M]):
-    """One call of `Service/Method` whose answers are of one kind."""
+    """One call of `Service/Method`, whose responses have the type `kind`."""
 
     def __init__(
         self, caller: Caller, method: str, kind: type[M], *fields: tuple[str, str]
@@ -18,24 +18,24 @@ class Stream(Generic[M]):
         self.caller = caller
         self.number = caller.begin(f"/etcdserverpb.{method}", *fields)
         self._kind = kind
-        self._heard = 0
+        self._received_count = 0
 
     def send(self, request: Message | bytes, *, is_last: bool = False) -> None:
-        """Send a message and let the server have it."""
+        """Send a message and let the server process it."""
         data = request if isinstance(request, bytes) else request.SerializeToString()
         self.caller.send(self.number, data, is_last=is_last)
         self.caller.turn()
 
     def hear(self) -> list[M]:
-        """Return the answers that have come since this was last asked."""
+        """Return the responses that have arrived since the last call of this method."""
         self.caller.turn()
         messages = self.caller.messages(self.number)
-        new, self._heard = messages[self._heard :], len(messages)
+        new, self._received_count = messages[self._received_count :], len(messages)
         return [self._kind.FromString(message) for message in new]
 
     @property
     def status(self) -> tuple[int, str]:
-        """How it has ended."""
+        """The status with which the call has ended."""
         self.caller.turn()
         return self.caller.status(self.number)
 
@@ -45,7 +45,7 @@ class Stream(Generic[M]):
         self.caller.turn()
 
     def take(self, size_bytes: int) -> None:
-        """Let the server send so much more, where the client does not read by itself."""
+        """Open the flow-control window by `size_bytes`, for a client that is not reading."""
         self.caller.h2.increment_flow_control_window(size_bytes, self.number)
         self.caller.h2.increment_flow_control_window(size_bytes)
         self.caller.turn()

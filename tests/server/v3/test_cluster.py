@@ -1,11 +1,11 @@
-"""Cluster's calls: who the members are."""
+"""The Cluster service's member list."""
 
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.server.v3.backend import MEMBER_ID, SmallBackend
 from tests.server.v3.caller import Caller
 
 
-def test_the_members_as_this_one_or_as_all_know_them() -> None:
+def test_the_member_list_is_local_or_linearizable() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     backend.is_held = True

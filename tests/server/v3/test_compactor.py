@@ -1,4 +1,4 @@
-"""Compactor: when history goes by itself, by etcd's clockwork; time passes when a test says so."""
+"""Automatic compaction follows etcd's schedule. The tests use virtual time."""
 
 import logging
 
@@ -14,7 +14,7 @@ S = 1_000_000_000
 
 
 def writing(retention: Retention) -> tuple[SmallBackend, Caller]:
-    """Return a member that leads, and a client of it."""
+    """Return a leader and a client of it."""
     backend = SmallBackend()
     backend.retention = retention
     return backend, Caller(backend)
@@ -26,7 +26,7 @@ def write(caller: Caller, count: int = 1) -> None:
 
 
 def compacted_at(backend: SmallBackend, caller: Caller, steps: int, step_s: float) -> list[int]:
-    """Write once a step, and return what is compacted after each; revisions are then steps."""
+    """Write once per step, and return the compacted revision after each step."""
     found = []
     for _ in range(steps):
         write(caller)
@@ -35,16 +35,16 @@ def compacted_at(backend: SmallBackend, caller: Caller, steps: int, step_s: floa
     return found
 
 
-def test_an_hours_history_goes_when_the_hour_is_full_and_then_each_hour() -> None:
+def test_with_one_hour_retention_compaction_runs_after_an_hour_and_then_hourly() -> None:
     backend, caller = writing(Retention(period_ns=3600 * S))
     found = compacted_at(backend, caller, 31, 360)
     assert found[8] < 1
     assert found[9:19] == [1] * 10  # the revision of an hour ago
-    assert found[19:29] == [10] * 10  # and from then on of an hour and a tenth
+    assert found[19:29] == [10] * 10  # from now on, the revision of 1.1 hours ago
     assert found[29] == 20
 
 
-def test_a_longer_history_goes_each_hour() -> None:
+def test_with_a_longer_retention_compaction_runs_hourly() -> None:
     backend, caller = writing(Retention(period_ns=2 * 3600 * S))
     found = compacted_at(backend, caller, 41, 360)
     assert found[18] < 1
@@ -53,7 +53,7 @@ def test_a_longer_history_goes_each_hour() -> None:
     assert found[39] == 20
 
 
-def test_so_many_revisions_stay_and_that_is_seen_to_every_five_minutes() -> None:
+def test_revision_retention_is_enforced_every_five_minutes() -> None:
     backend, caller = writing(Retention(revisions=5))
     caller.pass_time(301)
     assert backend.kv_machine.store.compacted < 1
@@ -67,7 +67,7 @@ def test_so_many_revisions_stay_and_that_is_seen_to_every_five_minutes() -> None
     assert backend.raft.commit == commit  # there is nothing more to do
 
 
-def test_who_does_not_lead_notes_revisions_and_compacts_once_it_does() -> None:
+def test_a_follower_records_revisions_and_compacts_once_it_leads() -> None:
     backend, caller = writing(Retention(period_ns=10 * S))
     backend.raft.leader_id = 0xB
     found = compacted_at(backend, caller, 15, 1)
@@ -77,7 +77,9 @@ def test_who_does_not_lead_notes_revisions_and_compacts_once_it_does() -> None:
     assert backend.kv_machine.store.compacted == 6
 
 
-def test_what_fails_is_tried_again_after_a_tenth(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_failed_compaction_is_retried_after_a_tenth_of_the_period(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     backend, caller = writing(Retention(period_ns=10 * S))
     caller.pass_time(9.5)
     backend.refusal = EtcdError(121, b"etcdserver: too many requests")
@@ -94,7 +96,7 @@ def test_what_fails_is_tried_again_after_a_tenth(caplog: pytest.LogCaptureFixtur
     ]
 
 
-def test_one_goes_on_at_a_time_and_one_that_is_done_already_is_done() -> None:
+def test_one_compaction_runs_at_a_time_and_already_compacted_counts_as_success() -> None:
     backend, caller = writing(Retention(period_ns=10 * S))
     backend.is_held = True
     caller.pass_time(15)

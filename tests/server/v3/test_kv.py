@@ -1,4 +1,4 @@
-"""KV's calls, from frames to frames, over a member without log and network."""
+"""The KV service through HTTP/2 frames, on a member without a log or network."""
 
 from itertools import count
 from typing import Any
@@ -42,7 +42,7 @@ def reading(*requests: rpc.RangeRequest) -> rpc.TxnRequest:
     return rpc.TxnRequest(success=[rpc.RequestOp(request_range=each) for each in requests])
 
 
-def test_a_put_and_its_key() -> None:
+def test_a_put_can_be_read_back() -> None:
     caller = Caller(SmallBackend())
     answer = caller.call("KV/Put", put(b"foo", b"bar"), rpc.PutResponse)
     header = answer.header
@@ -54,12 +54,12 @@ def test_a_put_and_its_key() -> None:
     assert [(kv.key, kv.value, kv.mod_revision) for kv in found.kvs] == [(b"foo", b"bar", 2)]
     missing = caller.call("KV/Range", rpc.RangeRequest(key=b"f"), rpc.RangeResponse)
     assert missing == rpc.RangeResponse(header=header)
-    former = caller.call("KV/Put", put(b"foo", prev_kv=True), rpc.PutResponse)
-    assert former.prev_kv == found.kvs[0]
+    prev_kv = caller.call("KV/Put", put(b"foo", prev_kv=True), rpc.PutResponse)
+    assert prev_kv.prev_kv == found.kvs[0]
 
 
-def test_one_key_is_shown_as_a_range_of_it_is() -> None:
-    """The quick way and the general one are one."""
+def test_a_single_key_read_matches_a_range_of_that_key() -> None:
+    """The fast path and the general path give the same response."""
     caller = Caller(SmallBackend())
     for value in (b"1", b"2"):
         caller.call("KV/Put", put(b"foo", value), rpc.PutResponse)
@@ -83,7 +83,7 @@ def test_one_key_is_shown_as_a_range_of_it_is() -> None:
         )
 
 
-def test_a_linearizable_read_waits_and_sees_what_came_before_its_leave() -> None:
+def test_a_linearizable_read_waits_and_sees_the_writes_before_its_read_index() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     backend.is_held = True
@@ -108,7 +108,7 @@ def test_a_linearizable_read_waits_and_sees_what_came_before_its_leave() -> None
     assert caller.answer(rpc.TxnResponse, comparing).succeeded
 
 
-def test_a_transaction_that_only_reads_is_no_command() -> None:
+def test_a_read_only_transaction_is_not_proposed() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     caller.call("KV/Txn", reading(FOO), rpc.TxnResponse)
@@ -118,7 +118,7 @@ def test_a_transaction_that_only_reads_is_no_command() -> None:
     assert backend.raft.applied == 5
 
 
-def test_a_large_answer_is_drawn_as_its_client_takes_it() -> None:
+def test_a_large_response_is_produced_as_the_client_reads_it() -> None:
     backend = SmallBackend(slice_keys=10)
     caller = Caller(backend)
     value = b"x" * 900
@@ -126,7 +126,7 @@ def test_a_large_answer_is_drawn_as_its_client_takes_it() -> None:
         caller.call("KV/Put", put(b"%03d" % number, value), rpc.PutResponse)
     caller.is_reading = False
     stream = caller.open("KV/Range", ALL)
-    assert 0 < len(caller.data[stream]) < 65_536  # a window
+    assert 0 < len(caller.data[stream]) < 65_536  # one flow-control window
     assert stream not in caller.ended
     deleting = rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0", prev_kv=True)
     gone = Caller(backend).call("KV/DeleteRange", deleting, rpc.DeleteRangeResponse)
@@ -141,7 +141,7 @@ def test_a_large_answer_is_drawn_as_its_client_takes_it() -> None:
     assert gone.deleted == found.count == 200
 
 
-def test_others_are_served_while_everything_is_read() -> None:
+def test_other_clients_are_served_during_a_read_of_all_keys() -> None:
     backend = SmallBackend()
     for number in range(10 * KEYS_PER_SLICE):
         backend.kv_machine.store.put(b"%05d" % number, b"", 0)
@@ -149,7 +149,7 @@ def test_others_are_served_while_everything_is_read() -> None:
     looks = count()
     caller = Caller(
         backend, lambda: next(looks) * ITERATION_BUDGET_S
-    )  # each slice takes a turn's time
+    )  # each slice takes a whole event loop iteration
     streams = [caller.begin("/etcdserverpb.KV/Range") for _ in range(3)]
     for stream in streams:
         caller.send(stream, ALL.SerializeToString())
@@ -166,7 +166,7 @@ def test_others_are_served_while_everything_is_read() -> None:
         assert answer.count == 10 * KEYS_PER_SLICE + (answer.header.revision > 2)
 
 
-def test_a_client_that_is_gone_costs_no_further_slice() -> None:
+def test_a_read_stops_when_its_client_disconnects() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     for number in range(1_100):
@@ -180,7 +180,7 @@ def test_a_client_that_is_gone_costs_no_further_slice() -> None:
     assert waiter.done()
 
 
-def test_a_physical_compaction_is_answered_when_the_past_is_gone() -> None:
+def test_a_physical_compaction_responds_once_the_history_is_removed() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     for _ in range(3):
@@ -194,27 +194,27 @@ def test_a_physical_compaction_is_answered_when_the_past_is_gone() -> None:
 
 
 @pytest.mark.parametrize(("method", "request_"), [*WRITES, ("KV/Range", FOO)])
-def test_who_can_not_serve_says_so_to_every_call(method: str, request_: Message) -> None:
+def test_a_member_that_cannot_serve_rejects_every_call(method: str, request_: Message) -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     backend.raft.leader_id = 0
-    caller.call(method, request_, rpc.PutResponse)  # any answer begins with a header
+    caller.call(method, request_, rpc.PutResponse)  # every response begins with a header
     assert caller.refusal(method, request_, HAS_LEADER) == (14, "etcdserver: no leader")
     backend.is_learner = True
     refusal = (14, "etcdserver: rpc not supported for learner")
     assert caller.refusal(method, request_, HAS_LEADER) == refusal
     backend.supports_v3 = False
     assert caller.refusal(method, request_, HAS_LEADER) == (14, "etcdserver: not capable")
-    assert caller.refusal(method, b"\xff")[0] == 13  # but first it has to be a message
+    assert caller.refusal(method, b"\xff")[0] == 13  # but a malformed message is reported first
 
 
-def test_a_learner_shows_its_own_state() -> None:
+def test_a_learner_serves_serializable_reads() -> None:
     backend = SmallBackend()
     backend.is_learner = True
     Caller(backend).call("KV/Range", OWN_FOO, rpc.RangeResponse)
 
 
-def test_what_no_store_would_do_is_refused_at_once() -> None:
+def test_invalid_requests_are_rejected_before_they_are_proposed() -> None:
     caller = Caller(SmallBackend())
     no_key = (3, "etcdserver: key is not provided")
     for kind, method in (
@@ -238,7 +238,7 @@ def test_what_no_store_would_do_is_refused_at_once() -> None:
 
 
 @pytest.mark.parametrize(("method", "request_"), [*WRITES, ("KV/Range", FOO)])
-def test_a_member_that_refuses(method: str, request_: Message) -> None:
+def test_backend_errors_become_grpc_statuses(method: str, request_: Message) -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     backend.refusal = EtcdError(TOO_MANY_REQUESTS, b"etcdserver: too many requests")
@@ -253,10 +253,10 @@ def test_a_member_that_refuses(method: str, request_: Message) -> None:
         ((MEMBER_ID, MEMBER_ID), (14, TIMED_OUT.decode())),
         ((MEMBER_ID, 0), (14, TIMED_OUT.decode())),
         ((0, MEMBER_ID), (14, TIMED_OUT.decode())),
-        ((0, 0), (4, "context deadline exceeded")),  # nobody can have done it
+        ((0, 0), (4, "context deadline exceeded")),  # the write cannot have been applied
     ],
 )
-def test_a_write_that_nobody_knows_of_in_time(
+def test_a_write_with_an_unknown_outcome_times_out(
     leaders: tuple[int, int], status: tuple[int, str]
 ) -> None:
     backend = SmallBackend()
@@ -273,7 +273,7 @@ def test_a_write_that_nobody_knows_of_in_time(
     assert waiter.done()
 
 
-def test_a_read_that_nobody_knows_to_be_current_in_time() -> None:
+def test_a_linearizable_read_times_out_without_a_read_index() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     backend.is_held = True
@@ -284,7 +284,7 @@ def test_a_read_that_nobody_knows_to_be_current_in_time() -> None:
 
 
 @pytest.mark.interpreted
-def test_an_error_of_our_own_ends_the_call_and_nothing_else(
+def test_an_internal_error_ends_only_its_call(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     backend = SmallBackend()

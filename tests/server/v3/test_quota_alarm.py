@@ -16,7 +16,7 @@ QUOTA = 25 * 4096
 OWN = (NOSPACE, MEMBER_ID)
 
 
-class Rig:
+class QuotaMember:
     """A member with a quota of 25 pages."""
 
     def __init__(self, *, auto_disarms: bool = True) -> None:
@@ -51,124 +51,126 @@ class Rig:
 
 
 @pytest.fixture
-def rig() -> Rig:
+def member() -> QuotaMember:
     """A member whose alarm is active."""
-    rig = Rig()
-    rig.fill()
-    return rig
+    member = QuotaMember()
+    member.fill()
+    return member
 
 
 def test_the_alarm_is_cleared_after_a_minute_with_room(
-    rig: Rig, caplog: pytest.LogCaptureFixture
+    member: QuotaMember, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
     for _ in range(2):  # the second alarm gets a full minute too
-        assert rig.alarms_after(100) == [OWN]
-        rig.compact()
-        assert rig.alarms_after(60) == [OWN]
-        assert rig.alarms_after(1) == []
-        assert rig.caller.call("KV/Put", rpc.PutRequest(key=b"a"), rpc.PutResponse)
-        rig.fill()
+        assert member.alarms_after(100) == [OWN]
+        member.compact()
+        assert member.alarms_after(60) == [OWN]
+        assert member.alarms_after(1) == []
+        assert member.caller.call("KV/Put", rpc.PutRequest(key=b"a"), rpc.PutResponse)
+        member.fill()
     assert caplog.text.count("cleared this member's NOSPACE alarm") == 2
 
 
 @pytest.mark.parametrize(("pages_left", "alarms"), [(20, [OWN]), (19, [])])
-def test_the_size_must_be_below_80_percent(rig: Rig, pages_left: int, alarms: object) -> None:
-    rig.compact(pages_left)
-    assert rig.alarms_after(100) == alarms
+def test_the_size_must_be_below_80_percent(
+    member: QuotaMember, pages_left: int, alarms: object
+) -> None:
+    member.compact(pages_left)
+    assert member.alarms_after(100) == alarms
 
 
-def test_the_minute_starts_again_when_the_size_rises(rig: Rig) -> None:
-    rig.compact()
-    rig.alarms_after(50)
+def test_the_minute_starts_again_when_the_size_rises(member: QuotaMember) -> None:
+    member.compact()
+    member.alarms_after(50)
     for _ in range(100):  # only tombstones can do this to a real store
-        rig.store.put(b"a", b"v" * 900, 0)
-        rig.store.commit()
-    rig.alarms_after(1)
-    rig.compact()
-    assert rig.alarms_after(60) == [OWN]
-    assert rig.alarms_after(1) == []
+        member.store.put(b"a", b"v" * 900, 0)
+        member.store.commit()
+    member.alarms_after(1)
+    member.compact()
+    assert member.alarms_after(60) == [OWN]
+    assert member.alarms_after(1) == []
 
 
-def test_the_alarm_is_cleared_if_the_quota_was_removed(rig: Rig) -> None:
-    rig.backend.limits = rig.backend.limits._replace(keys_bytes=0)
-    assert rig.alarms_after(61) == []
+def test_the_alarm_is_cleared_if_the_quota_was_removed(member: QuotaMember) -> None:
+    member.backend.limits = member.backend.limits._replace(keys_bytes=0)
+    assert member.alarms_after(61) == []
 
 
 def test_an_alarm_raised_after_applying_a_write_is_cleared_too() -> None:
-    rig = Rig()
+    member = QuotaMember()
     for _ in range(120):
-        rig.store.put(b"a", b"v" * 900, 0)
-        rig.store.commit()
-    rig.backend.size.on_applied()
-    assert rig.alarms_after(100) == [OWN]
-    rig.compact()
-    assert rig.alarms_after(61) == []
+        member.store.put(b"a", b"v" * 900, 0)
+        member.store.commit()
+    member.backend.size.on_applied()
+    assert member.alarms_after(100) == [OWN]
+    member.compact()
+    assert member.alarms_after(61) == []
 
 
 def test_the_alarm_stays_if_clearing_is_turned_off() -> None:
-    rig = Rig(auto_disarms=False)
-    rig.fill()
-    rig.compact()
-    assert rig.alarms_after(200) == [OWN]
+    member = QuotaMember(auto_disarms=False)
+    member.fill()
+    member.compact()
+    assert member.alarms_after(200) == [OWN]
 
 
 def test_an_alarm_raised_by_hand_stays() -> None:
-    rig = Rig()
-    rig.raise_by_hand()
-    assert rig.alarms_after(200) == [OWN]
+    member = QuotaMember()
+    member.raise_by_hand()
+    assert member.alarms_after(200) == [OWN]
 
 
 def test_an_alarm_raised_beside_older_members_has_no_mark_and_stays() -> None:
-    rig = Rig()
-    rig.backend.supports_automatic_alarms = False
-    rig.fill()
-    rig.backend.supports_automatic_alarms = True
-    rig.compact()
-    assert rig.alarms_after(200) == [OWN]
+    member = QuotaMember()
+    member.backend.supports_automatic_alarms = False
+    member.fill()
+    member.backend.supports_automatic_alarms = True
+    member.compact()
+    assert member.alarms_after(200) == [OWN]
 
 
-def test_other_alarms_stay(rig: Rig) -> None:
-    rig.compact()
-    rig.raise_by_hand(CORRUPT)
+def test_other_alarms_stay(member: QuotaMember) -> None:
+    member.compact()
+    member.raise_by_hand(CORRUPT)
     other = AlarmRequest(7, NOSPACE, is_on=True, is_automatic=True)
-    rig.backend.propose_internal(Command(ALARM, other))
-    assert rig.alarms_after(200) == [(NOSPACE, 7), (CORRUPT, MEMBER_ID)]
+    member.backend.propose_internal(Command(ALARM, other))
+    assert member.alarms_after(200) == [(NOSPACE, 7), (CORRUPT, MEMBER_ID)]
 
 
-def test_an_operator_who_comes_just_before_the_proposal_wins(
-    rig: Rig, caplog: pytest.LogCaptureFixture
+def test_a_disarm_by_an_operator_just_before_the_proposal_wins(
+    member: QuotaMember, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
-    rig.compact()
-    rig.backend.is_held = True
-    rig.raise_by_hand()
-    rig.alarms_after(70)
-    assert [command.request.is_on for command, _ in rig.backend.proposed] == [True, False]
-    rig.backend.is_held = False
-    rig.backend.apply()
-    assert rig.alarms_after(200) == [OWN]
+    member.compact()
+    member.backend.is_held = True
+    member.raise_by_hand()
+    member.alarms_after(70)
+    assert [command.request.is_on for command, _ in member.backend.proposed] == [True, False]
+    member.backend.is_held = False
+    member.backend.apply()
+    assert member.alarms_after(200) == [OWN]
     assert "cleared" not in caplog.text
 
 
 def test_a_member_waits_for_a_leader_and_retries_a_failed_proposal(
-    rig: Rig, caplog: pytest.LogCaptureFixture
+    member: QuotaMember, caplog: pytest.LogCaptureFixture
 ) -> None:
-    rig.compact()
-    rig.backend.raft.leader_id, rig.backend.refusal = 0, EtcdError(STOPPED)
-    assert rig.alarms_after(100) == [OWN]
+    member.compact()
+    member.backend.raft.leader_id, member.backend.refusal = 0, EtcdError(STOPPED)
+    assert member.alarms_after(100) == [OWN]
     assert "failed to clear" not in caplog.text
-    rig.backend.raft.leader_id = 7
-    assert rig.alarms_after(1) == [OWN]
+    member.backend.raft.leader_id = 7
+    assert member.alarms_after(1) == [OWN]
     assert "failed to clear the NOSPACE alarm" in caplog.text
-    rig.backend.refusal = None
-    assert rig.alarms_after(1) == []
+    member.backend.refusal = None
+    assert member.alarms_after(1) == []
 
 
-def test_the_minute_does_not_run_while_the_member_starts(rig: Rig) -> None:
-    rig.compact()
-    rig.backend.is_serving = False
-    assert rig.alarms_after(100) == [OWN]
-    rig.backend.is_serving = True
-    assert rig.alarms_after(60) == [OWN]
-    assert rig.alarms_after(1) == []
+def test_the_minute_does_not_run_while_the_member_starts(member: QuotaMember) -> None:
+    member.compact()
+    member.backend.is_serving = False
+    assert member.alarms_after(100) == [OWN]
+    member.backend.is_serving = True
+    assert member.alarms_after(60) == [OWN]
+    assert member.alarms_after(1) == []

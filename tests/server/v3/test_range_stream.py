@@ -1,6 +1,6 @@
 """RangeStream: its messages, merged, are the response of Range at one revision.
 
-Source: spec/v3/newer-releases.md.  No etcd that has it is available to compare with.
+Source: spec/v3/newer-releases.md. No etcd that has it is available to compare with.
 """
 
 from itertools import count, product

@@ -1,4 +1,4 @@
-"""Answers: the messages that protobuf would make, measured in slices and sent in pieces."""
+"""Responses match protobuf's encoding, and are measured in slices and sent in pieces."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -30,7 +30,7 @@ TXNS = st.recursive(
 
 
 def finish(work: Work[ResponseBody]) -> tuple[ResponseBody, int]:
-    """Return what comes of it, and how often it let others go on."""
+    """Run `work` to the end. Return its result and how often it yielded."""
     slices = 0
     while True:
         try:
@@ -41,7 +41,7 @@ def finish(work: Work[ResponseBody]) -> tuple[ResponseBody, int]:
 
 
 @given(TXNS)
-def test_an_answer_is_what_protobuf_makes_of_it(result: Result) -> None:
+def test_a_response_matches_protobufs_encoding(result: Result) -> None:
     backend = SmallBackend()
     backend.cluster_id = backend.member_id = backend.raft.term = 1
     body, _ = finish(encode_result(result, ResponseHeaders(backend).at(result.revision)))
@@ -50,7 +50,7 @@ def test_an_answer_is_what_protobuf_makes_of_it(result: Result) -> None:
     assert body.size == len(data)
 
 
-def test_a_large_answer_is_measured_in_slices_and_made_in_pieces() -> None:
+def test_a_large_response_is_measured_in_slices_and_encoded_in_pieces() -> None:
     version = encode_kv(b"key", b"x" * 30, created=2, modified=3, version=2, lease=0)
     versions = [version] * (3 * KVS_PER_SLICE)
     body, slices = finish(encode_result(RangeResult(REVISION, versions, len(versions), False), b""))

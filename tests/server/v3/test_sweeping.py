@@ -1,4 +1,4 @@
-"""KeysSweeper: what was compacted goes in slices, and who waits for it hears of the end."""
+"""Compacted versions are removed in slices, and waiters are notified at the end."""
 
 from etcdpy.mvcc.command import COMPACT, DELETE_RANGE, PUT, Command
 from etcdpy.mvcc.compaction import compact
@@ -16,7 +16,7 @@ from tests.http.grpc.client import Loop
 from tests.server.v3.backend import SmallBackend
 
 
-def test_the_past_goes_in_slices() -> None:
+def test_compacted_history_is_removed_in_slices() -> None:
     keys, loop = KVStateMachine(), Loop()
     sweeper = CompactionRunner(keys, loop.call_later)
     told: list[int] = []
@@ -38,7 +38,7 @@ def test_the_past_goes_in_slices() -> None:
     assert not loop.later
 
 
-def test_what_is_left_at_a_stop_stays() -> None:
+def test_a_stop_leaves_the_rest_unswept() -> None:
     keys, loop = KVStateMachine(), Loop()
     sweeper = CompactionRunner(keys, loop.call_later)
     sweeper.stop()

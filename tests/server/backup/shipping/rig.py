@@ -104,7 +104,7 @@ class Backup:
         link.replace(self.path)
 
     def restored(self, timeline: str = "") -> dict[bytes, tuple[bytes, int]]:
-        """Return the newest keys, having checked that each checkpoint of their range gives them."""
+        """Return the newest keys, after checking that replay from each checkpoint gives them."""
         catalog = self.catalog(timeline)
         states = [self._replay(catalog, info) for info in catalog.ranges()[-1].checkpoints]
         assert all(state == states[0] for state in states)

@@ -1,4 +1,4 @@
-"""A follower finds out that it could not ship before it has to."""
+"""A follower checks its access to the backup target before it becomes the leader."""
 
 import asyncio
 from pathlib import Path
@@ -23,7 +23,7 @@ from tests.server.backup.shipping.rig import (
 from tests.server.restore.continuous.backups import FIRST, usual_source
 
 
-def test_a_follower_reports_a_share_that_it_lacks_and_ships_once_it_has_it(
+def test_a_follower_reports_a_missing_mount_and_ships_once_it_is_mounted(
     tmp_path: Path, backup: Backup
 ) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 2) as cluster:

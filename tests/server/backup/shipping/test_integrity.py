@@ -150,7 +150,7 @@ def test_a_clock_that_was_ahead_removes_nothing_and_stops_no_checkpoints(
     assert 0 < metric(member, "verified_timestamp_seconds") < time.time() + 60
 
 
-def test_a_step_ahead_counts_for_retention_only_after_a_whole_period() -> None:
+def test_a_forward_clock_step_affects_retention_only_after_a_whole_period() -> None:
     horizon = Horizon(100, 1000, 0)
     readings = ((1010, 10), (9020, 20), (1030, 30), (9040, 40), (9139, 139), (9140, 140))
     assert [horizon.cutoff_ms(*one) for one in readings] == [910, 920, 930, 940, 1039, 9040]

@@ -1,4 +1,4 @@
-"""Marks, the search for a timeline's end, retention and the limit on the log's reporting."""
+"""Time marks, finding the end of a timeline, retention, and the rate limit on log messages."""
 
 from collections.abc import Iterator
 from random import Random
@@ -107,7 +107,7 @@ def test_a_gap_that_an_earlier_leader_left_is_found(archive: Archive) -> None:
     assert found == [0, 19, 30]
 
 
-def test_only_what_precedes_the_base_expires(archive: Archive) -> None:
+def test_only_objects_before_the_base_checkpoint_expire(archive: Archive) -> None:
     shared, old, base = (put_chunk(archive, *one) for one in ((10, b"s"), (10, b"o"), (20, b"b")))
     late, orphan = put_chunk(archive, 10, b"l"), put_chunk(archive, 15, b"abandoned")
     put_chunk(archive, 40, b"still being uploaded")
@@ -133,7 +133,7 @@ def test_a_late_deletion_spares_the_same_content_in_a_new_checkpoint(archive: Ar
     assert inspect(archive, TIMELINE, 30, Inventory()).usable.log_index == 30
 
 
-def test_an_incomplete_checkpoint_makes_nothing_expire(archive: Archive) -> None:
+def test_an_incomplete_checkpoint_expires_nothing(archive: Archive) -> None:
     put_checkpoint(archive, 10, put_chunk(archive, 10, b"a"))
     put_segment(archive, 11, 20)
     put_checkpoint(archive, 20, chunk_id(20, archive.digest(b"never stored")))

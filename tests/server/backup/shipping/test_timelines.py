@@ -43,7 +43,7 @@ def test_a_forced_cluster_begins_a_timeline(launch_etcdpy: Launcher, backup: Bac
 
 
 @pytest.mark.parametrize("overtakes", [False, pytest.param(True, marks=pytest.mark.soak)])
-def test_a_copy_that_is_put_back_begins_a_timeline(
+def test_a_rolled_back_data_directory_begins_a_timeline(
     launch_etcdpy: Launcher, backup: Backup, tmp_path: Path, overtakes: bool
 ) -> None:
     member = launch_etcdpy(*backup.flags)

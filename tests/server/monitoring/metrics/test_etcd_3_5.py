@@ -1,7 +1,7 @@
-"""Every metric of etcd 3.5 is shown in the same form, or `docs/differences.md` says that it is not.
+"""Every metric of etcd 3.5 is exported in the same form, or listed in `docs/differences.md`.
 
-Dashboards and alert rules can name no others.  `etcd_3_5.txt` is the `/metrics` of 3.5.16 after
-each kind of request: name, type, labels.
+Dashboards and alert rules for etcd can use only these metrics. `etcd_3_5.txt` has the name, type
+and labels of each one that 3.5.16 exports after every kind of request.
 """
 
 import re
@@ -15,9 +15,9 @@ from tests.style.files import ROOT
 FAMILIES = {metric.name: metric for metric in METRICS}
 _LISTED = re.compile(r"`((?:etcd|go|grpc|process|promhttp)_[a-z0-9_]*)(…?)`")
 
-#: What etcd's own mixin asks for, and dashboards of Google's, Alibaba's and Baidu's clouds: it is
-#: there, whatever is said in the list.
-ASKED_FOR = {
+#: The metrics that etcd's mixin and the dashboards of Google, Alibaba and Baidu Cloud use.
+#: They must be exported, even if the list of differences names them.
+REQUIRED = {
     "etcd_debugging_mvcc_db_total_size_in_bytes",
     "etcd_debugging_mvcc_keys_total",
     "etcd_disk_backend_commit_duration_seconds",
@@ -45,8 +45,8 @@ ASKED_FOR = {
 }
 
 
-def not_there(name: str) -> bool:
-    """Tell whether the list of differences has a metric, by its name or how that begins."""
+def is_listed_as_missing(name: str) -> bool:
+    """Return whether the list of differences names a metric or a prefix of it."""
     page = (ROOT / "docs" / "differences.md").read_text()
     _, _, listed = page.partition("### Metrics that etcdpy does not export")
     rows = listed.partition("\n### ")[0].split("\n| ")
@@ -58,11 +58,11 @@ def not_there(name: str) -> bool:
 
 
 @pytest.mark.parametrize("name", THEIRS)
-def test_a_metric_of_etcd_is_there_or_listed(name: str) -> None:
-    assert (name in FAMILIES) != not_there(name)
+def test_each_etcd_metric_is_exported_or_listed_as_missing(name: str) -> None:
+    assert (name in FAMILIES) != is_listed_as_missing(name)
     if name in FAMILIES:
         assert (FAMILIES[name].kind, set(FAMILIES[name].labels)) == THEIRS[name]
 
 
-def test_what_dashboards_and_alerts_ask_for_is_there() -> None:
-    assert set(FAMILIES) >= ASKED_FOR
+def test_the_metrics_that_dashboards_and_alerts_use_are_exported() -> None:
+    assert set(FAMILIES) >= REQUIRED

@@ -1,4 +1,4 @@
-"""The text that Prometheus reads, judged by its own parser.
+"""The Prometheus text format, checked with Prometheus' own parser.
 
 Source: the text format 0.0.4 of Prometheus; spec/v2/observability.md section 4.
 """
@@ -46,8 +46,8 @@ def test_a_histogram_has_cumulative_buckets_up_to_infinity() -> None:
     ]
 
 
-def test_bounds_are_written_as_by_go() -> None:
-    """They are labels, so that what is asked of etcd by name is found here too."""
+def test_bucket_bounds_are_formatted_as_in_go() -> None:
+    """Bounds are label values, so queries written for etcd need the same spelling."""
     row = histogram("h", "Taken.", lambda _: Distribution([0] * 4, 0), Buckets(524_288, 3))
     bounds = [line.split(b'"')[1] for line in render([row], None).splitlines()[2:6]]
     assert bounds == [b"524288", b"1.048576e+06", b"2.097152e+06", b"+Inf"]
@@ -71,7 +71,7 @@ def test_a_metric_without_a_value_is_not_shown() -> None:
     assert render(rows, None) == b""
 
 
-def test_what_is_for_few_is_shown_to_who_asks_for_it() -> None:
+def test_an_extensive_metric_is_shown_only_on_request() -> None:
     rows = [gauge("x", "For few.", lambda _: 1, is_extensive=True)]
     assert render(rows, None) == b""
     assert b"x 1\n" in render(rows, None, is_extensive=True)

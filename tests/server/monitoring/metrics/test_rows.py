@@ -1,4 +1,4 @@
-"""The list of metrics keeps Prometheus' rules for names, and etcd's where they are etcd's."""
+"""Metric names follow Prometheus' conventions, except those copied from etcd."""
 
 import re
 from typing import Any
@@ -13,7 +13,7 @@ ALL = [*ETCD, *ETCDPY]
 _NAME = re.compile(r"[a-z][a-z0-9_]*")
 
 
-def test_no_name_is_taken_twice() -> None:
+def test_no_name_is_used_twice() -> None:
     assert len({row.name for row in ALL}) == len(ALL)
 
 
@@ -26,13 +26,13 @@ def test_a_family_is_complete(family: Metric[Any]) -> None:
 
 
 @parametrize_batched("family", (*ETCDPY, *ENGINE))
-def test_a_metric_of_ours_is_known_by_its_name(family: Metric[Any]) -> None:
+def test_our_own_metrics_follow_the_naming_conventions(family: Metric[Any]) -> None:
     assert family.name.startswith("etcdpy_")
     assert family.name.endswith("_total") == (family.kind is Kind.COUNTER)
     assert family.help.endswith(".")
 
 
 @parametrize_batched("family", ETCD)
-def test_a_metric_of_etcd_is_shown_to_everybody(family: Metric[Any]) -> None:
+def test_etcds_metrics_are_always_exported(family: Metric[Any]) -> None:
     assert re.match(r"etcd_|process_|os_", family.name)
     assert not family.is_extensive

@@ -1,4 +1,4 @@
-"""What is counted of the v3 API is shown by etcd's names, as its dashboards ask for it."""
+"""The v3 metrics have etcd's names, which its dashboards query."""
 
 import re
 from pathlib import Path
@@ -80,7 +80,7 @@ def test_calls_keys_and_sizes_are_counted(tmp_path: Path) -> None:
     assert 'request "method:/etcdserverpb.KV/Put" took too long (' in log
 
 
-def test_the_failures_that_alerts_count_exist_before_the_first(tmp_path) -> None:
+def test_failure_counters_exist_before_the_first_failure(tmp_path) -> None:
     """`rate` misses the increase with which a series appears."""
     with Member(Kind.ETCDPY, tmp_path) as member:
         text = member.start().request("GET", "/metrics").body.decode()

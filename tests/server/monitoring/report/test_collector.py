@@ -16,8 +16,8 @@ BODY = encode_sample(sample())
 
 
 @pytest.fixture(autouse=True)
-def patient(monkeypatch):
-    """No wait ends and no cached response expires, unless a test says so."""
+def long_timeouts(monkeypatch):
+    """Prevent timeouts and cache expiry, unless a test overrides them."""
     for name in ("WAIT_S", "CACHE_S", "REQUEST_TIMEOUT_S"):
         monkeypatch.setattr(collector, name, 30.0)
 

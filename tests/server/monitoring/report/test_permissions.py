@@ -1,4 +1,4 @@
-"""Who may get the report from a real member, and which rows it has then."""
+"""Permissions for the report on a real member, and the rows that each user sees."""
 
 import json
 

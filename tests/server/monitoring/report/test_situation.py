@@ -77,7 +77,7 @@ def test_a_joiner_is_shown_once_with_the_reason_of_the_leader():
     assert found.joiners == [joiners[1]._asdict()]
 
 
-def test_text_from_peers_is_escaped_and_only_an_operator_sees_strangers_and_dial_errors():
+def test_peer_text_is_escaped_and_only_an_operator_sees_unknown_peers_and_dial_errors():
     leader = LEADER._replace(joiners=[Joiner("a\x1b[2J", "http://\u202e", "b\n")])
     down = Part(Member(3, (), "c\x9b"), UNREACHABLE, (Cause.UNREACHABLE, "d\x07"))
     found = explain(down, leader=leader)

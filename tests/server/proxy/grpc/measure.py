@@ -1,7 +1,7 @@
 """The proxy's cost per call and event; run `python -m tests.server.proxy.grpc.measure`.
 
-In processor time of the proxy's process, so that a busy machine disturbs less.  The real etcd's
-proxy is measured too, where there is one, before the same member.
+It measures the CPU time of the proxy's process, which a busy machine affects less than wall time.
+If etcd is installed, its proxy is measured too, in front of the same member.
 """
 
 import asyncio
@@ -31,20 +31,20 @@ CALLS: dict[str, tuple[str, Message]] = {
 
 
 def spent_s(proxy: GrpcProxy) -> float:
-    """Return the processor time that a proxy has taken."""
+    """Return the CPU time that a proxy has used."""
     times = psutil.Process(proxy.pid).cpu_times()
     return times.user + times.system
 
 
 async def call(client: Client, method: str, request: Message, count: int) -> None:
-    """Make calls, each after the answer to the one before."""
+    """Make calls one after another."""
     message = request.SerializeToString()
     for _ in range(count):
         assert (await client.call(f"/etcdserverpb.{method}", message)).status.is_ok
 
 
-async def hear(stream: Stream, count: int) -> None:
-    """Take so many events."""
+async def receive_events(stream: Stream, count: int) -> None:
+    """Receive `count` events."""
     while count > 0:
         message = await stream.receive()
         assert message is not None, stream.status
@@ -52,7 +52,7 @@ async def hear(stream: Stream, count: int) -> None:
 
 
 async def measure(proxy: GrpcProxy) -> None:
-    """Print what a proxy takes, in microseconds."""
+    """Print a proxy's costs in microseconds."""
     client = Client(proxy.address)
     for name, (method, request) in CALLS.items():
         before_s = spent_s(proxy)
@@ -68,16 +68,16 @@ async def measure(proxy: GrpcProxy) -> None:
         await stream.receive()
     print(f"  a watch begun: {(spent_s(proxy) - before_s) / WATCHERS_COUNT * 1e6:.0f}")
     before_s = spent_s(proxy)
-    hearing = [asyncio.create_task(hear(stream, EVENTS_COUNT)) for stream in streams]
+    receiving = [asyncio.create_task(receive_events(stream, EVENTS_COUNT)) for stream in streams]
     await call(client, "KV/Put", PUT, EVENTS_COUNT)
-    await asyncio.gather(*hearing)
-    told_count = WATCHERS_COUNT * EVENTS_COUNT
-    print(f"  an event told to one watch: {(spent_s(proxy) - before_s) / told_count * 1e6:.1f}")
+    await asyncio.gather(*receiving)
+    event_count = WATCHERS_COUNT * EVENTS_COUNT
+    print(f"  an event told to one watch: {(spent_s(proxy) - before_s) / event_count * 1e6:.1f}")
     await client.close()
 
 
 def main() -> None:
-    """Measure each proxy that there is."""
+    """Measure each available proxy."""
     with tempfile.TemporaryDirectory() as place:
         directory = Path(place)
         with Member(Kind.ETCDPY, directory / "member") as member:

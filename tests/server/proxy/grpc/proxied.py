@@ -1,7 +1,7 @@
-"""A gRPC proxy before a member, all in one loop and without a socket.
+"""A gRPC proxy in front of a member, on one event loop and without sockets.
 
-The member's services are the real ones over a `SmallBackend`; `Members` is replaced by one that
-counts what the member is asked, and loses it when a test says so.
+The member runs the real services on a `SmallBackend`. `OneMember` replaces the proxy's channel: it
+counts the calls to the member, and lets a test drop the connection.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ DEADLINE_S = 5.0
 
 
 class OneMember:
-    """A `Cluster` of one; `asked` counts calls by method."""
+    """A `Cluster` of one member. `asked` counts the calls by method."""
 
     def __init__(self) -> None:
         self.backend = SmallBackend()
@@ -40,10 +40,10 @@ class OneMember:
         self._client = self._port.connect()
         self.asked = Counter[str]()
         self.left_count = 0
-        self.is_gone = False  # calls with several messages cannot even begin
+        self.is_gone = False  # if set, opening a stream fails
 
     def lose(self) -> None:
-        """End the connection to it; the next call finds it again."""
+        """Drop the connection to the member. The next call uses a new one."""
         self._client.close()
         self._client = self._port.connect()
 
@@ -69,7 +69,7 @@ class OneMember:
 
 
 class Proxied:
-    """A proxy and its clients; `keys_*` are what a client without a token asks."""
+    """A proxy, its member and a client."""
 
     def __init__(self, namespace: bytes = b"", registry_prefix: str = "") -> None:
         self.member = OneMember()
@@ -82,14 +82,14 @@ class Proxied:
         self.client = self.port.connect()
 
     async def ask(self, method: str, request: Message, kind: type[A], *metadata: Field) -> A:
-        """Return the answer to a call of `Service/Method`."""
+        """Call `Service/Method` and return the response."""
         message = request.SerializeToString()
         answer = await self.client.call(f"/etcdserverpb.{method}", message, metadata=metadata)
         assert answer.status.is_ok, answer.status
         return kind.FromString(answer.message)
 
     async def guard(self, *names: str) -> dict[str, Field]:
-        """Turn authentication on; return what proves to be each user.  Only `root` may do much."""
+        """Enable authentication, and return each user's token. Only `root` has permissions."""
         for name in names:
             user = rpc_pb2.AuthUserAddRequest(name=name, password="p")
             await self.ask("Auth/UserAdd", user, rpc_pb2.AuthUserAddResponse)
@@ -99,12 +99,12 @@ class Proxied:
         await self.ask("Auth/UserGrantRole", grant, rpc_pb2.AuthUserGrantRoleResponse)
         on = rpc_pb2.AuthEnableRequest()
         await self.ask("Auth/AuthEnable", on, rpc_pb2.AuthEnableResponse)
-        proofs = {}
+        tokens = {}
         for name in names:
             login = rpc_pb2.AuthenticateRequest(name=name, password="p")
             answer = await self.ask("Auth/Authenticate", login, rpc_pb2.AuthenticateResponse)
-            proofs[name] = b"token", answer.token.encode()
-        return proofs
+            tokens[name] = b"token", answer.token.encode()
+        return tokens
 
     async def put(self, key: bytes, value: bytes = b"", lease: int = 0) -> int:
         """Set a key; return the revision."""
@@ -112,26 +112,26 @@ class Proxied:
         return (await self.ask("KV/Put", request, rpc_pb2.PutResponse)).header.revision
 
     async def put_behind(self, key: bytes, value: bytes = b"") -> None:
-        """Set a key as somebody who does not come through the proxy."""
+        """Set a key directly on the member, bypassing the proxy."""
         message = rpc_pb2.PutRequest(key=key, value=value).SerializeToString()
         assert (await self.member.call("/etcdserverpb.KV/Put", message)).status.is_ok
 
-    async def get(self, key: bytes, end: bytes = b"", **wishes: int) -> list[tuple[bytes, bytes]]:
+    async def get(self, key: bytes, end: bytes = b"", **options: int) -> list[tuple[bytes, bytes]]:
         """Return keys with their values."""
-        request = rpc_pb2.RangeRequest(key=key, range_end=end, **wishes)
+        request = rpc_pb2.RangeRequest(key=key, range_end=end, **options)
         answer = await self.ask("KV/Range", request, rpc_pb2.RangeResponse)
         return [(pair.key, pair.value) for pair in answer.kvs]
 
 
 class Watching:
-    """A client's call of Watch."""
+    """A client's Watch stream."""
 
     def __init__(self, client: LocalClient, *metadata: Field) -> None:
         self.stream = client.open("/etcdserverpb.Watch/Watch", metadata=metadata)
 
-    async def begin(self, key: bytes, end: bytes = b"", **wishes: object) -> rpc_pb2.WatchResponse:
-        """Begin a watch; return the answer to that."""
-        create = rpc_pb2.WatchCreateRequest(key=key, range_end=end, **wishes)  # type: ignore[arg-type]
+    async def begin(self, key: bytes, end: bytes = b"", **options: object) -> rpc_pb2.WatchResponse:
+        """Create a watch and return the response."""
+        create = rpc_pb2.WatchCreateRequest(key=key, range_end=end, **options)  # type: ignore[arg-type]
         self.send(create_request=create)
         return await self.hear()
 
@@ -139,7 +139,7 @@ class Watching:
         self.stream.send(rpc_pb2.WatchRequest(**request).SerializeToString())  # type: ignore[arg-type]
 
     async def hear(self) -> rpc_pb2.WatchResponse:
-        """Return the next answer."""
+        """Return the next response."""
         async with asyncio.timeout(DEADLINE_S):
             message = await self.stream.receive()
         assert message is not None, self.stream.status
@@ -154,13 +154,13 @@ class Watching:
 
 
 def shown(event: kv_pb2.Event) -> str:
-    """Return an event as a word."""
+    """Format an event as `KEY=VALUE` or `-KEY`."""
     key = event.kv.key.decode()
     return f"-{key}" if event.type == kv_pb2.Event.DELETE else f"{key}={event.kv.value.decode()}"
 
 
 def run(test: Callable[[], Awaitable[None]]) -> None:
-    """Run what a test does on a loop of its own."""
+    """Run an asynchronous test on a new event loop, with a deadline."""
 
     async def bounded() -> None:
         async with asyncio.timeout(4 * DEADLINE_S):
@@ -170,7 +170,7 @@ def run(test: Callable[[], Awaitable[None]]) -> None:
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    """Let others go on until something holds."""
+    """Yield to the event loop until `condition` holds."""
     async with asyncio.timeout(DEADLINE_S):
         while not condition():  # noqa: ASYNC110 - nobody would set an event
             await asyncio.sleep(0.001)

@@ -1,4 +1,4 @@
-"""Clients are told of proxies, which know each other by keys with a lease."""
+"""MemberList returns the proxies, which register themselves under leased keys."""
 
 import asyncio
 import json
@@ -13,7 +13,7 @@ from tests.server.proxy.grpc.proxied import Proxied, run, until
 
 
 async def addresses(proxied: Proxied) -> list[str]:
-    """Return what a client takes for the members."""
+    """Return the addresses in the member list that a client receives."""
     request = rpc_pb2.MemberListRequest()
     answer = await proxied.ask("Cluster/MemberList", request, rpc_pb2.MemberListResponse)
     return [url for member in answer.members for url in member.clientURLs]
@@ -26,12 +26,12 @@ def test_alone_a_proxy_is_the_only_member() -> None:
     run(test)
 
 
-def test_proxies_of_a_prefix_are_listed_for_as_long_as_they_are_there() -> None:
+def test_proxies_with_the_same_prefix_are_listed_while_they_run() -> None:
     async def test() -> None:
         proxied = Proxied(registry_prefix="proxies")
-        assert await addresses(proxied) == ["proxy:1"]  # nobody is registered yet
+        assert await addresses(proxied) == ["proxy:1"]  # no proxy is registered yet
         other = Registry(proxied.shared.cluster, "proxies", "proxy:2", 10)
-        staying = [asyncio.create_task(one.run()) for one in (proxied.registry, other)]
+        registration = [asyncio.create_task(one.run()) for one in (proxied.registry, other)]
         while len(await addresses(proxied)) < 2:
             pass
         (_, value), _ = await proxied.get(b"proxies/", b"proxies0")
@@ -39,22 +39,22 @@ def test_proxies_of_a_prefix_are_listed_for_as_long_as_they_are_there() -> None:
         assert (said["Op"], said["Addr"], *json.loads(said["Metadata"])) == (0, "proxy:1", "name")
         await proxied.put(b"proxies/strange", b"no such thing")
         assert await addresses(proxied) == ["proxy:1", "proxy:2"]
-        staying[1].cancel()
-        await asyncio.wait(staying[1:])
+        registration[1].cancel()
+        await asyncio.wait(registration[1:])
         assert await addresses(proxied) == ["proxy:1"]
-        staying[0].cancel()
-        await asyncio.wait(staying[:1])
+        registration[0].cancel()
+        await asyncio.wait(registration[:1])
 
     run(test)
 
 
-def test_a_proxy_whose_lease_is_gone_registers_anew(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_proxy_whose_lease_is_gone_registers_again(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cluster, "RETRY_DELAY_S", 0.01)
     monkeypatch.setattr(cluster, "RENEWALS_PER_TTL", 10_000)
 
     async def test() -> None:
         proxied = Proxied(registry_prefix="proxies")
-        staying = asyncio.create_task(proxied.registry.run())
+        registration = asyncio.create_task(proxied.registry.run())
         for _ in range(2):
             while not (leases := await leases_of(proxied)):
                 pass
@@ -62,25 +62,25 @@ def test_a_proxy_whose_lease_is_gone_registers_anew(monkeypatch: pytest.MonkeyPa
             await proxied.ask("Lease/LeaseRevoke", request, rpc_pb2.LeaseRevokeResponse)
         while not await proxied.get(b"proxies/proxy:1"):
             pass
-        staying.cancel()
-        await asyncio.wait([staying])
+        registration.cancel()
+        await asyncio.wait([registration])
 
     run(test)
 
 
-def test_a_proxy_whose_member_is_silent_registers_anew(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_proxy_whose_member_is_silent_registers_again(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cluster, "RETRY_DELAY_S", 0.01)
 
     async def test() -> None:
         proxied = Proxied()
-        # A watch that nobody has asked for is a call that is never answered.
+        # A Watch stream that sends no request simulates a call that is never answered.
         silent = proxied.client.open("/etcdserverpb.Watch/Watch")
         monkeypatch.setattr(silent, "send", lambda *_, **__: None)
         monkeypatch.setattr(proxied.member, "open", AsyncMock(return_value=silent))
-        staying = asyncio.create_task(Registry(proxied.member, "proxies", "proxy:1", 1).run())
+        registration = asyncio.create_task(Registry(proxied.member, "proxies", "proxy:1", 1).run())
         await until(lambda: proxied.member.asked["LeaseGrant"] == 2)
-        staying.cancel()
-        await asyncio.wait([staying])
+        registration.cancel()
+        await asyncio.wait([registration])
 
     run(test)
 

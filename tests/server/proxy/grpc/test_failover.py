@@ -1,4 +1,4 @@
-"""Clients of a proxy before three members do not notice that one of them dies."""
+"""Clients of a proxy in front of three members do not notice when one member dies."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -26,14 +26,14 @@ async def client_of(proxy: GrpcProxy) -> AsyncIterator[Client]:
 
 
 async def write(client: Client, value: int, timeout_s: float) -> bool:
-    """Set the key; tell whether that was acknowledged soon: what was lost is refused much later."""
+    """Return whether a put was acknowledged quickly. A lost write would fail only much later."""
     request = rpc_pb2.PutRequest(key=b"a", value=b"%d" % value)
     path = "/etcdserverpb.KV/Put"
     return (await client.call(path, request.SerializeToString(), timeout_s=timeout_s)).status.is_ok
 
 
 async def listen(stream: Stream, last: bytes) -> list[tuple[int, bytes]]:
-    """Return revision and value of each event, until the last one has come."""
+    """Return the revision and value of each event, up to the last one."""
     heard: list[tuple[int, bytes]] = []
     while not heard or heard[-1][1] != last:
         message = await stream.receive()
@@ -43,7 +43,7 @@ async def listen(stream: Stream, last: bytes) -> list[tuple[int, bytes]]:
     return heard
 
 
-def test_watches_go_on_without_a_gap_when_the_member_behind_them_is_killed(tmp_path: Path) -> None:
+def test_watches_continue_without_a_gap_when_their_member_is_killed(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path / "three", 3) as cluster:
         members = start(cluster).members
         proxy = GrpcProxy(Kind.ETCDPY, tmp_path / "proxy", members)
@@ -55,13 +55,13 @@ def test_watches_go_on_without_a_gap_when_the_member_behind_them_is_killed(tmp_p
                 streams = [await client.open("/etcdserverpb.Watch/Watch") for _ in range(5)]
                 for stream in streams:
                     stream.send(message)
-                    assert await stream.receive()  # that it was created
+                    assert await stream.receive()  # the `created` response
                 last = b"%d" % (WRITES_COUNT - 1)
                 listening = [asyncio.create_task(listen(stream, last)) for stream in streams]
                 acknowledged = []
                 for value in range(WRITES_COUNT):
                     if value == WRITES_COUNT // 2:
-                        members[0].kill()  # that which the proxy asks
+                        members[0].kill()  # the member that the proxy uses
                     timeout_s = 2.0 if value >= WRITES_COUNT // 2 else DEADLINE_S
                     while not await write(client, value, timeout_s):
                         assert value >= WRITES_COUNT // 2

@@ -67,7 +67,7 @@ def proxy(member: Member, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 
 def lines_of(proxy: GrpcProxy, method: str, calls: int = 1) -> list[dict[str, Any]]:
-    """Return the log lines of the last call of a method, once so many have finished."""
+    """Return the log lines of a method's last call, once the expected calls have finished."""
 
     def read() -> list[dict[str, Any]]:
         lines = [line for line in proxy.log_text().splitlines() if line.endswith("}")]
@@ -168,7 +168,7 @@ def test_a_silent_client_is_pinged_and_disconnected(member: Member, tmp_path: Pa
 
 @pytest.mark.soak
 def test_endpoints_follow_the_member_list(member: Member, tmp_path: Path) -> None:
-    """The first endpoint has a certificate that nothing vouches for, and serves no keys."""
+    """The first endpoint has an untrusted certificate and serves no keys."""
     listed = rpc_pb2.MemberListResponse(members=[rpc_pb2.Member(clientURLs=[member.client_url])])
     flags = ("--insecure-skip-tls-verify", "--endpoints-auto-sync-interval=200ms")
     with (
@@ -227,7 +227,7 @@ def test_a_generated_certificate_is_served_from_the_minimum_version_on(
 
 
 def test_ping_flags_reach_the_http2_layer() -> None:
-    """Its own tests cover the pings, which take 10 seconds at least."""
+    """The HTTP/2 tests cover the pings themselves, which take at least 10 seconds."""
     settings = declared_settings(
         "--dial-keepalive-time 30s --dial-keepalive-timeout 7s --permit-without-stream"
         " --grpc-keepalive-min-time 3s"

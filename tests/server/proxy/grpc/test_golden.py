@@ -1,7 +1,7 @@
-"""The recorded answers of etcd 3.5.16, given through the proxy: as by a member, but for a few.
+"""Replays the recordings of etcd 3.5.16 through the proxy, which must respond like a member.
 
-What the proxy does by itself is played at each run; the rest, which is handed on, and what takes
-long, by `make soak`.
+The calls that the proxy handles itself are replayed in every run. Forwarded calls and slow
+scenarios are replayed by `make soak`.
 """
 
 from pathlib import Path
@@ -12,7 +12,7 @@ from tests.conformance.v3.scenario_groups import SETTINGS, USUAL, Setting, diffe
 from tests.harness.process import Kind, Member
 from tests.harness.proxy import GrpcProxy
 
-#: What is answered otherwise, and why.
+#: The scenarios in which the proxy responds differently, and why.
 DIFFERENT = {
     "default_request_size": "the proxy has a bound of its own for what it sends, as etcd's",
     "watch_fragment_size": "it cuts answers by the default of --max-request-bytes",
@@ -33,7 +33,7 @@ def play(setting: Setting, names: list[str], directory: Path) -> None:
             assert differences(names, proxy.start().client_url).keys() <= DIFFERENT.keys()
 
 
-def test_what_the_proxy_does_by_itself(tmp_path: Path) -> None:
+def test_calls_that_the_proxy_handles_itself(tmp_path: Path) -> None:
     names = [name for name in USUAL.names if name.startswith(_OWN) and name not in _SLOW]
     assert len(names) > 15
     play(USUAL, names, tmp_path)
@@ -41,5 +41,5 @@ def test_what_the_proxy_does_by_itself(tmp_path: Path) -> None:
 
 @pytest.mark.soak
 @pytest.mark.parametrize("setting", SETTINGS.values(), ids=SETTINGS)
-def test_everything(setting: Setting, tmp_path: Path) -> None:
+def test_all_recorded_scenarios(setting: Setting, tmp_path: Path) -> None:
     play(setting, list(setting.names), tmp_path)

@@ -1,4 +1,4 @@
-"""Serializable reads are answered from memory until a write through the proxy; others never are."""
+"""The proxy serves serializable reads from a cache, until a write through it invalidates them."""
 
 import asyncio
 
@@ -11,11 +11,11 @@ from etcdpy.server.proxy.grpc.cache import CacheKey, RangeCache
 from tests.server.proxy.grpc.proxied import Proxied, Watching, run
 
 
-def test_a_read_is_remembered_until_its_keys_are_written_here() -> None:
+def test_a_read_is_cached_until_its_keys_are_written_through_the_proxy() -> None:
     async def test() -> None:
         proxied = Proxied()
         await proxied.put(b"a", b"1")
-        assert await proxied.get(b"a") == [(b"a", b"1")]  # also for those that take an old one
+        assert await proxied.get(b"a") == [(b"a", b"1")]  # this also fills the cache
         await proxied.put_behind(b"a", b"2")
         await proxied.put(b"b")
         before = proxied.member.asked["Range"]
@@ -29,7 +29,7 @@ def test_a_read_is_remembered_until_its_keys_are_written_here() -> None:
 
 
 @pytest.mark.parametrize("branch", ["success", "failure"])
-def test_what_a_transaction_may_have_changed_is_asked_anew(branch: str) -> None:
+def test_a_transaction_invalidates_every_key_that_it_may_change(branch: str) -> None:
     async def test() -> None:
         proxied = Proxied()
         await proxied.put(b"a", b"1")
@@ -48,8 +48,8 @@ def test_what_a_transaction_may_have_changed_is_asked_anew(branch: str) -> None:
     run(test)
 
 
-def test_what_a_watch_has_told_of_is_not_shown_as_it_was_before() -> None:
-    """Whoever wrote it: a client that hears of a change, and reads, sees the change."""
+def test_a_watch_event_invalidates_the_cached_key() -> None:
+    """A client that reads after an event sees the change, even if the write bypassed the proxy."""
 
     async def test() -> None:
         proxied = Proxied()
@@ -63,7 +63,7 @@ def test_what_a_watch_has_told_of_is_not_shown_as_it_was_before() -> None:
     run(test)
 
 
-def test_a_lease_that_is_revoked_takes_all_answers_with_it() -> None:
+def test_a_lease_revocation_empties_the_cache() -> None:
     async def test() -> None:
         proxied = Proxied()
         grant = rpc_pb2.LeaseGrantRequest(TTL=60, ID=7)
@@ -77,16 +77,16 @@ def test_a_lease_that_is_revoked_takes_all_answers_with_it() -> None:
     run(test)
 
 
-def question_of(name: bytes) -> CacheKey:
+def request_of(name: bytes) -> CacheKey:
     return None, name
 
 
 def keep(answers: RangeCache, name: bytes, answer: bytes = b"1234") -> None:
-    answers.store(answers.add_pending(question_of(name), KeyInterval(name)), answer, 0)
+    answers.store(answers.add_pending(request_of(name), KeyInterval(name)), answer, 0)
 
 
 @pytest.mark.parametrize("written", [KeyInterval(b"a"), KeyInterval(b"Z", b"b")])
-def test_an_answer_that_was_under_way_during_a_write_is_not_kept(written: KeyInterval) -> None:
+def test_a_response_in_flight_during_a_write_is_not_cached(written: KeyInterval) -> None:
     answers = RangeCache()
     intervals = [KeyInterval(b"a"), KeyInterval(b"a", b"c"), KeyInterval(b"b")]
     awaited = [answers.add_pending((None, bytes((n,))), each) for n, each in enumerate(intervals)]
@@ -98,23 +98,25 @@ def test_an_answer_that_was_under_way_during_a_write_is_not_kept(written: KeyInt
     assert found == [None, None, b"answer"]
 
 
-def test_memory_is_bounded_and_the_oldest_answers_go_first(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_cache_is_limited_and_evicts_the_oldest_responses(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(cache, "BYTES_MAX", 10)
     answers = RangeCache()
     keep(answers, b"a")
     keep(answers, b"b")
-    assert answers.find(question_of(b"a"), 0) == b"1234"
+    assert answers.find(request_of(b"a"), 0) == b"1234"
     keep(answers, b"c")
-    found = [answers.find(question_of(name), 0) for name in (b"a", b"b", b"c")]
+    found = [answers.find(request_of(name), 0) for name in (b"a", b"b", b"c")]
     assert found == [b"1234", None, b"1234"]
     answers.invalidate(KeyInterval(b"a", b"z"))
     assert len(answers) == 0
-    for name in (b"long a", b"long b"):  # questions take memory too
+    for name in (b"long a", b"long b"):  # requests use memory too
         keep(answers, name)
     assert len(answers) == 1
 
 
-def test_compaction_ends_what_shows_older_revisions() -> None:
+def test_a_compaction_evicts_responses_for_older_revisions() -> None:
     async def test() -> None:
         proxied = Proxied()
         for value in (b"1", b"2", b"3"):
@@ -130,7 +132,7 @@ def test_compaction_ends_what_shows_older_revisions() -> None:
     run(test)
 
 
-def test_callers_do_not_see_each_others_answers() -> None:
+def test_callers_do_not_see_each_others_responses() -> None:
     async def test() -> None:
         proxied = Proxied()
         await proxied.put(b"a")

@@ -1,4 +1,4 @@
-"""Renewals of one lease by many clients are few at the member, and each client has its answer."""
+"""The proxy coalesces renewals of one lease, and still responds to each client."""
 
 import pytest
 
@@ -27,7 +27,7 @@ def test_a_hundred_clients_that_renew_a_lease_at_once_cost_two_renewals() -> Non
     run(test)
 
 
-def test_answers_come_in_the_order_of_the_questions_and_then_the_end() -> None:
+def test_responses_keep_the_order_of_the_requests_and_precede_the_end_of_the_stream() -> None:
     async def test() -> None:
         proxied = Proxied()
         for lease in (7, 8):
@@ -64,7 +64,9 @@ def test_a_renewal_survives_the_loss_of_its_member() -> None:
     run(test)
 
 
-def test_a_member_that_is_silent_is_left_before_leases_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_proxy_leaves_a_silent_member_before_leases_expire(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(keep_alives, "RESPONSE_TIMEOUT_S", 0.05)
 
     async def test() -> None:

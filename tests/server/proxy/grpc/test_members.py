@@ -1,4 +1,4 @@
-"""Calls go to a member that serves; what may have been done is never asked for again."""
+"""Calls go to an available member. A write that may have been applied is never retried."""
 
 import asyncio
 import socket
@@ -23,26 +23,26 @@ GET = "/etcdserverpb.KV/Range"
 PUT = "/etcdserverpb.KV/Put"
 
 
-class Moody(Method):
-    """Answers with its name, or says that it is not available; counts."""
+class FlakyMethod(Method):
+    """A method that counts its calls, and responds with its name or with UNAVAILABLE."""
 
     def __init__(self, name: bytes) -> None:
         self.name = name
-        self.is_ill = False
+        self.is_unavailable = False
         self.asked_count = 0
 
     def on_message(self, call: Call, message: bytes) -> None:
         self.asked_count += 1
-        if self.is_ill:
+        if self.is_unavailable:
             raise RpcError(Code.UNAVAILABLE, "etcdserver: request timed out")
         call.reply(self.name)
 
 
-class Place:
+class FakeMember:
     """A server with one method at two paths."""
 
     def __init__(self, name: bytes) -> None:
-        self.method = Moody(name)
+        self.method = FlakyMethod(name)
         paths = (GET.encode(), PUT.encode())
         self.thread = ServerThread(grpc=GrpcConfig(dict.fromkeys(paths, self.method)))
 
@@ -52,8 +52,8 @@ class Place:
 
 
 @pytest.fixture
-def places() -> Iterator[list[Place]]:
-    found = [Place(b"one"), Place(b"two")]
+def servers() -> Iterator[list[FakeMember]]:
+    found = [FakeMember(b"one"), FakeMember(b"two")]
     with found[0].thread, found[1].thread:
         yield found
 
@@ -72,7 +72,7 @@ def on_silence(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], None]:
 
 
 def ask(endpoints: list[str], *paths: str, **options: int) -> list[CallResult]:
-    """Return the answers to calls that are made one after the other."""
+    """Make calls one after another, and return their results."""
 
     async def run() -> list[CallResult]:
         members = AsyncChannel(endpoints, None, ChannelOptions(**options))
@@ -84,47 +84,51 @@ def ask(endpoints: list[str], *paths: str, **options: int) -> list[CallResult]:
     return asyncio.run(run())
 
 
-def test_one_member_is_kept_for_as_long_as_it_serves(places: list[Place]) -> None:
-    answers = ask([place.address for place in places], GET, PUT, GET, PUT)
+def test_one_member_is_kept_for_as_long_as_it_serves(servers: list[FakeMember]) -> None:
+    answers = ask([server.address for server in servers], GET, PUT, GET, PUT)
     assert [answer.message for answer in answers] == [b"one"] * 4
 
 
-def test_a_read_is_repeated_elsewhere_and_a_write_is_not(places: list[Place]) -> None:
-    first, second = (place.method for place in places)
-    first.is_ill = True
-    endpoints = [place.address for place in places]
+def test_a_read_is_repeated_elsewhere_and_a_write_is_not(servers: list[FakeMember]) -> None:
+    first, second = (server.method for server in servers)
+    first.is_unavailable = True
+    endpoints = [server.address for server in servers]
     answers = ask(endpoints, GET, PUT)
     assert [answer.message for answer in answers] == [b"two", b"two"]
     assert first.asked_count == 1
     refused, done = ask(endpoints, PUT, PUT)
     assert (refused.status.code, refused.status.text) == (14, "etcdserver: request timed out")
-    assert done.message == b"two"  # whoever comes next does not meet the same member
+    assert done.message == b"two"  # the next call goes to another member
     assert (first.asked_count, second.asked_count) == (2, 3)
 
 
-def test_a_write_goes_elsewhere_if_its_member_could_not_be_reached(places: list[Place]) -> None:
-    with closing(socket.socket()) as nobody:
-        nobody.bind(("127.0.0.1", 0))
-        gone = f"127.0.0.1:{nobody.getsockname()[1]}"
-        (answer,) = ask([gone, places[0].address], PUT)
+def test_a_write_goes_elsewhere_if_its_member_could_not_be_reached(
+    servers: list[FakeMember],
+) -> None:
+    with closing(socket.socket()) as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        gone = f"127.0.0.1:{reserved.getsockname()[1]}"
+        (answer,) = ask([gone, servers[0].address], PUT)
     assert answer.message == b"one"
 
 
-def test_nobody_is_waited_for_only_for_a_while(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_call_fails_if_no_member_is_reachable_within_the_retry_window(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(module, "RETRY_WINDOW_S", 0.1)
-    with closing(socket.socket()) as nobody:
-        nobody.bind(("127.0.0.1", 0))
-        (answer,) = ask([f"127.0.0.1:{nobody.getsockname()[1]}"], PUT)
+    with closing(socket.socket()) as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        (answer,) = ask([f"127.0.0.1:{reserved.getsockname()[1]}"], PUT)
     assert answer.status.code == Code.UNAVAILABLE
     assert "connection refused" in answer.status.text
 
 
-def test_a_member_that_is_silent_is_left_once_somebody_has_waited_in_vain(
-    places: list[Place], on_silence: Callable[[str], None]
+def test_a_silent_member_is_left_after_a_call_times_out(
+    servers: list[FakeMember], on_silence: Callable[[str], None]
 ) -> None:
     async def run(silent: str) -> None:
-        members = AsyncChannel([silent, places[0].address], on_silence=on_silence)
-        waiting = asyncio.create_task(members.call(GET, b""))  # for as long as it takes
+        members = AsyncChannel([silent, servers[0].address], on_silence=on_silence)
+        waiting = asyncio.create_task(members.call(GET, b""))  # without a timeout
         assert (await members.call(PUT, b"", timeout_s=0.05)).status == TIMED_OUT
         assert (await asyncio.wait_for(waiting, 10)).message == b"one"
         assert (await members.call(PUT, b"")).message == b"one"
@@ -134,8 +138,8 @@ def test_a_member_that_is_silent_is_left_once_somebody_has_waited_in_vain(
         asyncio.run(run(f"127.0.0.1:{silent.getsockname()[1]}"))
 
 
-def test_messages_are_bounded_both_ways(places: list[Place]) -> None:
-    endpoints = [places[0].address]
+def test_message_size_is_limited_in_both_directions(servers: list[FakeMember]) -> None:
+    endpoints = [servers[0].address]
     (answer,) = ask(endpoints, PUT, sent_bytes_max=6)
     expected = "trying to send message larger than max (7 vs. 6)"
     assert (answer.status.code, answer.status.text) == (Code.RESOURCE_EXHAUSTED, expected)
@@ -143,27 +147,29 @@ def test_messages_are_bounded_both_ways(places: list[Place]) -> None:
     assert answer.status.code == Code.RESOURCE_EXHAUSTED
 
 
-def test_endpoints_can_be_replaced(places: list[Place]) -> None:
+def test_endpoints_can_be_replaced(servers: list[FakeMember]) -> None:
     async def run() -> None:
-        members = AsyncChannel([places[0].address])
+        members = AsyncChannel([servers[0].address])
         assert (await members.call(GET, b"")).message == b"one"
-        await members.replace([places[1].address])
+        await members.replace([servers[1].address])
         assert (await members.call(GET, b"")).message == b"two"
         await members.close()
 
     asyncio.run(run())
 
 
-def test_a_member_is_left_whose_dial_takes_longer_than_callers_wait(
-    places: list[Place], on_silence: Callable[[str], None]
+def test_a_member_is_left_if_dialling_it_outlasts_the_call_timeouts(
+    servers: list[FakeMember], on_silence: Callable[[str], None]
 ) -> None:
     async def run(silent: str) -> None:
-        members = AsyncChannel([silent, places[0].address], on_silence=on_silence)
+        members = AsyncChannel([silent, servers[0].address], on_silence=on_silence)
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(members.call(GET, b""), 0.05)
         await until(lambda: members.endpoints[0] != silent)
         assert (await members.call(GET, b"")).message == b"one"
         await members.close()
 
-    with closing(socket.create_server(("127.0.0.1", 0))) as silent:  # no handshake ends there
+    with closing(
+        socket.create_server(("127.0.0.1", 0))
+    ) as silent:  # the handshake never completes there
         asyncio.run(run(f"https://127.0.0.1:{silent.getsockname()[1]}"))

@@ -1,4 +1,4 @@
-"""Behind a prefix clients see their keys and nothing else, in every call that has keys."""
+"""With a namespace, clients see only the keys under its prefix, in every call that has keys."""
 
 import pytest
 
@@ -8,11 +8,11 @@ from etcdpy.server.v3.concurrency.lock import lock_methods
 from tests.server.proxy.grpc.proxied import Proxied, Watching, run
 
 
-def test_reads_writes_and_leases_have_the_prefix_at_the_member_only() -> None:
+def test_only_the_member_sees_the_prefix_in_reads_writes_and_leases() -> None:
     async def test() -> None:
         proxied = Proxied(b"p/")
         await proxied.put_behind(b"a")
-        await proxied.put_behind(b"p0")  # just behind the prefix
+        await proxied.put_behind(b"p0")  # the first key after the prefix
         lease = rpc_pb2.LeaseGrantRequest(TTL=60, ID=7)
         await proxied.ask("Lease/LeaseGrant", lease, rpc_pb2.LeaseGrantResponse)
         await proxied.put(b"a", b"1", lease=7)
@@ -30,7 +30,7 @@ def test_reads_writes_and_leases_have_the_prefix_at_the_member_only() -> None:
     run(test)
 
 
-def test_transactions_are_changed_at_every_depth() -> None:
+def test_transactions_are_prefixed_at_every_depth() -> None:
     async def test() -> None:
         proxied = Proxied(b"p/")
         await proxied.put(b"a", b"1")
@@ -47,7 +47,7 @@ def test_transactions_are_changed_at_every_depth() -> None:
     run(test)
 
 
-def test_watches_hear_of_their_own_keys_by_their_own_names() -> None:
+def test_watches_receive_only_keys_in_the_namespace_without_the_prefix() -> None:
     async def test() -> None:
         proxied = Proxied(b"p/")
         watching = Watching(proxied.client)
@@ -62,7 +62,7 @@ def test_watches_hear_of_their_own_keys_by_their_own_names() -> None:
     run(test)
 
 
-def test_locks_lie_in_the_namespace_too() -> None:
+def test_locks_are_in_the_namespace_too() -> None:
     async def test() -> None:
         proxied = Proxied(b"p/")
         proxied.methods |= lock_methods(proxied.port)
@@ -77,7 +77,7 @@ def test_locks_lie_in_the_namespace_too() -> None:
     run(test)
 
 
-def test_an_empty_key_is_refused_as_by_the_member() -> None:
+def test_an_empty_key_is_rejected_as_a_member_would() -> None:
     async def test() -> None:
         proxied = Proxied(b"p/")
         for method in ("Put", "Range", "DeleteRange"):
@@ -90,7 +90,7 @@ def test_an_empty_key_is_refused_as_by_the_member() -> None:
 @pytest.mark.parametrize(
     ("prefix", "end"), [(b"p/", b"p0"), (b"p\xff", b"q"), (b"\xff\xff", b"\0")]
 )
-def test_everything_ends_behind_the_last_key_with_the_prefix(prefix: bytes, end: bytes) -> None:
+def test_an_open_ended_range_stops_at_the_end_of_the_namespace(prefix: bytes, end: bytes) -> None:
     request = rpc_pb2.RangeRequest(key=b"a", range_end=b"\0")
     KeyPrefixer(prefix).add(request)
     assert (request.key, request.range_end) == (prefix + b"a", end)

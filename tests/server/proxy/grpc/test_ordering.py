@@ -12,8 +12,8 @@ from etcdpy.server.proxy.grpc.ordering import OrderedCluster
 GET = "/etcdserverpb.KV/Range"
 
 
-class Uneven:
-    """Members, each of which is at a revision of its own."""
+class LaggingMembers:
+    """Members that are at different revisions."""
 
     def __init__(self, *revisions: int) -> None:
         self.endpoints: Sequence[str] = [f"m{revision}:1" for revision in revisions]
@@ -27,8 +27,8 @@ class Uneven:
         self._revisions.append(self._revisions.pop(0))
 
 
-def revisions_of(members: Uneven, reads_count: int) -> list[int]:
-    """Return what reads show, each of which is first asked of the next member; -1: refused."""
+def revisions_of(members: LaggingMembers, reads_count: int) -> list[int]:
+    """Return the revision of each read, or -1 if it failed. Each starts at the next member."""
 
     async def run() -> list[int]:
         ordered, shown = OrderedCluster(members), []  # type: ignore[arg-type]
@@ -44,12 +44,12 @@ def revisions_of(members: Uneven, reads_count: int) -> list[int]:
     return asyncio.run(run())
 
 
-def test_a_member_that_is_behind_is_passed_over() -> None:
-    assert revisions_of(Uneven(5, 7, 6), 4) == [5, 7, 7, 7]
+def test_a_lagging_member_is_skipped() -> None:
+    assert revisions_of(LaggingMembers(5, 7, 6), 4) == [5, 7, 7, 7]
 
 
-def test_if_all_are_behind_the_read_fails() -> None:
-    members = Uneven(7)
+def test_the_read_fails_if_all_members_lag() -> None:
+    members = LaggingMembers(7)
 
     async def run() -> Status:
         ordered = OrderedCluster(members)  # type: ignore[arg-type]
@@ -61,8 +61,8 @@ def test_if_all_are_behind_the_read_fails() -> None:
     assert (status.code, "no cluster members" in status.text) == (Code.UNAVAILABLE, True)
 
 
-def test_a_read_that_writes_overtake_is_not_behind() -> None:
-    class Busy(Uneven):
+def test_a_read_that_writes_overtake_is_not_stale() -> None:
+    class Busy(LaggingMembers):
         async def call(self, path: str, message: bytes, **_: Any) -> CallResult:
             answer = await super().call(path, message)
             if path == GET:

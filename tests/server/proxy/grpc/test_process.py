@@ -1,4 +1,4 @@
-"""The proxy as a process, used by `etcdctl`, before our member and before the real etcd."""
+"""The proxy as a process, used by `etcdctl`, in front of etcdpy and of the real etcd."""
 
 import json
 import signal
@@ -38,7 +38,7 @@ def watch(proxy: GrpcProxy, *words: str) -> subprocess.Popen[str]:
     )
 
 
-def figures_of(proxy: GrpcProxy) -> dict[str, str]:
+def metrics_of(proxy: GrpcProxy) -> dict[str, str]:
     """Return the proxy's own metrics."""
     text = proxy.request("GET", "/proxy/metrics").body.decode()
     return dict(line.rsplit(" ", 1) for line in text.splitlines() if line[0] != "#")
@@ -59,21 +59,23 @@ def test_keys_transactions_leases_and_locks(proxy: GrpcProxy) -> None:
     assert ctl(proxy, "lock", "l", "echo", "locked") == "locked\n"
 
 
-def test_watches_of_several_programs_are_one_at_the_member(proxy: GrpcProxy) -> None:
-    before = int(figures_of(proxy)["etcdpy_grpc_proxy_shared_opened_total"])
+def test_watches_of_several_processes_share_one_watch_on_the_member(proxy: GrpcProxy) -> None:
+    before = int(metrics_of(proxy)["etcdpy_grpc_proxy_shared_opened_total"])
     watching = [watch(proxy, "w", "--prefix") for _ in range(3)]
     name = "etcd_grpc_proxy_watchers_coalescing_total"
-    wait_until(lambda: figures_of(proxy)[name] == "3", 10.0, "three watch")
+    wait_until(lambda: metrics_of(proxy)[name] == "3", 10.0, "three watch")
     ctl(proxy, "put", "w1", "x")
     for each in watching:
         assert each.stdout is not None
         assert [each.stdout.readline() for _ in range(3)] == ["PUT\n", "w1\n", "x\n"]
         each.kill()
         each.communicate()
-    assert int(figures_of(proxy)["etcdpy_grpc_proxy_shared_opened_total"]) == before + 1
+    assert int(metrics_of(proxy)["etcdpy_grpc_proxy_shared_opened_total"]) == before + 1
 
 
-def test_clients_are_told_of_the_proxy_and_operators_of_both(proxy: GrpcProxy) -> None:
+def test_the_member_list_names_the_proxy_and_health_and_metrics_cover_both(
+    proxy: GrpcProxy,
+) -> None:
     (member,) = json.loads(ctl(proxy, "member", "list", "-w", "json"))["members"]
     assert member["clientURLs"] == [proxy.address]
     for path in ("/health", "/proxy/health"):
@@ -87,7 +89,7 @@ def test_clients_are_told_of_the_proxy_and_operators_of_both(proxy: GrpcProxy) -
         assert b"etcd_grpc_proxy_cache_keys" in connection.request("GET", "/proxy/metrics").body
 
 
-def test_a_proxy_without_members_says_so_and_ends_by_its_signal(tmp_path: Path) -> None:
+def test_a_proxy_without_members_is_unhealthy_and_exits_on_sigterm(tmp_path: Path) -> None:
     with GrpcProxy(Kind.ETCDPY, tmp_path, [Member(Kind.ETCDPY, tmp_path / "none")]) as proxy:
         proxy.launch()
         proxy.wait_for_log("started gRPC proxy")

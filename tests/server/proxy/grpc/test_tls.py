@@ -1,4 +1,4 @@
-"""TLS on both sides: members see the proxy's certificate, the proxy sees its clients'."""
+"""TLS on both sides: the proxy presents a certificate to members and verifies its clients'."""
 
 from pathlib import Path
 
@@ -10,7 +10,7 @@ from tests.harness.secure_grpc_proxy import SecureProxy
 pytestmark = LEAVES_SOCKETS
 
 
-def test_certificates_are_shown_and_asked_for(tmp_path: Path) -> None:
+def test_certificates_are_presented_and_required(tmp_path: Path) -> None:
     files = Files.make(tmp_path / "files")
     authority = str(files.authority.path)
     named, nameless = files.client, files.authority.issue("nameless")
@@ -29,8 +29,8 @@ def test_certificates_are_shown_and_asked_for(tmp_path: Path) -> None:
             assert "the server requires a trusted client certificate" in refused
 
 
-def test_a_certificate_that_names_a_user_is_not_shown_to_members(tmp_path: Path) -> None:
-    """Clients without a token would have that user's rights."""
+def test_a_certificate_that_names_a_user_is_not_presented_to_members(tmp_path: Path) -> None:
+    """Clients without a token would get that user's permissions."""
     files = Files.make(tmp_path / "files")
     words = ("--cert", str(files.client.cert), "--key", str(files.client.key))
     listen = ("--listen-addr", "127.0.0.1:0")

@@ -1,4 +1,4 @@
-"""Many clients' watches are one at the member, and each client hears what it would hear there.
+"""Clients share one watch on the member, and each receives what a direct watch would.
 
 Source: spec/v3/watch.md.
 """
@@ -20,7 +20,7 @@ from tests.server.proxy.grpc.proxied import Proxied, Watching, run, until
 PROGRESS = rpc_pb2.WatchProgressRequest()
 
 
-def test_a_hundred_watches_of_one_range_are_one_at_the_member() -> None:
+def test_a_hundred_watches_of_one_range_share_one_watch_on_the_member() -> None:
     async def test() -> None:
         proxied = Proxied()
         watching = [Watching(proxied.client) for _ in range(100)]
@@ -39,7 +39,7 @@ def test_a_hundred_watches_of_one_range_are_one_at_the_member() -> None:
     run(test)
 
 
-def test_who_comes_later_hears_nothing_of_what_was_acknowledged_before() -> None:
+def test_a_new_watch_receives_no_write_that_was_acknowledged_before_it() -> None:
     async def test() -> None:
         proxied = Proxied()
         first, second = Watching(proxied.client), Watching(proxied.client)
@@ -54,14 +54,14 @@ def test_who_comes_later_hears_nothing_of_what_was_acknowledged_before() -> None
     run(test)
 
 
-def test_filters_and_former_values_are_each_clients_own() -> None:
+def test_filters_and_prev_kv_are_per_client() -> None:
     async def test() -> None:
         proxied = Proxied()
         await proxied.put(b"a", b"1")
         kinds = rpc_pb2.WatchCreateRequest
-        plain, former, puts, deletions = (Watching(proxied.client) for _ in range(4))
+        plain, with_prev_kv, puts, deletions = (Watching(proxied.client) for _ in range(4))
         await plain.begin(b"a")
-        await former.begin(b"a", prev_kv=True)
+        await with_prev_kv.begin(b"a", prev_kv=True)
         await puts.begin(b"a", filters=[kinds.NODELETE])
         await deletions.begin(b"a", filters=[kinds.NOPUT], prev_kv=True)
         await proxied.put(b"a", b"2")
@@ -70,7 +70,7 @@ def test_filters_and_former_values_are_each_clients_own() -> None:
         await proxied.put(b"a", b"3")
         heard = [(await plain.hear()).events[0] for _ in range(3)]
         assert not any(event.HasField("prev_kv") for event in heard)
-        heard = [(await former.hear()).events[0] for _ in range(3)]
+        heard = [(await with_prev_kv.hear()).events[0] for _ in range(3)]
         assert [event.prev_kv.value for event in heard] == [b"1", b"2", b""]
         assert await puts.events(2) == ["a=2", "a=3"]
         (deletion,) = (await deletions.hear()).events
@@ -80,7 +80,7 @@ def test_filters_and_former_values_are_each_clients_own() -> None:
     run(test)
 
 
-def test_who_begins_in_the_past_hears_all_of_it_and_then_shares() -> None:
+def test_a_watch_from_an_old_revision_catches_up_and_then_shares() -> None:
     async def test() -> None:
         proxied = Proxied()
         present, past = Watching(proxied.client), Watching(proxied.client)
@@ -98,7 +98,7 @@ def test_who_begins_in_the_past_hears_all_of_it_and_then_shares() -> None:
     run(test)
 
 
-def test_a_member_that_is_lost_costs_no_event_and_tells_none_twice() -> None:
+def test_losing_the_member_neither_drops_nor_repeats_an_event() -> None:
     async def test() -> None:
         proxied = Proxied()
         watching = [Watching(proxied.client) for _ in range(3)]
@@ -116,7 +116,7 @@ def test_a_member_that_is_lost_costs_no_event_and_tells_none_twice() -> None:
     run(test)
 
 
-def test_compaction_ends_those_watches_that_miss_something() -> None:
+def test_a_compaction_cancels_the_watches_that_would_miss_events() -> None:
     async def test() -> None:
         proxied = Proxied()
         for _ in range(5):
@@ -133,7 +133,7 @@ def test_compaction_ends_those_watches_that_miss_something() -> None:
     run(test)
 
 
-def test_progress_is_told_when_it_is_asked_for_and_when_a_member_tells_it() -> None:
+def test_progress_is_sent_on_request_and_when_the_member_reports_it() -> None:
     async def test() -> None:
         proxied = Proxied()
         proxied.member.backend.times = TimeSettings(progress_s=0.05)
@@ -148,14 +148,16 @@ def test_progress_is_told_when_it_is_asked_for_and_when_a_member_tells_it() -> N
         told = await asking.hear()
         assert (told.watch_id, told.header.revision, len(told.events)) == (-1, revision, 0)
         told = await waiting.hear()
-        while told.header.revision < revision:  # the member has said it between the writes too
+        while (
+            told.header.revision < revision
+        ):  # the member also reported progress between the writes
             told = await waiting.hear()
         assert (told.watch_id, told.header.revision, len(told.events)) == (0, revision, 0)
 
     run(test)
 
 
-def test_progress_is_told_once_though_a_watch_ends_meanwhile() -> None:
+def test_progress_is_sent_once_even_if_a_watch_ends_meanwhile() -> None:
     async def test() -> None:
         proxied = Proxied()
         watching = Watching(proxied.client)
@@ -173,7 +175,7 @@ def test_progress_is_told_once_though_a_watch_ends_meanwhile() -> None:
     run(test)
 
 
-def test_ids_cancellation_and_refusals_are_those_of_a_member() -> None:
+def test_ids_cancellation_and_rejections_match_a_members() -> None:
     async def test() -> None:
         proxied = Proxied()
         watching = Watching(proxied.client)
@@ -193,7 +195,7 @@ def test_ids_cancellation_and_refusals_are_those_of_a_member() -> None:
     run(test)
 
 
-def test_a_client_that_does_not_read_leaves_and_hears_all_once_it_does() -> None:
+def test_a_slow_client_leaves_the_shared_watch_and_catches_up_later() -> None:
     async def test() -> None:
         proxied = Proxied()
         slow, quick = Watching(proxied.port.connect()), Watching(proxied.client)
@@ -251,7 +253,7 @@ def test_requests_beyond_the_limit_wait(monkeypatch: pytest.MonkeyPatch) -> None
     run(test)
 
 
-def test_a_watch_needs_the_right_of_its_own_client() -> None:
+def test_a_watch_needs_the_permission_of_its_own_client() -> None:
     async def test() -> None:
         proxied = Proxied()
         proofs = await proxied.guard("root", "ann")
@@ -265,8 +267,8 @@ def test_a_watch_needs_the_right_of_its_own_client() -> None:
     run(test)
 
 
-def test_clients_whose_token_has_ended_come_back_with_another_one() -> None:
-    """A shared watch goes on with one of their tokens, and members forget those."""
+def test_clients_whose_token_has_expired_reconnect_with_a_new_one() -> None:
+    """A shared watch resumes with one of its clients' tokens, which may have expired."""
 
     async def test() -> None:
         proxied = Proxied()
@@ -286,16 +288,16 @@ def test_clients_whose_token_has_ended_come_back_with_another_one() -> None:
     run(test)
 
 
-def test_only_those_who_want_a_leader_hear_that_there_is_nobody(
+def test_losing_all_members_ends_only_streams_that_require_a_leader(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(shared_watches, "NO_LEADER_TIMEOUT_S", 0.05)
 
     async def test() -> None:
         proxied = Proxied()
-        patient = Watching(proxied.client)
+        tolerant = Watching(proxied.client)
         strict = Watching(proxied.client, (b"hasleader", b"true"))
-        for each in (patient, strict):
+        for each in (tolerant, strict):
             await each.begin(b"a")
         proxied.member.is_gone = True
         proxied.member.lose()
@@ -303,12 +305,12 @@ def test_only_those_who_want_a_leader_hear_that_there_is_nobody(
         assert strict.stream.status == Status(Code.UNAVAILABLE, "etcdserver: no leader")
         await proxied.put(b"a", b"1")
         proxied.member.is_gone = False
-        assert await patient.events(1) == ["a=1"]
+        assert await tolerant.events(1) == ["a=1"]
 
     run(test)
 
 
-def test_progress_does_not_pass_an_event_that_is_being_told(
+def test_progress_does_not_overtake_an_event_that_is_being_delivered(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(shared_watches, "DELIVERY_BATCH_MAX", 1)
@@ -334,7 +336,7 @@ def test_progress_does_not_pass_an_event_that_is_being_told(
     run(test)
 
 
-def test_a_watch_from_a_negative_revision_costs_nobody_the_history() -> None:
+def test_a_watch_from_a_negative_revision_does_not_affect_other_watches() -> None:
     async def test() -> None:
         proxied = Proxied()
         revision = await proxied.put(b"a", b"1")
@@ -379,10 +381,10 @@ def test_a_write_just_before_the_shared_watch_opens_is_not_lost() -> None:
     run(test)
 
 
-def test_a_new_watch_hears_a_cluster_that_was_restored_to_an_older_revision() -> None:
+def test_a_new_watch_works_after_the_cluster_is_restored_to_an_older_revision() -> None:
     async def test() -> None:
         proxied = Proxied()
-        proxied.shared.watches.observe_revision(1000)  # of the cluster as it was
+        proxied.shared.watches.observe_revision(1000)  # a watch from before the restore
         watching = Watching(proxied.client)
         assert (await watching.begin(b"a")).header.revision == 1
         await proxied.put(b"a", b"1")
@@ -392,7 +394,7 @@ def test_a_new_watch_hears_a_cluster_that_was_restored_to_an_older_revision() ->
 
 
 @pytest.mark.parametrize("has_leader", [True, False])
-def test_a_member_that_is_behind_is_no_restored_cluster(
+def test_a_lagging_member_is_not_mistaken_for_a_restored_cluster(
     has_leader: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def test() -> None:

@@ -1,4 +1,4 @@
-"""The gateway over real sockets: who is reached, what is passed on, and what ends when.
+"""The gateway over real sockets: choosing a member, forwarding data and closing connections.
 
 Source: spec/v2/cluster.md section 10.
 """
@@ -38,13 +38,13 @@ def run(test: Callable[[], Awaitable[None]]) -> None:
 
 
 async def until(condition: Callable[[], bool]) -> None:
-    """Wait until it holds; `run` has the deadline."""
+    """Wait until `condition` holds. `run` enforces the deadline."""
     while not condition():  # noqa: ASYNC110 - nobody tells
         await asyncio.sleep(0.01)
 
 
 class Running:
-    """A gateway that runs, and where."""
+    """A running gateway and its port."""
 
     def __init__(self, ports: Sequence[int], connections_max: int) -> None:
         records = [Record("127.0.0.1", port) for port in ports]
@@ -56,10 +56,10 @@ class Running:
     async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         return await asyncio.open_connection("127.0.0.1", self.port)
 
-    async def talk(self, said: bytes) -> bytes:
-        """Return the answer to `said`, after which this side has nothing to say."""
+    async def talk(self, data: bytes) -> bytes:
+        """Send `data`, half-close the connection, and return the response."""
         reader, writer = await self.connect()
-        writer.write(said)
+        writer.write(data)
         writer.write_eof()
         answer = await reader.read()
         writer.close()
@@ -87,8 +87,8 @@ async def member(serve: Serve, port: int = 0) -> Any:
         server.close()
 
 
-def answering(name: bytes) -> Serve:
-    """Say who it is, and all that was said, when the client has nothing more to say."""
+def echoing(name: bytes) -> Serve:
+    """Return a handler that sends its name and echoes the data, once the client half-closes."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(ConnectionError):
@@ -98,10 +98,10 @@ def answering(name: bytes) -> Serve:
     return serve
 
 
-def test_members_take_turns_and_hear_all_that_is_said() -> None:
+def test_members_are_used_round_robin_and_receive_all_data() -> None:
     async def test() -> None:
         big = b"-" + random.Random(1).randbytes(3_000_000)
-        one, other = member(answering(b"a")), member(answering(b"b"))
+        one, other = member(echoing(b"a")), member(echoing(b"b"))
         async with one as a, other as b, gateway_to(a, b) as gateway:
             answers = [await gateway.talk(big) for _ in range(4)]
         assert answers == [name + big for name in (b"a", b"b", b"a", b"b")]
@@ -109,17 +109,17 @@ def test_members_take_turns_and_hear_all_that_is_said() -> None:
     run(test)
 
 
-def test_the_end_of_what_a_client_says_does_not_cut_its_answer() -> None:
-    """A client that closes its side at once, before the member is dialled."""
+def test_a_half_close_does_not_truncate_the_response() -> None:
+    """The client half-closes at once, before the member is dialled."""
 
     async def test() -> None:
-        async with member(answering(b"a")) as a, gateway_to(a) as gateway:
+        async with member(echoing(b"a")) as a, gateway_to(a) as gateway:
             assert await gateway.talk(b"") == b"a"
 
     run(test)
 
 
-def test_a_member_that_ends_ends_its_client() -> None:
+def test_a_member_that_closes_its_connection_closes_the_clients() -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readexactly(1)
         writer.write(b"bye")
@@ -135,17 +135,17 @@ def test_a_member_that_ends_ends_its_client() -> None:
     run(test)
 
 
-def test_who_is_away_is_left_out_and_used_again_when_he_is_back(
+def test_an_unreachable_member_is_skipped_until_it_returns(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.INFO)
     away = free_port()
 
     async def test() -> None:
-        async with member(answering(b"b")) as b, gateway_to(away, b) as gateway:
+        async with member(echoing(b"b")) as b, gateway_to(away, b) as gateway:
             assert [await gateway.talk(b"") for _ in range(3)] == [b"b"] * 3
             assert gateway.endpoints.inactive() == [gateway.endpoints.all[0]]
-            async with member(answering(b"a"), away):
+            async with member(echoing(b"a"), away):
                 await until(lambda: not gateway.endpoints.inactive())
                 assert {await gateway.talk(b"") for _ in range(2)} == {b"a", b"b"}
 
@@ -163,7 +163,7 @@ def test_who_is_away_is_left_out_and_used_again_when_he_is_back(
     }
 
 
-def test_a_client_for_whom_nobody_is_left_is_closed() -> None:
+def test_a_client_is_disconnected_if_no_member_is_available() -> None:
     async def test() -> None:
         async with gateway_to(free_port()) as gateway:
             reader, writer = await gateway.connect()
@@ -174,17 +174,17 @@ def test_a_client_for_whom_nobody_is_left_is_closed() -> None:
     run(test)
 
 
-def test_a_thousand_at_once_are_passed_on_and_forgotten() -> None:
+def test_a_thousand_concurrent_connections_are_forwarded_and_released() -> None:
     together = asyncio.Event()
     waiting = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        said = await reader.readexactly(8)
-        waiting.append(said)
+        data = await reader.readexactly(8)
+        waiting.append(data)
         if len(waiting) == CONNECTIONS:
             together.set()
         await together.wait()
-        writer.write(said)
+        writer.write(data)
         writer.close()
 
     async def ask(gateway: Running, number: int) -> None:
@@ -201,9 +201,9 @@ def test_a_thousand_at_once_are_passed_on_and_forgotten() -> None:
     run(test)
 
 
-def test_more_than_may_be_served_wait_for_their_turn() -> None:
+def test_connections_beyond_the_limit_wait() -> None:
     async def test() -> None:
-        async with member(answering(b"a")) as a, gateway_to(a, connections_max=2) as gateway:
+        async with member(echoing(b"a")) as a, gateway_to(a, connections_max=2) as gateway:
             held = [await gateway.connect() for _ in range(2)]
             third = asyncio.ensure_future(gateway.talk(b"3"))
             for reader, writer in held:
@@ -216,10 +216,10 @@ def test_more_than_may_be_served_wait_for_their_turn() -> None:
     run(test)
 
 
-# Bounds, with transports that only note what is asked of them
+# Limits, with transports that only record their calls
 
 
-class NotingTransport(asyncio.Transport):
+class RecordingTransport(asyncio.Transport):
     def __init__(self) -> None:
         super().__init__()
         self.calls: list[str] = []
@@ -243,13 +243,13 @@ def pair() -> tunnel.Tunnel:
     return tunnel.Tunnel(lambda _: None, ended.append)
 
 
-def connect(side: Any) -> NotingTransport:
-    transport = NotingTransport()
+def connect(side: Any) -> RecordingTransport:
+    transport = RecordingTransport()
     side.connection_made(transport)
     return transport
 
 
-def test_what_one_side_does_not_take_is_not_read_from_the_other(pair: tunnel.Tunnel) -> None:
+def test_backpressure_on_one_side_pauses_reading_on_the_other(pair: tunnel.Tunnel) -> None:
     client, upstream = connect(pair.client), connect(pair.member)
     assert client.calls[0] == upstream.calls[0] == f"limit {tunnel.BUFFER_BYTES_MAX}"
     pair.client.pause_writing()
@@ -260,7 +260,7 @@ def test_what_one_side_does_not_take_is_not_read_from_the_other(pair: tunnel.Tun
     assert client.calls[-1] == "pause_reading"
 
 
-def test_before_the_member_is_there_one_read_is_kept(pair: tunnel.Tunnel) -> None:
+def test_one_read_is_buffered_until_the_member_connects(pair: tunnel.Tunnel) -> None:
     client = connect(pair.client)
     pair.client.data_received(b"first")
     assert client.calls[-1] == "pause_reading"
@@ -270,20 +270,20 @@ def test_before_the_member_is_there_one_read_is_kept(pair: tunnel.Tunnel) -> Non
     assert (upstream.written, upstream.calls[-1]) == (b"first", "write_eof")
 
 
-def test_a_broken_side_breaks_the_other(pair: tunnel.Tunnel) -> None:
+def test_a_broken_connection_aborts_the_other_side(pair: tunnel.Tunnel) -> None:
     connect(pair.client)
     upstream = connect(pair.member)
     pair.client.connection_lost(ConnectionResetError())
     assert upstream.calls[-1] == "abort"
 
 
-def test_a_member_that_comes_too_late_is_let_go(pair: tunnel.Tunnel) -> None:
+def test_a_member_connection_is_aborted_if_the_client_has_already_left(pair: tunnel.Tunnel) -> None:
     connect(pair.client)
     pair.client.connection_lost(None)
     assert connect(pair.member).calls[-1] == "abort"
 
 
-def test_a_pair_ends_once_even_if_its_member_comes_too_late() -> None:
+def test_a_tunnel_ends_once_even_if_its_member_connects_too_late() -> None:
     ended: list[tunnel.Tunnel] = []
     pair = tunnel.Tunnel(lambda _: None, ended.append)
     connect(pair.client)
@@ -293,7 +293,7 @@ def test_a_pair_ends_once_even_if_its_member_comes_too_late() -> None:
     assert ended == [pair]
 
 
-def test_a_client_that_never_reads_its_rest_is_cut(
+def test_a_client_that_never_reads_the_remaining_data_is_disconnected(
     pair: tunnel.Tunnel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tunnel, "LINGER_S", 0.01)

@@ -24,10 +24,10 @@ FAILURE_WAIT_S = 60.0
 
 
 class _KeptOrder(random.Random):
-    """Draws no other order than the given one."""
+    """A random source that never reorders the endpoints."""
 
     def shuffle(self, x: Any) -> None:
-        """Leave it."""
+        """Keep the given order."""
 
 
 class ProxyThread(LoopThread):
@@ -76,7 +76,7 @@ def dead_url() -> str:
 
 
 class ScriptedMember:
-    """A member that says what a test wants: each connection is handed to `script`."""
+    """A fake member that passes each connection to `script`."""
 
     def __init__(self, script: Callable[[socket.socket], None]) -> None:
         self._script = script

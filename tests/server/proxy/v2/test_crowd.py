@@ -1,6 +1,6 @@
-"""A crowd of watchers at a coalescing proxy before a cluster of processes: told, and told again.
+"""Many watchers on a coalescing proxy in front of a real cluster, which loses a member.
 
-The benchmark `proxy` does the same with as many as the system allows.
+The `proxy` benchmark does the same with as many watchers as the system allows.
 """
 
 import json
@@ -33,7 +33,7 @@ def watching(member: Member) -> int:
 
 
 def receive(sockets: list[socket.socket], end: bytes) -> list[bytes]:
-    """Return what each has got, up to its end."""
+    """Return what each socket receives, up to `end`."""
     got = []
     for one in sockets:
         data = b""
@@ -45,7 +45,7 @@ def receive(sockets: list[socket.socket], end: bytes) -> list[bytes]:
     return got
 
 
-def test_a_crowd_is_one_watch_and_survives_its_member(
+def test_many_watchers_share_one_watch_and_survive_the_loss_of_its_member(
     cluster: Cluster, tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     members = cluster.members
@@ -87,6 +87,6 @@ def test_a_crowd_is_one_watch_and_survives_its_member(
 
 
 def is_written(member: ClusterMember) -> bool:
-    """Write, and tell whether that was done soon: what was lost with a leader is refused late."""
+    """Return whether a write succeeded quickly. One lost with its leader would fail much later."""
     answer = member.try_request("PUT", KEY, {"value": "2"}, deadline_s=1.0)
     return answer is not None and answer.status == 200

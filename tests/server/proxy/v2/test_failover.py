@@ -1,4 +1,4 @@
-"""The director's rules, with moments as numbers."""
+"""The director's rules for choosing endpoints, with the time passed as an argument."""
 
 import random
 
@@ -17,7 +17,7 @@ def urls(director: Director, now_s: float) -> list[str]:
     return [endpoint.url for endpoint in director.available(now_s)]
 
 
-def test_the_order_is_drawn_at_a_refresh_and_kept() -> None:
+def test_the_order_is_shuffled_at_a_refresh_and_then_kept() -> None:
     director = make()
     assert urls(director, 0.0) == urls(director, 100.0)
     assert sorted(urls(director, 0.0)) == URLS
@@ -28,7 +28,7 @@ def test_the_order_is_drawn_at_a_refresh_and_kept() -> None:
     assert len(orders) == 6
 
 
-def test_a_failed_endpoint_is_left_alone_for_so_long() -> None:
+def test_a_failed_endpoint_is_skipped_for_the_failure_wait() -> None:
     director = make()
     first = director.available(10.0)[0]
     assert director.fail(first, 10.0)
@@ -52,7 +52,7 @@ def test_a_refresh_forgets_failures() -> None:
     assert len(urls(director, 0.0)) == 3
 
 
-def test_without_endpoints_a_patient_proxy_hurries() -> None:
+def test_a_long_refresh_interval_is_shortened_while_no_endpoint_is_available() -> None:
     director = make(30.0)
     assert director.refresh_delay_s(0.0) == 30.0
     for endpoint in director.available(0.0):
@@ -62,7 +62,7 @@ def test_without_endpoints_a_patient_proxy_hurries() -> None:
     assert director.refresh_delay_s(100.0) == 1.0
 
 
-def test_an_impatient_proxy_keeps_its_interval_above_a_bound() -> None:
+def test_a_short_refresh_interval_is_kept_but_has_a_minimum() -> None:
     director = make(29.9)
     director.refresh(())
     assert director.refresh_delay_s(0.0) == 29.9

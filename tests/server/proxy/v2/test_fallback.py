@@ -14,7 +14,7 @@ DEADLINE_S = 30.0
 
 
 class Latecomer(Proxy):
-    """A founder that is one too many."""
+    """A member that uses discovery after the cluster is already full."""
 
     def __init__(self, kind: Kind, directory: Path, url: str, *options: str) -> None:
         super().__init__(kind, directory, [], f"--discovery={url}", *options, mode="")
@@ -27,7 +27,7 @@ class Latecomer(Proxy):
 @pytest.mark.parametrize(
     "kind", [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=[pytest.mark.live, pytest.mark.soak])]
 )
-def test_one_too_many_is_a_proxy_from_then_on(tmp_path: Path, kind: Kind) -> None:
+def test_a_surplus_member_becomes_a_proxy_permanently(tmp_path: Path, kind: Kind) -> None:
     with Member(kind, tmp_path / "member") as member:
         member.start()
         own = member.request("GET", "/v2/members").json()["members"][0]

@@ -1,6 +1,6 @@
 """Every recorded scenario of the keys API through a proxy, over real sockets.
 
-A proxy must not be noticed: the recordings are those of a member that is asked itself.
+The proxy must be transparent: the recordings were made directly against a member.
 """
 
 import pytest
@@ -14,10 +14,10 @@ from tests.server.proxy.v2.serving import ProxyThread, url_of
 SCENARIOS = transcript.load()
 
 
-#: What is otherwise where watches are coalesced, each tested in `test_watches`: a removal is told
-#: once, a stream from the past goes on, a key that rests is not forgotten, and the `X-Etcd-Index`
-#: of a watch with a `waitIndex` may be a second old.
-OTHERWISE = {
+#: Scenarios that differ with coalesced watches, each tested in `test_watches`: a removal is sent
+#: once, a stream from an old index continues, an idle key's history is kept, and the
+#: `X-Etcd-Index` of a watch with a `waitIndex` may be a second old.
+DIFFERENT = {
     "expiry_of_a_directory",
     "watch_actions",
     "watch_directory_delete_stream",
@@ -26,11 +26,11 @@ OTHERWISE = {
     "watch_stream",
     "watch_stream_from_history_is_dead",
 }
-#: Scenarios with watches: for the others it makes no difference whether these are coalesced.
+#: Scenarios with watches. Coalescing makes no difference to the others.
 WATCHING = {name for name, steps in SCENARIOS.items() if "wait=true" in str(steps)}
 CASES = [
     *((scenario, False) for scenario in SCENARIOS),
-    *((scenario, True) for scenario in sorted(WATCHING - OTHERWISE)),
+    *((scenario, True) for scenario in sorted(WATCHING - DIFFERENT)),
 ]
 
 

@@ -1,4 +1,4 @@
-"""Clients that send nothing more, and are answered as by a member all the same."""
+"""A client that half-closes its connection gets the same response as from a member."""
 
 import socket
 
@@ -21,7 +21,7 @@ BROKEN = b"GET /v2/keys/a HTTP/1.1\r\nHo"
 
 
 def answers(data: bytes) -> list[list[bytes]]:
-    """Return the answers on one connection, as the comparison with etcd's proxy shows them."""
+    """Return the responses on one connection, normalized as for the comparison with etcd."""
     return [shown(b"HTTP/1." + answer) for answer in data.split(b"HTTP/1.")[1:]]
 
 
@@ -31,7 +31,7 @@ def answers(data: bytes) -> list[list[bytes]]:
     [PAST, FUTURE, STREAM, OLD, FORGOTTEN, GET + PAST, GET + FUTURE, PAST + GET, GET + BROKEN],
     ids=lambda data: data[:50].decode().replace("/", ":"),
 )
-def test_an_answer_is_that_of_a_member(requests: bytes, is_coalescing: bool) -> None:
+def test_the_response_matches_a_members(requests: bytes, is_coalescing: bool) -> None:
     with (
         ServerThread() as member,
         ProxyThread([url_of(member.port)], proxy_coalesce=is_coalescing, cors=()) as proxy,
@@ -58,8 +58,8 @@ def test_no_connection_to_a_member_is_left_behind(requests: bytes) -> None:
         assert upstream.open_count <= 1
 
 
-def test_a_watch_whose_head_comes_late_has_the_event_that_comes_with_it() -> None:
-    """And all of it: half an event must not be taken for one."""
+def test_a_watch_whose_head_arrives_late_gets_the_event_that_arrives_with_it() -> None:
+    """The event must be complete: half an event must not be mistaken for a whole one."""
     head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nDate: now\r\n\r\n"
 
     def script(connection: socket.socket) -> None:

@@ -52,7 +52,7 @@ def test_a_hanging_member_is_avoided_until_it_responds_again(monkeypatch):
         wait_until(lambda: first_after_a_refresh() == one.url, DEADLINE_S, "it is used again")
 
 
-def test_a_slow_write_is_not_cut_while_its_member_responds(monkeypatch):
+def test_a_slow_write_is_not_aborted_while_its_member_responds(monkeypatch):
     monkeypatch.setattr(failover, "HEALTH_CHECK_AFTER_S", 0.02)
     is_checked = threading.Event()
 

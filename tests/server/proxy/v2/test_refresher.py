@@ -1,4 +1,4 @@
-"""Who the members are: asked, kept on disk, and forgotten when nobody answers."""
+"""The proxy fetches the member list, stores it, and drops its endpoints if no member responds."""
 
 import asyncio
 import logging
@@ -21,7 +21,7 @@ NEW = ClusterUrls(("http://b:2380", "http://c:2380"), ("http://b:2379",))
 
 
 class Cluster:
-    """Answers what it is told to, and keeps whom it was asked."""
+    """Returns a preset member list, and records the URLs that were queried."""
 
     def __init__(self) -> None:
         self.answer: ClusterUrls | None = NEW
@@ -45,7 +45,9 @@ def make(cluster: Cluster, directory: Path) -> tuple[Refresher, Members]:
     return Refresher(OLD, cluster, StoredCluster(directory), members), members
 
 
-def test_what_is_found_is_used_and_kept(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_the_fetched_members_are_used_and_stored(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     async def test() -> None:
         caplog.set_level(logging.INFO)
         cluster = Cluster()
@@ -64,7 +66,7 @@ def test_what_is_found_is_used_and_kept(tmp_path: Path, caplog: pytest.LogCaptur
     asyncio.run(test())
 
 
-def test_when_nobody_answers_there_are_no_endpoints_and_the_file_stays(
+def test_if_no_member_responds_there_are_no_endpoints_and_the_file_stays(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def test() -> None:
@@ -85,7 +87,7 @@ def test_when_nobody_answers_there_are_no_endpoints_and_the_file_stays(
     asyncio.run(test())
 
 
-def test_a_disk_that_cannot_keep_them_is_said_and_the_former_urls_are_asked(
+def test_a_failure_to_store_the_members_is_logged_and_the_old_urls_are_queried(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def test() -> None:

@@ -1,4 +1,4 @@
-"""What happens to one request between a client and its members, over real sockets."""
+"""Forwarding a request from a client to the members, over real sockets."""
 
 import contextlib
 import socket
@@ -27,7 +27,7 @@ NOBODY = b'{"message":"httpproxy: zero endpoints currently available"}'
 
 
 class Recorder:
-    """A member's script that keeps the heads it was sent, and answers each."""
+    """A member's script that records each request head and responds to it."""
 
     def __init__(self, answer: bytes = OK) -> None:
         self.heads: list[bytes] = []
@@ -39,7 +39,7 @@ class Recorder:
             connection.sendall(self._answer)
 
 
-def test_what_belongs_to_one_hop_stays_there_and_the_rest_passes() -> None:
+def test_hop_by_hop_request_headers_are_dropped_and_the_rest_forwarded() -> None:
     recorder = Recorder()
     request = (
         b"GET /v2/keys/a%2fb?x=1&y=a+b HTTP/1.1\r\nHost: who\r\nx-foo: 1\r\nTE: trailers\r\n"
@@ -63,7 +63,7 @@ def test_a_request_without_a_host_names_the_member() -> None:
     assert recorder.heads[0].startswith(b"GET /v2/keys/u HTTP/1.1\r\nHost: " + host + b"\r\n")
 
 
-def test_an_answer_loses_what_belongs_to_one_hop_and_is_sorted() -> None:
+def test_response_headers_are_sorted_and_hop_by_hop_ones_dropped() -> None:
     answer = (
         b"HTTP/1.1 404 Nothing Here\r\nzeta: 1\r\nAlpha: 2\r\nalpha: 3\r\nConnection: x-hop\r\n"
         b"Keep-Alive: 3\r\nDate: then\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"
@@ -87,17 +87,17 @@ def test_requests_share_a_connection_and_are_answered_in_order() -> None:
         assert proxy.errors == []
 
 
-def test_own_answers_to_many_requests_at_once() -> None:
+def test_many_pipelined_requests_that_the_proxy_answers_itself() -> None:
     with ProxyThread([]) as proxy:
         answers = ask(proxy.port, b"OPTIONS /a HTTP/1.1\r\nHost: x\r\n\r\n" * 3000)
         assert answers.count(b"HTTP/1.1 200 OK") == 3000
         assert proxy.errors == []
 
 
-def test_members_are_tried_in_order_and_a_dead_one_is_left_alone() -> None:
+def test_members_are_tried_in_order_and_a_dead_one_is_skipped() -> None:
     dead = dead_url()
     with ServerThread() as server, ProxyThread([dead, url_of(server.port)]) as proxy:
-        assert put(proxy.port)[0] == 201  # nothing was sent to the dead one: this may be tried
+        assert put(proxy.port)[0] == 201  # the dead member received nothing, so a retry is safe
         assert [e.url for e in proxy.members.available()] == [url_of(server.port)]
         assert get(proxy.port)[0] == 200
         status, body = get(proxy.port, "/v2/config/local/proxy")
@@ -105,7 +105,7 @@ def test_members_are_tried_in_order_and_a_dead_one_is_left_alone() -> None:
         assert proxy.members.stats.dropped["PUT", "failed_sending_request"] == 1
 
 
-def test_without_members_there_is_an_answer_in_etcds_words() -> None:
+def test_without_members_the_response_has_etcds_error_message() -> None:
     with ProxyThread([dead_url()]) as proxy:
         tried = b'{"message":"httpproxy: unable to get response from 1 endpoint(s)"}'
         assert get(proxy.port) == (502, tried)
@@ -127,10 +127,10 @@ def test_a_write_that_a_member_may_have_seen_is_not_sent_to_another() -> None:
         status, _ = put(proxy.port)
         assert status == 502
         assert len(asked) == 1
-        assert get(proxy.port)[0] == 404  # it was not done a second time
+        assert get(proxy.port)[0] == 404  # the write was not repeated
 
 
-def test_a_read_that_a_member_did_not_answer_is_asked_of_another() -> None:
+def test_a_read_that_a_member_did_not_answer_is_retried_on_another() -> None:
     def die(connection: socket.socket) -> None:
         read_head(connection)
 
@@ -143,7 +143,7 @@ def test_a_read_that_a_member_did_not_answer_is_asked_of_another() -> None:
         assert [e.url for e in proxy.members.available()] == [url_of(server.port)]
 
 
-def test_a_kept_connection_that_the_member_has_closed_says_nothing_of_the_member() -> None:
+def test_a_pooled_connection_that_the_member_closed_does_not_mark_it_as_failed() -> None:
     def answer_one_then_die(connection: socket.socket) -> None:
         read_head(connection)
         connection.sendall(OK)
@@ -155,7 +155,7 @@ def test_a_kept_connection_that_the_member_has_closed_says_nothing_of_the_member
         assert len(proxy.members.available()) == 1
 
 
-def test_an_answer_that_breaks_off_is_cut_at_the_client_too() -> None:
+def test_a_truncated_response_aborts_the_client_connection_too() -> None:
     def break_off(connection: socket.socket) -> None:
         read_head(connection)
         connection.sendall(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n")
@@ -179,14 +179,14 @@ def test_a_client_that_leaves_ends_its_request_at_the_member() -> None:
 
     with ScriptedMember(wait_for_the_end) as member, ProxyThread([member.url]) as proxy:
         with socket.create_connection(("127.0.0.1", proxy.port), DEADLINE_S) as client:
-            # Gone, and not only done with sending: then it would still get its answer.
+            # The client must be gone: after a half-close it would still get its response.
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             client.sendall(b"GET /v2/keys/a?wait=true HTTP/1.1\r\nHost: x\r\n\r\n")
             assert forwarded.wait(DEADLINE_S)
         assert gone.wait(DEADLINE_S)
 
 
-def test_a_watch_is_told_each_event_at_once_and_ends_with_its_client() -> None:
+def test_a_watch_receives_each_event_at_once_and_ends_with_its_client() -> None:
     with ServerThread() as server, ProxyThread([url_of(server.port)]) as proxy:
         with Wire(proxy.port) as watch:
             path = "/v2/keys/a?wait=true&stream=true"
@@ -212,7 +212,7 @@ def test_a_large_body_is_streamed_both_ways() -> None:
         assert got.count(b"x") >= size
 
 
-def test_a_large_body_in_chunks_that_breaks_off_is_not_taken_for_whole() -> None:
+def test_a_truncated_large_chunked_body_is_not_forwarded_as_complete() -> None:
     with ServerThread() as server, ProxyThread([url_of(server.port)]) as proxy:
         head = (
             b"PUT /v2/keys/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n"
@@ -231,15 +231,15 @@ def test_a_large_body_in_chunks_that_breaks_off_is_not_taken_for_whole() -> None
         (b"Transfer-Encoding: chunked\r\n\r\nzz\r\n", b"invalid byte in chunk length"),
     ],
 )
-def test_a_body_that_cannot_be_read_is_answered_in_etcds_words(rest: bytes, words: bytes) -> None:
+def test_an_unreadable_body_gets_etcds_error_message(rest: bytes, words: bytes) -> None:
     with ProxyThread([]) as proxy:
         answer = ask(proxy.port, b"PUT /v2/keys/u HTTP/1.1\r\nHost: a\r\n" + rest)
     assert answer.startswith(b"HTTP/1.1 500 Internal Server Error\r\n")
     assert b'{"message":"httpproxy: failed to read request body: %b"}' % words in answer
 
 
-def test_a_connection_on_which_a_body_is_missing_serves_nobody_else() -> None:
-    """A member that answers before it has the body takes what comes next for the rest of it."""
+def test_a_connection_with_an_unfinished_request_body_is_not_reused() -> None:
+    """A member that responds early would read the next request as the rest of the body."""
 
     def answer_at_once(connection: socket.socket) -> None:
         read_head(connection)
@@ -263,14 +263,14 @@ def has_responded(proxy: ProxyThread) -> bool:
     return proxy.call(lambda: any(c.has_responded for c in proxy.members.upstream._open))
 
 
-def test_a_member_that_is_silent_for_too_long_is_given_up() -> None:
-    def say_nothing(connection: socket.socket) -> None:
+def test_a_silent_member_times_out() -> None:
+    def stay_silent(connection: socket.socket) -> None:
         read_head(connection)
         connection.recv(1)
 
     timeouts = Timeouts(dial_timeout_s=5.0, read_timeout_s=0.05)
     with (
-        ScriptedMember(say_nothing) as member,
+        ScriptedMember(stay_silent) as member,
         ProxyThread([member.url], timeouts=timeouts) as proxy,
     ):
         began_s = time.monotonic()
@@ -278,7 +278,7 @@ def test_a_member_that_is_silent_for_too_long_is_given_up() -> None:
         assert time.monotonic() - began_s >= 0.05
 
 
-def test_a_readonly_proxy_hands_on_get_alone() -> None:
+def test_a_readonly_proxy_forwards_only_get() -> None:
     with ServerThread() as server, ProxyThread([url_of(server.port)], proxy="readonly") as proxy:
         assert get(proxy.port)[0] == 404
         for method in (b"PUT", b"POST", b"DELETE", b"HEAD", b"OPTIONS", b"FOO"):
@@ -289,13 +289,13 @@ def test_a_readonly_proxy_hands_on_get_alone() -> None:
             assert body == b""
 
 
-def test_more_connections_than_may_be_are_refused_and_no_member_is_blamed() -> None:
-    def say_nothing(connection: socket.socket) -> None:
+def test_requests_beyond_the_connection_limit_are_rejected_and_fail_no_member() -> None:
+    def stay_silent(connection: socket.socket) -> None:
         read_head(connection)
         connection.recv(1)
 
     with (
-        ScriptedMember(say_nothing) as member,
+        ScriptedMember(stay_silent) as member,
         ProxyThread([member.url], connections_max=2) as proxy,
         socket.create_connection(("127.0.0.1", proxy.port)) as held,
     ):
@@ -306,7 +306,7 @@ def test_more_connections_than_may_be_are_refused_and_no_member_is_blamed() -> N
         assert len(proxy.members.available()) == 1
 
 
-def test_its_metrics_are_a_proxys() -> None:
+def test_the_proxy_serves_its_own_metrics() -> None:
     with ServerThread() as server, ProxyThread([url_of(server.port)]) as proxy:
         get(proxy.port)
         status, body = get(proxy.port, "/metrics")
@@ -318,7 +318,7 @@ def test_its_metrics_are_a_proxys() -> None:
         assert any(line.startswith("process_resident_memory_bytes ") for line in lines)
 
 
-def test_a_method_that_http_has_not_is_counted_as_other() -> None:
+def test_an_unknown_method_is_counted_as_other() -> None:
     with ServerThread() as server, ProxyThread([url_of(server.port)]) as proxy:
         for method in (b"FOO", b"BAR", b"x" * 100_000):
             ask(proxy.port, method + b" /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n")

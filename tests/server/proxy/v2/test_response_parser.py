@@ -1,4 +1,4 @@
-"""The reader of answers: every split of the bytes gives the same, and nonsense is refused."""
+"""The response parser gives the same result for any split, and rejects malformed input."""
 
 import pytest
 
@@ -15,7 +15,7 @@ CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nhel\r\n2\r
 
 
 def read(*pieces: bytes, is_for_head: bool = False) -> tuple[ResponseHead, bytes, bool]:
-    """Return the head, the body, and whether the answer is done."""
+    """Return the head, the body, and whether the response is complete."""
     reader = ResponseParser(is_for_head=is_for_head)
     head, body, is_last = None, b"", False
     for piece in pieces:
@@ -35,7 +35,7 @@ def read(*pieces: bytes, is_for_head: bool = False) -> tuple[ResponseHead, bytes
 
 
 @pytest.mark.parametrize("data", [SIZED, CHUNKED])
-def test_every_split_gives_the_same(data: bytes) -> None:
+def test_every_split_gives_the_same_result(data: bytes) -> None:
     for at in range(1, len(data)):
         head, body, is_done = read(data[:at], data[at:])
         assert (head.status, body, is_done) == (200, b"hello", True)
@@ -50,14 +50,14 @@ def test_headers_are_found_whatever_their_case() -> None:
     assert head.find(b"missing") is None
 
 
-def test_an_answer_to_head_and_a_204_have_no_body() -> None:
+def test_a_response_to_head_and_a_204_have_no_body() -> None:
     _, body, is_done = read(SIZED.removesuffix(b"hello"), is_for_head=True)
     assert (body, is_done) == (b"", True)
     _, body, is_done = read(b"HTTP/1.1 204 No Content\r\n\r\n")
     assert (body, is_done) == (b"", True)
 
 
-def test_a_preliminary_answer_is_skipped() -> None:
+def test_an_informational_response_is_skipped() -> None:
     head, body, _ = read(b"HTTP/1.1 100 Continue\r\n\r\n" + SIZED)
     assert (head.status, body) == (200, b"hello")
 
@@ -73,7 +73,7 @@ def test_a_body_without_a_length_ends_with_the_connection() -> None:
 
 
 @pytest.mark.parametrize("data", [SIZED[:-1], CHUNKED[:-5], CHUNKED[:-1], SIZED[:20], b""])
-def test_an_answer_that_breaks_off_is_not_whole(data: bytes) -> None:
+def test_a_truncated_response_is_not_complete(data: bytes) -> None:
     reader = ResponseParser(is_for_head=False)
     reader.feed(data)
     while reader.next_event() is not None:
@@ -100,6 +100,6 @@ def test_an_answer_that_breaks_off_is_not_whole(data: bytes) -> None:
         b"x" * (HEAD_BYTES_MAX + 1),
     ],
 )
-def test_nonsense_is_refused(data: bytes) -> None:
+def test_a_malformed_response_is_rejected(data: bytes) -> None:
     with pytest.raises(BadResponseError):
         read(data)

@@ -1,7 +1,7 @@
-"""Each watcher of a shared watch sees each event once and in order, or is cut: the rule, purely.
+"""Each client of a shared watch receives each event once and in order, or is disconnected.
 
-A random machine compares it with a model: a watcher from a position on is told exactly the events
-that are there from that position on, the first of them if it is no stream.
+A randomized state machine compares this with a model: a streaming watcher receives exactly the
+events from its start index on, and a one-shot watcher receives the first of them.
 """
 
 from collections.abc import Sequence
@@ -15,23 +15,23 @@ from etcdpy.server.proxy.v2.sharing import EncodedEvent, SharedWatch
 
 
 class Client:
-    """A watcher that keeps what it is told."""
+    """A watcher that records the events that it receives."""
 
     def __init__(self, position: int, *, is_stream: bool = True) -> None:
         self.position = self.since = position
         self.is_stream = is_stream
         self.is_paused = False
-        self.is_cut = False
+        self.is_aborted = False
         self.shared_watch: SharedWatch | None = None
-        self.told: list[int] = []
+        self.received: list[int] = []
 
     def send_events(self, events: Sequence[EncodedEvent]) -> None:
-        assert not self.is_cut
-        self.told += [event.index for event in events]
+        assert not self.is_aborted
+        self.received += [event.index for event in events]
 
     def abort(self) -> None:
         assert self.shared_watch is None
-        self.is_cut = True
+        self.is_aborted = True
 
 
 def body(index: int, size: int = 0) -> bytes:
@@ -45,33 +45,33 @@ def fed(start: int, *indexes: int) -> SharedWatch:
     return watch
 
 
-def test_an_event_that_is_told_twice_counts_once() -> None:
+def test_a_duplicate_event_is_delivered_once() -> None:
     watch = fed(10)
     client = Client(11)
     watch.join(client)
     assert [watch.add(index, body(index)) for index in (12, 12, 11, 13)] == [1, 0, 0, 1]
-    assert client.told == [12, 13]
+    assert client.received == [12, 13]
 
 
-def test_one_that_is_no_stream_is_told_the_first_from_its_position_on() -> None:
+def test_a_one_shot_watcher_receives_the_first_event_from_its_position() -> None:
     watch = fed(10, 12, 15, 19)
     for since, wanted in ((11, [12]), (13, [15]), (16, [19]), (20, [])):
         client = Client(since, is_stream=False)
         watch.join(client)
-        assert client.told == wanted
+        assert client.received == wanted
         assert (client.shared_watch is None) == bool(wanted)
     assert len(watch) == 1
     watch.add(22, body(22))
     assert len(watch) == 0
 
 
-def test_what_is_older_than_its_beginning_is_not_covered() -> None:
+def test_the_history_does_not_cover_indexes_before_its_start() -> None:
     watch = fed(10, 12)
     assert not watch.covers(10)
     assert watch.covers(11)
 
 
-def test_a_history_has_bounds_in_number_and_in_bytes() -> None:
+def test_a_history_is_limited_by_count_and_by_bytes() -> None:
     watch = fed(0, *range(1, sharing.EVENTS_MAX + 3))
     assert watch.low == 3
     big = SharedWatch(0)
@@ -82,7 +82,7 @@ def test_a_history_has_bounds_in_number_and_in_bytes() -> None:
     assert big.low == 5
 
 
-def test_a_paused_client_is_told_later_or_cut_if_that_is_gone() -> None:
+def test_a_paused_client_catches_up_or_is_aborted_if_its_events_are_gone() -> None:
     watch = fed(0)
     slow, late = Client(1), Client(1)
     for client in (slow, late):
@@ -92,34 +92,34 @@ def test_a_paused_client_is_told_later_or_cut_if_that_is_gone() -> None:
     watch.add(2, body(2))
     slow.is_paused = False
     watch.resume(slow)
-    assert slow.told == [1, 2]
+    assert slow.received == [1, 2]
     for index in range(3, sharing.EVENTS_MAX + 3):
         watch.add(index, body(index))
     late.is_paused = False
     watch.resume(late)
-    assert late.is_cut
-    assert late.told == []
+    assert late.is_aborted
+    assert late.received == []
     assert len(watch) == 1
 
 
-def test_an_older_history_goes_on_in_the_newer_one() -> None:
+def test_an_older_history_continues_in_the_newer_one() -> None:
     older, newer = fed(0, 3, 5), fed(9, 11)
     stream, once = Client(4), Client(7, is_stream=False)
     older.join(stream)
     older.join(once)
     older.add(8, body(8))
-    assert (stream.told, once.told) == ([5, 8], [8])
+    assert (stream.received, once.received) == ([5, 8], [8])
     waiting = Client(9, is_stream=False)
     older.join(waiting)
     newer.absorb(older)
     assert (newer.low, len(older)) == (1, 0)
-    assert (stream.told, waiting.told) == ([5, 8, 11], [11])
+    assert (stream.received, waiting.received) == ([5, 8, 11], [11])
     latest = Client(1)
     newer.join(latest)
-    assert latest.told == [3, 5, 8, 11]
+    assert latest.received == [3, 5, 8, 11]
 
 
-def test_who_has_fallen_out_of_an_older_history_is_cut_and_the_others_go_on() -> None:
+def test_a_client_that_falls_out_of_an_older_history_is_aborted_and_others_continue() -> None:
     older, newer = fed(0), fed(9, 11)
     slow, other = Client(1), Client(1)
     slow.is_paused = True
@@ -127,35 +127,35 @@ def test_who_has_fallen_out_of_an_older_history_is_cut_and_the_others_go_on() ->
     older.join(other)
     older.add(3, body(3, sharing.HISTORY_BYTES_MAX))
     newer.absorb(older)
-    assert (slow.is_cut, slow.told) == (True, [])
-    assert (other.is_cut, other.told) == (False, [3, 11])
+    assert (slow.is_aborted, slow.received) == (True, [])
+    assert (other.is_aborted, other.received) == (False, [3, 11])
 
 
-def test_an_older_history_that_overlaps_brings_only_what_is_missing() -> None:
+def test_an_overlapping_older_history_adds_only_the_missing_events() -> None:
     older, newer = fed(0, 3, 5, 11), fed(4, 5, 11)
     client = Client(4)
     older.join(client)
     newer.absorb(older)
     everything = Client(1)
     newer.join(everything)
-    assert everything.told == [3, 5, 11]
-    assert client.told == [5, 11]
+    assert everything.received == [3, 5, 11]
+    assert client.received == [5, 11]
 
 
-def test_who_joins_while_others_are_told_is_not_told_twice() -> None:
+def test_a_client_that_joins_during_delivery_receives_no_duplicate() -> None:
     watch = fed(0)
 
     class Rejoining(Client):
         def send_events(self, events: Sequence[EncodedEvent]) -> None:
             super().send_events(events)
-            if len(self.told) < 3:
+            if len(self.received) < 3:
                 watch.join(self)
 
     client = Rejoining(1, is_stream=False)
     watch.join(client)
     for index in (2, 4, 6, 8):
         watch.add(index, body(index))
-    assert client.told == [2, 4, 6]
+    assert client.received == [2, 4, 6]
 
 
 class Sharing(RuleBasedStateMachine):
@@ -163,11 +163,11 @@ class Sharing(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.index = 5  # of the cluster
-        self.events: list[int] = []  # that match, all of them
+        self.index = 5  # the cluster's index
+        self.events: list[int] = []  # all matching events
         self.newest = SharedWatch(self.index)
-        self.older: SharedWatch | None = None  # is being filled
-        self.lost: list[int] = []  # happened while no stream was open
+        self.older: SharedWatch | None = None  # the history that is being backfilled
+        self.lost: list[int] = []  # events that occurred while no stream was open
         self.clients: list[Client] = []
 
     @rule(steps=st.integers(1, 5))
@@ -188,11 +188,11 @@ class Sharing(RuleBasedStateMachine):
     @precondition(lambda self: self.older is None)
     @rule(missed=st.lists(st.integers(1, 3), max_size=3), is_behind=st.booleans())
     def reopen(self, missed: list[int], is_behind: bool) -> None:
-        """Have the stream end, things happen, and another one open, at a member that may lag."""
+        """End the stream, add events, and open a new stream on a member that may lag."""
         for steps in missed:
             self.index += steps
             self.events.append(self.index)
-        if is_behind:  # and then tells again what was told before
+        if is_behind:  # a lagging member repeats earlier events
             for index in self.events[-4:]:
                 self.newest.add(index, body(index))
             return
@@ -202,7 +202,7 @@ class Sharing(RuleBasedStateMachine):
     @precondition(lambda self: self.older is not None)
     @rule()
     def fill(self) -> None:
-        """Ask for the next event of the past."""
+        """Fetch the next past event."""
         assert self.older is not None
         found = next((index for index in self.events if index >= self.older.next), None)
         if found is None:
@@ -239,10 +239,10 @@ class Sharing(RuleBasedStateMachine):
             wanted = [index for index in self.events if index >= client.since]
             if not client.is_stream:
                 wanted = wanted[:1]
-            assert client.told == wanted[: len(client.told)]
+            assert client.received == wanted[: len(client.received)]
             is_due = client.shared_watch is self.newest and not client.is_paused
-            if is_due and not client.is_cut:
-                assert client.told == wanted
+            if is_due and not client.is_aborted:
+                assert client.received == wanted
 
 
 TestSharing = Sharing.TestCase

@@ -1,4 +1,4 @@
-"""Clients that do not read, and the member that is held up for them, over real sockets."""
+"""Clients that do not read, and the backpressure on their member, over real sockets."""
 
 import socket
 import threading
@@ -17,19 +17,19 @@ from tests.server.proxy.v2.serving import ProxyThread, ScriptedMember, read_head
 GET = b"GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n"
 METRICS = b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n"
 BODY = b"x" * 300_000
-#: From so much on a transport says that it is full.
+#: A transport pauses writing at this buffer size.
 FULL_BYTES = 64 * 1024
-#: The loop reads so much at once; a little more is held of what nobody takes yet.
+#: The size of one read by the event loop. A little more than that may be buffered.
 READ_BYTES = 256_000
 NARROW_BYTES = 4096
 
 
-def answer_with(body: bytes, fields: bytes = b"") -> bytes:
+def response_with(body: bytes, fields: bytes = b"") -> bytes:
     return b"HTTP/1.1 200 OK\r\n%bContent-Length: %d\r\n\r\n%b" % (fields, len(body), body)
 
 
-class Answering:
-    """A member's script that gives the same answer to each request."""
+class FixedResponse:
+    """A member's script that sends the same response to each request."""
 
     def __init__(self, answer: bytes) -> None:
         self._answer = answer
@@ -42,7 +42,7 @@ class Answering:
 
 @contextmanager
 def narrow(proxy: ProxyThread) -> Iterator[socket.socket]:
-    """A connection of which the kernel holds little."""
+    """Return a connection with a small kernel buffer."""
     proxy.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, NARROW_BYTES)
     with socket.socket() as sock:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, NARROW_BYTES)
@@ -52,7 +52,7 @@ def narrow(proxy: ProxyThread) -> Iterator[socket.socket]:
 
 
 def held_bytes(proxy: ProxyThread) -> int:
-    """Return how much waits to be sent, on all connections."""
+    """Return the number of bytes waiting to be sent on all connections."""
 
     def count() -> int:
         transports = [connection.transport for connection in proxy.server._connections]
@@ -62,7 +62,7 @@ def held_bytes(proxy: ProxyThread) -> int:
 
 
 def wait_until_full(proxy: ProxyThread) -> None:
-    """Wait until a client's transport has said so; what it holds may be less again by then."""
+    """Wait until a client's transport pauses writing. Its buffer may have shrunk again by then."""
 
     def is_any() -> bool:
         return any(connection.is_writing_paused for connection in proxy.server._connections)
@@ -71,7 +71,7 @@ def wait_until_full(proxy: ProxyThread) -> None:
 
 
 def receive(client: socket.socket) -> bytes:
-    """Return all that comes until the connection ends."""
+    """Return everything received until the connection closes."""
     got = bytearray()
     while part := client.recv(NARROW_BYTES):
         got += part
@@ -79,7 +79,7 @@ def receive(client: socket.socket) -> bytes:
 
 
 def test_a_connection_that_waited_for_a_slow_client_serves_the_next_one() -> None:
-    first, last = answer_with(b"x" * READ_BYTES), b"y" * (FULL_BYTES + READ_BYTES // 8)
+    first, last = response_with(b"x" * READ_BYTES), b"y" * (FULL_BYTES + READ_BYTES // 8)
     first = first.replace(b"%d" % READ_BYTES, b"%d" % (READ_BYTES + len(last)))
     is_full, is_whole = threading.Event(), threading.Event()
 
@@ -91,7 +91,7 @@ def test_a_connection_that_waited_for_a_slow_client_serves_the_next_one() -> Non
         is_whole.set()
         while True:
             read_head(connection)
-            connection.sendall(answer_with(b"ok"))
+            connection.sendall(response_with(b"ok"))
 
     with ScriptedMember(script) as member, ProxyThread([member.url]) as proxy:
         with narrow(proxy) as slow:
@@ -107,7 +107,7 @@ def test_a_connection_that_waited_for_a_slow_client_serves_the_next_one() -> Non
         assert proxy.errors == []
 
 
-def test_no_request_is_taken_of_a_client_that_does_not_read_its_answers() -> None:
+def test_no_request_is_read_from_a_client_that_does_not_read_its_responses() -> None:
     count = 300
     with ProxyThread([]) as proxy, narrow(proxy) as slow:
         slow.sendall(METRICS * count)
@@ -118,9 +118,9 @@ def test_no_request_is_taken_of_a_client_that_does_not_read_its_answers() -> Non
         assert proxy.errors == []
 
 
-def test_one_answer_of_a_member_at_most_waits_for_a_client_that_does_not_read() -> None:
+def test_at_most_one_response_is_buffered_for_a_client_that_does_not_read() -> None:
     with (
-        ScriptedMember(Answering(answer_with(BODY))) as member,
+        ScriptedMember(FixedResponse(response_with(BODY))) as member,
         ProxyThread([member.url]) as proxy,
         narrow(proxy) as slow,
     ):
@@ -134,14 +134,14 @@ def test_one_answer_of_a_member_at_most_waits_for_a_client_that_does_not_read() 
         assert proxy.errors == []
 
 
-def test_a_member_waits_even_if_the_head_alone_fills_the_client() -> None:
-    large = answer_with(b"x" * (32 << 20), b"X-Large: %b\r\n" % BODY)
+def test_a_member_is_paused_even_if_the_head_alone_fills_the_clients_buffer() -> None:
+    large = response_with(b"x" * (32 << 20), b"X-Large: %b\r\n" % BODY)
     is_large = threading.Event()
 
     def script(connection: socket.socket) -> None:
         while True:
             read_head(connection)
-            connection.sendall(answer_with(BODY) if is_large.is_set() else large)
+            connection.sendall(response_with(BODY) if is_large.is_set() else large)
 
     with (
         ScriptedMember(script) as member,
@@ -156,7 +156,7 @@ def test_a_member_waits_even_if_the_head_alone_fills_the_client() -> None:
         assert held_bytes(proxy) < len(BODY) + 3 * READ_BYTES
 
 
-def test_a_client_that_takes_nothing_of_its_answers_is_cut_off() -> None:
+def test_a_client_that_never_reads_is_disconnected() -> None:
     with ProxyThread([], send_timeout_ms=100) as proxy, narrow(proxy) as slow:
         slow.sendall(METRICS * 300)
         reached = proxy.members.stats.reached
@@ -166,13 +166,13 @@ def test_a_client_that_takes_nothing_of_its_answers_is_cut_off() -> None:
         assert b'etcdpy_limit_reached_total{flag="send-timeout"} 1\n' in body
 
 
-def test_the_last_answer_reaches_a_client_however_slow_it_is(
+def test_the_last_response_reaches_a_client_however_slow_it_is(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(connection, "LINGER_S", 0.001)
-    answer = answer_with(b"x" * 4 * READ_BYTES)
+    answer = response_with(b"x" * 4 * READ_BYTES)
     with (
-        ScriptedMember(Answering(answer)) as member,
+        ScriptedMember(FixedResponse(answer)) as member,
         ProxyThread([member.url]) as proxy,
         narrow(proxy) as slow,
     ):

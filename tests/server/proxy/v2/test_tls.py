@@ -1,4 +1,4 @@
-"""TLS on both sides of a proxy, with both kinds of members behind it.
+"""TLS on both sides of a proxy, in front of etcdpy and of the real etcd.
 
 Source: spec/v2/tls.md, spec/v2/cluster.md section 9.
 """
@@ -16,7 +16,7 @@ from tests.harness.secure_v2_proxy import SecureProxy
 
 @pytest.mark.parametrize("kind", [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=pytest.mark.live)])
 @pytest.mark.parametrize("is_coalescing", [False, True])
-def test_the_files_for_clients_count_on_both_sides(
+def test_the_client_tls_files_are_used_on_both_sides(
     tmp_path: Path, kind: Kind, is_coalescing: bool
 ) -> None:
     files = Files.make(tmp_path / "files")

@@ -1,7 +1,7 @@
-"""Watches of many clients that are one at a member, over real sockets.
+"""Coalescing the watches of many clients into one watch on a member, over real sockets.
 
-What is recorded of a member passes through (`test_golden`) but for what is better here: these
-scenarios are named there, and what is better is tested below.
+`test_golden` replays a member's recorded behaviour, and lists the scenarios in which the proxy
+deliberately does better. Those are tested here.
 """
 
 import json
@@ -56,7 +56,7 @@ def upstream_count(server: ServerThread) -> int:
     return count
 
 
-def test_many_watches_are_one_and_all_are_told() -> None:
+def test_many_watches_share_one_and_all_receive_the_event() -> None:
     with serving() as (server, proxy), ExitStack() as stack:
         wires = [watch(stack, proxy.port) for _ in range(50)]
         wires += [watch(stack, proxy.port, "&stream=true") for _ in range(50)]
@@ -94,8 +94,8 @@ def test_a_long_poll_that_comes_back_misses_nothing(monkeypatch: pytest.MonkeyPa
         assert opened == 1
 
 
-def test_a_watch_from_now_on_begins_at_the_members_index() -> None:
-    """What was acknowledged before it came is not told to it, however late the stream is."""
+def test_a_watch_without_an_index_starts_at_the_members_index() -> None:
+    """It receives no write that was acknowledged before it, even if the shared stream lags."""
     with serving() as (server, proxy), ExitStack() as stack:
         begun(watch(stack, proxy.port, "&stream=true"))
         for number in range(30):
@@ -107,7 +107,7 @@ def test_a_watch_from_now_on_begins_at_the_members_index() -> None:
         assert index_of(wire.read_chunk()) == 3 + 31
 
 
-def test_a_past_that_the_member_knows_is_asked_once_for_all() -> None:
+def test_past_events_are_fetched_once_for_all_clients() -> None:
     with serving() as (server, proxy), ExitStack() as stack:
         for number in range(10):
             put(server.port, b"value=%d" % number)
@@ -132,7 +132,7 @@ def watch_once(stack: ExitStack, port: int, since: int) -> bytes:
     return chunk
 
 
-def test_a_past_that_the_member_has_forgotten_is_refused_in_its_words() -> None:
+def test_an_index_that_the_member_has_cleared_gets_the_members_error() -> None:
     with serving() as (server, proxy), ExitStack() as stack:
         with Wire(server.port) as direct:
             for number in range(1010):
@@ -170,18 +170,18 @@ ADMITTED = (
 )
 
 
-def test_who_lost_a_permission_can_open_no_more_watches() -> None:
-    """Those that are open go on, as at a member; a new one is judged by a member within 1 s."""
+def test_a_client_that_lost_its_permission_cannot_open_new_watches() -> None:
+    """Open watches continue, as on a member. A member authorizes new ones within 1 s."""
     is_allowed = threading.Event()
     is_allowed.set()
 
-    def judge(connection: socket.socket) -> None:
+    def authorize(connection: socket.socket) -> None:
         read_head(connection)
         connection.sendall(ADMITTED if is_allowed.is_set() else REFUSED)
         connection.recv(1)
 
     with (
-        ScriptedMember(judge) as member,
+        ScriptedMember(authorize) as member,
         ProxyThread([member.url], proxy_coalesce=True) as proxy,
         ExitStack() as stack,
     ):
@@ -204,14 +204,14 @@ def groups_of(proxy: ProxyThread) -> list[groups.Group]:
     return list(proxy.server.watches._groups.values())
 
 
-def test_when_its_member_dies_the_watch_goes_on_at_another_without_a_gap() -> None:
-    """The events between the two are asked for; a client notices nothing."""
+def test_a_watch_fails_over_to_another_member_without_a_gap() -> None:
+    """The proxy fetches the events that it missed, so the client notices nothing."""
     with ExitStack() as stack:
         second = stack.enter_context(ServerThread())
         streams: list[socket.socket] = []
 
         def first_member(connection: socket.socket) -> None:
-            """Admit a stream at index 3, tell event 4, and die when the test says so."""
+            """Accept a stream at index 3, send event 4, and die when the test signals it."""
             read_head(connection)
             head = ADMITTED.replace(b": 7", b": 3")
             event = b'{"action":"set","node":{"key":"/a","value":"0","modifiedIndex":4}}\n'
@@ -226,7 +226,7 @@ def test_when_its_member_dies_the_watch_goes_on_at_another_without_a_gap() -> No
         for wire in wires:
             begun(wire)
         assert {index_of(wire.read_chunk()) for wire in wires if wire is wires[0]} == {4}
-        for number in range(5):  # 4 to 8, of which the first was told already
+        for number in range(5):  # 4 to 8, of which the first was already delivered
             put(second.port, b"value=%d" % number)
         proxy.call(lambda: proxy.members.fail(proxy.members.available()[0], "test"))
         streams[0].shutdown(socket.SHUT_RDWR)
@@ -237,14 +237,14 @@ def test_when_its_member_dies_the_watch_goes_on_at_another_without_a_gap() -> No
         assert proxy.errors == []
 
 
-def test_without_any_member_left_the_watches_are_cut() -> None:
+def test_watches_are_aborted_when_no_member_is_left() -> None:
     with serving() as (server, proxy), ExitStack() as stack:
         wires = [watch(stack, proxy.port, "&stream=true") for _ in range(10)]
         for wire in wires:
             begun(wire)
         server.stop()
         for wire in wires:
-            with pytest.raises((WireError, ConnectionError)):  # and not the body's proper end
+            with pytest.raises((WireError, ConnectionError)):  # without the last chunk
                 wire.read_chunk()
         late = watch(stack, proxy.port)
         assert late.read_head().status in (502, 503)
@@ -266,8 +266,8 @@ def test_a_client_that_leaves_is_forgotten_and_the_watch_lingers_for_its_return(
         begun(watch(stack, proxy.port))
 
 
-def test_a_stream_from_the_past_goes_on() -> None:
-    """At a member it is told one event and is dead."""
+def test_a_stream_from_an_old_index_continues() -> None:
+    """On a member, such a stream delivers one event and then stalls."""
     with serving() as (server, proxy), ExitStack() as stack:
         put(server.port)
         wire = watch(stack, proxy.port, "&stream=true&waitIndex=4")
@@ -277,8 +277,8 @@ def test_a_stream_from_the_past_goes_on() -> None:
         assert index_of(wire.read_chunk()) == 5
 
 
-def test_a_removal_is_told_once_to_a_stream() -> None:
-    """A member tells it twice to who watches exactly that key."""
+def test_a_stream_receives_a_removal_once() -> None:
+    """A member sends it twice to a watcher of exactly that key."""
     with serving() as (server, proxy), ExitStack() as stack:
         put(server.port)
         wire = watch(stack, proxy.port, "&stream=true")
@@ -290,8 +290,8 @@ def test_a_removal_is_told_once_to_a_stream() -> None:
         assert [index_of(wire.read_chunk()) for _ in range(2)] == [5, 6]
 
 
-def test_what_no_member_knows_any_more_the_proxy_may_still_know() -> None:
-    """A key that rests is not refused because others have changed a thousand times."""
+def test_the_proxy_can_serve_an_index_that_the_members_have_cleared() -> None:
+    """A watch of an idle key is not rejected just because other keys changed a thousand times."""
     with serving() as (server, proxy), ExitStack() as stack:
         begun(watch(stack, proxy.port, "&stream=true"))
         with Wire(server.port) as direct:

@@ -58,7 +58,7 @@ def test_it_agrees_with_the_bump_of_a_snapshot_restore(seed: int, tmp_path: Path
                     session.write(kind, request)
 
 
-def test_v2_watchers_of_any_old_index_are_told_that_it_is_cleared() -> None:
+def test_v2_watchers_of_any_old_index_get_the_index_cleared_error() -> None:
     tree, revision = Tree(), far_above(7)
     apply(tree, Command(CommandKind.SET, 0, b"/1/a", b"x"))
     begin_new_history(Store(), tree, revision)

@@ -1,4 +1,4 @@
-"""Downloads run ahead of their consumer, but only so far."""
+"""Downloads run ahead of their consumer, up to a limit."""
 
 from collections.abc import Iterator
 

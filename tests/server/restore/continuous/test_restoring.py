@@ -1,4 +1,4 @@
-"""A restore gives exactly the state that was asked for, or says why not and what is left."""
+"""A restore gives exactly the requested state, or explains why not and what can be restored."""
 
 from pathlib import Path
 
@@ -57,7 +57,7 @@ def failure_of(archive: Archive, request: Request = NEWEST) -> str:
 @pytest.mark.parametrize(
     "seed", [0, *(pytest.param(n, marks=pytest.mark.soak) for n in range(1, 30))]
 )
-def test_every_moment_comes_back(seed: int, tmp_path: Path) -> None:
+def test_every_point_in_time_can_be_restored(seed: int, tmp_path: Path) -> None:
     source = usual_source(tmp_path, seed)
     assert restored_index(source) == 50
     for revision in set(source.revisions[10:]):
@@ -283,7 +283,7 @@ def test_the_newest_timeline_is_the_default_and_a_time_selects_another(tmp_path:
     ("start_ms", "put_count", "doubt"),
     [(START_MS + DAY_MS, 1, "has a lower revision"), (START_MS + 20_000, 60, "at the same time")],
 )
-def test_a_doubtful_newest_timeline_must_be_named(
+def test_an_ambiguous_newest_timeline_must_be_selected_explicitly(
     start_ms: int, put_count: int, doubt: str, tmp_path: Path
 ) -> None:
     old, new = usual_source(tmp_path), add_timeline(tmp_path, start_ms, put_count)

@@ -53,7 +53,7 @@ def test_a_time_without_a_zone_is_local_and_the_note_says_so() -> None:
 
 @pytest.mark.usefixtures("in_berlin")
 @pytest.mark.parametrize("text", ["2026-10-25 02:30", "2026-03-29 02:30"])
-def test_a_local_time_that_came_twice_or_never_is_rejected(text: str) -> None:
+def test_an_ambiguous_or_nonexistent_local_time_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="ambiguous"):
         parse_time(text, NOW_NS)
 

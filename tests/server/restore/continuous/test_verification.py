@@ -127,7 +127,7 @@ def test_overlapping_segments_that_contradict_each_other_are_named(tmp_path: Pat
     assert problem.endswith(f"contradicts entry 48 of term 3 in {path}")
 
 
-def test_objects_that_expire_during_the_check_are_no_damage(
+def test_objects_that_expire_during_the_check_are_not_damage(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     source = usual_source(tmp_path)

@@ -68,7 +68,7 @@ def test_conflicting_flags_are_rejected(flags, reason):
     assert raised.value.exit_code == 1
 
 
-def test_a_nested_section_that_is_no_map_is_rejected_with_its_line(tmp_path):
+def test_a_nested_section_that_is_not_a_map_is_rejected_with_its_line(tmp_path):
     with pytest.raises(ConfigError, match=r"line 2: discovery-config\.client must be a map"):
         from_file(tmp_path, "discovery-config:\n  client: x")
 

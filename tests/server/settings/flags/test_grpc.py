@@ -1,4 +1,4 @@
-"""Times of gRPC: what nought means is grpc-go's."""
+"""A gRPC keepalive duration of zero means what it means in grpc-go."""
 
 import pytest
 
@@ -14,7 +14,9 @@ from etcdpy.server.settings.config import Config
         ("-5s", (300.0, 7200.0, 20.0)),
     ],
 )
-def test_a_time_of_nought_is_the_librarys(given: str, expected: tuple[float, ...]) -> None:
+def test_a_zero_duration_selects_the_grpc_go_default(
+    given: str, expected: tuple[float, ...]
+) -> None:
     config = Config(
         grpc_keepalive_min_time=given,
         grpc_keepalive_interval=given,

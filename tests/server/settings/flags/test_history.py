@@ -1,4 +1,4 @@
-"""How much history stays: the forms of the retention, and what is none, in etcd's words."""
+"""The accepted forms of the auto-compaction retention, and etcd's errors for invalid ones."""
 
 import pytest
 
@@ -23,7 +23,7 @@ def test_a_number_is_hours_or_revisions() -> None:
         assert retained(text) == retained(text, "revision") == (0, 0)
 
 
-def test_a_duration_is_gos_and_counts_nanoseconds_where_revisions_are_meant() -> None:
+def test_a_duration_has_go_syntax_and_counts_as_nanoseconds_in_revision_mode() -> None:
     assert retained("1.5h") == (HOUR_NS * 3 // 2, 0)
     assert retained("1h2m3s4ms5us6ns") == (3_723_004_005_006, 0)
     assert retained("1us", "revision") == (0, 1000)
@@ -41,13 +41,13 @@ def test_a_duration_is_gos_and_counts_nanoseconds_where_revisions_are_meant() ->
         (str(2**63), f'missing unit in duration "{2**63}"'),
     ],
 )
-def test_what_is_no_retention_is_named(text: str, problem: str) -> None:
+def test_an_invalid_retention_is_named_in_the_error(text: str, problem: str) -> None:
     with pytest.raises(StartFailedError) as raised:
         retained(text)
     assert str(raised.value) == f"error parsing CompactionRetention: time: {problem}"
 
 
-def test_without_a_mode_nothing_but_a_number_is_taken() -> None:
+def test_without_a_mode_only_a_number_is_accepted() -> None:
     assert retained("5", "") == (0, 0)
     with pytest.raises(StartFailedError, match=r"unsupported compaction mode $"):
         retained("5s", "")
@@ -55,7 +55,7 @@ def test_without_a_mode_nothing_but_a_number_is_taken() -> None:
         retained("5s", "x")
 
 
-def test_what_would_compact_without_a_pause_is_refused() -> None:
+def test_a_retention_that_would_compact_continuously_is_rejected() -> None:
     for text in ("-1h", "10000000"):
         with pytest.raises(ConfigError, match="--auto-compaction-retention"):
             retained(text)

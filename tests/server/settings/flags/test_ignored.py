@@ -1,4 +1,4 @@
-"""What etcd refuses of flags that do nothing here; the words are compared with it live."""
+"""Flags without an effect are still validated. The conformance tests compare the messages."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.server.settings import yaml_file
 
 
-def test_a_file_is_judged_like_flags(tmp_path: pytest.TempPathFactory) -> None:
+def test_a_config_file_is_validated_like_flags(tmp_path: pytest.TempPathFactory) -> None:
     path = f"{tmp_path}/etcd.yml"
     with open(path, "w") as file:
         file.write(

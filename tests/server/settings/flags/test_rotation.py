@@ -1,4 +1,4 @@
-"""When a log file is put aside: the document of a flag, and what etcd 3.5.16 refuses of it."""
+"""The JSON value of the log rotation flag, and the values that etcd 3.5.16 rejects."""
 
 import pytest
 
@@ -31,7 +31,7 @@ def test_days_and_megabytes_are_understood() -> None:
         ('{"compress": 1}', "invalid log rotation config: json: cannot unmarshal number"),
     ],
 )
-def test_what_is_no_such_document_is_refused(text: str, reason: str) -> None:
+def test_an_invalid_rotation_config_is_rejected(text: str, reason: str) -> None:
     with pytest.raises(ConfigError) as refused:
         parse_rotation(text)
     assert str(refused.value).startswith(reason)
@@ -47,7 +47,7 @@ def test_what_is_no_such_document_is_refused(text: str, reason: str) -> None:
         (("systemd/journal",), "zap"),
     ],
 )
-def test_a_list_of_outputs_that_plain_text_cannot_have_means_json(
+def test_outputs_that_the_text_format_does_not_support_select_json(
     outputs: tuple[str, ...], logger: str
 ) -> None:
     assert Config(log_outputs=outputs).logger == logger

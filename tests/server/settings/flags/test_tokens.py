@@ -1,4 +1,4 @@
-"""How tokens and passwords of v3's users are set; the refusals are compared with etcd live."""
+"""The settings for v3 tokens and passwords. The conformance tests compare the errors with etcd."""
 
 import pytest
 
@@ -22,7 +22,7 @@ INVALID = "auth: invalid auth options"
         ("jwt,sign-method=ES384,pub-key=a", TokenOptions("jwt", "ES384", "", "a")),
     ],
 )
-def test_what_etcd_takes_is_taken(text: str, options: TokenOptions) -> None:
+def test_options_that_etcd_accepts_are_accepted(text: str, options: TokenOptions) -> None:
     assert Config(auth_token=text).token_options == options
 
 
@@ -39,13 +39,13 @@ def test_what_etcd_takes_is_taken(text: str, options: TokenOptions) -> None:
         ("jwt,sign-method=RS256", "auth: missing key data"),
     ],
 )
-def test_what_etcd_refuses_is_refused(text: str, reason: str) -> None:
+def test_options_that_etcd_rejects_are_rejected(text: str, reason: str) -> None:
     with pytest.raises(StartFailedError, match=reason):
         Config(auth_token=text)
 
 
 @pytest.mark.parametrize(("given", "cost"), [(4, 4), (31, 31), (3, 10), (32, 10)])
-def test_a_cost_that_there_is_not_is_the_usual_one(
+def test_an_invalid_bcrypt_cost_falls_back_to_the_default(
     given: int, cost: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert Config(bcrypt_cost=given).password_cost == cost

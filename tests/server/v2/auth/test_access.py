@@ -1,4 +1,4 @@
-"""Who asks and whether they may, over a tree that applies at once.
+"""Authentication and authorization of v2 requests, on a tree that applies commands at once.
 
 Source: spec/v2/auth.md sections 4 to 6.
 """
@@ -40,7 +40,7 @@ HEADERS = [
     (b"Basic " + b64encode(b"\xff:\xff"), Credentials("\udcff", b"\xff")),
     (b"Basic YTpi", Credentials("a", b"b")),
     (b"Basic YTo=", Credentials("a", b"")),
-    (b"Basic YTp=", Credentials("a", b"")),  # Go does not mind bits that are left over
+    (b"Basic YTp=", Credentials("a", b"")),  # Go ignores leftover base64 bits
     (b"Basic YQ==", None),
     (b"Basic YTo", None),
     (b"Basic YTo==", None),
@@ -56,14 +56,14 @@ HEADERS = [
 
 
 @pytest.mark.parametrize(("header", "expected"), HEADERS)
-def test_a_header_is_basic_and_whole_or_nothing(
+def test_only_a_well_formed_basic_header_yields_credentials(
     header: bytes, expected: Credentials | None
 ) -> None:
     assert read_basic(header) == expected
 
 
-class World:
-    """A backend with auth on: root, bob, who may read and write below /bob, and a guest."""
+class AuthSetup:
+    """A backend with auth enabled: root, a guest, and bob, who may read and write below /bob."""
 
     def __init__(self) -> None:
         self.backend = TreeBackend()
@@ -97,13 +97,13 @@ class World:
 
 @pytest.fixture(autouse=True)
 def cheap(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Hash at the lowest cost, nobody's password too."""
+    """Hash at the lowest cost, including the dummy hash for unknown users."""
     monkeypatch.setattr(auth_passwords.Passwords.__init__, "__defaults__", (4,))
     monkeypatch.setattr(auth_passwords, "_DUMMY_HASH", NOBODY)
 
 
 class Checks:
-    """Counts what bcrypt is asked."""
+    """Counts the calls of bcrypt."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.count = 0
@@ -120,21 +120,21 @@ def checks(monkeypatch: pytest.MonkeyPatch) -> Checks:
     return Checks(monkeypatch)
 
 
-def in_world(use: "Coroutine[Any, Any, None]", world: World) -> None:
+def run_in(use: "Coroutine[Any, Any, None]", setup: AuthSetup) -> None:
     async def run() -> None:
-        await world.make()
+        await setup.make()
         await use
 
     asyncio.run(run())
 
 
 @pytest.fixture
-def world() -> World:
-    return World()
+def setup() -> AuthSetup:
+    return AuthSetup()
 
 
 class Case(NamedTuple):
-    """What somebody asks for."""
+    """A caller and the access that it requests."""
 
     caller: Caller
     key: bytes
@@ -151,14 +151,16 @@ CASES = [
     Case(BOB, b"/one", False, False, True),
     Case(BOB, b"/one", False, True, False),
     Case(BOB, b"/one", True, False, False),
-    Case(BOB, b"/pub", False, False, False),  # what guests may is nothing to users
+    Case(BOB, b"/pub", False, False, False),  # users do not inherit the guest's permissions
     Case(ANONYMOUS, b"/pub", False, False, True),
-    Case(ANONYMOUS, b"/pub", False, True, True),  # etcd does not ask it of guests
+    Case(ANONYMOUS, b"/pub", False, True, True),  # etcd does not check this for guests
     Case(ANONYMOUS, b"/pub", True, False, False),
     Case(ANONYMOUS, b"/bob/x", False, False, False),
     Case(ROOT, b"", True, True, True),
     Case(ROOT, b"/any", True, False, True),
-    Case(basic("bob:px"), b"/pub", False, False, False),  # wrong is not the same as none
+    Case(
+        basic("bob:px"), b"/pub", False, False, False
+    ),  # wrong credentials do not fall back to the guest
     Case(basic("nobody:pw"), b"/pub", False, False, False),
     Case(Caller(b"Basic"), b"/pub", False, False, False),
     Case(Caller(b"Bearer x"), b"/pub", False, False, False),
@@ -178,29 +180,29 @@ CASES = [
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_a_caller_may_what_its_roles_allow(world: World, case: Case) -> None:
+def test_a_caller_has_the_permissions_of_its_roles(setup: AuthSetup, case: Case) -> None:
     async def use() -> None:
-        for _ in range(2):  # checked, then remembered
-            found = await world.may(
+        for _ in range(2):  # first checked, then cached
+            found = await setup.may(
                 case.caller, case.key, is_write=case.is_write, is_recursive=case.is_recursive
             )
             assert found is case.is_allowed
 
-    in_world(use(), world)
+    run_in(use(), setup)
 
 
-def test_a_key_that_looks_like_a_user_makes_none(world: World) -> None:
-    """In etcd, who may write this key may then come as root."""
+def test_a_key_that_looks_like_a_user_record_is_not_a_user(setup: AuthSetup) -> None:
+    """In etcd, a client that may write this key can then authenticate as root."""
 
     async def use() -> None:
-        users = world.backend.tree.find_node(b"/2/users/root")
+        users = setup.backend.tree.find_node(b"/2/users/root")
         assert users is not None
-        writes.set_(world.backend.tree, b"/1/attack", value=users.value, now_ns=1)
+        writes.set_(setup.backend.tree, b"/1/attack", value=users.value, now_ns=1)
         for name in ("../../1/attack", "/1/attack", "..", "../1/attack"):
-            assert not await world.may(basic(f"{name}:pw"), b"/bob/x")
-            assert not await world.is_root(basic(f"{name}:pw"))
+            assert not await setup.may(basic(f"{name}:pw"), b"/bob/x")
+            assert not await setup.is_root(basic(f"{name}:pw"))
 
-    in_world(use(), world)
+    run_in(use(), setup)
 
 
 @pytest.mark.parametrize(
@@ -217,53 +219,53 @@ def test_a_key_that_looks_like_a_user_makes_none(world: World) -> None:
     ],
 )
 def test_only_a_holder_of_the_root_role_administers(
-    world: World, caller: Caller, expected: bool
+    setup: AuthSetup, caller: Caller, expected: bool
 ) -> None:
     async def use() -> None:
-        await world.changes.create_user(User("admin", "pw", ("root",)))
-        await world.changes.update_user(User("root", revoke=("root",)))  # of no avail
-        assert await world.is_root(caller) is expected
-        await world.changes.disable()
-        assert await world.is_root(caller)
+        await setup.changes.create_user(User("admin", "pw", ("root",)))
+        await setup.changes.update_user(User("root", revoke=("root",)))  # has no effect
+        assert await setup.is_root(caller) is expected
+        await setup.changes.disable()
+        assert await setup.is_root(caller)
 
-    in_world(use(), world)
+    run_in(use(), setup)
 
 
-def test_a_refusal_is_a_message_without_the_clusters_id(world: World) -> None:
+def test_a_rejection_is_a_message_without_the_cluster_id(setup: AuthSetup) -> None:
     async def use() -> None:
-        refusal = await world.authorizer.authorize_admin_route(ANONYMOUS, b"/x")
+        refusal = await setup.authorizer.authorize_admin_route(ANONYMOUS, b"/x")
         assert refusal is not None
         assert (refusal.status, refusal.body) == (401, b'{"message":"Insufficient credentials"}')
         assert refusal.headers == b"Content-Type: application/json\r\n"
 
-    in_world(use(), world)
+    run_in(use(), setup)
 
 
-# What is remembered
+# The credentials cache
 
 
-def test_good_credentials_are_checked_once(world: World, checks: Checks) -> None:
+def test_good_credentials_are_checked_once(setup: AuthSetup, checks: Checks) -> None:
     async def use() -> None:
         for _ in range(10):
-            assert await world.may(BOB, b"/bob/x")
+            assert await setup.may(BOB, b"/bob/x")
         assert checks.count == 1
-        assert not await world.may(BOB, b"/pub")
-        assert await world.may(Caller(BOB.authorization.replace(b"Basic", b"basic")), b"/bob/x")
+        assert not await setup.may(BOB, b"/pub")
+        assert await setup.may(Caller(BOB.authorization.replace(b"Basic", b"basic")), b"/bob/x")
         assert checks.count == 2
 
-    in_world(use(), world)
+    run_in(use(), setup)
 
 
-def test_bad_credentials_are_checked_each_time(world: World, checks: Checks) -> None:
+def test_bad_credentials_are_checked_each_time(setup: AuthSetup, checks: Checks) -> None:
     async def use() -> None:
         for login in ("bob:px", "nobody:pw", "../users/bob:pw"):
             before = checks.count
             for _ in range(3):
-                assert not await world.may(basic(login), b"/bob/x")
+                assert not await setup.may(basic(login), b"/bob/x")
             assert checks.count == before + 3, "an unknown user must take as long as a known one"
-        assert len(world.authorizer.credential_cache) == 0
+        assert len(setup.authorizer.credential_cache) == 0
 
-    in_world(use(), world)
+    run_in(use(), setup)
 
 
 CHANGES = {
@@ -274,64 +276,66 @@ CHANGES = {
 
 
 @pytest.mark.parametrize("change", CHANGES)
-def test_any_change_of_the_user_is_seen_at_once(world: World, checks: Checks, change: str) -> None:
-    async def use() -> None:
-        assert await world.may(BOB, b"/bob/x")
-        await CHANGES[change](world.changes)
-        assert await world.may(BOB, b"/bob/x") is (change == "roles")
-        assert checks.count == 2
-        assert len(world.authorizer.credential_cache) == (1 if change == "roles" else 0)
-
-    in_world(use(), world)
-
-
-def test_the_same_user_made_anew_is_another(world: World) -> None:
-    async def use() -> None:
-        assert await world.may(BOB, b"/bob/x")
-        await world.changes.delete_user("bob")
-        await world.changes.create_user(User("bob", "other", ("bobs",)))
-        assert not await world.may(BOB, b"/bob/x")
-        assert await world.may(basic("bob:other"), b"/bob/x")
-
-    in_world(use(), world)
-
-
-def test_what_a_role_allows_and_the_switch_are_neverremembered(
-    world: World, checks: Checks
+def test_any_change_of_the_user_is_seen_at_once(
+    setup: AuthSetup, checks: Checks, change: str
 ) -> None:
     async def use() -> None:
-        assert await world.may(BOB, b"/bob/x")
-        await world.changes.update_role(Role("bobs", revoke=Permissions(("/bob/*",), None)))
-        assert not await world.may(BOB, b"/bob/x")
-        assert await world.may(BOB, b"/bob/x", is_write=True)
-        await world.changes.delete_role("bobs")
-        assert not await world.may(BOB, b"/bob/x", is_write=True)
-        await world.changes.disable()
-        assert not world.authorizer.store.is_enabled()
-        await world.changes.enable()
-        assert world.authorizer.store.is_enabled()
+        assert await setup.may(BOB, b"/bob/x")
+        await CHANGES[change](setup.changes)
+        assert await setup.may(BOB, b"/bob/x") is (change == "roles")
+        assert checks.count == 2
+        assert len(setup.authorizer.credential_cache) == (1 if change == "roles" else 0)
+
+    run_in(use(), setup)
+
+
+def test_a_recreated_user_does_not_inherit_cached_credentials(setup: AuthSetup) -> None:
+    async def use() -> None:
+        assert await setup.may(BOB, b"/bob/x")
+        await setup.changes.delete_user("bob")
+        await setup.changes.create_user(User("bob", "other", ("bobs",)))
+        assert not await setup.may(BOB, b"/bob/x")
+        assert await setup.may(basic("bob:other"), b"/bob/x")
+
+    run_in(use(), setup)
+
+
+def test_role_permissions_and_the_enabled_flag_are_never_cached(
+    setup: AuthSetup, checks: Checks
+) -> None:
+    async def use() -> None:
+        assert await setup.may(BOB, b"/bob/x")
+        await setup.changes.update_role(Role("bobs", revoke=Permissions(("/bob/*",), None)))
+        assert not await setup.may(BOB, b"/bob/x")
+        assert await setup.may(BOB, b"/bob/x", is_write=True)
+        await setup.changes.delete_role("bobs")
+        assert not await setup.may(BOB, b"/bob/x", is_write=True)
+        await setup.changes.disable()
+        assert not setup.authorizer.store.is_enabled()
+        await setup.changes.enable()
+        assert setup.authorizer.store.is_enabled()
         assert checks.count == 1
 
-    in_world(use(), world)
+    run_in(use(), setup)
 
 
-def test_no_password_stays_in_memory(world: World) -> None:
+def test_no_password_stays_in_memory(setup: AuthSetup) -> None:
     async def use() -> None:
         secret = "correct horse battery staple"
-        await world.changes.update_user(User("bob", secret))
+        await setup.changes.update_user(User("bob", secret))
         caller = basic(f"bob:{secret}")
-        assert await world.may(caller, b"/bob/x")
-        remembered = repr(world.authorizer.credential_cache._users).encode()
-        assert len(world.authorizer.credential_cache) == 1
+        assert await setup.may(caller, b"/bob/x")
+        remembered = repr(setup.authorizer.credential_cache._users).encode()
+        assert len(setup.authorizer.credential_cache) == 1
         for text in (secret.encode(), caller.authorization, caller.authorization[6:]):
             assert text not in remembered
-        assert not world.authorizer.passwords._checks
+        assert not setup.authorizer.passwords._checks
 
-    in_world(use(), world)
+    run_in(use(), setup)
 
 
-def test_so_many_are_remembered_and_the_last_used_stay(
-    world: World, monkeypatch: pytest.MonkeyPatch
+def test_the_cache_is_limited_and_keeps_the_most_recently_used(
+    setup: AuthSetup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(auth_access, "CACHED_CREDENTIALS_MAX", 2)
 
@@ -342,31 +346,31 @@ def test_so_many_are_remembered_and_the_last_used_stay(
             BOB,
             basic("root:pw")._replace(authorization=b"basic cm9vdDpwdw=="),
         ):
-            assert await world.may(caller, b"/bob/x")
-        assert len(world.authorizer.credential_cache) == 2
-        assert world.authorizer.credential_cache.find(BOB.authorization) is not None
-        assert world.authorizer.credential_cache.find(ROOT.authorization) is None
+            assert await setup.may(caller, b"/bob/x")
+        assert len(setup.authorizer.credential_cache) == 2
+        assert setup.authorizer.credential_cache.find(BOB.authorization) is not None
+        assert setup.authorizer.credential_cache.find(ROOT.authorization) is None
 
-    in_world(use(), world)
+    run_in(use(), setup)
 
 
 def test_too_many_password_checks_cause_a_distinct_error(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    setup: AuthSetup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(auth_passwords, "WAITING_MAX", 0)
 
     async def use() -> None:
         with pytest.raises(EtcdError) as caught:
-            await world.may(BOB, b"/bob/x")
+            await setup.may(BOB, b"/bob/x")
         assert caught.value.code == RAFT_INTERNAL
-        refusal = await world.authorizer.authorize_admin_route(BOB, b"/x")
+        refusal = await setup.authorizer.authorize_admin_route(BOB, b"/x")
         assert refusal is not None
         assert (refusal.status, refusal.body) == (500, b'{"message":"Internal Server Error"}')
-        assert await world.may(ANONYMOUS, b"/pub")
+        assert await setup.may(ANONYMOUS, b"/pub")
 
     async def run() -> None:
         monkeypatch.setattr(auth_passwords, "WAITING_MAX", 1)
-        await world.make()
+        await setup.make()
         monkeypatch.setattr(auth_passwords, "WAITING_MAX", 0)
         await use()
 
@@ -386,16 +390,16 @@ def test_too_many_password_checks_cause_a_distinct_error(
         (basic("nobody:pw"), ""),
     ],
 )
-def test_a_refusal_is_logged_in_etcds_words(
-    world: World, caplog: pytest.LogCaptureFixture, caller: Caller, line: str
+def test_a_rejection_is_logged_with_etcds_message(
+    setup: AuthSetup, caplog: pytest.LogCaptureFixture, caller: Caller, line: str
 ) -> None:
     async def use() -> None:
         caplog.clear()
-        assert not await world.may(caller, b"/other")
+        assert not await setup.may(caller, b"/other")
         assert "".join(caplog.messages) == line
         assert all(record.levelno == logging.WARNING for record in caplog.records)
 
-    in_world(use(), world)
+    run_in(use(), setup)
 
 
 @pytest.mark.parametrize(
@@ -405,12 +409,12 @@ def test_a_refusal_is_logged_in_etcds_words(
         (ANONYMOUS, "auth: malformed basic auth encoding"),
     ],
 )
-def test_a_refusal_to_administer_is_logged_in_etcds_words(
-    world: World, caplog: pytest.LogCaptureFixture, caller: Caller, line: str
+def test_a_rejected_admin_request_is_logged_with_etcds_message(
+    setup: AuthSetup, caplog: pytest.LogCaptureFixture, caller: Caller, line: str
 ) -> None:
     async def use() -> None:
         caplog.clear()
-        assert not await world.is_root(caller)
+        assert not await setup.is_root(caller)
         assert "".join(caplog.messages) == line
 
-    in_world(use(), world)
+    run_in(use(), setup)

@@ -1,4 +1,4 @@
-"""Users and roles as JSON: what Go's decoder makes of a body, and what is stored and shown."""
+"""Users and roles as JSON: decoding a body as Go does, and the stored and displayed forms."""
 
 import pytest
 
@@ -49,7 +49,7 @@ def test_a_user_is_read(data: bytes, expected: User) -> None:
 
 
 @pytest.mark.parametrize("data", BAD)
-def test_what_is_no_user_is_refused(data: bytes) -> None:
+def test_an_invalid_user_is_rejected(data: bytes) -> None:
     with pytest.raises(JsonError):
         auth_json.read_user(data)
 
@@ -89,12 +89,12 @@ def test_a_role_is_read(data: bytes, expected: Role) -> None:
         b'{"revoke":{"kv":{"write":[true]}}}',
     ],
 )
-def test_what_is_no_role_is_refused(data: bytes) -> None:
+def test_an_invalid_role_is_rejected(data: bytes) -> None:
     with pytest.raises(JsonError):
         auth_json.read_role(data)
 
 
-def test_what_is_written_is_as_etcd_stores_it() -> None:
+def test_the_encoding_matches_what_etcd_stores() -> None:
     user = User("bob", "$2a$10$x", ("r",))
     assert auth_json.render_user(user) == b'{"user":"bob","password":"$2a$10$x","roles":["r"]}'
     role = Role("r", Permissions(("/<",), ()))
@@ -110,7 +110,7 @@ def test_what_is_written_is_as_etcd_stores_it() -> None:
 @pytest.mark.parametrize(
     "user", [User("a"), User("é<&>\u2028", "h", ()), User("_", "h", ("b", "a", "b"))]
 )
-def test_a_stored_user_is_read_as_it_was(user: User) -> None:
+def test_a_stored_user_round_trips(user: User) -> None:
     assert auth_json.read_user(auth_json.render_user(user)) == user
 
 
@@ -118,7 +118,7 @@ def test_a_stored_user_is_read_as_it_was(user: User) -> None:
     "role",
     [Role("a"), Role("b", Permissions((), ("/é*", ""))), Role("c", revoke=Permissions((), None))],
 )
-def test_a_stored_role_is_read_as_it_was(role: Role) -> None:
+def test_a_stored_role_round_trips(role: Role) -> None:
     assert auth_json.read_role(auth_json.render_role(role)) == role
 
 

@@ -1,6 +1,6 @@
-"""/v2/auth over a connection: what is refused before a body is asked for, and how failures end.
+"""/v2/auth over a connection: rejections before the body is read, and error responses.
 
-What the faces answer to whom is compared with etcd in tests/conformance.
+tests/conformance compares each route's responses with etcd's.
 Source: spec/v2/auth.md section 3.
 """
 
@@ -66,7 +66,7 @@ def test_the_body_of_an_unauthorized_request_is_not_read(
     assert (ID_LINE in reply.data) is has_id
 
 
-def test_who_may_is_asked_for_the_body(server: ServerThread) -> None:
+def test_an_authorized_client_is_sent_100_continue(server: ServerThread) -> None:
     enable(server)
     reply = ask(server, b"PUT", b"/roles/r", ROOT + EXPECT, b'{"role":"r"}')
     assert reply.data.startswith(b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 201 Created\r\n")
@@ -74,7 +74,7 @@ def test_who_may_is_asked_for_the_body(server: ServerThread) -> None:
 
 
 @pytest.mark.parametrize("kind", ["user", "role"])
-def test_a_body_may_be_so_long(server: ServerThread, kind: str) -> None:
+def test_the_body_size_is_limited(server: ServerThread, kind: str) -> None:
     path = f"/{kind}s/x".encode()
     body = json.dumps({kind: "x", "password": "p", "other": ""}).encode()
     filled = body[:-2] + b"v" * (AUTH_BODY_BYTES_MAX - len(body)) + b'"}'
@@ -83,13 +83,13 @@ def test_a_body_may_be_so_long(server: ServerThread, kind: str) -> None:
     assert (reply.status, reply.body) == (400, b'{"message":"http: request body too large"}')
 
 
-def test_a_body_that_breaks_off_is_no_json(server: ServerThread) -> None:
+def test_a_truncated_body_is_invalid_json(server: ServerThread) -> None:
     data = request(b"PUT", b"/v2/auth/users/a", b"", b'{"user":"a","password":"p"}')[:-5]
     reply = exchange(server.port, data, half_close=True)
     assert (reply.status, reply.body) == (400, b'{"message":"Invalid JSON in request body."}')
 
 
-def test_any_other_answer_names_the_cluster(server: ServerThread) -> None:
+def test_other_responses_include_the_cluster_id(server: ServerThread) -> None:
     for method, path, status in (
         (b"GET", b"/users", 200),
         (b"GET", b"/users?x=%zz", 500),
@@ -104,14 +104,14 @@ def test_any_other_answer_names_the_cluster(server: ServerThread) -> None:
         assert b"Content-Type: application/json\r\n" in reply.data
 
 
-def test_a_success_without_words_has_an_empty_body(server: ServerThread) -> None:
+def test_a_success_without_a_message_has_an_empty_body(server: ServerThread) -> None:
     enable(server)
     reply = ask(server, b"DELETE", b"/enable", ROOT)
     assert reply.body == b""
     assert b"Content-Length: 0\r\n" in reply.data
 
 
-def test_what_the_cluster_cannot_do_is_an_internal_error(
+def test_a_cluster_failure_is_an_internal_error(
     server: ServerThread, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def fail(backend: TreeBackend, command: object) -> None:
@@ -135,19 +135,19 @@ def test_the_first_of_several_headers_counts(server: ServerThread) -> None:
     "path",
     [b"/v2//auth/users", b"/v2/auth/./users", b"/v2/auth/roles/../users", b"/v2/auth//users/"],
 )
-def test_an_unclean_path_is_no_way_around(server: ServerThread, path: bytes) -> None:
+def test_an_unclean_path_does_not_bypass_authorization(server: ServerThread, path: bytes) -> None:
     enable(server)
     for method in (b"GET", b"PUT", b"DELETE"):
         assert exchange(server.port, request(method, path)).status == 301
 
 
 def test_a_watch_stays_open_after_its_user_is_deleted(server: ServerThread) -> None:
-    """As in etcd: who may is asked when a request comes."""
+    """As in etcd, permissions are checked only when a request arrives."""
     enable(server)
     assert ask(server, b"DELETE", b"/roles/guest", ROOT).status == 200
     with connect(server.port) as watch:
         watch.sendall(request(b"GET", b"/v2/keys/a?wait=true", ROOT))
-        assert watch.recv(12) == b"HTTP/1.1 200"  # it is registered
+        assert watch.recv(12) == b"HTTP/1.1 200"  # the watch is registered
         body = b'{"user":"root","password":"other"}'
         assert ask(server, b"PUT", b"/users/root", ROOT, body).status == 200
         other = b"Authorization: Basic %b\r\n" % b64encode(b"root:other")
@@ -158,7 +158,7 @@ def test_a_watch_stays_open_after_its_user_is_deleted(server: ServerThread) -> N
 
 
 @pytest.mark.parametrize(("kind", "built_in_count"), [(b"user", 0), (b"role", 1)])
-def test_more_are_listed_than_keys_are_at_once(
+def test_auth_listings_can_exceed_the_inline_limit_of_key_listings(
     server: ServerThread, kind: bytes, built_in_count: int
 ) -> None:
     count = INLINE_LISTING_NODES_MAX + 1

@@ -1,4 +1,4 @@
-"""Users, roles and rights as values: what is merged, what is refused in which words, what matches.
+"""Users, roles and permissions as values: merging, error messages and pattern matching.
 
 Source: spec/v2/auth.md sections 1, 3 and 5.
 """
@@ -32,7 +32,7 @@ def revoking(read: tuple[str, ...] = (), write: tuple[str, ...] = ()) -> Role:
     return Role("r", revoke=Permissions(read, write))
 
 
-# Matching: pattern, key, allowed alone, allowed with all below it.
+# Matching: pattern, key, whether the key is allowed, whether its whole subtree is allowed.
 MATCHES = [
     ("/a", b"/a", True, False),
     ("/a", b"/a/", False, False),
@@ -68,7 +68,7 @@ MATCHES = [
 
 
 @pytest.mark.parametrize(("pattern", "key", "alone", "below"), MATCHES)
-def test_a_pattern_matches_a_key_or_all_that_begins_so(
+def test_a_pattern_matches_a_key_or_a_prefix(
     pattern: str, key: bytes, alone: bool, below: bool
 ) -> None:
     reading, writing = permissions_of(role(read=(pattern,))), permissions_of(role(write=(pattern,)))
@@ -91,7 +91,7 @@ def test_one_pattern_of_many_is_enough() -> None:
 
 @pytest.mark.parametrize("is_write", [False, True])
 @pytest.mark.parametrize("is_recursive", [False, True])
-def test_the_root_role_may_everything_and_a_new_guest_all_but_the_bare_root(
+def test_root_may_access_everything_and_a_new_guest_all_but_the_bare_root(
     is_write: bool, is_recursive: bool
 ) -> None:
     for key, guest in ((b"", False), (b"/", True), (b"/a", True)):
@@ -115,7 +115,7 @@ def test_only_the_user_root_always_has_that_role(user: User, roles: tuple[str, .
     assert with_root_role(user).roles == roles
 
 
-def test_whoever_holds_the_root_role_is_root() -> None:
+def test_any_user_with_the_root_role_is_root() -> None:
     assert [User("a", roles=r).is_root for r in (None, (), ("x",), ("x", "root"))] == [
         False,
         False,
@@ -124,7 +124,7 @@ def test_whoever_holds_the_root_role_is_root() -> None:
     ]
 
 
-# What is asked of bob, who has roles a and b and the hash "old", and what comes of it.
+# Updates of bob, who has roles a and b and the hash "old", and their results.
 USER_CHANGES = [
     (User("bob", grant=("c",)), "", User("bob", "old", ("a", "b", "c"))),
     (User("bob", grant=("Z", "é")), "", User("bob", "old", ("Z", "a", "b", "é"))),
@@ -153,13 +153,13 @@ def test_a_user_is_changed(asked: User, hashed: str, expected: User) -> None:
 
 
 @pytest.mark.parametrize(("asked", "status", "words"), USER_REFUSALS)
-def test_a_change_of_a_user_is_refused(asked: User, status: int, words: str) -> None:
+def test_a_change_of_a_user_is_rejected(asked: User, status: int, words: str) -> None:
     with pytest.raises(AuthError) as caught:
         merge_user(User("bob", "old", ("a", "b")), asked, "")
     assert (caught.value.status, caught.value.message) == (status, words)
 
 
-def test_roles_that_were_never_set_become_none_once() -> None:
+def test_an_empty_update_succeeds_once_if_roles_were_never_set() -> None:
     once = merge_user(User("bob", "old"), User("bob"), "")
     assert once == User("bob", "old", ())
     with pytest.raises(AuthError):
@@ -167,7 +167,7 @@ def test_roles_that_were_never_set_become_none_once() -> None:
     assert merge_user(User("bob", "old", ("b", "a", "b")), User("bob"), "").roles == ("a", "b")
 
 
-# What is asked of a role that may read /a and write /w, and what comes of it.
+# Updates of a role that may read /a and write /w, and their results.
 ROLE_CHANGES = [
     (granting(("/b",)), role(("/a", "/b"), ("/w",))),
     (granting((), ("/a",)), role(("/a",), ("/a", "/w"))),
@@ -192,20 +192,20 @@ def test_a_role_is_changed(asked: Role, expected: Role) -> None:
 
 
 @pytest.mark.parametrize(("asked", "status", "words"), ROLE_REFUSALS)
-def test_a_change_of_a_role_is_refused(asked: Role, status: int, words: str) -> None:
+def test_a_change_of_a_role_is_rejected(asked: Role, status: int, words: str) -> None:
     with pytest.raises(AuthError) as caught:
         merge_role(role(("/a",), ("/w",)), asked)
     assert (caught.value.status, caught.value.message) == (status, words)
 
 
-def test_a_list_that_was_never_set_is_emptied_once() -> None:
+def test_an_empty_revocation_succeeds_once_if_permissions_were_never_set() -> None:
     once = merge_role(role(), revoking(("/x",)))
     assert once == role((), ())
     with pytest.raises(AuthError):
         merge_role(once, revoking(("/x",)))
 
 
-def test_what_a_role_was_made_with_is_gone_with_its_first_change() -> None:
+def test_the_first_update_drops_the_grant_field_that_a_role_was_created_with() -> None:
     made = Role("r", Permissions(("/a",), ()), grant=Permissions())
     assert merge_role(made, revoking(("/none",))) == role(("/a",), ())
 
@@ -220,9 +220,7 @@ def test_what_a_role_was_made_with_is_gone_with_its_first_change() -> None:
         (revoking((), ("/a",)), True),
     ],
 )
-def test_a_role_is_made_unless_something_is_granted_or_revoked(
-    asked: Role, is_update: bool
-) -> None:
+def test_a_request_is_an_update_only_if_it_grants_or_revokes(asked: Role, is_update: bool) -> None:
     assert asked.is_update is is_update
 
 

@@ -1,4 +1,4 @@
-"""Users, roles and the switch in the tree: which commands a change takes, and what failures mean.
+"""Users, roles and the enabled flag in the tree: the commands of each change, and failures.
 
 Source: spec/v2/auth.md sections 2 and 3.4.
 """
@@ -21,11 +21,11 @@ from etcdpy.tree.event import Event
 from etcdpy.tree.reading import find_file
 from tests.http.backend import TreeBackend
 
-FOUNDED = ["/2", "/2/users", "/2/roles", "/2/enabled"]
+DIRECTORIES = ["/2", "/2/users", "/2/roles", "/2/enabled"]
 
 
 class Recorder(TreeBackend):
-    """A backend that knows what was proposed, and fails when it is told to."""
+    """A backend that records proposals and can be made to fail."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -67,12 +67,12 @@ def changes(backend: Recorder) -> AuthChanges:
     return backend.authorizer.changes
 
 
-def test_the_first_change_founds_the_directories_once(
+def test_the_first_change_creates_the_directories_once(
     backend: Recorder, changes: AuthChanges
 ) -> None:
     async def use() -> None:
         await changes.create_user(User("bob", "pw"))
-        assert backend.paths() == [*FOUNDED, "/2/users/bob"]
+        assert backend.paths() == [*DIRECTORIES, "/2/users/bob"]
         assert backend.tree.index == 3 + 5
         await changes.create_role(Role("r"))
         assert backend.paths() == ["/2/roles/r"]
@@ -86,18 +86,18 @@ def test_the_first_change_founds_the_directories_once(
     assert switch.value == b"false"
 
 
-def test_another_process_asks_again_and_changes_nothing(backend: Recorder) -> None:
+def test_a_new_process_proposes_the_directories_again_without_effect(backend: Recorder) -> None:
     async def use() -> None:
         for number in range(2):
             changes = AuthChanges(backend, AuthStore(backend), Passwords())
             await changes.create_role(Role(f"r{number}"))
-            assert backend.paths() == [*FOUNDED, f"/2/roles/r{number}"]
+            assert backend.paths() == [*DIRECTORIES, f"/2/roles/r{number}"]
         assert backend.tree.index == 3 + 4 + 2
 
     asyncio.run(use())
 
 
-def test_enabling_makes_a_guest_unless_there_is_one(
+def test_enabling_creates_the_guest_role_unless_it_exists(
     backend: Recorder, store: AuthStore, changes: AuthChanges
 ) -> None:
     async def use() -> None:
@@ -113,7 +113,7 @@ def test_enabling_makes_a_guest_unless_there_is_one(
     asyncio.run(use())
 
 
-def test_what_is_refused_proposes_nothing(backend: Recorder, changes: AuthChanges) -> None:
+def test_a_rejected_change_proposes_nothing(backend: Recorder, changes: AuthChanges) -> None:
     async def use() -> None:
         for change, words in (
             (changes.enable(), "No root user available, please create one"),
@@ -132,7 +132,7 @@ def test_what_is_refused_proposes_nothing(backend: Recorder, changes: AuthChange
     asyncio.run(use())
 
 
-def test_names_that_lead_elsewhere_are_nobodys(
+def test_names_with_path_syntax_match_no_user_or_role(
     backend: Recorder, store: AuthStore, changes: AuthChanges
 ) -> None:
     async def use() -> None:
@@ -148,13 +148,13 @@ def test_names_that_lead_elsewhere_are_nobodys(
     asyncio.run(use())
 
 
-def test_of_names_that_are_too_long_for_anybody_nothing_is_kept(store: AuthStore) -> None:
+def test_overlong_names_are_not_cached(store: AuthStore) -> None:
     for size in (255, 256, 257, 700_000):
         assert store.find_user("x" * size) is None
     assert store._path_of.cache_info().currsize == 2
 
 
-def test_lists_are_sorted_by_bytes_and_hide_what_is_hidden(
+def test_lists_are_sorted_by_bytes_and_omit_hidden_names(
     store: AuthStore, changes: AuthChanges
 ) -> None:
     async def use() -> None:
@@ -170,7 +170,7 @@ def test_lists_are_sorted_by_bytes_and_hide_what_is_hidden(
     asyncio.run(use())
 
 
-def test_two_grants_at_once_are_both_done(store: AuthStore, changes: AuthChanges) -> None:
+def test_two_concurrent_grants_both_take_effect(store: AuthStore, changes: AuthChanges) -> None:
     async def use() -> None:
         await changes.create_user(User("bob", "pw"))
         await changes.create_role(Role("r"))
@@ -215,7 +215,7 @@ def test_a_write_that_fails_is_an_error(
     asyncio.run(use())
 
 
-def test_without_a_quorum_a_user_is_taken_for_absent_where_that_is_safe(
+def test_without_a_quorum_a_user_counts_as_absent_where_that_is_safe(
     backend: Recorder, changes: AuthChanges
 ) -> None:
     async def use() -> None:
@@ -235,7 +235,7 @@ def test_without_a_quorum_a_user_is_taken_for_absent_where_that_is_safe(
     asyncio.run(use())
 
 
-def test_a_user_that_goes_while_it_is_changed_stays_gone(
+def test_a_user_deleted_during_an_update_stays_deleted(
     backend: Recorder, store: AuthStore, changes: AuthChanges, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its password is being hashed while another member removes it."""
@@ -257,7 +257,7 @@ def test_a_user_that_goes_while_it_is_changed_stays_gone(
     asyncio.run(use())
 
 
-def test_what_was_done_is_noticed_in_etcds_words(
+def test_changes_are_logged_with_etcds_messages(
     changes: AuthChanges, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def use() -> None:

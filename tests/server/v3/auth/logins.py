@@ -8,7 +8,7 @@ AUTH = {"name": "root", "password": "pw"}
 
 
 def log_in(caller: Caller) -> str:
-    """Make the user root, turn authentication on, and return a token."""
+    """Create the user root, enable authentication, and return a token."""
     caller.call("Auth/UserAdd", rpc.AuthUserAddRequest(**AUTH), rpc.AuthUserAddResponse)
     grant = rpc.AuthUserGrantRoleRequest(user="root", role="root")
     caller.call("Auth/UserGrantRole", grant, rpc.AuthUserGrantRoleResponse)
@@ -27,7 +27,7 @@ class Lagging:
         self.caller = Caller(self.backend)
         self.field = ("token", log_in(self.caller))
         self._tokens = self.backend.tokens
-        self.backend.tokens = SmallBackend().tokens  # which know of no login
+        self.backend.tokens = SmallBackend().tokens  # a token store without the login
         self.backend.raft.applied -= 1
         self.backend.is_held = True
 

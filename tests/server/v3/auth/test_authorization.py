@@ -24,8 +24,8 @@ NO_SPACE = 8, "etcdserver: mvcc: database space exceeded"
 KEEP_ALIVE = "Lease/LeaseKeepAlive"
 
 
-class Guarded:
-    """A member with auth enabled.  `user` may write `a`, which has lease 1; `z` has lease 2."""
+class AuthMember:
+    """A member with auth enabled. `user` may write `a`, which has lease 1; `z` has lease 2."""
 
     def __init__(self, backend: SmallBackend | None = None) -> None:
         self.backend = backend or SmallBackend()
@@ -59,8 +59,8 @@ class Guarded:
         return [rpc.LeaseKeepAliveResponse.FromString(m).ID for m in self.caller.messages(stream)]
 
 
-def test_renewals_before_a_rejected_one_are_answered_and_later_ones_are_not_made() -> None:
-    member = Guarded()
+def test_renewals_before_a_rejected_one_succeed_and_later_ones_are_dropped() -> None:
+    member = AuthMember()
     stream = member.renewals(member.user)
     member.backend.is_held = True
     member.renew(stream, 1, 2, 1)
@@ -79,7 +79,7 @@ def test_renewals_before_a_rejected_one_are_answered_and_later_ones_are_not_made
     ],
 )
 def test_each_renewal_is_authorized_again(method, change) -> None:
-    member = Guarded()
+    member = AuthMember()
     stream = member.renewals(member.user)
     member.renew(stream, 1)
     member.do(method, change, member.root)
@@ -88,7 +88,7 @@ def test_each_renewal_is_authorized_again(method, change) -> None:
 
 
 def test_rejected_renewals_do_not_keep_a_lease_from_expiring() -> None:
-    member = Guarded()
+    member = AuthMember()
     for _ in range(7):
         assert member.caller.refusal(KEEP_ALIVE, rpc.LeaseKeepAliveRequest(ID=2)) == ANONYMOUS
         member.do(KEEP_ALIVE, rpc.LeaseKeepAliveRequest(ID=1), member.user)
@@ -99,7 +99,7 @@ def test_rejected_renewals_do_not_keep_a_lease_from_expiring() -> None:
 def test_root_renews_with_a_signed_token_from_before_the_last_change() -> None:
     backend = SmallBackend()
     backend.tokens = SignedTokens("HS256", b"k" * 32, b"", None)
-    member = Guarded(backend)
+    member = AuthMember(backend)
     member.do("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="b"), member.root)
     renewal = rpc.LeaseKeepAliveRequest(ID=1)
     member.do(KEEP_ALIVE, renewal, member.root)
@@ -131,7 +131,7 @@ def test_a_member_that_lags_waits_for_the_login(method, message) -> None:
 
 def test_a_certificate_without_a_common_name_is_not_a_user() -> None:
     """A gRPC proxy presents such a certificate for all its anonymous clients."""
-    backend = Guarded().backend
+    backend = AuthMember().backend
     caller = Caller(backend, arrival=ConnectionInfo(certificate_names=("",)))
     assert caller.refusal("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=60)) == ANONYMOUS
     assert caller.refusal("KV/Compact", rpc.CompactionRequest(revision=1)) == ANONYMOUS
@@ -139,7 +139,7 @@ def test_a_certificate_without_a_common_name_is_not_a_user() -> None:
 
 def test_log_entries_without_a_user_apply_as_they_always_did() -> None:
     """Earlier releases proposed them for anonymous clients, and members propose them themselves."""
-    keys = Guarded().backend.kv_machine
+    keys = AuthMember().backend.kv_machine
     store = keys.store
 
     def apply(kind, request):
@@ -156,7 +156,7 @@ def test_log_entries_without_a_user_apply_as_they_always_did() -> None:
 def test_only_a_permitted_write_raises_nospace_and_nested_puts_count() -> None:
     backend = SmallBackend()
     backend.limits = RequestLimits(keys_bytes=30_000)
-    member = Guarded(backend)
+    member = AuthMember(backend)
     caller = member.caller
 
     def nested(key):

@@ -1,4 +1,4 @@
-"""Auth's calls, where others have to have their turn before a client is known."""
+"""Auth calls that must wait for a login or a password check before the client is known."""
 
 from base64 import b64encode
 
@@ -16,7 +16,7 @@ from tests.server.v3.stream import Stream
 INVALID = 16, "etcdserver: invalid auth token"
 
 
-def test_a_login_elsewhere_is_waited_for() -> None:
+def test_a_request_waits_for_a_login_on_another_member() -> None:
     member = Lagging()
     stream = member.caller.open("KV/Put", rpc.PutRequest(key=b"a"), member.field)
     assert stream not in member.caller.ended
@@ -24,7 +24,7 @@ def test_a_login_elsewhere_is_waited_for() -> None:
     assert member.caller.answer(rpc.PutResponse, stream).header.revision == 2
 
 
-def test_a_token_of_no_login_is_not_waited_for_twice() -> None:
+def test_an_unknown_token_is_rejected_after_at_most_one_wait() -> None:
     member = Lagging()
     stream = member.caller.open("KV/Put", rpc.PutRequest(key=b"a"), ("token", "x.999"))
     member.catch_up()
@@ -33,14 +33,14 @@ def test_a_token_of_no_login_is_not_waited_for_twice() -> None:
     assert refusal == INVALID
 
 
-def test_before_all_members_know_users_there_are_none() -> None:
+def test_auth_calls_are_rejected_until_all_members_support_users() -> None:
     backend = SmallBackend()
     backend.supports_v3_users = False
     refusal = Caller(backend).refusal("Auth/UserList", rpc.AuthUserListRequest())
     assert refusal == (14, "etcdserver: not capable")
 
 
-def test_a_password_changed_while_it_is_checked_lets_nobody_in() -> None:
+def test_a_login_fails_if_the_password_changes_during_the_check() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     token = log_in(caller)
@@ -79,7 +79,7 @@ def test_watches_wait_for_a_login_in_order() -> None:
         ("", (7, "etcdserver: permission denied"), (3, "etcdserver: user name is empty")),
     ],
 )
-def test_a_certificate_stands_for_the_user_that_it_names(
+def test_a_certificate_authenticates_the_user_that_it_names(
     name: str, of_keys: tuple[int, str] | None, of_users: tuple[int, str] | None
 ) -> None:
     backend = SmallBackend()
@@ -93,7 +93,7 @@ def test_a_certificate_stands_for_the_user_that_it_names(
         ("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="r"), of_users),
     ):
         assert caller.status(caller.open(method, request)) == (expected or (0, ""))
-        # A token is not replaced by it.
+        # A token takes precedence over the certificate.
         assert caller.refusal(method, request, ("token", "x.1")) == INVALID
 
 
@@ -114,8 +114,8 @@ def test_no_token_is_signed_for_a_password_changed_while_it_is_checked(
     assert caller.status(stream)[0] == 3
 
 
-def test_a_new_password_may_come_hashed() -> None:
-    """As seen of etcd 3.5.16."""
+def test_a_new_password_may_be_sent_hashed() -> None:
+    """As observed with etcd 3.5.16."""
     caller, method = Caller(SmallBackend()), "Auth/UserChangePassword"
     field = ("token", log_in(caller))
     change = rpc.AuthUserChangePasswordRequest(name="root", hashedPassword="$no base64")
@@ -128,7 +128,7 @@ def test_a_new_password_may_come_hashed() -> None:
 
 
 @pytest.mark.parametrize("method", ["Defragment", "Hash", "HashKV", "Snapshot"])
-def test_an_operators_login_elsewhere_is_waited_for(method: str) -> None:
+def test_an_admin_request_waits_for_a_login_on_another_member(method: str) -> None:
     member = Lagging()
     known = member.caller.open(f"Maintenance/{method}", b"", member.field)
     unknown = member.caller.open(f"Maintenance/{method}", b"", ("token", "x.999"))

@@ -1,4 +1,4 @@
-"""Election's calls, where much happens between two of the calls that they are made of."""
+"""Election calls whose keys change between the internal read and the internal watch."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -15,8 +15,8 @@ from etcdpy.server.v3.concurrency.election import _observe
 from etcdpy.server.v3.concurrency.recipes import EndlessRecipe
 
 
-class Overtaken:
-    """Reads that nobody leads; before it watches, a leader has come and said something else."""
+class LateLeader:
+    """Reads no leader. Before the watch starts, a leader is elected and proclaims a new value."""
 
     async def read(self, _request: rpc.RangeRequest) -> rpc.RangeResponse:
         return rpc.RangeResponse(header=rpc.ResponseHeader(revision=1))
@@ -28,8 +28,8 @@ class Overtaken:
         raise EOFError
 
 
-def test_an_observer_misses_nothing_that_came_together_with_the_first_candidate() -> None:
-    caller: Any = Overtaken()
+def test_an_observer_misses_no_event_that_arrives_with_the_first_candidate() -> None:
+    caller: Any = LateLeader()
     call = Mock(waiting_bytes=0)
     with pytest.raises(EOFError):
         asyncio.run(_observe(caller, call, b""))
@@ -37,8 +37,8 @@ def test_an_observer_misses_nothing_that_came_together_with_the_first_candidate(
     assert [each.kv.mod_revision for each in told] == [2, 3]
 
 
-class Talkative(Overtaken):
-    """Its leader says a megabyte after another, up to revision 100."""
+class BusyLeader(LateLeader):
+    """Has a leader that proclaims one megabyte after another, up to revision 100."""
 
     revision = 0
 
@@ -50,9 +50,9 @@ class Talkative(Overtaken):
         await asyncio.Future()
 
 
-def test_little_is_kept_for_an_observer_that_does_not_read_and_nothing_is_lost() -> None:
+def test_a_slow_observer_uses_little_memory_and_loses_nothing() -> None:
     async def test() -> None:
-        caller: Any = Talkative()
+        caller: Any = BusyLeader()
         methods: dict[bytes, Any] = {}
         port = InProcessServer(methods, GrpcLimits(), asyncio.get_running_loop())
         methods[b"/a/Observe"] = EndlessRecipe(port, lambda _, *rest: _observe(caller, *rest))

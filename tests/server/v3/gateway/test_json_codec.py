@@ -1,4 +1,4 @@
-"""Messages are read from JSON as people write it, and written as etcd's clients read it."""
+"""The JSON codec accepts handwritten requests, and writes responses as etcd's clients expect."""
 
 import asyncio
 import json
@@ -32,7 +32,7 @@ def test_a_message_can_be_written_in_several_ways(body: bytes) -> None:
     assert rpc_pb2.RangeRequest.FromString(message) == expected
 
 
-def test_a_body_of_nothing_is_the_empty_message_and_no_message_of_a_stream() -> None:
+def test_an_empty_body_is_one_empty_message_or_an_empty_stream() -> None:
     for body in (b"", b" \n"):
         assert read_messages(rpc_pb2.RangeRequest, body, is_stream=False) == [b""]
         assert read_messages(rpc_pb2.WatchRequest, body, is_stream=True) == []
@@ -57,13 +57,13 @@ def test_a_stream_may_have_several_messages() -> None:
         (b'{"keys_only":"true"}', "keys_only"),
     ],
 )
-def test_what_is_no_message_is_refused_with_the_cause(body: bytes, cause: str) -> None:
+def test_an_invalid_message_is_rejected_with_the_cause(body: bytes, cause: str) -> None:
     with pytest.raises(BadBodyError) as refused:
         read_messages(rpc_pb2.RangeRequest, body, is_stream=False)
     assert cause in str(refused.value)
 
 
-def test_answers_leave_out_defaults_and_have_large_numbers_as_text() -> None:
+def test_responses_omit_defaults_and_write_large_numbers_as_strings() -> None:
     pair = kv_pb2.KeyValue(key=b"\xff\x00", create_revision=2**53 + 1)
     answer = rpc_pb2.RangeResponse(kvs=[pair], count=1)
     expected = {"kvs": [{"key": "/wA=", "create_revision": "9007199254740993"}], "count": "1"}
@@ -77,7 +77,7 @@ def test_errors_have_the_fields_of_both_generations_of_the_gateway() -> None:
     assert shown == {"error": text, "code": 5, "message": text}
 
 
-def test_others_are_served_while_a_long_text_is_read() -> None:
+def test_other_tasks_run_while_a_long_body_is_parsed() -> None:
     body = b'{"create_request":{"filters":[' + b",".join([b"0"] * 50_000) + b"]}}"
 
     async def count_turns() -> int:

@@ -1,4 +1,4 @@
-"""Calls with several answers, and where values end in a text that comes in parts."""
+"""Streaming calls, and splitting JSON values out of a body that arrives in parts."""
 
 import asyncio
 import json
@@ -27,7 +27,7 @@ def value(source: random.Random, depth: int = 3) -> Any:
 
 
 @pytest.mark.parametrize("seeds", [range(100)])
-def test_each_value_is_passed_on_as_soon_as_it_is_whole(seeds: range) -> None:
+def test_each_value_is_passed_on_as_soon_as_it_is_complete(seeds: range) -> None:
     for seed in seeds:
         source, splitter = random.Random(seed), Splitter()
         for _ in range(5):
@@ -40,7 +40,7 @@ def test_each_value_is_passed_on_as_soon_as_it_is_whole(seeds: range) -> None:
         assert not splitter.rest().strip()
 
 
-class Mute:
+class EmptyClient:
     """A client whose body is empty."""
 
     def __init__(self) -> None:
@@ -54,9 +54,9 @@ class Mute:
         pass
 
 
-def heard_of(name: str, answer: bytes) -> list[bytes | Status]:
-    """Return what such a client hears of a method that gives one answer to a message."""
-    target, client = METHODS[name], Mute()
+def received_by(name: str, answer: bytes) -> list[bytes | Status]:
+    """Return what a client with an empty body receives from a method that responds once."""
+    target, client = METHODS[name], EmptyClient()
 
     class ResponseJob(Method):
         is_stream = name == "lease/keepalive"
@@ -74,13 +74,13 @@ def heard_of(name: str, answer: bytes) -> list[bytes | Status]:
     return client.heard
 
 
-def test_no_body_is_the_empty_message_where_a_method_takes_one() -> None:
-    assert heard_of("maintenance/snapshot", b"") == [b'{"result":{}}\n', Status(0)]
-    assert heard_of("lease/keepalive", b"") == [Status(0)]
+def test_an_empty_body_is_the_empty_message_for_a_unary_method() -> None:
+    assert received_by("maintenance/snapshot", b"") == [b'{"result":{}}\n', Status(0)]
+    assert received_by("lease/keepalive", b"") == [Status(0)]
 
 
 def test_a_failure_while_reading_the_request_ends_the_call() -> None:
-    class Failing(Mute):
+    class Failing(EmptyClient):
         async def receive(self) -> None:
             raise LookupError
 

@@ -1,4 +1,4 @@
-"""What only the leader knows of leases, asked on another member."""
+"""Followers forward lease renewals and TTL queries to the leader."""
 
 import pytest
 
@@ -12,7 +12,7 @@ from tests.server.v3.backend import Nobody, SmallBackend
 
 
 class Reply:
-    """Who waits."""
+    """A waiter that records its result or error."""
 
     def __init__(self) -> None:
         self.left: TimeLeft | None = None
@@ -31,7 +31,7 @@ class Reply:
 
 
 class Member(SmallBackend):
-    """One of two, whose notes arrive when the other's turn comes, unless the link is cut."""
+    """One of two members. `Pair.turn` delivers its messages, unless the link is cut."""
 
     def __init__(self, member_id: int, loop: Loop, boot: int = 0) -> None:
         super().__init__()
@@ -49,7 +49,7 @@ class Member(SmallBackend):
 
 
 class Pair:
-    """Two members and their time; the first leads."""
+    """Two members that share a clock. The first is the leader."""
 
     def __init__(self) -> None:
         self.loop = Loop()
@@ -68,7 +68,7 @@ class Pair:
             member.raft.term += 1
 
     def turn(self) -> None:
-        """Let all be said and done that there is."""
+        """Deliver all messages and run all callbacks."""
         while self.loop.turn() or any(member.notes for member in self.members.values()):
             for number, member in self.members.items():
                 notes, member.notes = member.notes, []
@@ -83,14 +83,14 @@ class Pair:
             self.turn()
 
 
-def test_what_a_follower_is_asked_the_leader_answers() -> None:
+def test_the_leader_answers_a_query_sent_to_a_follower() -> None:
     pair = Pair()
     pair.grant(7, 50)
     pair.pass_time(9.9)
     asking, renewing = pair.two.ask(is_renewal=False), pair.two.ask()
     pair.turn()
     assert (asking.left, renewing.left) == (TimeLeft(40, 50), TimeLeft(50, 50))
-    assert pair.note_count == 2  # both together, there and back
+    assert pair.note_count == 2  # both queries share one message in each direction
     pair.grant(8, 50)
     pair.one.kv_machine.store.leases.remove(7)
     gone = pair.two.ask()
@@ -98,7 +98,7 @@ def test_what_a_follower_is_asked_the_leader_answers() -> None:
     assert gone.left == NO_LEASE
 
 
-def test_the_leader_answers_once_it_is_sure_that_it_leads() -> None:
+def test_the_leader_responds_only_after_confirming_its_leadership() -> None:
     pair = Pair()
     pair.grant(7, 50)
     pair.one.is_held = True
@@ -110,7 +110,7 @@ def test_the_leader_answers_once_it_is_sure_that_it_leads() -> None:
     assert reply.left == TimeLeft(50, 50)
 
 
-def test_who_does_not_lead_any_more_says_so_and_the_next_leader_is_asked() -> None:
+def test_a_deposed_leader_rejects_the_query_and_the_next_leader_is_asked() -> None:
     pair = Pair()
     pair.grant(7, 50)
     pair.one.raft.leader_id = 0
@@ -122,7 +122,7 @@ def test_who_does_not_lead_any_more_says_so_and_the_next_leader_is_asked() -> No
     assert reply.left == TimeLeft(50, 50)
 
 
-def test_a_leader_that_can_not_prove_it_is_asked_again() -> None:
+def test_a_query_is_retried_if_the_leader_cannot_confirm_its_leadership() -> None:
     pair = Pair()
     pair.grant(7, 50)
     pair.one.refusal = EtcdError(300, b"etcdserver: request timed out")
@@ -134,7 +134,7 @@ def test_a_leader_that_can_not_prove_it_is_asked_again() -> None:
     assert [reply.left for reply in replies] == [TimeLeft(50, 50)] * 2
 
 
-def test_a_question_that_got_lost_is_asked_again_and_answered_once() -> None:
+def test_a_lost_query_is_resent_and_answered_once() -> None:
     pair = Pair()
     pair.grant(7, 50)
     pair.is_cut = True
@@ -151,7 +151,7 @@ def test_a_question_that_got_lost_is_asked_again_and_answered_once() -> None:
 @pytest.mark.parametrize(
     ("leader_id", "words"), [(0, "etcdserver: no leader"), (1, "etcdserver: request timed out")]
 )
-def test_nobody_waits_for_ever(leader_id: int, words: str) -> None:
+def test_an_unanswered_query_times_out(leader_id: int, words: str) -> None:
     pair = Pair()
     pair.elect(leader_id)
     pair.is_cut = True
@@ -165,18 +165,18 @@ def test_nobody_waits_for_ever(leader_id: int, words: str) -> None:
 
 
 @pytest.mark.parametrize("note", [b"x", bytes(25), bytes(24)])
-def test_a_note_that_is_none(note: bytes) -> None:
+def test_a_malformed_message_is_a_peer_error(note: bytes) -> None:
     with pytest.raises(PeerError):
         Pair().one.take_note(2, note)
 
 
-def test_an_answer_to_an_earlier_start_is_not_taken_for_one_to_this_start() -> None:
+def test_a_response_to_a_query_from_before_a_restart_is_ignored() -> None:
     pair = Pair()
     pair.grant(7, 10)
     pair.two.lease_times.renew(8, Reply())  # there is no such lease
     pair.loop.turn()
     restarted = pair.members[2] = Member(2, pair.loop, boot=2**63 - 1)
-    restarted.notes = pair.two.notes  # still on their way
+    restarted.notes = pair.two.notes  # still in flight
     reply = restarted.ask()
     pair.turn()
     assert reply.left == TimeLeft(10, 10)

@@ -1,4 +1,4 @@
-"""Lease's calls, from frames to frames, on a member that leads; time passes when a test says so."""
+"""The Lease service on a leader, through HTTP/2 frames and on virtual time."""
 
 from collections.abc import Callable
 from typing import Any
@@ -18,8 +18,8 @@ from tests.server.v3.caller import Caller
 from tests.server.v3.stream import Stream
 
 
-class Renting(Caller):
-    """A client of leases."""
+class LeaseClient(Caller):
+    """A client of the Lease service."""
 
     def grant(self, id_: int, ttl_s: int) -> rpc.LeaseGrantResponse:
         request = rpc.LeaseGrantRequest(ID=id_, TTL=ttl_s)
@@ -34,8 +34,8 @@ class Renting(Caller):
         return [each.ID for each in answer.leases]
 
 
-class Renewing(Stream[rpc.LeaseKeepAliveResponse]):
-    """A stream of renewals."""
+class KeepAliveStream(Stream[rpc.LeaseKeepAliveResponse]):
+    """A LeaseKeepAlive stream."""
 
     def __init__(self, caller: Caller, *fields: tuple[str, str]) -> None:
         super().__init__(caller, "Lease/LeaseKeepAlive", rpc.LeaseKeepAliveResponse, *fields)
@@ -44,7 +44,7 @@ class Renewing(Stream[rpc.LeaseKeepAliveResponse]):
         for id_ in ids:
             self.send(rpc.LeaseKeepAliveRequest(ID=id_))
 
-    def told(self) -> list[tuple[int, int]]:
+    def renewed(self) -> list[tuple[int, int]]:
         return [(each.ID, each.TTL) for each in self.hear()]
 
 
@@ -54,9 +54,9 @@ def attach(backend: SmallBackend, id_: int, *keys: bytes) -> None:
         backend.propose(Command(PUT, read_put(message), message), Nobody())
 
 
-def test_ids_and_times_as_granted() -> None:
+def test_a_grant_returns_the_id_and_the_ttl() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     assert [caller.grant(id_, ttl_s).TTL for id_, ttl_s in ((1, 1), (2, -5), (-7, 10))] == [
         2,
         2,
@@ -75,9 +75,9 @@ def test_ids_and_times_as_granted() -> None:
     assert caller.grant(3, 1).TTL == 8
 
 
-def test_what_is_left_and_the_keys() -> None:
+def test_time_to_live_returns_the_remaining_ttl_and_the_keys() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 100)
     attach(backend, 1, b"b", b"a")
     caller.pass_time(10.5)
@@ -88,20 +88,20 @@ def test_what_is_left_and_the_keys() -> None:
     assert (missing.ID, missing.TTL, missing.grantedTTL) == (99, -1, 0)
 
 
-def test_the_list_begins_with_the_next_to_end() -> None:
-    caller = Renting(SmallBackend())
+def test_leases_are_listed_in_order_of_expiry() -> None:
+    caller = LeaseClient(SmallBackend())
     for id_, ttl_s in ((1, 300), (2, 100), (3, 150)):
         caller.grant(id_, ttl_s)
     assert caller.ids() == [2, 3, 1]
     caller.pass_time(90)
-    stream = Renewing(caller)
+    stream = KeepAliveStream(caller)
     stream.renew(2)
     assert caller.ids() == [3, 2, 1]
 
 
-def test_a_revocation_takes_the_keys() -> None:
+def test_a_revocation_deletes_the_keys() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 100)
     attach(backend, 1, b"b", b"a")
     request = rpc.LeaseRevokeRequest(ID=1)
@@ -112,29 +112,29 @@ def test_a_revocation_takes_the_keys() -> None:
     assert caller.refusal("Lease/LeaseRevoke", request) == gone
 
 
-def test_renewals_are_answered_in_order_to_the_last() -> None:
+def test_all_renewals_are_answered_in_order() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 50)
-    stream = Renewing(caller)
+    stream = KeepAliveStream(caller)
     backend.is_held = True
     stream.renew(1, 99, 1)
     stream.send(rpc.LeaseKeepAliveRequest(), is_last=True)
-    assert stream.told() == []
+    assert stream.renewed() == []
     backend.make_current()
-    assert stream.told() == [(1, 50), (99, 0), (1, 50), (0, 0)]
+    assert stream.renewed() == [(1, 50), (99, 0), (1, 50), (0, 0)]
     assert stream.status == (0, "")
 
 
-def test_a_lease_ends_never_early_and_soon_with_its_keys() -> None:
+def test_a_lease_and_its_keys_expire_promptly_but_never_early() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 2)
     caller.grant(2, 3)
     attach(backend, 1, b"a")
     attach(backend, 2, b"b")
     caller.pass_time(1.9)
-    stream = Renewing(caller)
+    stream = KeepAliveStream(caller)
     stream.renew(2)
     assert caller.ids() == [1, 2]
     caller.pass_time(0.7)
@@ -146,29 +146,29 @@ def test_a_lease_ends_never_early_and_soon_with_its_keys() -> None:
     assert caller.ids() == []
 
 
-def test_a_lease_that_is_up_is_not_renewed() -> None:
-    """Its client hears so when the keys are gone, though their revocation takes a while."""
+def test_an_expired_lease_is_not_renewed() -> None:
+    """The client gets the response only once the delayed revocation has deleted the keys."""
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 2)
     caller.grant(2, 50)
     caller.pass_time(2.0 - 0.1)
     backend.is_held = True
     caller.pass_time(0.2)
-    stream = Renewing(caller)
+    stream = KeepAliveStream(caller)
     stream.renew(1, 2)
     backend.make_current()
-    backend.make_current()  # what has to wait for the log is asked on its own
+    backend.make_current()  # a renewal that must wait for the log is retried separately
     caller.pass_time(1.0)
-    assert stream.told() == []
+    assert stream.renewed() == []
     assert len(backend.proposed) == 1
     backend.apply()
-    assert stream.told() == [(1, 0), (2, 50)]
+    assert stream.renewed() == [(1, 0), (2, 50)]
 
 
-def test_a_revocation_that_got_lost_is_proposed_again() -> None:
+def test_a_lost_revocation_is_proposed_again() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 2)
     backend.is_held = True
     caller.pass_time(2.6)
@@ -181,9 +181,9 @@ def test_a_revocation_that_got_lost_is_proposed_again() -> None:
     assert caller.ids() == []
 
 
-def test_many_that_end_together_go_a_few_at_a_time() -> None:
+def test_leases_that_expire_together_are_revoked_a_few_at_a_time() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     for id_ in range(1, 1_001):
         caller.grant(id_, 2)
     caller.pass_time(1.9)
@@ -200,17 +200,17 @@ def lose_leadership(backend: SmallBackend) -> None:
     backend.raft.leader_id = 0
 
 
-def be_elected_anew(backend: SmallBackend) -> None:
+def be_reelected(backend: SmallBackend) -> None:
     backend.raft.term += 1
 
 
-def test_a_new_leader_begins_anew() -> None:
+def test_a_new_leader_restarts_the_ttls() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 10)
     caller.pass_time(8)
-    be_elected_anew(backend)
-    assert caller.left(1).TTL == 11  # an election time-out more
+    be_reelected(backend)
+    assert caller.left(1).TTL == 11  # plus one election timeout
     caller.pass_time(10.9)
     assert caller.ids() == [1]
     caller.pass_time(0.7)
@@ -219,10 +219,10 @@ def test_a_new_leader_begins_anew() -> None:
 
 def test_lease_time_starts_when_the_first_entry_of_the_term_is_applied() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 5)
     backend.raft.term_start_index = backend.raft.applied + 100
-    be_elected_anew(backend)
+    be_reelected(backend)
     caller.grant(2, 5)  # as if it were replayed
     caller.pass_time(30)
     assert caller.ids() == [1, 2]
@@ -236,11 +236,11 @@ def test_lease_time_starts_when_the_first_entry_of_the_term_is_applied() -> None
 def test_lease_time_starts_when_the_leader_accepts_clients() -> None:
     backend = SmallBackend()
     backend.is_serving = False
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 5)
-    stream = Renewing(caller)  # stands for the renewals that other members forward
+    stream = KeepAliveStream(caller)  # simulates the renewals that other members forward
     stream.renew(1)
-    assert stream.told() == [(1, 5)]
+    assert stream.renewed() == [(1, 5)]
     caller.pass_time(30)
     assert caller.ids() == [1]
     backend.is_serving = True
@@ -252,46 +252,46 @@ def test_lease_time_starts_when_the_leader_accepts_clients() -> None:
 
 def test_a_checkpoint_that_a_later_entry_resets_does_not_shorten_a_lease() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 1000)
     backend.raft.term_start_index = backend.raft.applied + 2
-    be_elected_anew(backend)
+    be_reelected(backend)
     backend.propose_internal(Command(LEASE_CHECKPOINT, LeaseCheckpoint(1, 0, 0, 3)))
     caller.pass_time(1)
     backend.propose_internal(Command(LEASE_CHECKPOINT, LeaseCheckpoint(1, 0, 0, 0)))
     assert caller.left(1).TTL == 1001
 
 
-def test_a_new_leader_knows_what_was_kept_of_a_long_lease() -> None:
+def test_a_new_leader_uses_the_checkpoint_of_a_long_lease() -> None:
     backend = SmallBackend()
     backend.times = backend.times._replace(checkpoint_s=300.0)
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 1000)
     caller.grant(2, 200)
     caller.pass_time(290)
     assert caller.ids() == [1]
-    be_elected_anew(backend)
-    assert caller.left(1).TTL == 1001  # nothing was kept yet
+    be_reelected(backend)
+    assert caller.left(1).TTL == 1001  # no checkpoint yet
     caller.pass_time(310)
-    be_elected_anew(backend)
+    be_reelected(backend)
     assert pytest.approx(701, abs=1) == caller.left(1).TTL
-    stream = Renewing(caller)
+    stream = KeepAliveStream(caller)
     stream.renew(1)
-    assert stream.told() == [(1, 1000)]
+    assert stream.renewed() == [(1, 1000)]
     caller.pass_time(100)
-    be_elected_anew(backend)
+    be_reelected(backend)
     assert caller.left(1).TTL == 1001
 
 
-def test_whole_seconds_that_are_kept_end_no_lease_early() -> None:
-    """An election time-out of less than a second does not make up for what is cut off."""
+def test_rounding_a_checkpoint_to_seconds_expires_no_lease_early() -> None:
+    """An election timeout of less than a second would not make up for rounding down."""
     backend = SmallBackend()
     backend.times = backend.times._replace(election_s=0.1, checkpoint_s=3.2)
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.pass_time(0.3)
     caller.grant(1, 10)
-    caller.pass_time(3.3)  # 6.8 s are left when that is kept
-    be_elected_anew(backend)
+    caller.pass_time(3.3)  # 6.8 s remain at the checkpoint
+    be_reelected(backend)
     assert caller.left(1).TTL == 7  # the new leader counts from here on
     caller.pass_time(6.5)
     assert caller.ids() == [1]
@@ -299,82 +299,82 @@ def test_whole_seconds_that_are_kept_end_no_lease_early() -> None:
     assert caller.ids() == []
 
 
-def test_a_long_lease_is_renewed_only_once_the_log_has_forgotten_what_was_left() -> None:
+def test_a_renewal_waits_until_the_log_has_cleared_the_checkpoint() -> None:
     backend = SmallBackend()
     backend.times = backend.times._replace(checkpoint_s=300.0)
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 1000)
     caller.pass_time(310)
-    stream = Renewing(caller)
+    stream = KeepAliveStream(caller)
     backend.is_held = True
     stream.renew(1)
     backend.make_current()
-    backend.make_current()  # what has to wait for the log is asked on its own
-    assert stream.told() == []
+    backend.make_current()  # a renewal that must wait for the log is retried separately
+    assert stream.renewed() == []
     (proposal,) = backend.proposed
     backend.proposed.clear()
     proposal[1].set_exception(EtcdError(300, b"etcdserver: request timed out"))
     backend.refusal = EtcdError(121, b"etcdserver: too many requests")
     caller.pass_time(0.2)
-    assert stream.told() == []
+    assert stream.renewed() == []
     backend.refusal, backend.is_held = None, False
     caller.pass_time(0.2)
-    assert stream.told() == [(1, 1000)]
+    assert stream.renewed() == [(1, 1000)]
     assert caller.left(1).TTL == 999
 
 
-def test_what_is_kept_while_a_lease_is_renewed_is_forgotten_too() -> None:
+def test_a_checkpoint_made_during_a_renewal_is_cleared_too() -> None:
     backend = SmallBackend()
     backend.times = backend.times._replace(checkpoint_s=300.0)
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 1000)
     caller.pass_time(599)
-    stream = Renewing(caller)
+    stream = KeepAliveStream(caller)
     backend.is_held = True
     stream.renew(1)
     backend.make_current()
-    backend.make_current()  # what has to wait for the log is asked on its own
-    caller.pass_time(3)  # what is left is kept again, behind the renewal in the log
+    backend.make_current()  # a renewal that must wait for the log is retried separately
+    caller.pass_time(3)  # another checkpoint is logged after the renewal
     assert len(backend.proposed) == 2
     backend.is_held = False
     backend.apply()
     caller.turn()
-    assert stream.told() == [(1, 1000)]
-    be_elected_anew(backend)
+    assert stream.renewed() == [(1, 1000)]
+    be_reelected(backend)
     assert pytest.approx(1001, abs=1) == caller.left(1).TTL
 
 
-def test_who_does_not_lead_ends_nothing_and_keeps_nothing() -> None:
+def test_a_follower_neither_revokes_nor_checkpoints_leases() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 2)
     lose_leadership(backend)
     caller.pass_time(10)
     assert caller.ids() == [1]
 
 
-def test_what_a_deposed_leader_has_judged_does_not_count() -> None:
+def test_a_revocation_by_a_deposed_leader_has_no_effect() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 2)
     backend.is_held = True
     caller.pass_time(2.6)
-    be_elected_anew(backend)
+    be_reelected(backend)
     backend.is_held = False
     backend.apply()
     assert caller.ids() == [1]
 
 
-@pytest.mark.parametrize("change", [lose_leadership, be_elected_anew])
-def test_who_waits_for_a_lease_to_go_asks_the_next_leader(
+@pytest.mark.parametrize("change", [lose_leadership, be_reelected])
+def test_a_renewal_that_waits_for_a_revocation_is_retried_with_the_next_leader(
     change: Callable[[SmallBackend], None],
 ) -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.grant(1, 2)
     backend.is_held = True
     caller.pass_time(2.6)
-    stream = Renewing(caller)
+    stream = KeepAliveStream(caller)
     stream.renew(1)
     backend.make_current()
     change(backend)
@@ -382,18 +382,18 @@ def test_who_waits_for_a_lease_to_go_asks_the_next_leader(
     backend.is_held = False
     caller.pass_time(1.0)
     if not backend.raft.leader_id:
-        assert stream.told() == []
+        assert stream.renewed() == []
         backend.raft.leader_id = backend.member_id
         backend.raft.term += 1
         caller.pass_time(1.0)
-    assert stream.told() == [(1, 2)]
+    assert stream.renewed() == [(1, 2)]
 
 
-def test_without_a_leader_there_is_no_answer_in_time() -> None:
+def test_a_request_times_out_without_a_leader() -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     lose_leadership(backend)
-    stream = Renewing(caller)
+    stream = KeepAliveStream(caller)
     stream.renew(1)
     asking = caller.open("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=1))
     caller.pass_time(6.8)
@@ -405,10 +405,10 @@ def test_without_a_leader_there_is_no_answer_in_time() -> None:
 @pytest.mark.interpreted
 def test_renewals_beyond_the_limit_wait_and_are_answered(monkeypatch: pytest.MonkeyPatch) -> None:
     backend = SmallBackend()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     backend.is_held = True
     monkeypatch.setattr(service, "RENEWALS_MAX", 3)
-    stream = Renewing(caller)
+    stream = KeepAliveStream(caller)
     stream.renew(1, 2, 3, 4)
     assert caller.server._sender.unread_bytes > 0
     backend.is_held = False
@@ -416,20 +416,20 @@ def test_renewals_beyond_the_limit_wait_and_are_answered(monkeypatch: pytest.Mon
     assert [answer.ID for answer in stream.hear()] == [1, 2, 3, 4]
 
 
-def test_a_message_that_is_none_ends_the_stream() -> None:
-    stream = Renewing(Caller(SmallBackend()))
+def test_a_malformed_message_ends_the_stream() -> None:
+    stream = KeepAliveStream(Caller(SmallBackend()))
     stream.send(b"\x08\x85")
     text = "grpc: failed to unmarshal the received message: unexpected EOF"
     assert stream.status == (13, text)
 
 
-def test_equal_leases_out_of_a_backup_end() -> None:
-    """All of those count as granted by one entry."""
+def test_identical_leases_restored_from_a_backup_expire() -> None:
+    """All restored leases count as granted by the same entry."""
     backend = SmallBackend()
     for id_ in (1, 2, 3):
         backend.kv_machine.store.leases.add(Lease(id_, 5, 1))
     backend.kv_machine.notify_watchers()
-    caller = Renting(backend)
+    caller = LeaseClient(backend)
     caller.pass_time(4.0)
     assert caller.ids() == [1, 2, 3]
     caller.pass_time(4.0)
@@ -438,7 +438,7 @@ def test_equal_leases_out_of_a_backup_end() -> None:
 
 def test_a_lease_that_one_batch_grants_and_revokes_counts_as_both() -> None:
     backend = SmallBackend()
-    Renting(backend)
+    LeaseClient(backend)
     leases, metrics = backend.kv_machine.store.leases, backend.kv_machine.metrics
     for id_ in (1, 2):
         leases.add(Lease(id_, 5, 1))

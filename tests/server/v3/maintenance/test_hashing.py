@@ -21,7 +21,7 @@ def test_few_bytes_are_hashed_per_iteration(
 ) -> None:
     backend = SmallBackend()
     backend.limits = backend.limits._replace(write_bytes=2 * value_bytes)
-    caller = Caller(backend, clock=count().__next__)  # each step uses up its iteration
+    caller = Caller(backend, clock=count().__next__)  # each step uses up its event loop iteration
     for number in range(8):
         put = rpc.PutRequest(key=b"%d" % number, value=bytes([number]) * value_bytes)
         caller.call("KV/Put", put, rpc.PutResponse)

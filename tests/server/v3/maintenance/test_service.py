@@ -1,4 +1,4 @@
-"""Maintenance's calls: how a member is."""
+"""The Maintenance service: status, alarms, defragmentation, hashes and downgrades."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ from tests.server.v3.backend import MEMBER_ID, SmallBackend
 from tests.server.v3.caller import Caller
 
 
-def test_status_is_the_members_own() -> None:
+def test_status_describes_the_local_member() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     status = caller.call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
@@ -26,12 +26,12 @@ def test_status_is_the_members_own() -> None:
     assert list(status.errors) == ["etcdserver: no leader"]
 
 
-def test_who_asks_for_alarms_hears_of_the_quorum() -> None:
+def test_listing_alarms_is_a_linearizable_read() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     backend.is_held = True
     stream = caller.open("Maintenance/Alarm", rpc.AlarmRequest())
-    assert stream not in caller.ended  # the others are asked: this is how clients see a quorum
+    assert stream not in caller.ended  # clients use this call to check for a quorum
     backend.make_current()
     caller.turn()
     answer = caller.answer(rpc.AlarmResponse, stream)
@@ -42,7 +42,7 @@ def test_who_asks_for_alarms_hears_of_the_quorum() -> None:
 NO_SPACE = 8, "etcdserver: mvcc: database space exceeded"
 
 
-def test_what_does_not_fit_raises_an_alarm_and_is_refused_then() -> None:
+def test_a_write_beyond_the_quota_raises_an_alarm_and_is_rejected() -> None:
     backend = SmallBackend()
     backend.limits = backend.limits._replace(keys_bytes=20_480 + 300)
     caller = Caller(backend)
@@ -60,7 +60,7 @@ def test_what_does_not_fit_raises_an_alarm_and_is_refused_then() -> None:
     assert list(status.errors) == [f"memberID:{MEMBER_ID} alarm:NOSPACE "]
 
 
-def test_before_all_members_know_alarms_there_are_none() -> None:
+def test_no_alarm_is_raised_until_all_members_support_alarms() -> None:
     backend = SmallBackend()
     backend.limits = backend.limits._replace(keys_bytes=1)
     backend.supports_v3_alarms = False
@@ -89,8 +89,8 @@ def test_the_size_falls_after_a_compaction_without_a_defragmentation() -> None:
     assert sizes() == (20_480, 20_480)
 
 
-def test_a_defragmentation_waits_for_who_still_reads_what_is_compacted() -> None:
-    """Else the way out of a full quota would lead nowhere while a snapshot is written."""
+def test_a_defragmentation_waits_for_readers_of_compacted_history() -> None:
+    """Otherwise recovery from a full quota would fail while a snapshot is being written."""
     backend = SmallBackend()
     caller, store = Caller(backend), backend.kv_machine.store
     for _ in range(60):
@@ -110,8 +110,8 @@ def test_a_defragmentation_waits_for_who_still_reads_what_is_compacted() -> None
     assert backend.size.in_use == 20_480
 
 
-def test_the_checksum_of_the_history_is_etcds() -> None:
-    """The numbers are recorded: spec/v3/cluster-maintenance.md, "Hash, HashKV"."""
+def test_hash_kv_matches_etcds() -> None:
+    """The hashes were recorded from etcd: spec/v3/cluster-maintenance.md, "Hash, HashKV"."""
     backend = SmallBackend()
     caller = Caller(backend)
 
@@ -126,7 +126,7 @@ def test_the_checksum_of_the_history_is_etcds() -> None:
     caller.call("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"b"), rpc.DeleteRangeResponse)
     assert hashed() == hashed(5) == (5, 1270296712, -1)
     assert hashed(2) == (5, 2587454935, -1)
-    assert hashed(-1) == (5, 1084519789, -1)  # of nothing
+    assert hashed(-1) == (5, 1084519789, -1)  # the hash of no keys
     caller.call("KV/Compact", rpc.CompactionRequest(revision=3), rpc.CompactionResponse)
     assert hashed() == (5, 2339213599, 3)
     assert hashed(4) == (5, 2497468299, 3)
@@ -168,7 +168,7 @@ def test_a_downgrade_is_rejected_with_an_explanation(action: Any) -> None:
         (7, "3.4", (2, "etcdserver: unknown method")),
     ],
 )
-def test_it_can_be_asked_what_the_release_before_is(
+def test_a_downgrade_to_the_previous_release_can_be_validated(
     action: Any, version: str, refusal: tuple[int, str] | None
 ) -> None:
     backend = SmallBackend()

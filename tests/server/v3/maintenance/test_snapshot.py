@@ -1,4 +1,4 @@
-"""A backup and a checksum are of one state, whenever a received snapshot or a compaction comes.
+"""A backup or hash covers one state, even if a snapshot arrives or a compaction runs meanwhile.
 
 Source: spec/v3/lessons.md, 36 and 37.
 """
@@ -30,33 +30,33 @@ def forget(keys: KVStateMachine) -> None:
 def answer(
     method: str, turns: int, disturb: Callable[[KVStateMachine], None]
 ) -> tuple[list[bytes], bool]:
-    """Disturb a call after so many slices; return its answer, and whether it was at work still."""
+    """Disturb a call after `turns` slices. Return its response and whether it was still running."""
     backend = SmallBackend()
     for number in range(3 * KEYS_PER_SLICE):
         backend.kv_machine.store.put(b"%d" % (number % 7), b"", 0)
         backend.kv_machine.store.commit()
-    caller = Caller(backend, count().__next__)  # each slice takes a whole turn
+    caller = Caller(backend, count().__next__)  # each slice takes a whole event loop iteration
     stream = caller.begin(f"/etcdserverpb.Maintenance/{method}")
     caller.send(stream, b"")
     caller.send_out()
     for _ in range(turns):
         caller.loop.turn()
-    is_at_work = bool(caller.loop.due)
+    is_running = bool(caller.loop.due)
     disturb(backend.kv_machine)
     caller.turn()
     assert caller.status(stream) == (0, "")
-    return caller.messages(stream), is_at_work
+    return caller.messages(stream), is_running
 
 
 @pytest.mark.parametrize("disturb", [receive, forget])
 @pytest.mark.parametrize("method", ["Snapshot", "Hash", "HashKV"])
-def test_maintenance_answers_of_the_state_that_it_began_with(
+def test_a_maintenance_call_reports_the_state_at_its_start(
     method: str, disturb: Callable[[KVStateMachine], None]
 ) -> None:
-    expected, is_at_work = answer(method, 0, lambda _: None)
+    expected, is_running = answer(method, 0, lambda _: None)
     turns = 0
-    while is_at_work:
-        found, is_at_work = answer(method, turns, disturb)
+    while is_running:
+        found, is_running = answer(method, turns, disturb)
         assert found == expected, turns
         turns += 1 + turns // 2
     assert turns > 3
@@ -73,7 +73,7 @@ def stalled_backup() -> tuple[KVStateMachine, Caller, int]:
     return backend.kv_machine, caller, caller.open("Maintenance/Snapshot", b"")
 
 
-def read_on(caller: Caller, stream: int, size_bytes: int) -> None:
+def resume_reading(caller: Caller, stream: int, size_bytes: int) -> None:
     caller.h2.increment_flow_control_window(size_bytes)
     caller.h2.increment_flow_control_window(size_bytes, stream)
     caller.turn()
@@ -90,7 +90,7 @@ def test_a_stalled_backup_is_aborted_once_it_keeps_history_from_being_freed(
     assert store.readers_count == 1
     caller.pass_time(2)
     assert store.readers_count == 0
-    read_on(caller, stream, 10_000_000)
+    resume_reading(caller, stream, 10_000_000)
     code, text = caller.status(stream)
     assert code == Code.ABORTED
     assert "the client stopped reading" in text
@@ -100,10 +100,10 @@ def test_a_backup_may_stall_without_a_compaction_and_be_slow_with_one() -> None:
     keys, caller, stream = stalled_backup()
     for _ in range(3):
         caller.pass_time(STALL_S)
-    read_on(caller, stream, 400_000)
+    resume_reading(caller, stream, 400_000)
     forget(keys)
     while stream not in caller.ended:
         caller.pass_time(STALL_S - 1)
-        read_on(caller, stream, 400_000)
+        resume_reading(caller, stream, 400_000)
     assert caller.status(stream) == (0, "")
     assert keys.store.readers_count == 0

@@ -18,8 +18,8 @@ from tests.server.v3.caller import Caller
 PATH = "/etcdserverpb.Maintenance/Snapshot"
 
 
-class Rig:
-    """A member that writes each value to both stores, and whose jobs take one step per turn."""
+class BothStores:
+    """A member that writes each value to both stores. Its jobs take one step per iteration."""
 
     def __init__(self, value_count: int) -> None:
         self.backend, self.tree = SmallBackend(), Tree()
@@ -50,31 +50,31 @@ class Rig:
 
 
 def test_both_stores_are_saved_at_one_moment(tmp_path: Path) -> None:
-    rig = Rig(10)
-    stream = rig.begin()
+    member = BothStores(10)
+    stream = member.begin()
     for _ in range(20):
-        rig.caller.loop.turn()
-        rig.write()
-    assert rig.tree.old_values.is_wanted
-    with rig.finish(stream, tmp_path / "backup.db") as file:
-        assert read_v2(file).tree.index == last_revision(file) - 1 < rig.tree.index
-    assert not rig.tree.old_values.is_wanted
+        member.caller.loop.turn()
+        member.write()
+    assert member.tree.old_values.is_wanted
+    with member.finish(stream, tmp_path / "backup.db") as file:
+        assert read_v2(file).tree.index == last_revision(file) - 1 < member.tree.index
+    assert not member.tree.old_values.is_wanted
 
 
 def test_authentication_that_is_enabled_after_the_check_protects_the_data(tmp_path: Path) -> None:
-    rig = Rig(1)
-    rig.source.has_auth = iter([False, True]).__next__
-    with rig.finish(rig.begin(), tmp_path / "backup.db") as file:
+    member = BothStores(1)
+    member.source.has_auth = iter([False, True]).__next__
+    with member.finish(member.begin(), tmp_path / "backup.db") as file:
         assert read_v2(file).is_omitted
 
 
 @pytest.mark.parametrize("is_measured", [False, True])
 def test_a_cancelled_call_releases_the_tree(is_measured: bool) -> None:
-    rig = Rig(100)
-    rig.caller.is_reading = False
-    stream = rig.begin()
-    (rig.caller if is_measured else rig.caller.loop).turn()
-    assert rig.tree.old_values.is_wanted
-    rig.caller.h2.reset_stream(stream)
-    rig.caller.turn()
-    assert not rig.tree.old_values.is_wanted
+    member = BothStores(100)
+    member.caller.is_reading = False
+    stream = member.begin()
+    (member.caller if is_measured else member.caller.loop).turn()
+    assert member.tree.old_values.is_wanted
+    member.caller.h2.reset_stream(stream)
+    member.caller.turn()
+    assert not member.tree.old_values.is_wanted

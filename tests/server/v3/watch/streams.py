@@ -11,7 +11,7 @@ WATCH = "Watch/Watch"
 
 
 class Watching(Stream[rpc.WatchResponse]):
-    """A stream of Watch."""
+    """A client's Watch stream."""
 
     def __init__(self, caller: Caller, *fields: tuple[str, str]) -> None:
         super().__init__(caller, WATCH, rpc.WatchResponse, *fields)
@@ -26,7 +26,7 @@ class Watching(Stream[rpc.WatchResponse]):
         self.send(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
 
     def told(self) -> list[tuple[int, list[int]]]:
-        """Return the ids and revisions of the events that have come; of all else only the id."""
+        """Return the watch ID and the event revisions of each new response."""
         return [(each.watch_id, [e.kv.mod_revision for e in each.events]) for each in self.hear()]
 
 

@@ -21,7 +21,7 @@ EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 def revisions_by_id(stream: Watching) -> dict[int, list[int]]:
     found = defaultdict(list)
     stream.caller.turn()
-    stream.caller.pass_time(1.0)  # watches that were gathered start
+    stream.caller.pass_time(1.0)  # starts the watches that were batched
     for id_, revisions in stream.told():
         found[id_] += revisions
     return found
@@ -29,7 +29,7 @@ def revisions_by_id(stream: Watching) -> dict[int, list[int]]:
 
 @pytest.fixture
 def work(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
-    """Count the changes that are read from the history, and the events collected of them."""
+    """Count the changes read from the history, and the events collected from them."""
     counted = Counter[str]()
     spread = vars(unsynced)["distribute"]
 
@@ -58,7 +58,7 @@ def resume_own_keys(watches: int, events: int) -> None:
 def test_resuming_500_watches_collects_each_event_once(work: Counter[str]) -> None:
     resume_own_keys(500, 10)
     assert work["collected"] == 500 * 10
-    assert work["read"] <= 2 * 500 * 10  # the first watches set out before the last ones
+    assert work["read"] <= 2 * 500 * 10  # the first watches start before the last ones
 
 
 @pytest.mark.interpreted
@@ -144,7 +144,7 @@ def test_a_slow_client_misses_nothing_whatever_is_kept_or_dropped(
 )
 def test_watches_are_closed_in_slices(streams: int, each: int, is_lost: bool) -> None:
     backend = SmallBackend()
-    caller = Caller(backend, count().__next__)  # each slice takes a whole turn
+    caller = Caller(backend, count().__next__)  # each slice takes a whole event loop iteration
     for number in range(streams):
         stream = Watching(caller)
         send_creates(stream, [{"key": b"%d %d" % (number, n)} for n in range(each)])

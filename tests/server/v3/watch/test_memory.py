@@ -1,4 +1,4 @@
-"""Watch clients that do not read hold bounded memory, delay nobody for long and lose no event."""
+"""Watch clients that do not read use bounded memory, block no other client and lose no event."""
 
 from itertools import count
 

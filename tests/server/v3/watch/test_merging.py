@@ -88,7 +88,7 @@ def test_a_new_watch_and_a_progress_request_in_the_middle_of_a_batch() -> None:
     assert stream.told() == [(0, []), (1, []), (0, [2]), (0, [3]), (1, [3]), (-1, [])]
 
 
-def paused_crowd() -> tuple[SmallBackend, Watching]:
+def paused_group() -> tuple[SmallBackend, Watching]:
     """Return a stream of many watches that have received revision 2, while revision 3 waits."""
     backend = SmallBackend()
     stream = Watching(Caller(backend))
@@ -99,8 +99,8 @@ def paused_crowd() -> tuple[SmallBackend, Watching]:
     return backend, stream
 
 
-def test_a_crowd_that_is_behind_pauses_to_collect_events() -> None:
-    backend, stream = paused_crowd()
+def test_a_lagging_watcher_group_pauses_to_collect_events() -> None:
+    backend, stream = paused_group()
     put(backend, b"a")
     stream.caller.pass_time(PAUSE_MAX_S)
     assert stream.told() == [(id_, [3, 4]) for id_ in range(CROWD_MIN)]
@@ -109,10 +109,10 @@ def test_a_crowd_that_is_behind_pauses_to_collect_events() -> None:
 
 
 def test_no_other_watch_and_no_progress_request_waits_for_a_pause() -> None:
-    backend, stream = paused_crowd()
+    backend, stream = paused_group()
     put(backend, b"b")
     assert stream.told()[-2:] == [(CROWD_MIN - 1, [3]), (CROWD_MIN, [4])]
-    _, stream = paused_crowd()
+    _, stream = paused_group()
     stream.ask_progress()
     assert stream.told()[-2:] == [(CROWD_MIN - 1, [3]), (-1, [])]
 

@@ -1,4 +1,4 @@
-"""Watch's calls, from frames to frames: what each client hears, and when it is too slow for it."""
+"""The Watch service through HTTP/2 frames: the events that clients receive, and slow clients."""
 
 from collections import defaultdict
 from itertools import chain, count
@@ -38,7 +38,7 @@ def test_many_watches_on_a_stream() -> None:
     assert stream.told() == [(0, [5])]
 
 
-def test_refusals_end_neither_the_stream_nor_its_watches() -> None:
+def test_a_rejected_watch_ends_neither_the_stream_nor_its_other_watches() -> None:
     backend = SmallBackend()
     stream = Watching(Caller(backend))
     stream.create(watch_id=3)
@@ -53,7 +53,7 @@ def test_refusals_end_neither_the_stream_nor_its_watches() -> None:
     assert stream.told() == [(3, [2])]
 
 
-def test_a_message_that_is_none_ends_the_stream_and_its_watches() -> None:
+def test_a_malformed_message_ends_the_stream_and_its_watches() -> None:
     backend = SmallBackend()
     stream = Watching(Caller(backend))
     stream.create()
@@ -64,7 +64,7 @@ def test_a_message_that_is_none_ends_the_stream_and_its_watches() -> None:
     assert not backend.kv_machine.hub.has_batches
 
 
-def test_history_then_what_happens() -> None:
+def test_a_watch_receives_the_history_and_then_new_events() -> None:
     backend = SmallBackend()
     put(backend, b"a", b"b", b"a")
     stream = Watching(Caller(backend))
@@ -75,7 +75,7 @@ def test_history_then_what_happens() -> None:
     assert sorted(stream.told()) == [(0, [5]), (0, [6]), (1, [6])]
 
 
-def test_what_is_compacted_is_told_once_and_keeps_its_id() -> None:
+def test_a_compacted_watch_is_cancelled_once_and_keeps_its_id() -> None:
     backend = SmallBackend()
     put(backend, b"a", b"a", b"a")
     backend.kv_machine.store.compacted = 4
@@ -86,7 +86,7 @@ def test_what_is_compacted_is_told_once_and_keeps_its_id() -> None:
     assert created.created
     assert (ended.canceled, ended.compact_revision, ended.header.revision) == (True, 4, 0)
     assert [len(each.events) for each in others] == [0, 1]
-    stream.ask_progress()  # a watch that has ended is none that has heard all
+    stream.ask_progress()  # no response, because the compacted watch is not synced
     stream.create(watch_id=0)
     assert [each.watch_id for each in stream.hear()] == [2]
     stream.drop(0)
@@ -115,12 +115,12 @@ def test_a_client_that_does_not_read_has_a_position_and_no_queue() -> None:
     for id_, revisions in answers:
         heard[id_] += revisions
     assert heard == {0: list(range(2, 302)), 1: list(range(2, 302))}
-    assert len(answers) < 200  # what had to wait came at once
+    assert len(answers) < 200  # the delayed events came in one response
     put(backend, b"a")
     assert sorted(stream.told()) == [(0, [302]), (1, [302])]
 
 
-def test_a_client_that_reads_too_late_hears_that_history_is_gone() -> None:
+def test_a_client_that_reads_too_late_gets_a_compaction_error() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     stream = Watching(caller)
@@ -139,7 +139,7 @@ def test_a_client_that_reads_too_late_hears_that_history_is_gone() -> None:
     )
 
 
-def test_progress_is_told_after_all_before_it() -> None:
+def test_a_progress_response_follows_all_earlier_events() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     stream = Watching(caller)
@@ -157,7 +157,7 @@ def test_progress_is_told_after_all_before_it() -> None:
 
 
 @pytest.mark.interpreted
-def test_those_who_can_not_be_told_in_time_hear_of_several_revisions_at_once(
+def test_a_backlog_of_revisions_is_batched_into_fewer_responses(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(dispatcher, "WAITING_MAX", 3)
@@ -174,7 +174,7 @@ def test_those_who_can_not_be_told_in_time_hear_of_several_revisions_at_once(
         assert list(chain.from_iterable(heard)) == list(range(2, 52))
 
 
-def test_a_crowd_that_waits_for_its_turn_hears_at_once_what_has_come_meanwhile() -> None:
+def test_events_queued_for_a_large_watcher_group_are_sent_in_one_response() -> None:
     backend, crowd = SmallBackend(), 3 * dispatcher.WATCHERS_PER_SLICE
     stream = Watching(Caller(backend))
     for _ in range(crowd):
@@ -192,7 +192,7 @@ def test_a_crowd_that_waits_for_its_turn_hears_at_once_what_has_come_meanwhile()
     ] * crowd
 
 
-def test_progress_by_time_for_who_asked_and_heard_nothing() -> None:
+def test_periodic_progress_goes_only_to_idle_watches_that_requested_it() -> None:
     backend = SmallBackend()
     backend.times = backend.times._replace(progress_s=10.0)
     caller = Caller(backend)
@@ -213,7 +213,7 @@ def test_progress_by_time_for_who_asked_and_heard_nothing() -> None:
     assert caller.timers() == timers
 
 
-def test_large_answers_in_parts_or_not() -> None:
+def test_large_responses_are_fragmented_only_on_request() -> None:
     backend = SmallBackend()
     size = backend.limits.message_bytes
     for _ in range(3):
@@ -226,7 +226,7 @@ def test_large_answers_in_parts_or_not() -> None:
     assert heard == [(0, False, 3), (1, True, 1), (1, True, 1), (1, False, 1), (2, False, 1)]
 
 
-def test_without_a_leader_only_who_requires_one_is_told() -> None:
+def test_losing_the_leader_ends_only_streams_that_require_one() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     plain, strict = Watching(caller), Watching(caller, HAS_LEADER)
@@ -248,8 +248,8 @@ def test_without_a_leader_only_who_requires_one_is_told() -> None:
     assert plain.told() == [(0, []), (0, [2])]
 
 
-def test_a_received_snapshot_is_gone_on_with() -> None:
-    """None hears anything twice, or from before its start; what is not there any more is told."""
+def test_watches_continue_after_a_snapshot_is_installed() -> None:
+    """No watch gets an event twice or from before its start. Lost history is reported."""
     backend = SmallBackend()
     put(backend, b"a")
     stream = Watching(Caller(backend))
@@ -268,7 +268,7 @@ def test_a_received_snapshot_is_gone_on_with() -> None:
     assert [(each.canceled, each.compact_revision) for each in stream.hear()] == [(True, 10)] * 2
 
 
-def test_what_belongs_to_a_stream_ends_with_it() -> None:
+def test_closing_a_stream_releases_its_resources() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     for start in (0, 1, 99):
@@ -282,7 +282,7 @@ def test_what_belongs_to_a_stream_ends_with_it() -> None:
 @pytest.mark.parametrize("is_asked", [True, False])
 def test_progress_does_not_overtake_history_that_is_read_while_it_waits(is_asked: bool) -> None:
     backend = SmallBackend()
-    caller = Caller(backend, count().__next__)  # each slice takes a whole turn
+    caller = Caller(backend, count().__next__)  # each slice takes a whole event loop iteration
     stream, others = Watching(caller), Watching(caller)
     stream.create(b"b", progress_notify=True)
     for _ in range(4 * dispatcher.WATCHERS_PER_SLICE):
