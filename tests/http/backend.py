@@ -1,7 +1,7 @@
-"""A member without log, disk or cluster: a tree that applies at once what is proposed.
+"""A member without log, disk or cluster: a tree that applies each proposal immediately.
 
-It is what `etcdpy.http` needs of a member and no more, so that the faces are tested alone.  Its
-indexes are those of a fresh single member: the first client write has index 4, raft index 5.
+It provides only what the HTTP handlers need, so that they can be tested alone. Its indexes are
+those of a fresh single member: the first client write has index 4 and Raft index 5.
 """
 
 import asyncio
@@ -35,11 +35,11 @@ SYNC_PERIOD_S = 0.5
 
 
 class FixedHealth:
-    """A Health that the test decides: `troubles` by alarm or check."""
+    """A Health whose failures the test sets in `troubles`, by alarm or check."""
 
     def __init__(self) -> None:
         self.troubles: dict[str, str] = {}
-        self.is_local = False  # what was asked for last
+        self.is_local = False  # the argument of the last call
 
     async def find_problem(
         self, excluded_alarms: Collection[str] = (), *, is_local: bool = False
@@ -53,7 +53,7 @@ class FixedHealth:
 
 
 class StillMonitor:
-    """A Monitor of nothing: what it shows is what the test gives it."""
+    """A Monitor that returns the values that the test sets."""
 
     def __init__(self) -> None:
         self.traffic = Traffic()
@@ -78,7 +78,7 @@ class StillMonitor:
 
 
 class TreeBackend:
-    """The Backend of a single member that is always ready, leads, and never fails."""
+    """The Backend of a single member that is always ready, is the leader, and never fails."""
 
     def __init__(self) -> None:
         self.tree = Tree()
@@ -88,7 +88,7 @@ class TreeBackend:
         self.monitor = StillMonitor()
         self.commit = 4
         self.has_leader = True
-        self._ahead_ns = 0  # of the system's clock
+        self._ahead_ns = 0  # how far ahead of the system clock
         self._started_ns = time.time_ns()
         now_ns = self._started_ns
         tree_members.add_member(self.tree, Member(MEMBER_ID, (PEER_URL,)), now_ns)
@@ -122,26 +122,26 @@ class TreeBackend:
         else:
             assert isinstance(event, Event)
             outcome.set_result(event)
-        self._tell_watchers()
+        self._notify_watchers()
 
     def propose(self, command: Command) -> "asyncio.Future[Event]":
         future: asyncio.Future[Event] = asyncio.get_running_loop().create_future()
         self.submit(command, future)
         return future
 
-    def _tell_watchers(self) -> None:
+    def _notify_watchers(self) -> None:
         for watcher in self.tree.hub.take_ready():
             if watcher.owner is not None:
                 watcher.owner.wake()
 
     async def expire_forever(self) -> None:
-        """Do what a leader does while anything can expire."""
+        """Expire keys periodically, as a leader does."""
         while True:
             await asyncio.sleep(SYNC_PERIOD_S)
             self._expire()
 
     def pass_time(self, seconds: float) -> None:
-        """Have it be later at once, tick by tick."""
+        """Advance the clock, one tick at a time."""
         for _ in range(int(seconds / SYNC_PERIOD_S)):
             self._ahead_ns += int(SYNC_PERIOD_S * 1e9)
             self._expire()
@@ -152,7 +152,7 @@ class TreeBackend:
             self.commit += 1
             sync = Command(CommandKind.SYNC, self.now_ns(), limit=1000)
             apply(self.tree, sync)
-            self._tell_watchers()
+            self._notify_watchers()
 
     def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
         return self.tree.get(
@@ -180,18 +180,18 @@ class TreeBackend:
     async def add_member(self, peer_urls: tuple[str, ...]) -> Member:
         now_ns = self.now_ns()
         member = Member(derive_member_id(peer_urls, str(now_ns // 1_000_000_000)), peer_urls)
-        self._settle(member.id, tree_members.add_member(self.tree, member, now_ns))
+        self._finish_change(member.id, tree_members.add_member(self.tree, member, now_ns))
         return member
 
     async def update_member(self, member_id: int, peer_urls: tuple[str, ...]) -> None:
         rejection = tree_members.update_member_urls(self.tree, member_id, peer_urls, self.now_ns())
-        self._settle(member_id, rejection)
+        self._finish_change(member_id, rejection)
 
     async def remove_member(self, member_id: int) -> None:
-        self._settle(member_id, tree_members.remove_member(self.tree, member_id, self.now_ns()))
+        self._finish_change(member_id, tree_members.remove_member(self.tree, member_id, self.now_ns()))
 
-    def _settle(self, member_id: int, rejection: MembershipFailure | None) -> None:
-        """End a change of the configuration, which has its place in the log either way."""
+    def _finish_change(self, member_id: int, rejection: MembershipFailure | None) -> None:
+        """Finish a configuration change, which uses a log index even if it is rejected."""
         self.commit += 1
         if rejection is not None:
             raise ReconfigurationError(rejection.value, member_id)

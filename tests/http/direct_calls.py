@@ -1,4 +1,4 @@
-"""Asks one handler directly: a real exchange, on a connection without a socket."""
+"""Calls one HTTP handler directly, with a real exchange on a connection without a socket."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -21,12 +21,12 @@ T = TypeVar("T")
 
 
 def with_exchange(
-    take: Callable[[Exchange], Awaitable[T]],
+    handle: Callable[[Exchange], Awaitable[T]],
     request: Request,
     headers: bytes = b"",
     info: ConnectionInfo = PLAIN,
 ) -> T:
-    """Return what is made of a request that has these header lines too."""
+    """Run `handle` on an exchange for `request` with the extra `headers`, and return its result."""
     fields = read_fields(headers + b"\r\n", is_http10=False, needs_host=False)
     fields.content_type = request.content_type
     body = Body(len(request.body), lambda: None)
@@ -38,7 +38,7 @@ def with_exchange(
         head = Head(request.method, request.path, False, fields)
         exchange = Exchange(connection, head, Framing(), body=body)
         exchange.query = request.raw_query
-        return await take(exchange)
+        return await handle(exchange)
 
     return asyncio.run(run())
 
@@ -46,5 +46,5 @@ def with_exchange(
 def call_handler(
     handler: Handler, backend: Backend, path: bytes = b"/", method: str = "GET"
 ) -> Response:
-    """Return the answer of a handler."""
+    """Return the handler's response."""
     return with_exchange(partial(handler, backend), Request(method, path))

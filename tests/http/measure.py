@@ -1,7 +1,7 @@
-"""What a request costs between socket and tree; run by hand: `python -m tests.http.measure`.
+"""Measures the cost of a v2 request between socket and tree: `python -m tests.http.measure`.
 
-In processor time, so that a busy machine disturbs less.  The comments in etcdpy/http that speak of
-cost have their figures from here.
+It reports CPU time, which a busy machine affects less. The costs quoted in comments in etcdpy/http
+come from here.
 """
 
 import asyncio
@@ -66,8 +66,8 @@ def parts() -> None:
     )
 
 
-def guard(backend: TreeBackend, headers: bytes) -> None:
-    """Turn auth on, with root's password checked already."""
+def enable_auth(backend: TreeBackend, headers: bytes) -> None:
+    """Enable authentication, with root's password already verified."""
     for path, value in (
         (b"/2/enabled", b"true"),
         (b"/2/users/root", b'{"user":"root","password":"","roles":["root"]}'),
@@ -83,7 +83,7 @@ async def whole() -> None:
         backend = TreeBackend()
         lines = b""
         if authorization:
-            guard(backend, authorization)
+            enable_auth(backend, authorization)
             lines = b"Authorization: %b\r\n" % authorization
         server, connection = await connect(backend, Transport())
         get, put = (data.replace(b"\r\n", b"\r\n" + lines, 1) for data in (GET, PUT))

@@ -52,16 +52,16 @@ PIECES = (
 )
 
 
-def mutate(data: bytes, chance: random.Random) -> bytes:
-    """Return `data` with a few bytes changed, lost, or put in."""
+def mutate(data: bytes, rng: random.Random) -> bytes:
+    """Return `data` with a few bytes changed, removed or inserted."""
     text = bytearray(data)
-    for _ in range(chance.randrange(1, 4)):
-        position = chance.randrange(len(text) + 1)
-        edit = chance.randrange(3)
+    for _ in range(rng.randrange(1, 4)):
+        position = rng.randrange(len(text) + 1)
+        edit = rng.randrange(3)
         if edit == 0:
-            text[position:position] = chance.choice(PIECES)
+            text[position:position] = rng.choice(PIECES)
         elif edit == 1:
-            del text[position : position + chance.randrange(1, 9)]
+            del text[position : position + rng.randrange(1, 9)]
         else:
-            text[position : position + 1] = bytes([chance.randrange(256)])
+            text[position : position + 1] = bytes([rng.randrange(256)])
     return bytes(text)

@@ -1,4 +1,4 @@
-"""Members of nothing but their peer ports: real transports and servers, fake drivers and disks."""
+"""Members reduced to their peer ports: real transports and servers, fake drivers and disks."""
 
 import asyncio
 import random
@@ -36,7 +36,7 @@ from tests.http.server import listen
 
 CLUSTER_ID = 0xC1
 DEADLINE_S = 10.0
-#: Short enough that what is waited for comes soon, long enough for a loaded machine.
+#: Short enough to keep the tests fast, and long enough for a loaded machine.
 LIMITS = PeerLimits(
     ping_interval_s=0.05,
     read_timeout_s=2.0,
@@ -57,13 +57,13 @@ SNAPSHOT = SnapshotMeta(7, 3, ConfState((1, 2)))
 
 
 def run(test: Callable[[], Coroutine[Any, Any, None]]) -> None:
-    """Run a test on a loop of its own; nothing may be left over and nothing may have failed."""
+    """Run a test on a new loop, and assert that no task is left and no callback has failed."""
     errors: list[dict[str, Any]] = []
 
     async def watched() -> None:
         asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
         await test()
-        # Callbacks of what was closed last are on their way.
+        # Let the callbacks of recently closed connections run.
         await until(lambda: len(asyncio.all_tasks()) == 1, "all tasks have ended")
 
     uvloop.run(watched())
@@ -86,13 +86,13 @@ def append(sender: int, to: int, index: int = 1, data: bytes = b"x", count: int 
 
 
 def heartbeat(sender: int, to: int, context: int = 0) -> Message:
-    """Return a heartbeat that can be told from others by `context`."""
+    """Return a heartbeat that is identified by `context`."""
     return Message(MessageKind.HEARTBEAT, to, sender, 3, context=context)
 
 
 @dataclass
 class Place:
-    """Where a member is."""
+    """A member's Raft status."""
 
     term: int = 3
     leader_id: int = 0
@@ -101,7 +101,7 @@ class Place:
 
 @dataclass
 class Driver:
-    """What a transport tells the driver, and asks of it."""
+    """A fake driver that records the transport's calls."""
 
     status: Place = field(default_factory=Place)
     messages: list[Message] = field(default_factory=list)
@@ -132,7 +132,7 @@ class Rows:
 
 
 class Disk:
-    """Source and sink of snapshots in memory; `meta` and `rows` are what it has to send."""
+    """An in-memory source and sink of snapshots. It sends `meta` and `rows`."""
 
     def __init__(self) -> None:
         self.meta = SNAPSHOT
@@ -171,7 +171,7 @@ class Disk:
         return received
 
     def end(self) -> None:
-        """Nothing is kept for an installation."""
+        """Do nothing: this fake keeps nothing for an installation."""
 
 
 class Reader:
@@ -295,7 +295,7 @@ class Node:
         return self.transport.is_active(other.id)
 
     def find_peer(self, member_id: int) -> Peer | None:
-        """Return what is known of the connections with a member."""
+        """Return this member's connection state for a peer."""
         return next((peer for peer in self.transport.peers if peer.member_id == member_id), None)
 
     def has_dialled(self, other: "Node") -> bool:
@@ -310,7 +310,7 @@ class Node:
 async def cluster(
     *ids: int, limits: PeerLimits = LIMITS, is_joined: bool = True
 ) -> AsyncIterator[list[Node]]:
-    """Members that know, and where `is_joined` are connected with, each other."""
+    """Yield members that know each other. With `is_joined`, wait until they are connected."""
     nodes = [Node(member_id, limits) for member_id in ids]
     for node in nodes:
         node.knows(*(other for other in nodes if other is not node))
@@ -336,7 +336,7 @@ async def stop_all(nodes: Sequence[Node]) -> None:
 async def raw_server(
     answer: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]],
 ) -> AsyncIterator[str]:
-    """A server that is no member; yields its URL."""
+    """Run a server that is not a member, and yield its URL."""
     sock = listen()
     tasks: set[asyncio.Task[None]] = set()
 
@@ -369,7 +369,7 @@ def closed_port_url() -> str:
 
 
 def handshake(sender: int, to: int, **changed: str) -> dict[str, str]:
-    """Return the headers of a correct peer, but for `changed` ones (`_` for `-`; "" leaves out)."""
+    """Return a valid peer's headers, with `changed` applied. Write `_` for `-`; "" omits one."""
     headers = handshake_headers(Identity(CLUSTER_ID, sender, "3.4.23", ("http://127.0.0.1:1",)), to)
     for name, value in changed.items():
         headers[name.replace("_", "-")] = value
@@ -377,10 +377,10 @@ def handshake(sender: int, to: int, **changed: str) -> dict[str, str]:
 
 
 def faster(**changes: Any) -> PeerLimits:
-    """Return the limits of tests with some changed."""
+    """Return the tests' limits with `changes` applied."""
     return replace(LIMITS, **changes)
 
 
-def logged(caplog: pytest.LogCaptureFixture, words: str) -> int:
-    """Return how many lines have `words`."""
-    return sum(words in record.getMessage() for record in caplog.records)
+def logged(caplog: pytest.LogCaptureFixture, text: str) -> int:
+    """Return how many log lines contain `text`."""
+    return sum(text in record.getMessage() for record in caplog.records)

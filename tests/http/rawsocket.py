@@ -1,4 +1,4 @@
-"""Raw bytes to a server and all that comes back."""
+"""Sends raw bytes to an HTTP server and reads its raw responses."""
 
 import errno
 import socket
@@ -8,18 +8,18 @@ DEADLINE_S = 30.0
 FORM_HEAD = b"Content-Type: application/x-www-form-urlencoded\r\n"
 
 
-# What a send or a half-close meets where the server has answered and closed already.
+# Errors from a send or a half-close after the server has responded and closed.
 _CLOSED = {errno.EPIPE, errno.ECONNRESET, errno.ENOTCONN}
 
 
 class Reply(NamedTuple):
-    """All bytes that came until the server closed."""
+    """All bytes received until the server closed the connection."""
 
     data: bytes
 
     @property
     def status(self) -> int:
-        """The status of the first response, 0 where there is none."""
+        """The status of the first response, or 0 if there is none."""
         return int(self.data.split(b" ", 2)[1]) if self.data else 0
 
     @property
@@ -35,7 +35,7 @@ def connect(port: int) -> socket.socket:
 
 
 def read_all(sock: socket.socket) -> bytes:
-    """Return what comes until the server closes or resets."""
+    """Read until the server closes or resets the connection."""
     parts = []
     try:
         while part := sock.recv(1 << 20):
@@ -64,13 +64,13 @@ def read_response(sock: socket.socket) -> bytes:
 
 
 def exchange(port: int, data: bytes, *, half_close: bool = False) -> Reply:
-    """Send bytes and return all that comes until the server closes."""
+    """Send bytes, and return everything received until the server closes the connection."""
     with connect(port) as sock:
         try:
             sock.sendall(data)
             if half_close:
                 sock.shutdown(socket.SHUT_WR)
-        except OSError as error:  # answered and closed before all was sent
+        except OSError as error:  # the server responded and closed before everything was sent
             if error.errno not in _CLOSED:
                 raise
         return Reply(read_all(sock))

@@ -38,7 +38,7 @@ class ServerThread(LoopThread):
         is_plain: bool = True,
         grpc: GrpcConfig | None = None,
     ) -> None:
-        """With `tls` it is spoken beside plain HTTP, or instead of it if not `is_plain`."""
+        """With `tls`, serve TLS as well as plain HTTP, or only TLS if not `is_plain`."""
         super().__init__()
         self._tls = tls
         self._is_plain = is_plain
@@ -69,9 +69,9 @@ class ServerThread(LoopThread):
         await asyncio.sleep(0)
 
     def pass_time(self, seconds: float) -> None:
-        """Have it be later for the server, at once."""
+        """Advance the server's clock."""
         self.call(lambda: self.backend.pass_time(seconds))
 
     def stop(self, drain_s: float = 0.0) -> None:
-        """Stop the server; its loop goes on until the context ends."""
+        """Stop the server. Its loop keeps running until the context exits."""
         self.run(self._stop(drain_s))

@@ -1,4 +1,4 @@
-"""A server's connection without a socket: on the loop of the test, whose time may be virtual."""
+"""A server connection without a socket. It runs on the test's loop, whose time may be virtual."""
 
 import asyncio
 from typing import Any
@@ -12,21 +12,19 @@ from tests.http.backend import TreeBackend
 
 
 class Transport(asyncio.Transport):
-    """Counts what is written, and says that it is full at `full_bytes`, as a client does that
-    does not read before `read`.
-    """
+    """Counts the bytes written, and pauses the writer once `full_bytes` of them are unread."""
 
     def __init__(self, full_bytes: int | None = None) -> None:
         super().__init__()
         self._full_bytes = full_bytes
         self.connection: Connection | None = None
         self.written_bytes = 0
-        self._read_bytes = 0  # of what was written
-        self.is_held = False  # nothing is read from the client
+        self._read_bytes = 0  # the total written so far
+        self.is_held = False  # whether the server has paused reading
         self.is_closed = False
 
     def read(self) -> None:
-        """Read all that was written, as the client."""
+        """Consume everything that was written, as the client would."""
         was_full = self._is_full()
         self._read_bytes = self.written_bytes
         if was_full:
@@ -73,7 +71,7 @@ async def connect(
     transport: Transport,
     limits: Limits | None = None,
 ) -> tuple[HttpServer, Connection]:
-    """Return a new connection over `transport`, and its server, which is to be stopped."""
+    """Return a server and its new connection over `transport`. The caller stops the server."""
     server = HttpServer(backend, CLIENT_ROUTES, limits=limits or Limits())
     await server.start([])
     server.set_ready()

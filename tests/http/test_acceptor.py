@@ -1,4 +1,4 @@
-"""Accepting up to a bound: who is one too many waits, and is served when another has gone."""
+"""The connection limit: a client over the limit waits until another one disconnects."""
 
 import asyncio
 import errno
@@ -13,7 +13,7 @@ DEADLINE_S = 10.0
 
 
 class Greeter(asyncio.Protocol):
-    """Says hello to whoever was accepted, and tells the acceptor when they go."""
+    """Greets each accepted client, and notifies the acceptor when the client disconnects."""
 
     acceptor: Acceptor
 
@@ -81,30 +81,30 @@ def test_all_listeners_are_served_and_closed() -> None:
     asyncio.run(test())
 
 
-class Noting(socket.socket):
-    """A listening socket that tells of what it has accepted."""
+class RecordingSocket(socket.socket):
+    """A listening socket that records the connections that it accepts."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.taken: asyncio.Future[socket.socket] = asyncio.get_running_loop().create_future()
+        self.accepted_sockets: asyncio.Future[socket.socket] = asyncio.get_running_loop().create_future()
 
     def accept(self) -> tuple[socket.socket, Any]:
         accepted, address = super().accept()
-        self.taken.set_result(accepted)
+        self.accepted_sockets.set_result(accepted)
         return accepted, address
 
 
 def test_a_connection_that_was_only_just_accepted_is_closed_as_well() -> None:
-    """Its task may be cancelled before it has begun, and then it cannot close anything."""
+    """Its task may be cancelled before it starts, and then cannot close anything."""
 
     async def test() -> None:
-        with Noting() as listener, socket.socket() as client:
+        with RecordingSocket() as listener, socket.socket() as client:
             listener.bind(("127.0.0.1", 0))
             listener.listen()
             acceptor = await start(1, [listener])
             client.connect(listener.getsockname())
             async with asyncio.timeout(DEADLINE_S):
-                accepted = await listener.taken
+                accepted = await listener.accepted_sockets
             await acceptor.close()
             assert accepted.fileno() == -1
 
@@ -112,7 +112,7 @@ def test_a_connection_that_was_only_just_accepted_is_closed_as_well() -> None:
 
 
 def test_a_protocol_that_has_its_transport_keeps_it_when_the_acceptor_closes() -> None:
-    """uvloop tells a protocol nothing when what connects it is cancelled behind its back."""
+    """uvloop does not notify a protocol when the task that connects it is cancelled."""
 
     async def test() -> None:
         acceptors: list[Acceptor] = []

@@ -1,6 +1,6 @@
-"""Bytes that no honest client sends: a clear answer or a clean close, and the server goes on.
+"""Malformed or extreme requests get a clear response or a clean close, and the server survives.
 
-Each test ends with a look at the server: it answers, and its loop has reported no error.
+After each test, the server must still respond and its loop must have reported no error.
 """
 
 import gzip
@@ -41,8 +41,8 @@ def server(shared: ServerThread, caplog: pytest.LogCaptureFixture) -> Iterator[S
 
 
 @pytest.fixture
-def impatient(caplog: pytest.LogCaptureFixture) -> Iterator[ServerThread]:
-    """A server for the tests of timeouts. It would cut off other tests on a busy machine."""
+def short_timeout_server(caplog: pytest.LogCaptureFixture) -> Iterator[ServerThread]:
+    """A server with short timeouts, which would break the other tests on a busy machine."""
     with ServerThread(limits=SHORT) as server:
         yield server
         check_unharmed(server, caplog)
@@ -69,7 +69,7 @@ def cause_of(data: bytes) -> str:
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     ],
 )
-def test_what_is_not_http_1_is_closed_without_a_word(server: ServerThread, data: bytes) -> None:
+def test_anything_but_http_1_is_closed_without_a_response(server: ServerThread, data: bytes) -> None:
     assert exchange(server.port, data).data == b""
 
 
@@ -93,7 +93,7 @@ def test_what_is_not_http_1_is_closed_without_a_word(server: ServerThread, data:
         (b"P(T /a HTTP/1.1\r\nHost: x\r\n\r\n", b"400 Bad Request"),
     ],
 )
-def test_a_broken_head_gets_a_plain_400_without_any_etcd_header(
+def test_malformed_headers_get_a_plain_400_without_any_etcd_header(
     server: ServerThread, data: bytes, reason: bytes
 ) -> None:
     head = b"HTTP/1.1 %b\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
@@ -123,7 +123,7 @@ def test_continue_is_sent_when_the_form_is_read(server: ServerThread) -> None:
         assert read_all(sock).startswith(b"HTTP/1.1 201 Created")
 
 
-def test_continue_is_not_sent_for_a_body_that_nobody_reads(server: ServerThread) -> None:
+def test_continue_is_not_sent_for_an_unused_body(server: ServerThread) -> None:
     headers = b"Content-Type: text/plain\r\nExpect: 100-continue\r\n"
     reply = exchange(server.port, request(b"PUT", b"/v2/keys/expect2", headers, b"value=1"))
     assert reply.status == 201
@@ -131,7 +131,7 @@ def test_continue_is_not_sent_for_a_body_that_nobody_reads(server: ServerThread)
 
 
 @pytest.mark.parametrize("method", [b"get", b"FOO", b"M-SEARCH", b"PROPFIND"])
-def test_a_method_that_only_the_parser_does_not_know_gets_405(
+def test_a_method_unknown_to_the_parser_gets_405(
     server: ServerThread, method: bytes
 ) -> None:
     reply = exchange(server.port, request(method, b"/v2/keys/a"))
@@ -160,14 +160,14 @@ def test_a_name_of_1_mb_can_be_looked_up(server: ServerThread) -> None:
 
 
 @pytest.mark.parametrize("start", [b"", b"GET / HTTP/1.1\r\nHost: x\r\nX: "])
-def test_a_head_over_1_mib_is_refused(server: ServerThread, start: bytes) -> None:
+def test_a_head_over_1_mib_is_rejected(server: ServerThread, start: bytes) -> None:
     data = (start or b"GET /v2/keys/") + b"x" * (HEADER_BYTES_MAX + 100_000)
     reply = exchange(server.port, data)
     assert reply.status == 431
     assert reply.body == b"431 Request Header Fields Too Large"
 
 
-def test_many_short_lines_over_1_mib_are_refused(server: ServerThread) -> None:
+def test_many_short_lines_over_1_mib_are_rejected(server: ServerThread) -> None:
     lines = b"".join(b"X-%d: v\r\n" % n for n in range(120_000))
     assert exchange(server.port, b"GET / HTTP/1.1\r\nHost: x\r\n" + lines).status == 431
 
@@ -184,7 +184,7 @@ def rss_bytes() -> int:
     return pages * 4096
 
 
-def test_a_longer_form_is_refused_and_not_kept(server: ServerThread) -> None:
+def test_a_longer_form_is_rejected_and_not_buffered(server: ServerThread) -> None:
     before = rss_bytes()
     with connect(server.port) as sock:
         size = 400 * 1024 * 1024
@@ -202,7 +202,7 @@ def test_a_longer_form_is_refused_and_not_kept(server: ServerThread) -> None:
     assert rss_bytes() - before < 60 * 1024 * 1024
 
 
-def test_a_longer_chunked_form_is_refused(server: ServerThread) -> None:
+def test_a_longer_chunked_form_is_rejected(server: ServerThread) -> None:
     with connect(server.port) as sock:
         head = b"PUT /v2/keys/a HTTP/1.1\r\nHost: x\r\n" + FORM_HEAD
         sock.sendall(head + b"Transfer-Encoding: chunked\r\n\r\n")
@@ -212,7 +212,7 @@ def test_a_longer_chunked_form_is_refused(server: ServerThread) -> None:
         assert cause_of(read_response(sock)) == "http: POST too large"
 
 
-def test_a_body_that_breaks_off_is_an_unexpected_eof(server: ServerThread) -> None:
+def test_a_truncated_body_is_an_unexpected_eof(server: ServerThread) -> None:
     head = b"PUT /v2/keys/a HTTP/1.1\r\nHost: x\r\n" + FORM_HEAD
     for framing in (
         b"Content-Length: 10\r\n\r\nval",
@@ -223,7 +223,7 @@ def test_a_body_that_breaks_off_is_an_unexpected_eof(server: ServerThread) -> No
         assert cause_of(reply.data) == "unexpected EOF"
 
 
-def test_a_bad_chunk_after_the_head_is_named(server: ServerThread) -> None:
+def test_a_bad_chunk_after_the_head_is_reported(server: ServerThread) -> None:
     with connect(server.port) as sock:
         head = b"PUT /v2/keys/a HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\n" + FORM_HEAD
         sock.sendall(head + b"Transfer-Encoding: chunked\r\n\r\n")
@@ -234,7 +234,7 @@ def test_a_bad_chunk_after_the_head_is_named(server: ServerThread) -> None:
     assert cause_of(data) == "invalid byte in chunk length"
 
 
-def test_a_bad_trailer_is_refused_whatever_its_bytes_are(server: ServerThread) -> None:
+def test_a_bad_trailer_is_rejected_whatever_its_bytes_are(server: ServerThread) -> None:
     head = b"PUT /v2/keys/a HTTP/1.1\r\nHost: x\r\n" + FORM_HEAD
     body = b"Transfer-Encoding: chunked\r\n\r\n0\r\nx\xff: y\r\n\r\n"
     assert exchange(server.port, head + body, half_close=True).status == 400
@@ -317,32 +317,32 @@ def test_a_path_of_10000_levels_is_written_listed_and_removed(server: ServerThre
         b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",  # TLS, which has no line end
     ],
 )
-def test_stalled_request_headers_close_the_connection(impatient: ServerThread, data: bytes) -> None:
-    with connect(impatient.port) as sock:
+def test_stalled_request_headers_close_the_connection(short_timeout_server: ServerThread, data: bytes) -> None:
+    with connect(short_timeout_server.port) as sock:
         sock.sendall(data)
         assert sock.recv(100) == b""
 
 
-def test_a_slow_head_after_a_served_request_is_cut(impatient: ServerThread) -> None:
-    with connect(impatient.port) as sock:
+def test_a_slow_head_after_a_served_request_closes_the_connection(short_timeout_server: ServerThread) -> None:
+    with connect(short_timeout_server.port) as sock:
         sock.sendall(request(is_last=False))
         read_response(sock)
         sock.sendall(b"GET /v2")
         assert sock.recv(100) == b""
 
 
-def test_a_stalled_request_body_closes_the_connection(impatient: ServerThread) -> None:
-    with connect(impatient.port) as sock:
+def test_a_stalled_request_body_closes_the_connection(short_timeout_server: ServerThread) -> None:
+    with connect(short_timeout_server.port) as sock:
         sock.sendall(put(b"/v2/keys/a", b"value=12345")[:-3])
         assert sock.recv(100) == b""
 
 
-def test_an_idle_connection_is_kept(impatient: ServerThread) -> None:
-    with connect(impatient.port) as first, connect(impatient.port) as second:
+def test_an_idle_connection_is_kept(short_timeout_server: ServerThread) -> None:
+    with connect(short_timeout_server.port) as first, connect(short_timeout_server.port) as second:
         second.sendall(request(is_last=False))
         read_response(second)
-        for _ in range(2):  # the time that a half sent head is given, twice
-            with connect(impatient.port) as slow:
+        for _ in range(2):  # twice the timeout for incomplete headers
+            with connect(short_timeout_server.port) as slow:
                 slow.sendall(b"GET")
                 assert slow.recv(100) == b""
         for sock in (first, second):
@@ -358,14 +358,14 @@ def test_a_head_in_single_bytes_is_read(server: ServerThread) -> None:
         assert read_all(sock).startswith(b"HTTP/1.1 201 ")
 
 
-def test_a_body_that_nobody_reads_does_not_block(server: ServerThread) -> None:
+def test_an_unused_body_does_not_block(server: ServerThread) -> None:
     headers = b"Content-Length: 1000000\r\n"
     with connect(server.port) as sock:
         sock.sendall(request(b"GET", b"/v2/keys/", headers))
         assert read_response(sock).startswith(b"HTTP/1.1 200 ")
 
 
-def test_clients_that_vanish_at_any_point_leave_nothing(server: ServerThread) -> None:
+def test_clients_that_disconnect_at_any_point_leave_nothing_behind(server: ServerThread) -> None:
     data = put(b"/v2/keys/gone", b"value=12345678")
     for size in range(0, len(data), 7):
         with connect(server.port) as sock:
@@ -426,13 +426,13 @@ def test_an_upgrade_request_does_not_switch_protocols(server: ServerThread) -> N
 
 
 def test_a_client_that_sends_nothing_and_half_closes_is_closed(server: ServerThread) -> None:
-    for _ in range(50):  # the end may come before the connection's first turn
+    for _ in range(50):  # the EOF may arrive before the connection's first callback
         assert exchange(server.port, b"", half_close=True).data == b""
 
 
-def test_a_half_close_inside_a_body_that_nobody_reads_closes(server: ServerThread) -> None:
+def test_a_half_close_inside_an_unused_body_closes_the_connection(server: ServerThread) -> None:
     data = request(b"GET", headers=b"Content-Length: 5\r\n", is_last=False)
-    for _ in range(50):  # before, while and after the answer is written
+    for _ in range(50):  # before, while and after the response is written
         reply = exchange(server.port, data, half_close=True)
         assert reply.data.count(b"HTTP/1.1 200 OK\r\n") == 1
 

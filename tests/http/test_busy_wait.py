@@ -1,4 +1,4 @@
-"""How long a loop stays awake for a client's next request, and when it gives that up."""
+"""How long the loop polls for a client's next request, and when it stops polling."""
 
 import asyncio
 from collections.abc import Callable
@@ -10,8 +10,8 @@ from etcdpy.base.idle_time import IdleTime
 from etcdpy.http.busy_wait import MISSES_MAX, POLL_S, BusyWait
 
 
-class Turns:
-    """A loop of which the test runs each turn, and its clock."""
+class FakeLoop:
+    """An event loop and a clock that the test advances one iteration at a time."""
 
     def __init__(self) -> None:
         self.now_s = 0.0
@@ -30,85 +30,85 @@ class Turns:
             callback()
 
 
-def new_busy_wait(idle_time: IdleTime | None = None) -> tuple[Turns, BusyWait]:
-    turns = Turns()
-    loop = cast(asyncio.AbstractEventLoop, turns)
-    return turns, BusyWait(loop, idle_time or IdleTime(), turns.clock)
+def new_busy_wait(idle_time: IdleTime | None = None) -> tuple[FakeLoop, BusyWait]:
+    fake_loop = FakeLoop()
+    loop = cast(asyncio.AbstractEventLoop, fake_loop)
+    return fake_loop, BusyWait(loop, idle_time or IdleTime(), fake_loop.clock)
 
 
-def looks(turns: Turns, busy_wait: BusyWait, answers: int) -> int:
-    """Return after how many of so many answers the loop stays awake, each time in vain."""
+def count_polls(fake_loop: FakeLoop, busy_wait: BusyWait, response_count: int) -> int:
+    """Simulate responses that no request follows, and return after how many the loop polls."""
     count = 0
-    for _ in range(answers):
+    for _ in range(response_count):
         busy_wait.begin()
-        count += len(turns.due)
-        while turns.due:
-            turns.run(POLL_S)
+        count += len(fake_loop.due)
+        while fake_loop.due:
+            fake_loop.run(POLL_S)
     return count
 
 
-def test_the_loop_is_kept_awake_until_something_comes() -> None:
-    turns, busy_wait = new_busy_wait()
+def test_the_loop_polls_until_a_request_arrives() -> None:
+    fake_loop, busy_wait = new_busy_wait()
     busy_wait.begin()
     for _ in range(3):
-        turns.run(POLL_S / 10)
-        assert turns.due
+        fake_loop.run(POLL_S / 10)
+        assert fake_loop.due
     busy_wait.arrivals += 1
-    turns.run(POLL_S / 10)
-    assert not turns.due
+    fake_loop.run(POLL_S / 10)
+    assert not fake_loop.due
 
 
-def test_the_time_is_counted_as_spare() -> None:
+def test_polling_counts_as_idle_time() -> None:
     idle_time = IdleTime()
-    turns, busy_wait = new_busy_wait(idle_time)
+    fake_loop, busy_wait = new_busy_wait(idle_time)
     busy_wait.begin()
-    turns.run(POLL_S / 4)
+    fake_loop.run(POLL_S / 4)
     busy_wait.arrivals += 1
-    turns.run(POLL_S / 4)
+    fake_loop.run(POLL_S / 4)
     assert idle_time.total_s == pytest.approx(POLL_S / 2)
-    assert looks(turns, busy_wait, 1) == 1
+    assert count_polls(fake_loop, busy_wait, 1) == 1
     assert idle_time.total_s == pytest.approx(POLL_S * 3 / 2)
 
 
-def test_the_processor_is_left_to_a_flush() -> None:
+def test_the_loop_does_not_poll_during_a_flush() -> None:
     idle_time = IdleTime()
-    turns, busy_wait = new_busy_wait(idle_time)
+    fake_loop, busy_wait = new_busy_wait(idle_time)
     idle_time.is_flushing = True
-    assert looks(turns, busy_wait, 10) == 0
+    assert count_polls(fake_loop, busy_wait, 10) == 0
     idle_time.is_flushing = False
-    assert looks(turns, busy_wait, 1) == 1
+    assert count_polls(fake_loop, busy_wait, 1) == 1
 
 
-def test_the_loop_sleeps_when_nothing_comes() -> None:
-    turns, busy_wait = new_busy_wait()
+def test_the_loop_sleeps_when_nothing_arrives() -> None:
+    fake_loop, busy_wait = new_busy_wait()
     busy_wait.begin()
-    turns.run(POLL_S / 2)
-    assert turns.due
-    turns.run(POLL_S)
-    assert not turns.due
+    fake_loop.run(POLL_S / 2)
+    assert fake_loop.due
+    fake_loop.run(POLL_S)
+    assert not fake_loop.due
 
 
-def test_what_was_in_vain_is_done_more_and_more_seldom() -> None:
-    turns, busy_wait = new_busy_wait()
-    assert looks(turns, busy_wait, 1 + 2 + 4 + 8) == 4
-    assert looks(turns, busy_wait, 2 ** (MISSES_MAX + 3)) <= MISSES_MAX + 8
+def test_unsuccessful_polling_becomes_less_and_less_frequent() -> None:
+    fake_loop, busy_wait = new_busy_wait()
+    assert count_polls(fake_loop, busy_wait, 1 + 2 + 4 + 8) == 4
+    assert count_polls(fake_loop, busy_wait, 2 ** (MISSES_MAX + 3)) <= MISSES_MAX + 8
 
 
-def test_once_something_came_it_is_done_after_each_answer_again() -> None:
-    turns, busy_wait = new_busy_wait()
-    looks(turns, busy_wait, 1 + 2)
+def test_after_a_successful_poll_the_loop_polls_after_every_response_again() -> None:
+    fake_loop, busy_wait = new_busy_wait()
+    count_polls(fake_loop, busy_wait, 1 + 2)
     for _ in range(3):
         busy_wait.begin()
-        assert not turns.due
+        assert not fake_loop.due
     busy_wait.begin()
     busy_wait.arrivals += 1
-    turns.run(0.0)
+    fake_loop.run(0.0)
     busy_wait.begin()
-    assert turns.due
+    assert fake_loop.due
 
 
-def test_a_look_finds_the_first_arrival_and_no_other() -> None:
-    turns, busy_wait = new_busy_wait()
+def test_only_the_first_arrival_counts_as_found_by_a_poll() -> None:
+    fake_loop, busy_wait = new_busy_wait()
     busy_wait.arrivals += 1
     assert not busy_wait.is_first_read_after_poll
     busy_wait.begin()
@@ -116,8 +116,8 @@ def test_a_look_finds_the_first_arrival_and_no_other() -> None:
     assert busy_wait.is_first_read_after_poll
     busy_wait.arrivals += 1
     assert not busy_wait.is_first_read_after_poll
-    turns.run(0)
+    fake_loop.run(0)
     busy_wait.begin()
-    turns.run(POLL_S)
+    fake_loop.run(POLL_S)
     busy_wait.arrivals += 1
     assert not busy_wait.is_first_read_after_poll

@@ -1,4 +1,4 @@
-"""Chunked bodies in any portions, and Go's words for broken ones."""
+"""Chunked bodies split at any point, and Go's error messages for invalid ones."""
 
 import pytest
 from hypothesis import given
@@ -31,7 +31,7 @@ def feed_all(data: bytes, portion: int) -> tuple[ChunkReader, bytes, bytes]:
         (b"1 \t\r\na\r\n0\r\nX: y\r\nZ: \r\n\r\n", b"a"),
     ],
 )
-def test_a_body_is_the_same_in_any_portions(data: bytes, body: bytes, portion: int) -> None:
+def test_a_body_is_the_same_however_it_is_split(data: bytes, body: bytes, portion: int) -> None:
     reader, found, left = feed_all(data + b"next", portion)
     assert (reader.is_done, reader.error_text, found, left) == (True, b"", body, b"next")
 
@@ -63,7 +63,7 @@ def test_a_trailer_ends_with_its_first_empty_line() -> None:
         ),
     ],
 )
-def test_a_broken_body_is_named_in_gos_words(data: bytes, error_text: bytes, portion: int) -> None:
+def test_an_invalid_body_gets_the_same_error_as_in_go(data: bytes, error_text: bytes, portion: int) -> None:
     reader, _, _ = feed_all(data, portion)
     assert (reader.is_done, reader.error_text) == (True, error_text)
 
@@ -78,7 +78,7 @@ def test_a_broken_body_is_named_in_gos_words(data: bytes, error_text: bytes, por
         (b"0\r\nX: y\r\n", b"http: suspiciously long trailer after chunked body"),
     ],
 )
-def test_an_end_in_the_middle_has_words_too(data: bytes, words: bytes) -> None:
+def test_a_truncated_body_gets_an_error(data: bytes, words: bytes) -> None:
     reader = ChunkReader()
     reader.feed(data)
     assert not reader.is_done
@@ -86,14 +86,14 @@ def test_an_end_in_the_middle_has_words_too(data: bytes, words: bytes) -> None:
 
 
 @given(st.lists(st.binary(min_size=1), max_size=5), st.integers(1, 20))
-def test_what_is_encoded_is_decoded(parts: list[bytes], portion: int) -> None:
+def test_encoded_chunks_decode_to_the_original(parts: list[bytes], portion: int) -> None:
     data = b"".join(b"%x\r\n%b\r\n" % (len(part), part) for part in parts) + b"0\r\n\r\n"
     reader, body, left = feed_all(data, portion)
     assert (reader.is_done, body, left) == (True, b"".join(parts), b"")
 
 
 @given(st.binary(), st.integers(1, 5))
-def test_any_bytes_are_taken(data: bytes, portion: int) -> None:
+def test_arbitrary_bytes_raise_no_exception(data: bytes, portion: int) -> None:
     whole, body, _ = feed_all(data, max(1, len(data)))
     pieces, body_of_pieces, _ = feed_all(data, portion)
     assert (pieces.error_text, pieces.is_done, body_of_pieces) == (

@@ -1,4 +1,4 @@
-"""The times of a client's connection, with a transport that only notes what is asked of it."""
+"""The timeouts of a client connection, tested with a transport that only records calls."""
 
 import asyncio
 
@@ -15,11 +15,11 @@ from tests.http.backend import TreeBackend
 
 OPTIONS = b"OPTIONS /a HTTP/1.1\r\nHost: x\r\n\r\n"
 LAST = b"OPTIONS /a HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
-#: Its client has more to send than anybody waits for.
+#: A request whose body is too large for the server to wait for.
 LARGE = b"PUT /a HTTP/1.1\r\nHost: x\r\nContent-Length: 999999\r\n\r\n"
 
 
-class NotingTransport(asyncio.Transport):
+class RecordingTransport(asyncio.Transport):
     def __init__(self) -> None:
         super().__init__()
         self.protocol: Connection
@@ -56,7 +56,7 @@ class NotingTransport(asyncio.Transport):
         self.protocol.connection_lost(None)
 
 
-async def connect(reached: LimitCounts) -> NotingTransport:
+async def connect(reached: LimitCounts) -> RecordingTransport:
     backend = TreeBackend()
     backend.monitor.traffic.reached = reached
     server = HttpServer(
@@ -64,13 +64,13 @@ async def connect(reached: LimitCounts) -> NotingTransport:
     )
     await server.start([])
     server.set_ready()
-    transport = NotingTransport()
+    transport = RecordingTransport()
     transport.protocol = Connection(server, PLAIN, HeadReader(is_muxed=False))
     transport.protocol.connection_made(transport)
     return transport
 
 
-def test_each_head_has_its_whole_time() -> None:
+def test_each_head_gets_the_full_timeout() -> None:
     async def main() -> None:
         reached = LimitCounts()
         transport = await connect(reached)
@@ -81,7 +81,7 @@ def test_each_head_has_its_whole_time() -> None:
         assert transport.written.count(b"HTTP/1.1 200 OK") == 3
         await asyncio.sleep(59)
         assert not transport.is_aborted
-        transport.protocol.data_received(OPTIONS[9:10])  # some of it does not give it more
+        transport.protocol.data_received(OPTIONS[9:10])  # partial progress does not extend the timeout
         await asyncio.sleep(2)
         assert transport.is_aborted
         assert reached == {Limit.HEAD_TIMEOUT: 1}
@@ -89,7 +89,7 @@ def test_each_head_has_its_whole_time() -> None:
     run_virtual(main)
 
 
-def test_a_head_that_is_not_read_on_has_its_time_when_it_is() -> None:
+def test_the_head_timeout_starts_only_when_reading_resumes() -> None:
     async def main() -> None:
         reached = LimitCounts()
         transport = await connect(reached)
@@ -110,7 +110,7 @@ def test_a_head_that_is_not_read_on_has_its_time_when_it_is() -> None:
     run_virtual(main)
 
 
-def test_a_client_lingers_from_when_the_last_byte_has_left() -> None:
+def test_lingering_starts_when_the_last_byte_has_been_sent() -> None:
     async def main() -> None:
         transport = await connect(LimitCounts())
         transport.left_bytes = 9
@@ -129,7 +129,7 @@ def test_a_client_lingers_from_when_the_last_byte_has_left() -> None:
 
 
 @pytest.mark.parametrize("last", [LAST, LARGE])
-def test_who_does_not_read_its_last_answer_is_cut_off(last: bytes) -> None:
+def test_a_client_that_does_not_read_its_last_response_is_disconnected(last: bytes) -> None:
     async def main() -> None:
         reached = LimitCounts()
         transport = await connect(reached)

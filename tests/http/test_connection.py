@@ -1,4 +1,4 @@
-"""One connection: what stands before a bad request is done, what follows an end is not."""
+"""One HTTP/1 connection: requests before a bad one are served, and those after it are not."""
 
 import asyncio
 import socket
@@ -47,7 +47,7 @@ def statuses(data: bytes) -> list[int]:
 
 
 @pytest.mark.parametrize("count", [1, 10, 100, 1000])
-def test_requests_before_a_bad_one_are_done_and_answered(server: ServerThread, count: int) -> None:
+def test_requests_before_a_bad_one_are_served(server: ServerThread, count: int) -> None:
     good = b"".join(put(b"/v2/keys/n%d" % n, b"value=1", is_last=False) for n in range(count))
     exchange(server.port, request(b"DELETE", b"/v2/keys/n0"))
     reply = exchange(server.port, good + BAD + put(b"/v2/keys/never", b"value=1"))
@@ -58,7 +58,7 @@ def test_requests_before_a_bad_one_are_done_and_answered(server: ServerThread, c
     assert exchange(server.port, request(target=b"/v2/keys/never")).status == 404
 
 
-def test_a_refused_method_ends_no_connection(server: ServerThread) -> None:
+def test_a_rejected_method_keeps_the_connection_open(server: ServerThread) -> None:
     data = b"".join(
         request(method, b"/v2/keys/a", b"", b"value=1", is_last=False)
         for method in (b"get", b"FOO")
@@ -115,14 +115,14 @@ def test_a_body_sent_without_100_continue_is_not_parsed_as_a_request(
 
 
 @pytest.mark.parametrize("lines", [b"Content-Length: 0\r\n", b""])
-def test_an_empty_body_is_not_asked_for(server: ServerThread, lines: bytes) -> None:
+def test_an_empty_body_gets_no_100_continue(server: ServerThread, lines: bytes) -> None:
     headers = FORM_HEAD + b"Expect: 100-continue\r\n" + lines
     data = request(b"PUT", b"/v2/keys/empty", headers, is_last=False)
     assert statuses(exchange(server.port, data + request()).data)[1:] == [200]
 
 
 @pytest.mark.parametrize(("size", "is_keep_alive"), [(200_000, True), (300_000, False)])
-def test_a_large_body_that_nobody_reads_ends_the_connection(
+def test_a_large_unused_body_closes_the_connection(
     server: ServerThread, size: int, is_keep_alive: bool
 ) -> None:
     data = request(b"PUT", b"/none", b"", b"v" * size, is_last=False)
@@ -130,7 +130,7 @@ def test_a_large_body_that_nobody_reads_ends_the_connection(
     assert found == ([404, 200] if is_keep_alive else [404])
 
 
-def test_only_the_last_answer_before_a_broken_body_says_close(server: ServerThread) -> None:
+def test_only_the_last_response_before_an_invalid_body_has_connection_close(server: ServerThread) -> None:
     broken = request(b"PUT", b"/v2/keys/b", FORM_HEAD + CHUNKED, is_last=False) + b"zz\r\n"
     data = exchange(server.port, request(is_last=False) * 3 + broken).data
     assert statuses(data) == [200, 200, 200, 400]
@@ -138,14 +138,14 @@ def test_only_the_last_answer_before_a_broken_body_says_close(server: ServerThre
     assert b'"cause":"invalid byte in chunk length"' in data
 
 
-def test_a_bad_body_that_nobody_reads_does_not_hurt_its_request(server: ServerThread) -> None:
+def test_an_invalid_unused_body_does_not_fail_its_request(server: ServerThread) -> None:
     data = request(b"GET", b"/v2/keys/", CHUNKED, is_last=False) + b"zz\r\n"
     reply = exchange(server.port, data)
     assert statuses(reply.data) == [200]
     assert b"Connection: close\r\n" in reply.data
 
 
-def test_a_body_that_breaks_after_its_answer_ends_the_connection(server: ServerThread) -> None:
+def test_a_body_that_turns_invalid_after_its_response_closes_the_connection(server: ServerThread) -> None:
     with connect(server.port) as sock:
         data = request(b"PUT", b"/v2/stats/self", CHUNKED, is_last=False)
         sock.sendall(data + b"5\r\nhello\r\n")
@@ -155,7 +155,7 @@ def test_a_body_that_breaks_after_its_answer_ends_the_connection(server: ServerT
 
 
 @pytest.mark.parametrize("digits", [1, 5000])
-def test_the_length_of_a_body_that_nobody_reads_may_have_zeros_in_front(
+def test_the_length_of_an_unused_body_may_have_leading_zeros(
     server: ServerThread, digits: int
 ) -> None:
     length = b"Content-Length: %b\r\n" % b"7".zfill(digits)
@@ -175,7 +175,7 @@ Held = list[tuple[Command, Outcome]]
 
 @pytest.fixture
 def held(server: ServerThread, monkeypatch: pytest.MonkeyPatch) -> Held:
-    """Return the writes that wait for their commit; what is put there is done by the test."""
+    """Hold back writes, and return the list of them. The test commits each one itself."""
     waiting: Held = []
     monkeypatch.setattr(
         server.backend, "submit", lambda command, outcome: waiting.append((command, outcome))
@@ -183,8 +183,8 @@ def held(server: ServerThread, monkeypatch: pytest.MonkeyPatch) -> Held:
     return waiting
 
 
-def has_heard_the_end(server: ServerThread) -> bool:
-    """Tell whether the one client has closed its sending side, as far as its server knows."""
+def has_received_eof(server: ServerThread) -> bool:
+    """Return whether the server has seen its only client half-close the connection."""
     assert server.server is not None
     connections = server.server._connections
     return server.call(
@@ -207,14 +207,14 @@ FORM_SIZE_9 = FORM_HEAD + b"Content-Length: 9\r\n"
         (request(target=b"/v2/keys/none", is_last=False), 404),
     ],
 )
-def test_what_stands_behind_a_waiting_write_is_answered_after_a_half_close(
+def test_requests_behind_a_pending_write_are_served_after_a_half_close(
     server: ServerThread, held: Held, truncated: bytes, expected: int
 ) -> None:
     with connect(server.port) as sock:
         sock.sendall(put(b"/v2/keys/w", b"value=1", is_last=False) + truncated)
         sock.shutdown(socket.SHUT_WR)
         wait_until(lambda: bool(held), DEADLINE_S, "the write waits")
-        wait_until(lambda: has_heard_the_end(server), DEADLINE_S, "the end is heard")
+        wait_until(lambda: has_received_eof(server), DEADLINE_S, "the end is heard")
         command, outcome = held[0]
         server.call(partial(TreeBackend.submit, server.backend, command, outcome))
         data = read_all(sock)
@@ -226,18 +226,18 @@ def test_what_stands_behind_a_waiting_write_is_answered_after_a_half_close(
 WATCH = request(target=b"/v2/keys/k?wait=true", is_last=False)
 
 
-def tell(backend: TreeBackend, value: bytes = b"v") -> None:
-    """Set the key that is read and watched here."""
+def set_key(backend: TreeBackend, value: bytes = b"v") -> None:
+    """Set the key that these tests read and watch."""
     backend.propose(Command(CommandKind.SET, 1, b"/1/k", value))
 
 
 @pytest.mark.parametrize("query", [b"?wait=true", b"?wait=true&stream=true"])
-def test_a_body_that_breaks_under_a_watch_ends_the_connection_with_it(
+def test_an_invalid_body_during_a_watch_closes_the_connection(
     query: bytes,
 ) -> None:
     async def main() -> None:
         backend, transport = TreeBackend(), Transport()
-        server, connection = await connect_alone(backend, transport)
+        server, connection = await connect_socketless(backend, transport)
         watch = request(b"GET", b"/v2/keys/k" + query, CHUNKED, is_last=False)
         connection.data_received(watch + b"5\r\nhello\r\n")
         await asyncio.sleep(1)
@@ -245,7 +245,7 @@ def test_a_body_that_breaks_under_a_watch_ends_the_connection_with_it(
         await asyncio.sleep(1)
         before_bytes = transport.written_bytes
         assert not transport.is_closed, "the watch goes on"
-        tell(backend)
+        set_key(backend)
         await asyncio.sleep(1)
         assert transport.written_bytes > before_bytes
         if b"stream" in query:
@@ -258,12 +258,12 @@ def test_a_body_that_breaks_under_a_watch_ends_the_connection_with_it(
     run_virtual(main)
 
 
-def test_a_body_that_breaks_under_a_large_listing_ends_the_connection_with_it() -> None:
+def test_an_invalid_body_during_a_large_listing_closes_the_connection() -> None:
     async def main() -> None:
         backend, transport = TreeBackend(), Transport(full_bytes=1)
         for number in range(INLINE_LISTING_NODES_MAX + 1):
             writes.set_(backend.tree, b"/1/d/%d" % number, value=b"v", now_ns=0)
-        server, connection = await connect_alone(backend, transport)
+        server, connection = await connect_socketless(backend, transport)
         listing = request(b"GET", b"/v2/keys/d", CHUNKED, is_last=False)
         connection.data_received(listing + b"5\r\nhello\r\n")
         await asyncio.sleep(1)
@@ -281,12 +281,12 @@ def test_a_body_that_breaks_under_a_large_listing_ends_the_connection_with_it() 
     run_virtual(main)
 
 
-def test_a_head_that_is_not_read_on_has_its_time_when_it_is() -> None:
+def test_the_head_timeout_starts_only_when_reading_resumes() -> None:
     async def main() -> None:
         backend, transport = TreeBackend(), Transport(full_bytes=3_000)
         limits = Limits(head_timeout_s=60.0, send_timeout_s=None)
-        server, connection = await connect_alone(backend, transport, limits)
-        tell(backend, b"v" * 1_500)
+        server, connection = await connect_socketless(backend, transport, limits)
+        set_key(backend, b"v" * 1_500)
         get = request(target=b"/v2/keys/k", is_last=False)
         connection.data_received(get)
         await asyncio.sleep(1)
@@ -309,13 +309,13 @@ def test_a_head_that_is_not_read_on_has_its_time_when_it_is() -> None:
     run_virtual(main)
 
 
-def test_a_body_is_read_though_its_client_does_not_read_and_the_next_one_is_not() -> None:
+def test_backpressure_lets_the_current_body_be_read_but_not_the_next_one() -> None:
     async def main() -> None:
         backend, transport = TreeBackend(), Transport(full_bytes=1)
-        server, connection = await connect_alone(
+        server, connection = await connect_socketless(
             backend, transport, Limits(body_timeout_s=60.0, send_timeout_s=None)
         )
-        tell(backend)
+        set_key(backend)
         write = put(b"/v2/keys/w", b"value=1", is_last=False)
         connection.data_received(request(target=b"/v2/keys/k", is_last=False) + write[:-5])
         await asyncio.sleep(50)
@@ -338,20 +338,20 @@ def test_a_body_is_read_though_its_client_does_not_read_and_the_next_one_is_not(
 
 
 @pytest.mark.parametrize("is_ended", [True, False])
-def test_a_head_behind_a_request_that_waits_has_its_time_after_the_answer(
+def test_the_head_timeout_of_a_pipelined_request_starts_after_the_previous_response(
     is_ended: bool,
 ) -> None:
     async def main() -> None:
         backend, transport = TreeBackend(), Transport()
         limits = Limits(head_timeout_s=60.0, send_timeout_s=None)
-        server, connection = await connect_alone(backend, transport, limits)
+        server, connection = await connect_socketless(backend, transport, limits)
         connection.data_received(WATCH + WATCH[:9])
         await asyncio.sleep(1_000)
         connection.data_received(WATCH[9:15])
         await asyncio.sleep(1_000)
         assert not transport.is_closed
         before_bytes = transport.written_bytes
-        tell(backend)
+        set_key(backend)
         await asyncio.sleep(50)
         assert transport.written_bytes > before_bytes
         assert not transport.is_closed
@@ -368,10 +368,10 @@ def test_a_head_behind_a_request_that_waits_has_its_time_after_the_answer(
     run_virtual(main)
 
 
-def test_each_head_has_a_time_of_its_own() -> None:
+def test_each_head_has_its_own_timeout() -> None:
     async def main() -> None:
         transport = Transport()
-        server, connection = await connect_alone(
+        server, connection = await connect_socketless(
             TreeBackend(), transport, Limits(head_timeout_s=60.0)
         )
         data = request(is_last=False)
@@ -390,18 +390,18 @@ def test_each_head_has_a_time_of_its_own() -> None:
 @pytest.mark.parametrize(
     "asked", [request(target=b"/version", is_last=False), WATCH], ids=["version", "watch"]
 )
-def test_a_connection_that_is_to_be_left_ends_with_the_answer_that_is_due(
+def test_a_graceful_close_waits_for_the_pending_response(
     asked: bytes,
 ) -> None:
     async def main() -> None:
         backend, transport = TreeBackend(), Transport()
-        server, connection = await connect_alone(backend, transport)
+        server, connection = await connect_socketless(backend, transport)
         connection.data_received(asked)
         connection.close_gracefully()
         assert not transport.is_closed
         await asyncio.sleep(1)
         before_bytes = transport.written_bytes
-        tell(backend)
+        set_key(backend)
         await asyncio.sleep(1)
         assert transport.written_bytes > (before_bytes if asked == WATCH else 0)
         assert transport.is_closed
@@ -410,12 +410,12 @@ def test_a_connection_that_is_to_be_left_ends_with_the_answer_that_is_due(
     run_virtual(main)
 
 
-def test_a_stream_behind_answers_that_are_not_read_is_held_by_its_bound() -> None:
+def test_a_stream_behind_unread_responses_stays_within_its_buffer_limit() -> None:
     async def main() -> None:
         backend, transport = TreeBackend(), Transport(full_bytes=BUFFERED_BYTES_MAX // 2)
-        server, connection = await connect_alone(backend, transport)
+        server, connection = await connect_socketless(backend, transport)
         value = b"v" * 1000
-        tell(backend, value)
+        set_key(backend, value)
         count = BUFFERED_BYTES_MAX // 2 // len(value)
         watch = request(target=b"/v2/keys/k?wait=true&stream=true")
         connection.data_received(request(target=b"/v2/keys/k", is_last=False) * count + watch)
@@ -423,7 +423,7 @@ def test_a_stream_behind_answers_that_are_not_read_is_held_by_its_bound() -> Non
         assert server.serving_count == 1, "the watch has begun"
         before_bytes = transport.written_bytes
         for _ in range(300):
-            tell(backend, value)
+            set_key(backend, value)
         await asyncio.sleep(1)
         assert transport.written_bytes == before_bytes
         assert backend.tree.hub.count == 0
@@ -433,7 +433,7 @@ def test_a_stream_behind_answers_that_are_not_read_is_held_by_its_bound() -> Non
 
 
 @pytest.mark.parametrize("begun", [b"", b"val"])
-def test_a_body_that_stands_still_is_given_up(begun: bytes) -> None:
+def test_a_stalled_body_times_out(begun: bytes) -> None:
     with ServerThread(limits=Limits(body_timeout_s=0.05)) as server:
         data = request(b"PUT", b"/v2/keys/s", FORM_SIZE_9, is_last=False) + begun
         assert exchange(server.port, data).data == b""
@@ -442,7 +442,7 @@ def test_a_body_that_stands_still_is_given_up(begun: bytes) -> None:
 
 
 @pytest.mark.interpreted
-def test_who_applies_does_not_stumble_over_an_answer(
+def test_a_failure_to_render_a_response_does_not_reach_the_applier(
     server: ServerThread,
     held: Held,
     monkeypatch: pytest.MonkeyPatch,
@@ -454,7 +454,7 @@ def test_who_applies_does_not_stumble_over_an_answer(
     monkeypatch.setattr(KeysRenderer, "respond_error", fail)
     monkeypatch.setattr(KeysRenderer, "head_lines", fail)
     monkeypatch.setattr(KeysRenderer, "encode_plain", fail)
-    for query in (b"", b"?prevIndex=9999"):  # done, and refused where it is applied
+    for query in (b"", b"?prevIndex=9999"):  # one write succeeds, and one is rejected when applied
         with connect(server.port) as sock:
             sock.sendall(put(b"/v2/keys/w" + query, b"value=1", is_last=False))
             wait_until(lambda: bool(held), DEADLINE_S, "the write waits")
@@ -467,7 +467,7 @@ def test_who_applies_does_not_stumble_over_an_answer(
 
 
 @pytest.mark.parametrize("begun", [b"", b"val"])
-def test_a_body_that_was_asked_for_and_breaks_off_ends_the_connection(
+def test_a_truncated_body_after_100_continue_closes_the_connection(
     server: ServerThread, begun: bytes
 ) -> None:
     headers = FORM_SIZE_9 + b"Expect: 100-continue\r\n"

@@ -1,4 +1,4 @@
-"""Origins and hosts: who may read answers, and by which names a member may be asked.
+"""CORS and the host whitelist: which origins may read responses, and which hosts are served.
 
 Source: spec/v2/config.md sections 6 and 7.
 """
@@ -9,7 +9,7 @@ from etcdpy.http import wire
 from etcdpy.http.cors_and_hosts import AccessPolicy, make_access
 
 
-def test_without_lists_nothing_is_looked_at() -> None:
+def test_without_lists_nothing_is_checked() -> None:
     assert make_access(("*",), ("*",)) is None
     assert make_access(("*",), ("a",)) is not None
 
@@ -21,7 +21,7 @@ def test_an_origin_is_echoed_if_it_is_listed_exactly() -> None:
         assert access.cors_for(other) == b""
 
 
-def test_any_origin_gets_the_star() -> None:
+def test_a_wildcard_allows_any_origin() -> None:
     assert AccessPolicy(hosts=("a",)).cors_for("http://x:1") == wire.CORS
 
 
@@ -38,7 +38,7 @@ def test_another_name_is_misdirected(host: str) -> None:
     assert rejection.is_bare
 
 
-def test_the_refusal_names_the_host_in_etcds_words(caplog: pytest.LogCaptureFixture) -> None:
+def test_the_rejection_names_the_host_as_in_etcd(caplog: pytest.LogCaptureFixture) -> None:
     rejection = AccessPolicy(hosts=("a",)).find_rejection("evil.com:80")
     assert rejection is not None
     assert len(rejection.body) == 370
@@ -48,7 +48,7 @@ def test_the_refusal_names_the_host_in_etcds_words(caplog: pytest.LogCaptureFixt
     ]
 
 
-def test_an_empty_list_serves_nobody_who_has_a_name() -> None:
+def test_an_empty_whitelist_rejects_every_host_name() -> None:
     access = AccessPolicy(hosts=("",))
     assert access.find_rejection("localhost:1") is not None
     assert access.find_rejection("") is None

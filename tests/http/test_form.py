@@ -1,4 +1,4 @@
-"""Forms and media types: Go's rules, Go's texts."""
+"""Forms and media types follow Go's rules and use Go's error messages."""
 
 import contextlib
 
@@ -49,7 +49,7 @@ def test_fields_are_decoded(text: bytes, values: dict[bytes, bytes]) -> None:
         (b"b=;&a=%zz", b"invalid semicolon separator in query"),
     ],
 )
-def test_bad_fields_are_named_and_the_rest_is_read(text: bytes, cause: bytes) -> None:
+def test_bad_fields_are_reported_and_the_rest_is_parsed(text: bytes, cause: bytes) -> None:
     found: dict[bytes, bytes] = {}
     error = form.parse(text + b"&good=1", found)
     assert error is not None
@@ -57,7 +57,7 @@ def test_bad_fields_are_named_and_the_rest_is_read(text: bytes, cause: bytes) ->
     assert found[b"good"] == b"1"
 
 
-def test_what_is_there_already_stays() -> None:
+def test_the_first_value_of_a_field_wins() -> None:
     found = {b"a": b"body"}
     form.parse(b"a=query&b=%62", found)
     form.parse(b"b=later", found)
@@ -82,13 +82,13 @@ def test_escaped_fields_read_back(values: dict[bytes, bytes]) -> None:
 
 @given(st.lists(st.sampled_from([b"a", b"%41", b"\n", b"%0A", b"\xff"]), min_size=1))
 def test_a_long_text_is_decoded_as_its_parts(pieces: list[bytes]) -> None:
-    """Wherever it is cut on the way."""
+    """The result does not depend on where the text is split."""
     pattern = b"".join(pieces)
     count = 20_000 // len(pattern) + 1
     assert form.unescape(pattern * count) == form.unescape(pattern) * count
 
 
-def test_unescape_leaves_plus_and_refuses_what_is_no_escape() -> None:
+def test_unescape_keeps_plus_and_rejects_invalid_escapes() -> None:
     assert form.unescape(b"a+%2f%00b") == b"a+/\x00b"
     with pytest.raises(FormError, match="invalid URL escape"):
         form.unescape(b"%2")
@@ -145,13 +145,13 @@ def test_media_type(header: bytes, kind: bytes) -> None:
         (b"a/b; c=1; C=2", b"mime: duplicate parameter name"),
     ],
 )
-def test_bad_media_types_are_worded_as_go_does(header: bytes, cause: bytes) -> None:
+def test_bad_media_types_get_the_same_errors_as_in_go(header: bytes, cause: bytes) -> None:
     with pytest.raises(FormError) as caught:
         form.media_type(header)
     assert caught.value.cause == cause
 
 
 @given(st.binary())
-def test_any_media_type_is_read_or_refused(header: bytes) -> None:
+def test_any_media_type_is_parsed_or_rejected(header: bytes) -> None:
     with contextlib.suppress(FormError):
         assert form.media_type(header) == form.media_type(header).lower()

@@ -1,4 +1,4 @@
-"""Random bytes at a server's door: it answers or closes, reports nothing, and goes on."""
+"""Given random bytes, the server responds or closes the connection, and logs no error."""
 
 import random
 from collections.abc import Iterator
@@ -35,18 +35,18 @@ def server(shared: ServerThread, caplog: pytest.LogCaptureFixture) -> Iterator[S
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_changed_requests(server: ServerThread, seed: int) -> None:
-    chance = random.Random(seed)
+def test_mutated_requests(server: ServerThread, seed: int) -> None:
+    rng = random.Random(seed)
     for _ in range(ROUNDS // 4):
-        data = b"".join(mutate(chance.choice(STARTS), chance) for _ in range(2))
+        data = b"".join(mutate(rng.choice(STARTS), rng) for _ in range(2))
         reply = exchange(server.port, data, half_close=True)
         assert reply.data == b"" or reply.data.startswith(b"HTTP/1."), data
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_pieces_in_any_order(server: ServerThread, seed: int) -> None:
-    chance = random.Random(1000 + seed)
+def test_request_fragments_in_any_order(server: ServerThread, seed: int) -> None:
+    rng = random.Random(1000 + seed)
     for _ in range(ROUNDS // 4):
-        data = b"".join(chance.choices(PIECES, k=chance.randrange(1, 15)))
+        data = b"".join(rng.choices(PIECES, k=rng.randrange(1, 15)))
         reply = exchange(server.port, data, half_close=True)
         assert reply.data == b"" or reply.data.startswith(b"HTTP/1."), data

@@ -1,4 +1,4 @@
-"""Listening sockets: one per address, and etcd's text where an address can't be had."""
+"""Listening sockets: one per address, and etcd's error message when binding fails."""
 
 import asyncio
 import errno
@@ -39,7 +39,7 @@ def test_one_socket_for_each_distinct_address() -> None:
         ([], "127.0.0.1"),
     ],
 )
-def test_localhost_is_what_the_machine_says_it_is(
+def test_localhost_is_resolved_by_the_system(
     monkeypatch: pytest.MonkeyPatch, known: list[str], meant: str
 ) -> None:
     def look_up(host: str, port: None, type: socket.SocketKind) -> list[tuple[object, ...]]:
@@ -57,7 +57,7 @@ def test_localhost_is_what_the_machine_says_it_is(
         close_listeners([listener])
 
 
-def test_a_taken_port_is_named_and_nothing_stays_open() -> None:
+def test_a_port_in_use_is_reported_and_nothing_stays_open() -> None:
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
         other.listen()
@@ -70,7 +70,7 @@ def test_a_taken_port_is_named_and_nothing_stays_open() -> None:
         close_listeners(open_listeners([f"http://127.0.0.1:{free}"]))
 
 
-def test_a_port_may_be_shared_by_those_who_ask_for_it() -> None:
+def test_a_port_can_be_shared_if_requested() -> None:
     urls = [f"http://127.0.0.1:{free_port()}"]
     first = open_listeners(urls, is_port_reused=True)
     try:
@@ -81,13 +81,13 @@ def test_a_port_may_be_shared_by_those_who_ask_for_it() -> None:
         close_listeners(first)
 
 
-def test_an_address_of_another_machine_is_refused() -> None:
+def test_an_address_of_another_machine_is_rejected() -> None:
     with pytest.raises(ConfigError, match="bind: cannot assign requested address"):
         open_listeners(["http://192.0.2.1:1"])
 
 
 @pytest.mark.parametrize("host", ["", "0.0.0.0", "[::]"])
-def test_a_wildcard_stands_for_all_interfaces_of_both_families(host: str) -> None:
+def test_a_wildcard_means_all_interfaces_of_both_families(host: str) -> None:
     (listener,) = open_listeners([f"http://{host}:0"])
     try:
         port = listener.socket.getsockname()[1]
@@ -100,7 +100,7 @@ def test_a_wildcard_stands_for_all_interfaces_of_both_families(host: str) -> Non
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:", "http://user:word@127.0.0.1:0?x=1"])
-def test_what_else_a_url_may_have_is_no_part_of_the_address(url: str) -> None:
+def test_other_parts_of_a_url_do_not_affect_the_address(url: str) -> None:
     (listener,) = open_listeners([url])
     try:
         assert listening_address(listener).startswith("127.0.0.1:")
@@ -108,13 +108,13 @@ def test_what_else_a_url_may_have_is_no_part_of_the_address(url: str) -> None:
         close_listeners([listener])
 
 
-def test_a_port_that_cannot_be_is_refused() -> None:
+def test_an_invalid_port_is_rejected() -> None:
     with pytest.raises(ConfigError) as rejection:
         open_listeners(["http://127.0.0.1:99999"])
     assert str(rejection.value) == "listen tcp: address 99999: invalid port"
 
 
-def test_plain_and_tls_share_a_socket_unless_they_may_not() -> None:
+def test_plain_and_tls_share_a_socket_only_if_allowed() -> None:
     port = free_port()
     urls = [f"http://127.0.0.1:{port}", f"https://127.0.0.1:{port}", "https://127.0.0.1:0"]
     shared, secure = listeners = open_listeners(urls)
@@ -125,7 +125,7 @@ def test_plain_and_tls_share_a_socket_unless_they_may_not() -> None:
         open_listeners(urls, is_shared=False)
 
 
-def test_a_unix_socket_is_a_file_that_goes_with_its_listener(
+def test_a_unix_socket_file_is_removed_with_its_listener(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -162,7 +162,7 @@ def test_a_lack_of_descriptors_is_reported_like_a_failure_to_bind(
         open_listeners(["http://127.0.0.1:0"])
 
 
-def test_a_socket_left_behind_is_replaced_where_it_may_be(
+def test_a_stale_socket_file_is_replaced_if_allowed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -174,7 +174,7 @@ def test_a_socket_left_behind_is_replaced_where_it_may_be(
     close_listeners(open_listeners(["unix://a:1"], is_unix_replaced=True))
 
 
-def test_a_file_that_is_no_socket_is_never_replaced(tmp_path: Path) -> None:
+def test_a_file_that_is_not_a_socket_is_never_replaced(tmp_path: Path) -> None:
     notes = tmp_path / "notes"
     notes.write_text("mine")
     with pytest.raises(ConfigError, match="address already in use"):
@@ -182,7 +182,7 @@ def test_a_file_that_is_no_socket_is_never_replaced(tmp_path: Path) -> None:
     assert notes.read_text() == "mine"
 
 
-def test_who_connects_before_the_start_is_turned_away_at_once_and_served_after_it() -> None:
+def test_clients_are_disconnected_at_once_before_the_start_and_served_after_it() -> None:
     async def ask(port: int) -> bytes:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         try:

@@ -1,7 +1,8 @@
-"""Requests that come whole and in pieces: the same bytes, the same counters, the same tree.
+"""Requests give the same responses, counters and tree whether they arrive whole or in pieces.
 
-Streams of whole requests, some of them damaged, cut anywhere: what has to be waited for must not
-show.  Only who waits to be asked for a body can tell: a connection goes on if it came all the same.
+The streams consist of complete requests, some of them damaged, and are split at random points. Only
+a client that sends `Expect: 100-continue` can notice a difference: its connection stays open if the
+body has already arrived.
 """
 
 import random
@@ -70,45 +71,45 @@ def both() -> Iterator[list[ServerThread]]:
         assert whole.errors == pieces.errors == []
 
 
-def draw_request(chance: random.Random) -> bytes:
-    target = b"/v2/keys" + chance.choice(KEYS) + chance.choice(QUERIES)
-    method, headers = chance.choice(METHODS), chance.choice(HEADERS)
+def draw_request(rng: random.Random) -> bytes:
+    target = b"/v2/keys" + rng.choice(KEYS) + rng.choice(QUERIES)
+    method, headers = rng.choice(METHODS), rng.choice(HEADERS)
     if method in (b"PUT", b"POST"):
-        form = chance.choice(FORMS)
+        form = rng.choice(FORMS)
         if method == b"PUT":
             return put(target, form, headers, is_last=False)
         return request(method, target, headers, form, is_last=False)
     return request(method, target, headers, is_last=False)
 
 
-def draw_stream(chance: random.Random) -> bytes:
-    parts = [draw_request(chance) for _ in range(chance.randrange(1, 8))]
-    if chance.random() < 0.4:
-        parts[-1] = mutate(parts[-1], chance)
+def draw_stream(rng: random.Random) -> bytes:
+    parts = [draw_request(rng) for _ in range(rng.randrange(1, 8))]
+    if rng.random() < 0.4:
+        parts[-1] = mutate(parts[-1], rng)
     return b"".join(parts)
 
 
-def ask(server: ServerThread, stream: bytes, cuts: list[int]) -> bytes:
-    """Return all that comes back for a stream that is sent in pieces."""
+def send_in_pieces(server: ServerThread, stream: bytes, cuts: list[int]) -> bytes:
+    """Send a stream of requests in pieces, and return all that the server responds."""
     with connect(server.port) as sock:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
             for begin, end in zip([0, *cuts], [*cuts, len(stream)], strict=True):
                 sock.sendall(stream[begin:end])
-                server.call(lambda: None)  # it has read the piece, or will with the next one
+                server.call(lambda: None)  # the server has read the piece, or will read it with the next one
             sock.shutdown(socket.SHUT_WR)
-        except OSError:  # closed by a refusal
+        except OSError:  # the server has rejected a request and closed the connection
             pass
         return _CLOCK.sub(b"(clock)", read_all(sock))
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_pieces_are_answered_as_the_whole(both: list[ServerThread], seed: int) -> None:
-    chance = random.Random(seed)
+def test_split_requests_get_the_same_responses_as_whole_ones(both: list[ServerThread], seed: int) -> None:
+    rng = random.Random(seed)
     for number in range(STREAMS):
-        stream = draw_stream(chance)
-        cuts = sorted(chance.randrange(len(stream) + 1) for _ in range(chance.randrange(4)))
-        whole, pieces = ask(both[0], stream, []), ask(both[1], stream, cuts)
+        stream = draw_stream(rng)
+        cuts = sorted(rng.randrange(len(stream) + 1) for _ in range(rng.randrange(4)))
+        whole, pieces = send_in_pieces(both[0], stream, []), send_in_pieces(both[1], stream, cuts)
         assert pieces == whole, f"seed {seed}, stream {number}: {stream!r} cut at {cuts}"
     trees = [server.call(server.backend.tree.digest) for server in both]
     assert trees[0] == trees[1]

@@ -1,4 +1,4 @@
-"""Two protocols on one port: the first bytes tell which, however they come."""
+"""HTTP/1 and HTTP/2 share a port. The first bytes decide, however they are split."""
 
 import asyncio
 import socket
@@ -43,7 +43,7 @@ class Caller:
         self._h2 = h2.connection.H2Connection()
         self._h2.initiate_connection()
 
-    def take_all(self) -> None:
+    def open_windows(self) -> None:
         """Open all windows."""
         self._h2.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: 2**30})
         self._h2.increment_flow_control_window(2**30)
@@ -59,7 +59,7 @@ class Caller:
             self._sock.sendall(data[at : at + self._portion_bytes])
 
     def wait_for(self, kind: type[h2.events.Event]) -> list[h2.events.Event]:
-        """Return what comes until an event of this kind, or the end."""
+        """Return the events received up to one of this kind, or until the connection closes."""
         events: list[h2.events.Event] = []
         while not any(isinstance(event, kind) for event in events):
             data = self._sock.recv(1 << 16)
@@ -92,15 +92,15 @@ def test_both_protocols_are_served_on_one_port(server: ServerThread, portion_byt
         assert b'"value":"1"' in read_all(sock)
 
 
-def test_half_a_method_is_judged_as_ever(server: ServerThread) -> None:
-    with ServerThread() as former:
+def test_a_partial_method_is_handled_as_on_a_port_without_grpc(server: ServerThread) -> None:
+    with ServerThread() as without_grpc:
         for data in (b"", b"P", b"PR", b"PUT", b"PRI * HTTP/1.1\r\n\r\n", b"\r\n"):
-            expected = exchange(former.port, data, half_close=True)
+            expected = exchange(without_grpc.port, data, half_close=True)
             assert exchange(server.port, data, half_close=True) == expected
 
 
 @pytest.mark.parametrize("size", [2, 8, len(PREFACE) - 1])
-def test_who_stops_within_the_first_letters_is_cut(size: int) -> None:
+def test_a_client_that_stalls_before_detection_is_disconnected(size: int) -> None:
     limits = Limits(head_timeout_s=0.2)
     with ServerThread(grpc=GrpcConfig({}), limits=limits) as server, connect(server.port) as sock:
         sock.sendall(PREFACE[:size])
@@ -110,7 +110,7 @@ def test_who_stops_within_the_first_letters_is_cut(size: int) -> None:
 
 
 @pytest.mark.interpreted
-def test_who_goes_on_in_time_is_not_cut() -> None:
+def test_a_client_that_continues_in_time_stays_connected() -> None:
     client = Client()  # for its loop and its transport
 
     taken: list[bytes] = []
@@ -133,7 +133,7 @@ def test_a_port_without_grpc_does_not_understand_http_2() -> None:
         assert exchange(server.port, PREFACE).data == b""
 
 
-def test_nobody_is_answered_before_the_server_is_ready(services: Services) -> None:
+def test_no_client_is_served_before_the_server_is_ready(services: Services) -> None:
     with ServerThread(grpc=GrpcConfig(services.by_path()), is_ready=False) as server:
         http = server.server
         assert http is not None
@@ -147,13 +147,13 @@ def test_nobody_is_answered_before_the_server_is_ready(services: Services) -> No
             assert caller.wait_for(h2.events.StreamEnded)
 
 
-def test_a_silent_client_is_cut_at_a_stop(server: ServerThread) -> None:
+def test_a_silent_client_is_disconnected_at_shutdown(server: ServerThread) -> None:
     with connect(server.port) as silent:
         server.stop()
         assert read_all(silent) == b""
 
 
-def test_connections_are_counted_whatever_they_speak(server: ServerThread) -> None:
+def test_connections_of_both_protocols_are_counted(server: ServerThread) -> None:
     http = server.server
     assert http is not None
     with connect(server.port) as first, connect(server.port) as second, connect(server.port):
@@ -166,7 +166,7 @@ def test_connections_are_counted_whatever_they_speak(server: ServerThread) -> No
     assert http._acceptor._open_count == 0
 
 
-def test_the_system_holds_little_that_an_event_could_not_pass(
+def test_the_kernel_buffers_little_data_ahead_of_an_event(
     server: ServerThread, services: Services
 ) -> None:
     with socket.socket() as sock:
@@ -174,7 +174,7 @@ def test_the_system_holds_little_that_an_event_could_not_pass(
         sock.settimeout(DEADLINE_S)
         sock.connect(("127.0.0.1", server.port))
         caller = Caller(sock)
-        caller.take_all()
+        caller.open_windows()
         caller.begin(CHAT, b"first", is_last=False)
         caller.wait_for(h2.events.DataReceived)
         (call,) = services.chat.calls

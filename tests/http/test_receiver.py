@@ -1,4 +1,4 @@
-"""The incoming side of a connection: the same events in whatever portions the bytes come."""
+"""The request parser produces the same events however the bytes are split."""
 
 import pytest
 from hypothesis import example, given
@@ -30,7 +30,7 @@ def drain(receiver: Receiver) -> list[Event]:
 
 
 def merged(events: list[Event]) -> list[Event]:
-    """Return events with the parts of each body as one."""
+    """Return the events with the parts of each body joined."""
     whole: list[Event] = []
     for event in events:
         last = whole[-1] if whole else None
@@ -52,13 +52,13 @@ def receive(data: bytes, portion: int) -> list[Event]:
 
 @given(st.lists(st.sampled_from((GET, PUT, CHUNKED, ODD, BAD, *PIECES))), st.integers(1, 40))
 @example([GET, PUT, CHUNKED, ODD, BAD, GET], 1)
-def test_portions_change_nothing(pieces: list[bytes], portion: int) -> None:
+def test_splitting_the_input_changes_nothing(pieces: list[bytes], portion: int) -> None:
     data = b"".join(pieces)
     in_portions, at_once = receive(data, portion), receive(data, max(1, len(data)))
-    assert [said(event) for event in in_portions] == [said(event) for event in at_once]
+    assert [comparable(event) for event in in_portions] == [comparable(event) for event in at_once]
 
 
-def said(event: Event) -> object:
+def comparable(event: Event) -> object:
     """Return an event as a value that can be compared."""
     if not isinstance(event, Head):
         return event
@@ -77,7 +77,7 @@ def test_requests_before_a_bad_one_are_whole_and_none_comes_after_it(portion: in
     assert events[-1] == Rejection(wire.rejection(400))
 
 
-def test_a_first_line_is_judged_before_the_head_is_whole() -> None:
+def test_the_request_line_is_checked_before_the_head_is_complete() -> None:
     receiver = new_receiver()
     receiver.feed(b"GET")
     assert drain(receiver) == []
@@ -89,7 +89,7 @@ def test_a_first_line_is_judged_before_the_head_is_whole() -> None:
 
 @pytest.mark.parametrize("portion", [1000, 65536, 10_000_000])
 @pytest.mark.parametrize("is_ended", [False, True])
-def test_a_head_over_the_limit_is_refused_in_any_portions(portion: int, is_ended: bool) -> None:
+def test_a_head_over_the_limit_is_rejected_however_it_is_split(portion: int, is_ended: bool) -> None:
     start = b"GET / HTTP/1.1\r\nHost: x\r\nA: "
     filler = b"v" * (HEADER_BYTES_MAX - len(start) - 4)
     assert isinstance(receive(start + filler + b"\r\n\r\n", portion)[0], Head)
@@ -114,7 +114,7 @@ def test_nothing_follows_a_broken_body() -> None:
         (PUT[:-1], None),
     ],
 )
-def test_the_end_inside_a_head_is_refused(data: bytes, rejection: Rejection | None) -> None:
+def test_an_eof_inside_a_head_is_rejected(data: bytes, rejection: Rejection | None) -> None:
     receiver = new_receiver()
     receiver.feed(data)
     drain(receiver)

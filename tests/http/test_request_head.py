@@ -1,4 +1,4 @@
-"""Heads, judged by Go's rules: what is taken, and what is refused with which words."""
+"""Request heads are accepted or rejected by Go's rules, with Go's error messages."""
 
 import pytest
 from hypothesis import given
@@ -69,7 +69,7 @@ def test_a_block_is_split_into_fields(block: bytes, fields: list[tuple[bytes, by
         (b"A\r\n : b\r\n\r\n", b'malformed MIME header: missing colon: "A"'),
     ],
 )
-def test_a_line_that_is_no_field_is_named(block: bytes, cause: bytes) -> None:
+def test_an_invalid_header_line_is_reported(block: bytes, cause: bytes) -> None:
     with pytest.raises(FieldError) as caught:
         list(split_fields(block))
     assert caught.value.cause == cause
@@ -84,7 +84,7 @@ def test_a_line_that_is_no_field_is_named(block: bytes, cause: bytes) -> None:
         (b"CONNECT x:80 HTTP/1.1\r\n\r\n", "CONNECT", b"x:80", False),
     ],
 )
-def test_a_head_is_taken_as_it_came(
+def test_a_head_is_parsed_unchanged(
     head: bytes, method: str, target: bytes, is_http10: bool
 ) -> None:
     taken = read(head)
@@ -96,14 +96,14 @@ def test_a_head_is_taken_as_it_came(
     "line",
     [b"", b"hello", b"GET /a", b"GET /a b HTTP/1.1", b"GET  /a HTTP/1.1", b"GET /a HTTP/1.10"],
 )
-def test_what_is_no_request_line_gets_silence_first_and_400_later(line: bytes) -> None:
+def test_an_invalid_request_line_gets_400_but_no_response_if_it_is_the_first_on_a_shared_port(line: bytes) -> None:
     head = line + b"\r\n" + HOST
     assert read(head) == CLOSE_WITHOUT_RESPONSE
     assert read(head, is_first=False) == BAD
     assert read(head, is_muxed=False) == BAD
 
 
-def test_another_version_gets_silence_first_and_505_later() -> None:
+def test_another_version_gets_505_but_no_response_in_the_first_request() -> None:
     head = b"GET /a HTTP/2.0\r\n" + HOST
     assert read(head) == CLOSE_WITHOUT_RESPONSE
     assert read(head, is_first=False) == wire.rejection(505, ": unsupported protocol version")
@@ -124,7 +124,7 @@ def test_another_version_gets_silence_first_and_505_later() -> None:
         (b"GET /a HTTP/1.1\r\n: c\r\n" + HOST, wire.rejection(400)),
     ],
 )
-def test_the_first_check_that_fails_words_the_refusal(lines: bytes, rejection: bytes) -> None:
+def test_the_first_failed_check_determines_the_error(lines: bytes, rejection: bytes) -> None:
     assert read(lines) == rejection
 
 
@@ -157,7 +157,7 @@ def test_the_size_of_a_body_is_known(lines: bytes, size: int) -> None:
         b"Transfer-Encoding: chunked\r\nTrailer: a, Trailer\r\n",
     ],
 )
-def test_a_body_of_doubtful_size_is_refused(lines: bytes) -> None:
+def test_a_body_of_ambiguous_size_is_rejected(lines: bytes) -> None:
     assert read_fields(lines + b"\r\n", is_http10=False, needs_host=False) == BAD
 
 
@@ -172,7 +172,7 @@ def test_a_body_of_doubtful_size_is_refused(lines: bytes) -> None:
         b"transfer-encoding: identity\r\n",
     ],
 )
-def test_only_chunked_is_an_encoding_and_none_for_1_0(lines: bytes) -> None:
+def test_only_chunked_encoding_is_supported_and_not_in_http_1_0(lines: bytes) -> None:
     refused = read_fields(lines + b"\r\n", is_http10=False, needs_host=False)
     assert refused == wire.UNSUPPORTED_ENCODING
     ignored = read_fields(b"Content-Length: 3\r\n\r\n", is_http10=True, needs_host=False)
@@ -189,7 +189,7 @@ def test_only_chunked_is_an_encoding_and_none_for_1_0(lines: bytes) -> None:
         (b"Connection: foo\r\nConnection: keep-alive\r\n", True, False),
     ],
 )
-def test_a_connection_is_kept_by_its_versions_rule(
+def test_keep_alive_depends_on_the_http_version(
     lines: bytes, is_keep_alive: bool, is_kept_by_10: bool
 ) -> None:
     for is_http10, expected in ((False, is_keep_alive), (True, is_kept_by_10)):
@@ -197,7 +197,7 @@ def test_a_connection_is_kept_by_its_versions_rule(
         assert fields.is_keep_alive == expected
 
 
-def test_blocks_are_remembered_up_to_a_bound_and_by_what_they_depend_on() -> None:
+def test_header_blocks_are_cached_up_to_a_limit_and_by_all_their_inputs() -> None:
     reader = HeadReader(is_muxed=False)
     for number in range(1000):
         head = b"GET / HTTP/1.1\r\nA: %d\r\n%b" % (number, HOST)
@@ -218,7 +218,7 @@ def test_blocks_are_remembered_up_to_a_bound_and_by_what_they_depend_on() -> Non
     )
 
 
-def test_long_blocks_are_not_remembered() -> None:
+def test_long_blocks_are_not_cached() -> None:
     reader = HeadReader(is_muxed=False)
     reader.read(b"GET / HTTP/1.1\r\nA: %b\r\n%b" % (b"v" * 2000, HOST), is_first=False)
     assert not any(reader._blocks.values())
@@ -248,8 +248,8 @@ LINES = (
 )
 
 
-def said(fields: Fields) -> tuple[object, ...]:
-    """Return all that a block says, its headers first."""
+def parsed_values(fields: Fields) -> tuple[object, ...]:
+    """Return every parsed value of a block, starting with its headers."""
     return (
         list(fields.headers.items()),
         fields.body_size,
@@ -264,7 +264,7 @@ ENDS = st.sampled_from((b"\r\n", b"\r\n", b"\r\n", b"\n"))
 
 
 @given(st.lists(st.tuples(st.sampled_from(LINES), ENDS), max_size=5), ENDS)
-def test_a_password_is_read_as_ever_and_never_remembered(
+def test_a_password_is_parsed_normally_and_never_cached(
     lines: list[tuple[bytes, bytes]], end: bytes
 ) -> None:
     block = b"".join(line + its_end for line, its_end in [*lines, (b"", end)])
@@ -274,12 +274,12 @@ def test_a_password_is_read_as_ever_and_never_remembered(
         if found is None:
             found = reader._read_fields(block, is_http10=False, needs_host=True)
         expected = read_fields(block, is_http10=False, needs_host=True)
-        remembered = [said(fields) for fields in reader._usual.values()]
+        remembered = [parsed_values(fields) for fields in reader._usual.values()]
         assert "c2VjcmV0" not in repr((list(reader._usual), remembered))
         if isinstance(expected, bytes):
             assert found == expected
             continue
-        assert said(found)[1:] == said(expected)[1:]
+        assert parsed_values(found)[1:] == parsed_values(expected)[1:]
         password = expected.headers.get("Authorization", "")
         assert found.authorization == password.encode("utf-8", "surrogateescape")
         for name in ("Host", "A"):
@@ -287,7 +287,7 @@ def test_a_password_is_read_as_ever_and_never_remembered(
 
 
 @pytest.mark.parametrize("name", [b"Authorization", b"authorization"])
-def test_a_usual_block_with_a_password_is_found_by_its_rest(name: bytes) -> None:
+def test_a_block_with_a_password_is_found_in_the_cache_by_its_other_lines(name: bytes) -> None:
     reader = HeadReader(is_muxed=False)
     head = b"GET / HTTP/1.1\r\n%b: %b\r\nHost: x\r\n\r\n"
     for password in (b"Basic first", b"Basic second"):
@@ -300,5 +300,5 @@ def test_a_usual_block_with_a_password_is_found_by_its_rest(name: bytes) -> None
 
 
 @given(st.binary(), st.booleans())
-def test_any_bytes_are_judged(data: bytes, is_first: bool) -> None:
+def test_arbitrary_bytes_are_accepted_or_rejected(data: bytes, is_first: bool) -> None:
     assert isinstance(read(data, is_first=is_first), bytes | Head)

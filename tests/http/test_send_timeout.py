@@ -1,4 +1,4 @@
-"""A client that does not read is waited for as long as it takes something, and no longer."""
+"""The send timeout: a slow client stays connected as long as it reads something."""
 
 import asyncio
 import socket
@@ -15,9 +15,9 @@ from tests.http.server import ServerThread
 
 A_MINUTE = Limits(send_timeout_s=60.0)
 VALUE = b"v" * 256 * 1024
-#: From so much on a transport says that it is full.
+#: The buffer size at which a transport pauses its writer.
 FULL_BYTES = 64 * 1024
-#: An answer shows its value once, with some words around it.
+#: A response contains its value once, plus a little JSON.
 BUFFERED_BYTES_MAX = FULL_BYTES + len(VALUE) + 2048
 
 
@@ -34,7 +34,7 @@ class FullTransport(asyncio.WriteTransport):
         self.is_aborted = True
 
 
-def test_only_a_client_that_takes_nothing_is_cut_off() -> None:
+def test_only_a_client_that_reads_nothing_is_disconnected() -> None:
     async def main() -> None:
         transport, reached = FullTransport(1_000), LimitCounts()
         watch = SendTimeout(asyncio.get_running_loop(), transport, A_MINUTE, reached)
@@ -51,7 +51,7 @@ def test_only_a_client_that_takes_nothing_is_cut_off() -> None:
     run_virtual(main)
 
 
-def test_who_reads_again_has_its_whole_time_the_next_time() -> None:
+def test_reading_resets_the_timeout() -> None:
     async def main() -> None:
         transport = FullTransport(1_000)
         watch = SendTimeout(asyncio.get_running_loop(), transport, A_MINUTE, LimitCounts())
@@ -69,8 +69,9 @@ def test_who_reads_again_has_its_whole_time_the_next_time() -> None:
 
 
 @contextmanager
-def narrow(server: ServerThread) -> Iterator[socket.socket]:
-    """A connection of which the kernel holds little; in the end the server knows that it ended."""
+def narrow_connection(server: ServerThread) -> Iterator[socket.socket]:
+    """Yield a connection with small kernel buffers. On exit, wait until the server sees it close.
+    """
     with socket.socket() as sock:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         sock.settimeout(DEADLINE_S)
@@ -108,29 +109,29 @@ def reached(server: ServerThread) -> int:
     return server.backend.monitor.traffic.reached[Limit.SEND_TIMEOUT]
 
 
-def test_one_answer_at_most_waits_for_a_client_that_does_not_read() -> None:
+def test_at_most_one_response_is_buffered_for_a_client_that_does_not_read() -> None:
     with ServerThread(limits=Limits(send_timeout_s=None)) as server:
         store_value(server)
-        with narrow(server) as sock:
+        with narrow_connection(server) as sock:
             sock.sendall(request(target=b"/v2/keys/big", is_last=False) * 100)
             until(lambda: server.call(lambda: held_bytes(server)) > FULL_BYTES)
             assert server.call(lambda: held_bytes(server)) < BUFFERED_BYTES_MAX
 
 
-def test_a_client_that_reads_nothing_of_its_answers_is_cut_off() -> None:
+def test_a_client_that_reads_none_of_its_responses_is_disconnected() -> None:
     with ServerThread(limits=Limits(send_timeout_s=0.1)) as server:
         store_value(server)
-        with narrow(server) as sock:
+        with narrow_connection(server) as sock:
             sock.sendall(request(target=b"/v2/keys/big", is_last=False) * 100)
             until(lambda: reached(server) == 1)
             until(lambda: server.call(lambda: connection_count(server)) == 0)
             assert read_all(sock).count(b"HTTP/1.1 200 OK") < 100
 
 
-def test_a_watch_that_is_not_read_is_cut_off_and_forgotten() -> None:
+def test_an_unread_watch_is_disconnected_and_removed() -> None:
     with (
         ServerThread(limits=Limits(send_timeout_s=0.1)) as server,
-        narrow(server) as sock,
+        narrow_connection(server) as sock,
         connect(server.port) as writer,
     ):
         sock.sendall(request(target=b"/v2/keys/big?wait=true&stream=true"))

@@ -1,4 +1,4 @@
-"""Targets to paths: decoded once, cleaned only to redirect."""
+"""Request targets are decoded once, and their paths are cleaned only for redirects."""
 
 import pytest
 from hypothesis import given
@@ -30,7 +30,7 @@ from etcdpy.http.target import TargetError
         (b"http://%c3%a9\xc3\xa9%25/a", b"/a", b""),
     ],
 )
-def test_a_target_is_taken_apart(raw: bytes, path: bytes, query: bytes) -> None:
+def test_a_target_is_split_into_its_parts(raw: bytes, path: bytes, query: bytes) -> None:
     assert target.split(raw) == (path, query)
 
 
@@ -42,7 +42,7 @@ def test_a_target_is_taken_apart(raw: bytes, path: bytes, query: bytes) -> None:
         *(b"http://a[b@h/a", b"http://u%zz@h/a", b"http://%41/a", b"http://{}/a"),
     ],
 )
-def test_what_no_request_line_can_carry_is_refused(raw: bytes) -> None:
+def test_an_invalid_target_is_rejected(raw: bytes) -> None:
     with pytest.raises(TargetError):
         target.split(raw)
 
@@ -72,7 +72,7 @@ def test_a_path_is_cleaned(path: bytes, cleaned: bytes) -> None:
 
 
 @given(st.lists(st.sampled_from([b"", b".", b"..", b"a", b"...", b".b"])))
-def test_cleaning_is_done_once_and_for_all(parts: list[bytes]) -> None:
+def test_cleaning_is_idempotent(parts: list[bytes]) -> None:
     cleaned = target.clean(b"/" + b"/".join(parts))
     assert target.clean(cleaned) == cleaned
     assert not {b".", b".."} & set(cleaned.split(b"/"))

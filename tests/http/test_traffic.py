@@ -1,4 +1,4 @@
-"""What is counted of requests for keys, and which are worth a line.
+"""The metrics and log lines for v2 key requests.
 
 Source: spec/v2/observability.md section 4.
 """
@@ -21,8 +21,8 @@ def server() -> Iterator[ServerThread]:
         yield running
 
 
-def ask(server: ServerThread, *requests: tuple[str, str, dict[str, str] | None]) -> Traffic:
-    """Send requests one after the other; return what was counted."""
+def send_and_count(server: ServerThread, *requests: tuple[str, str, dict[str, str] | None]) -> Traffic:
+    """Send requests one after another, and return the counters."""
     connection = Connection(f"http://127.0.0.1:{server.port}")
     try:
         for method, path, form in requests:
@@ -32,8 +32,8 @@ def ask(server: ServerThread, *requests: tuple[str, str, dict[str, str] | None])
     return server.backend.monitor.traffic
 
 
-def test_what_is_answered_is_counted_and_timed_by_method(server: ServerThread) -> None:
-    seen = ask(
+def test_responses_are_counted_and_timed_by_method(server: ServerThread) -> None:
+    seen = send_and_count(
         server,
         ("PUT", "/v2/keys/a", {"value": "1"}),
         ("GET", "/v2/keys/a", None),
@@ -47,19 +47,19 @@ def test_what_is_answered_is_counted_and_timed_by_method(server: ServerThread) -
     assert not seen.failed
 
 
-def test_a_clock_that_is_set_makes_no_request_slow(
+def test_a_clock_jump_does_not_make_a_request_slow(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     with ServerThread() as server:
         hours_ns = itertools.count(server.backend.now_ns(), 3_600 * 10**9)
         monkeypatch.setattr(server.backend, "now_ns", lambda: next(hours_ns))
-        seen = ask(server, ("PUT", "/v2/keys/a", {"value": "1"}), ("GET", "/v2/keys/a", None))
+        seen = send_and_count(server, ("PUT", "/v2/keys/a", {"value": "1"}), ("GET", "/v2/keys/a", None))
         assert sum(seen.durations[method].total for method in ("PUT", "GET")) < SLOW_NS
     assert not [record for record in caplog.records if "took too long" in record.message]
 
 
-def test_what_the_store_refuses_is_counted_by_status(server: ServerThread) -> None:
-    seen = ask(
+def test_store_errors_are_counted_by_status(server: ServerThread) -> None:
+    seen = send_and_count(
         server,
         ("GET", "/v2/keys/nope", None),
         ("GET", "/v2/keys/nope?quorum=true", None),
@@ -75,8 +75,8 @@ def test_what_the_store_refuses_is_counted_by_status(server: ServerThread) -> No
     assert (seen.received["GET"], sum(seen.durations["GET"].counts)) == (1, 0)
 
 
-def test_what_is_no_request_is_not_counted(server: ServerThread) -> None:
-    seen = ask(
+def test_invalid_requests_are_not_counted(server: ServerThread) -> None:
+    seen = send_and_count(
         server,
         ("PUT", "/v2/keys/a?ttl=x", {"value": "1"}),
         ("GET", "/v2/keys/a?recursive=x", None),
@@ -87,22 +87,22 @@ def test_what_is_no_request_is_not_counted(server: ServerThread) -> None:
     assert not seen.failed
 
 
-def test_watches_are_counted_apart_and_refused_ones_as_failures(server: ServerThread) -> None:
+def test_watches_are_counted_separately_and_rejected_ones_as_failures(server: ServerThread) -> None:
     put = [("PUT", "/v2/keys/a", {"value": "1"})] * 1100
     first = ("GET", "/v2/keys/a?wait=true&waitIndex=1100", None)
     cleared = ("GET", "/v2/keys/a?wait=true&waitIndex=1", None)
-    seen = ask(server, *put, first, cleared)
+    seen = send_and_count(server, *put, first, cleared)
     assert seen.watches_count == 2
     assert dict(seen.failed) == {(400, "GET"): 1}
     assert seen.received["GET"] == 0
 
 
 def test_reads_of_whole_trees_are_counted(server: ServerThread) -> None:
-    seen = ask(server, ("GET", "/v2/keys/?recursive=true", None), ("GET", "/v2/keys/", None))
+    seen = send_and_count(server, ("GET", "/v2/keys/?recursive=true", None), ("GET", "/v2/keys/", None))
     assert seen.recursive_reads_count == 1
 
 
-def test_a_slow_request_is_said_once_a_second_with_how_many_there_were(
+def test_slow_requests_are_logged_once_a_second_with_their_count(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     now_s = 100.0
@@ -122,12 +122,12 @@ def test_a_slow_request_is_said_once_a_second_with_how_many_there_were(
 
 
 @pytest.mark.parametrize(("level", "is_said"), [(logging.DEBUG, True), (logging.INFO, False)])
-def test_each_request_is_said_to_who_wants_to_know_everything(
+def test_every_request_is_logged_at_debug_level(
     server: ServerThread, caplog: pytest.LogCaptureFixture, level: int, is_said: bool
 ) -> None:
     with caplog.at_level(level, "etcdpy.etcdserver.api.v2http"):
-        ask(server, ("GET", "/v2/keys/a?recursive=true", None))
-    said = [text for text in caplog.messages if text.startswith("[GET] ")]
-    assert len(said) == is_said
-    for text in said:
+        send_and_count(server, ("GET", "/v2/keys/a?recursive=true", None))
+    logged = [text for text in caplog.messages if text.startswith("[GET] ")]
+    assert len(logged) == is_said
+    for text in logged:
         assert re.fullmatch(r"\[GET\] /v2/keys/a\?recursive=true remote:127\.0\.0\.1:\d+", text)

@@ -60,7 +60,7 @@ def test_http_1_0_is_never_chunked_and_closes_what_has_no_length() -> None:
     assert b"Connection" not in encode(Response(200, b"", SHORT), closed)
 
 
-def test_a_closing_response_says_so() -> None:
+def test_a_closing_response_has_connection_close() -> None:
     response = Response(417, is_bare=True, is_closing=True)
     assert b"Connection: close\r\n" in encode(response)
     assert b"Access-Control" not in encode(response)
@@ -89,7 +89,7 @@ def test_a_chunk_has_its_size_in_hexadecimal() -> None:
     assert wire.chunk(b"x" * 26) == b"1a\r\n" + b"x" * 26 + b"\r\n"
 
 
-def test_refusals_are_text_and_repeat_their_reason() -> None:
+def test_rejections_are_plain_text_and_repeat_their_reason() -> None:
     assert wire.rejection(400, ": why") == (
         b"HTTP/1.1 400 Bad Request: why\r\nContent-Type: text/plain; charset=utf-8\r\n"
         b"Connection: close\r\n\r\n400 Bad Request: why"
@@ -97,7 +97,7 @@ def test_refusals_are_text_and_repeat_their_reason() -> None:
 
 
 @pytest.mark.parametrize("second", [0, 784_111_777, 1_795_223_807])
-def test_dates_are_those_of_the_standard(second: int) -> None:
+def test_dates_have_the_standard_format(second: int) -> None:
     expected = email.utils.formatdate(second, usegmt=True)
     assert wire.http_date(second) == f"Date: {expected}\r\n".encode()
 

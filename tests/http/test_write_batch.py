@@ -1,4 +1,4 @@
-"""Answers that leave at the end of the loop's turn: in their order, and not held back for long."""
+"""Responses are batched until the end of the loop iteration, in order and up to a size limit."""
 
 import asyncio
 from typing import cast
@@ -7,8 +7,8 @@ from etcdpy.base.idle_time import IdleTime
 from etcdpy.http.write_batch import BUFFERED_BYTES_MAX, WriteBatch
 
 
-class Written:
-    """A transport that remembers what was written, and in which row."""
+class RecordingTransport:
+    """A transport that records what was written, and in which order."""
 
     def __init__(self, row: list["Written"]) -> None:
         self.row = row
@@ -24,59 +24,59 @@ class Written:
         return self.is_gone
 
 
-def outgoing_to(count: int) -> tuple[WriteBatch, list[Written], list[asyncio.Transport]]:
-    row: list[Written] = []
-    written = [Written(row) for _ in range(count)]
+def outgoing_to(count: int) -> tuple[WriteBatch, list[RecordingTransport], list[asyncio.Transport]]:
+    row: list[RecordingTransport] = []
+    written = [RecordingTransport(row) for _ in range(count)]
     transports = [cast(asyncio.Transport, one) for one in written]
     return WriteBatch(asyncio.get_running_loop(), IdleTime()), written, transports
 
 
-async def turn_ends() -> None:
-    """Let the loop do what it was to do at the end of the turn."""
+async def end_iteration() -> None:
+    """Let the loop run the callbacks for the end of the iteration."""
     await asyncio.sleep(0)
 
 
-def test_the_answers_of_a_turn_leave_together_at_its_end() -> None:
+def test_the_responses_of_an_iteration_are_written_together_at_its_end() -> None:
     async def check() -> None:
         outgoing, (first, second), (one, other) = outgoing_to(2)
         outgoing.add(other, b"b")
         outgoing.add(one, b"a")
         assert not first.row
-        await turn_ends()
+        await end_iteration()
         assert first.row == [second, first]
         assert (first.data, second.data) == ([b"a"], [b"b"])
         outgoing.add(one, b"c")
-        await turn_ends()
+        await end_iteration()
         assert first.data == [b"a", b"c"]
 
     asyncio.run(check())
 
 
-def test_several_answers_to_one_client_are_one_write() -> None:
+def test_several_responses_to_one_client_are_one_write() -> None:
     async def check() -> None:
         outgoing, (written,), (one,) = outgoing_to(1)
         for data in (b"a", b"b", b"c"):
             outgoing.add(one, data)
-        await turn_ends()
+        await end_iteration()
         assert written.data == [b"abc"]
 
     asyncio.run(check())
 
 
-def test_what_is_settled_is_written_before_what_comes_next_and_only_once() -> None:
+def test_flushed_data_is_written_first_and_only_once() -> None:
     async def check() -> None:
         outgoing, (written,), (one,) = outgoing_to(1)
         outgoing.add(one, b"a")
         outgoing.flush(one)
         one.write(b"b")
         outgoing.flush(one)
-        await turn_ends()
+        await end_iteration()
         assert written.data == [b"a", b"b"]
 
     asyncio.run(check())
 
 
-def test_much_is_not_held_back() -> None:
+def test_large_responses_are_not_held_back() -> None:
     async def check() -> None:
         outgoing, (written,), (one,) = outgoing_to(1)
         outgoing.add(one, bytes(BUFFERED_BYTES_MAX))
@@ -87,13 +87,13 @@ def test_much_is_not_held_back() -> None:
     asyncio.run(check())
 
 
-def test_a_client_that_is_gone_keeps_no_other_from_its_answer() -> None:
+def test_a_disconnected_client_does_not_block_the_responses_of_others() -> None:
     async def check() -> None:
         outgoing, (gone, other), (one, two) = outgoing_to(2)
         outgoing.add(one, b"a")
         outgoing.add(two, b"b")
         gone.is_gone = True
-        await turn_ends()
+        await end_iteration()
         assert other.data == [b"b"]
 
     asyncio.run(check())

@@ -1,4 +1,4 @@
-"""Applications over a ledger, with a log that a test commits when it likes."""
+"""An applier and a proposer over a `Ledger`, with a log that the test commits explicitly."""
 
 from random import Random
 from typing import Any
@@ -18,8 +18,8 @@ NOW_S = 10.0
 TIMEOUT_S = 5.0
 
 
-class Answer:
-    """An outcome that keeps what it is told."""
+class FakeFuture:
+    """A stand-in for a future that records its result or error."""
 
     def __init__(self) -> None:
         self.result: Any = None
@@ -37,19 +37,19 @@ class Answer:
         self.error = error
 
 
-class Turns(Random):
-    """Lets each command take as many turns as it may."""
+class SlowestRandom(Random):
+    """A random source that makes each command take its maximum number of turns."""
 
     def randrange(self, start: int, stop: int | None = None, step: int = 1) -> int:
         return start - 1
 
 
-class Rig:
-    """One member's, without consensus."""
+class ApplyFixture:
+    """One member's apply path, without consensus."""
 
     def __init__(self, since: int = V2) -> None:
-        self.ledger = Ledger(Turns(), since=since)
-        self.turns_to_prepare = 0  # the data directory for a level
+        self.ledger = Ledger(SlowestRandom(), since=since)
+        self.turns_to_prepare = 0  # turns until the data directory is ready for a feature level
         self.prepared: list[int] = []
         self.proposed: list[bytes] = []
         self.is_full = False
@@ -74,32 +74,32 @@ class Rig:
         return self.turns_to_prepare < 0
 
     def propose(self, data: bytes, *, is_internal: bool = False) -> None:
-        """Take an entry, as consensus does."""
+        """Accept a proposal, as consensus does."""
         if self.is_full and not is_internal:
             raise EtcdError(TOO_MANY_REQUESTS)
         self.proposed.append(data)
 
-    def note(self, text: bytes, turns: int = 1) -> Answer:
-        """Propose a note, and return who waits for it."""
-        answer = Answer()
+    def note(self, text: bytes, turns: int = 1) -> FakeFuture:
+        """Propose a note, and return its pending result."""
+        future = FakeFuture()
         note = Note(turns, text)
-        self.proposer.propose(ledger.NUMBER, note, ledger.encode(note), answer)
-        return answer
+        self.proposer.propose(ledger.NUMBER, note, ledger.encode(note), future)
+        return future
 
     def commit(self) -> None:
-        """Commit all that is proposed."""
+        """Commit all proposals."""
         for data in self.proposed:
             self._last_index += 1
             self._entries.append(Entry(2, self._last_index, EntryKind.NORMAL, data))
         self.proposed = []
 
     def turn(self) -> Applied:
-        """Apply what is committed, as far as one turn comes."""
+        """Apply committed entries for one loop iteration."""
         applied = self.applier.apply(self._entries)
         self._entries = [entry for entry in self._entries if entry.index > applied.index]
         return applied
 
     def skip_to(self, index: int) -> None:
-        """Go on after a snapshot at `index`."""
+        """Continue after a snapshot at `index`."""
         self._entries = []
         self._last_index = index

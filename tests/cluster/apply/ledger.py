@@ -1,8 +1,8 @@
-"""Ledger: a state machine for tests alone, which needs several turns of the loop for most commands.
+"""Ledger: a test-only state machine whose commands usually take several loop iterations (turns).
 
-It holds whoever drives it to the contract of `replica.machine`: an unfinished command comes again
-as it was, and no other one before it is done.  A command's bytes say how many turns it may take;
-how many it takes is drawn anew on each member, since nothing may depend on it.
+It checks that its caller follows the contract of `cluster.apply.machine`: an unfinished command is
+passed again unchanged, and no other command is passed before it is done. A command sets the maximum
+number of turns. Each member draws the actual number at random, since nothing may depend on it.
 """
 
 import hashlib
@@ -18,7 +18,7 @@ NUMBER = 200
 
 
 class Note(NamedTuple):
-    """What a command writes down; `text` may not be what was written last."""
+    """A command that appends `text`, which must differ from the previous note's."""
 
     turns_max: int
     text: bytes
@@ -33,7 +33,7 @@ class Written(NamedTuple):
     text: bytes
 
 
-#: The whole state: all that was ever written.
+#: The whole state: every note ever written.
 Notes = tuple[Written, ...]
 
 
@@ -48,7 +48,7 @@ def encode(note: Note) -> bytes:
 
 
 class Ledger:
-    """One member's."""
+    """One member's state machine."""
 
     def __init__(self, random: Random, notes: Notes = (), since: int = 1) -> None:
         self.number = NUMBER
@@ -70,13 +70,13 @@ class Ledger:
             raise ValueError("a note that takes no turn")
 
     def apply(self, command: Note, place: EntryPosition, /) -> object:
-        """Write it down at its last turn; the result is how many there are then."""
-        under_way = self._in_progress
-        if under_way is None:
-            under_way = _InProgress(command, place, self._random.randrange(command.turns_max))
-        assert (command, place) == (under_way.command, under_way.place)
-        if under_way.turns_left:
-            self._in_progress = under_way._replace(turns_left=under_way.turns_left - 1)
+        """Append the note in its last turn, and return the number of notes."""
+        in_progress = self._in_progress
+        if in_progress is None:
+            in_progress = _InProgress(command, place, self._random.randrange(command.turns_max))
+        assert (command, place) == (in_progress.command, in_progress.place)
+        if in_progress.turns_left:
+            self._in_progress = in_progress._replace(turns_left=in_progress.turns_left - 1)
             return UNFINISHED
         self._in_progress = None
         if self.notes and self.notes[-1].text == command.text:
@@ -99,12 +99,12 @@ class Ledger:
         self._in_progress = None
 
     def digest(self) -> bytes:
-        assert self._in_progress is None  # its state is at no place in the log
+        assert self._in_progress is None  # its state does not correspond to any log index
         return hashlib.sha256(repr(self.notes).encode()).digest()
 
 
 class LedgerCapture:
-    """All of it is in the last rows."""
+    """A capture that returns the whole state in its final rows."""
 
     def __init__(self, notes: Callable[[], Notes]) -> None:
         self._notes = notes
@@ -145,7 +145,7 @@ class LedgerVerifier:
 
 
 class LedgerRestorer:
-    """Takes one note after the other."""
+    """Restores the notes one by one."""
 
     def __init__(self) -> None:
         self._count = -1

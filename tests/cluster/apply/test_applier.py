@@ -1,4 +1,4 @@
-"""Committed entries to results: each proposal answered by its own entry, and by no other."""
+"""Applying committed entries: each proposal gets the result of its own entry and no other."""
 
 import asyncio
 from collections.abc import Callable
@@ -25,12 +25,12 @@ NOW_NS = 1_800_000_000 * 10**9
 
 
 class Fixture:
-    """Applications over an empty tree, a log that counts up, and what the callbacks were told."""
+    """An applier over an empty tree. It numbers the entries and records the callbacks."""
 
     def __init__(self, member_id: int = 1, boot: int = 7, pending_max: int = 100) -> None:
         self.changes: list[ConfChange] = []
         self.syncs: list[Command] = []
-        self.is_change_taken = True
+        self.is_change_accepted = True
         self.tree = Tree()
         machine = TreeMachine(self.tree, Notifier(self.tree.hub).notify)
         machine.on_sync = self.syncs.append
@@ -40,14 +40,14 @@ class Fixture:
             member_id=member_id,
             boot=boot,
             applied=0,
-            on_conf_change=self._take_change,
+            on_conf_change=self._on_change,
             pending_max=pending_max,
         )
         self.last_index = 0
 
-    def _take_change(self, change: ConfChange) -> bool:
+    def _on_change(self, change: ConfChange) -> bool:
         self.changes.append(change)
-        return self.is_change_taken
+        return self.is_change_accepted
 
     def commit(self, data: bytes, kind: int = EntryKind.NORMAL) -> list[int]:
         self.last_index += 1
@@ -74,7 +74,7 @@ def set_key(name: bytes, value: bytes = b"v") -> Command:
     return Command(CommandKind.SET, NOW_NS, b"/1/" + name, value)
 
 
-def test_a_proposal_is_answered_by_its_entry() -> None:
+def test_a_proposal_gets_the_result_of_its_entry() -> None:
     def test(loop: asyncio.AbstractEventLoop) -> None:
         fixture = Fixture()
         result: asyncio.Future[Event] = loop.create_future()
@@ -86,7 +86,7 @@ def test_a_proposal_is_answered_by_its_entry() -> None:
     run(test)
 
 
-def test_a_refusal_is_a_result_and_the_next_entry_is_applied() -> None:
+def test_a_rejection_is_a_result_and_the_next_entry_is_applied() -> None:
     def test(loop: asyncio.AbstractEventLoop) -> None:
         fixture = Fixture()
         create = Command(CommandKind.CREATE, NOW_NS, b"/1/a", b"v")
@@ -103,7 +103,7 @@ def test_a_refusal_is_a_result_and_the_next_entry_is_applied() -> None:
 
 
 @pytest.mark.parametrize(("member_id", "boot"), [(1, 8), (2, 7)])
-def test_an_entry_of_another_boot_or_member_answers_nobody(member_id: int, boot: int) -> None:
+def test_an_entry_of_another_boot_or_member_completes_no_proposal(member_id: int, boot: int) -> None:
     def test(loop: asyncio.AbstractEventLoop) -> None:
         foreign: asyncio.Future[Event] = loop.create_future()
         other = Fixture(member_id, boot).register(set_key(b"old"), foreign, 1.0)
@@ -117,7 +117,7 @@ def test_an_entry_of_another_boot_or_member_answers_nobody(member_id: int, boot:
     run(test)
 
 
-def test_what_is_withdrawn_may_still_be_applied() -> None:
+def test_a_withdrawn_proposal_may_still_be_applied() -> None:
     def test(loop: asyncio.AbstractEventLoop) -> None:
         fixture = Fixture()
         early: asyncio.Future[Event] = loop.create_future()
@@ -137,7 +137,7 @@ def test_what_is_withdrawn_may_still_be_applied() -> None:
     run(test)
 
 
-def test_proposals_that_wait_are_bounded() -> None:
+def test_pending_proposals_are_limited() -> None:
     def test(loop: asyncio.AbstractEventLoop) -> None:
         fixture = Fixture(pending_max=2)
         first = fixture.register(set_key(b"a"), loop.create_future(), 1.0)
@@ -152,7 +152,7 @@ def test_proposals_that_wait_are_bounded() -> None:
     run(test)
 
 
-def test_what_was_not_proposed_after_all_is_forgotten() -> None:
+def test_a_failed_proposal_is_forgotten() -> None:
     def test(loop: asyncio.AbstractEventLoop) -> None:
         fixture = Fixture()
         result: asyncio.Future[Event] = loop.create_future()
@@ -163,7 +163,7 @@ def test_what_was_not_proposed_after_all_is_forgotten() -> None:
     run(test)
 
 
-def test_a_vanished_client_does_not_stop_its_write() -> None:
+def test_a_disconnected_client_does_not_stop_its_write() -> None:
     def test(loop: asyncio.AbstractEventLoop) -> None:
         fixture = Fixture()
         result: asyncio.Future[Event] = loop.create_future()
@@ -181,12 +181,12 @@ def test_a_leaders_empty_entry_changes_nothing() -> None:
     assert (fixture.applier.applied, fixture.tree.index) == (1, 0)
 
 
-def test_a_refused_configuration_change_is_reported_by_index() -> None:
+def test_a_rejected_configuration_change_is_reported_by_index() -> None:
     fixture = Fixture()
     change = ConfChange(ConfChangeKind.ADD_VOTER, 5, b"\x90")
     data = encode_conf_change(change)
     assert fixture.commit(data, EntryKind.CONF_CHANGE) == []
-    fixture.is_change_taken = False
+    fixture.is_change_accepted = False
     assert fixture.commit(data, EntryKind.CONF_CHANGE) == [2]
     assert fixture.changes == [change, change]
 
@@ -221,7 +221,7 @@ def test_a_sync_is_reported_after_it_was_applied() -> None:
 
 
 class Reader:
-    """The owner of a watcher that takes whatever there is, when it is told."""
+    """A watcher's owner that reads all events when it is notified."""
 
     def __init__(self) -> None:
         self.events: list[Event] = []
@@ -244,28 +244,28 @@ def test_a_long_batch_does_not_overflow_a_watcher_that_is_read() -> None:
     assert watcher.is_registered
 
 
-class CutReader(Reader):
-    """One that notes how it ends."""
+class AbortableReader(Reader):
+    """A reader that records whether it was aborted."""
 
     def __init__(self, watcher: Watcher) -> None:
         super().__init__()
         self.watcher = watcher
-        self.is_cut = False
+        self.is_aborted = False
         watcher.owner = self
 
     def abort(self) -> None:
-        self.is_cut = True
+        self.is_aborted = True
 
 
 def tree_of(commands: list[Command]) -> Tree:
-    """A leader's tree after these."""
+    """Return a leader's tree after these commands."""
     fixture = Fixture()
     for command in commands:
         fixture.commit(fixture.wrap(command))
     return fixture.tree
 
 
-def test_a_snapshot_is_gone_on_from() -> None:
+def test_applying_continues_after_a_snapshot() -> None:
     fixture = Fixture()
     fixture.commit(fixture.wrap(set_key(b"old")))
     fixture.applier.replace({TREE: tree_of([set_key(b"a"), set_key(b"b")])}, applied=7, level=V2)
@@ -277,7 +277,7 @@ def test_a_snapshot_is_gone_on_from() -> None:
     assert fixture.tree.index == 3
 
 
-def test_a_proposal_in_a_snapshot_has_no_result_and_runs_into_its_time_out() -> None:
+def test_a_proposal_covered_by_a_snapshot_times_out() -> None:
     def test(loop: asyncio.AbstractEventLoop) -> None:
         fixture = Fixture()
         result: asyncio.Future[Event] = loop.create_future()
@@ -290,7 +290,7 @@ def test_a_proposal_in_a_snapshot_has_no_result_and_runs_into_its_time_out() -> 
     run(test)
 
 
-def test_a_proposal_after_a_snapshot_is_answered() -> None:
+def test_a_proposal_after_a_snapshot_gets_its_result() -> None:
     def test(loop: asyncio.AbstractEventLoop) -> None:
         fixture = Fixture()
         result: asyncio.Future[Event] = loop.create_future()
@@ -302,25 +302,25 @@ def test_a_proposal_after_a_snapshot_is_answered() -> None:
     run(test)
 
 
-def test_watchers_are_told_of_a_snapshots_events_as_they_are_read() -> None:
+def test_watchers_receive_the_events_of_a_snapshot_as_they_read() -> None:
     fixture = Fixture()
     watcher = fixture.tree.watch(b"/1", is_recursive=True, is_stream=True, since=0)
-    reader = CutReader(watcher)
+    reader = AbortableReader(watcher)
     fixture.applier.replace({TREE: tree_of([set_key(b"a")] * 500)}, applied=500, level=V2)
     assert [event.index for event in reader.events] == list(range(1, 501))
-    assert (watcher.is_registered, reader.is_cut) == (True, False)
+    assert (watcher.is_registered, reader.is_aborted) == (True, False)
 
 
-def test_watchers_that_may_have_missed_an_event_are_cut() -> None:
+def test_watchers_that_may_have_missed_an_event_are_aborted() -> None:
     fixture = Fixture()
     early, late = (
-        CutReader(fixture.tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=since))
+        AbortableReader(fixture.tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=since))
         for since in (0, 1300)
     )
-    fixture.tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=0)  # nobody's any more
+    fixture.tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=0)  # it no longer has an owner
     fixture.applier.replace({TREE: tree_of([set_key(b"a")] * 1400)}, applied=1400, level=V2)
-    assert (early.is_cut, early.events) == (True, [])
-    assert (late.is_cut, [event.index for event in late.events]) == (False, [1300])
+    assert (early.is_aborted, early.events) == (True, [])
+    assert (late.is_aborted, [event.index for event in late.events]) == (False, [1300])
     assert fixture.tree.hub.count == 0
 
 

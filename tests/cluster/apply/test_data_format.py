@@ -1,4 +1,4 @@
-"""The data directory says which level is in it before anything of it is."""
+"""The data directory records a feature level before it stores any data of that level."""
 
 import threading
 from pathlib import Path
@@ -17,7 +17,7 @@ DEADLINE_S = 10.0
 
 
 class SlowFiles(OsFiles):
-    """Names a file only when the gate is open."""
+    """Blocks each rename until the gate is open."""
 
     def __init__(self) -> None:
         self.gate = threading.Event()
@@ -51,11 +51,11 @@ def until_ready(data_format: DataFormat, level: int) -> None:
         assert turns < DEADLINE_S / 0.001
 
 
-def test_the_first_level_is_what_a_new_directory_has(data_dir: DataDir) -> None:
+def test_a_new_directory_has_the_first_level(data_dir: DataDir) -> None:
     assert DataFormat(data_dir).prepare(V2)
 
 
-def test_a_slow_disk_keeps_nobody_waiting(files: SlowFiles, data_dir: DataDir) -> None:
+def test_a_slow_disk_does_not_block_the_loop(files: SlowFiles, data_dir: DataDir) -> None:
     data_format = DataFormat(data_dir)
     files.gate.clear()
     assert not data_format.prepare(V3)
@@ -80,7 +80,7 @@ def test_a_second_upgrade_is_written_too(files: SlowFiles, data_dir: DataDir) ->
     assert data_dir.format_version == V3_ENGINE
 
 
-def test_a_disk_that_refuses_ends_the_member(files: SlowFiles, data_dir: DataDir) -> None:
+def test_a_disk_error_stops_the_member(files: SlowFiles, data_dir: DataDir) -> None:
     files.error = OSError(28, "No space left on device")
     with pytest.raises(FatalError, match=r"cannot write .*etcdpy\.format"):
         until_ready(DataFormat(data_dir), V3)

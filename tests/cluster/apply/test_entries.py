@@ -1,4 +1,4 @@
-"""The envelope of an entry, and what is refused before it is in the log."""
+"""The envelope of an entry, and the checks before it enters the log."""
 
 from random import Random
 
@@ -33,23 +33,23 @@ def wrap(number: int, data: bytes) -> bytes:
         (wrap(ledger.NUMBER, b"\0a"), "takes no turn"),
     ],
 )
-def test_what_could_not_be_applied_is_refused_before(data: bytes, reason: str) -> None:
+def test_an_entry_that_cannot_be_applied_is_rejected_in_advance(data: bytes, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
         check(TABLE, data)
 
 
-def test_what_can_be_applied_passes() -> None:
+def test_a_valid_entry_passes() -> None:
     check(TABLE, b"")
     check(TABLE, wrap(TREE, encode(SET)))
     check(TABLE, wrap(ledger.NUMBER, b"\1a"))
 
 
-def test_an_entry_is_read_by_its_own_machine() -> None:
+def test_an_entry_is_decoded_by_its_own_state_machine() -> None:
     assert read(TABLE, wrap(TREE, encode(SET))) == (TABLE[TREE], SET)
     note = Note(2, b"a")
     assert read(TABLE, wrap(ledger.NUMBER, ledger.encode(note))) == (TABLE[ledger.NUMBER], note)
 
 
-def test_two_machines_have_two_numbers() -> None:
+def test_two_state_machines_cannot_share_a_number() -> None:
     with pytest.raises(AssertionError):
         table_of([Ledger(Random(1)), Ledger(Random(2))])

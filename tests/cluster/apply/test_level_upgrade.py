@@ -1,4 +1,4 @@
-"""When the leader raises the level: with every member there, and with none that knows less."""
+"""The leader raises the feature level only when every member is connected and supports it."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -10,58 +10,58 @@ from etcdpy.base.levels import LATEST, V2, V3
 from etcdpy.cluster.apply.level import Level, LevelUpgrade
 from etcdpy.cluster.apply.level_upgrade import POLL_INTERVAL_S, LevelUpgrader, find_upgrade
 from etcdpy.consensus.messages import Role
-from tests.cluster.apply.fixture import Rig
+from tests.cluster.apply.fixture import ApplyFixture
 from tests.harness.virtual_time import run_virtual
 
 
-class At(NamedTuple):
-    """Where a member is."""
+class FakeStatus(NamedTuple):
+    """A member's Raft status."""
 
     role: Role = Role.LEADER
     term: int = 2
 
 
 @pytest.mark.parametrize(
-    ("said", "expected"),
+    ("peer_levels", "expected"),
     [
         ([V3], LevelUpgrade(V3, 2)),
         ([V3, V3, V3], LevelUpgrade(V3, 2)),
         ([V3, V2, V3], None),  # one is not upgraded yet
-        ([V3, 0, V3], None),  # one is away: it may come back as any release
+        ([V3, 0, V3], None),  # one is disconnected, and may come back as any release
         ([], None),  # its own log is not applied yet
     ],
 )
-def test_all_members_must_be_there_and_know_it(
-    said: list[int], expected: LevelUpgrade | None
+def test_all_members_must_be_connected_and_support_the_level(
+    peer_levels: list[int], expected: LevelUpgrade | None
 ) -> None:
-    assert find_upgrade(Level(V2, lambda _: True), At(), said) == expected
+    assert find_upgrade(Level(V2, lambda _: True), FakeStatus(), peer_levels) == expected
 
 
-def test_only_a_leader_raises_and_only_once() -> None:
+def test_only_a_leader_raises_the_level_and_only_once() -> None:
     level = Level(V2, lambda _: True)
-    assert find_upgrade(level, At(Role.FOLLOWER), [V3]) is None
+    assert find_upgrade(level, FakeStatus(Role.FOLLOWER), [V3]) is None
     level.advance_to(V3)
-    assert find_upgrade(level, At(), [V3]) is None
+    assert find_upgrade(level, FakeStatus(), [V3]) is None
 
 
 class Fixture:
-    """A member that leads, with one voter beside it."""
+    """A leader with one other voter."""
 
     def __init__(self) -> None:
-        self.rig = Rig()
-        self.said = [LATEST, LATEST]
+        self.apply = ApplyFixture()
+        self.peer_levels = [LATEST, LATEST]
         self.term = 2
         self.role = Role.LEADER
         self.level_upgrader = LevelUpgrader(
-            self.rig.level, self, lambda unstarted: self.said, self.rig.proposer
+            self.apply.level, self, lambda unstarted: self.peer_levels, self.apply.proposer
         )
 
     async def commit(self) -> None:
-        """Commit what is proposed by the next look, in term 2."""
+        """Commit, in term 2, what the upgrader has proposed by its next check."""
         await asyncio.sleep(1.1 * POLL_INTERVAL_S)
-        assert self.rig.proposed
-        self.rig.commit()
-        self.rig.turn()
+        assert self.apply.proposed
+        self.apply.commit()
+        self.apply.turn()
 
 
 def run(test: Callable[[Fixture], Coroutine[None, None, None]]) -> None:
@@ -71,63 +71,63 @@ def run(test: Callable[[Fixture], Coroutine[None, None, None]]) -> None:
     run_virtual(main)
 
 
-def test_what_can_be_raised_at_once_is_raised_before_the_start_ends() -> None:
+def test_a_possible_upgrade_completes_during_startup() -> None:
     async def test(fixture: Fixture) -> None:
         start = asyncio.create_task(fixture.level_upgrader.start())
         await fixture.commit()
         await start
-        assert fixture.rig.level.current == LATEST
+        assert fixture.apply.level.current == LATEST
         fixture.level_upgrader.stop()
 
     run(test)
 
 
-def test_a_member_that_is_away_is_waited_for_but_not_by_the_start() -> None:
+def test_a_disconnected_member_delays_the_upgrade_but_not_startup() -> None:
     async def test(fixture: Fixture) -> None:
-        fixture.said = [LATEST, 0]
+        fixture.peer_levels = [LATEST, 0]
         await fixture.level_upgrader.start()
         await asyncio.sleep(10 * POLL_INTERVAL_S)
-        assert fixture.rig.proposed == []
-        fixture.said = [LATEST, LATEST]
+        assert fixture.apply.proposed == []
+        fixture.peer_levels = [LATEST, LATEST]
         await fixture.commit()
-        assert fixture.rig.level.current == LATEST
+        assert fixture.apply.level.current == LATEST
         fixture.level_upgrader.stop()
 
     run(test)
 
 
-def test_a_raise_that_another_leader_took_in_is_proposed_anew() -> None:
+def test_an_upgrade_forwarded_to_another_leader_is_proposed_again() -> None:
     async def test(fixture: Fixture) -> None:
-        fixture.term = 1  # the rig's entries are of term 2: it was handed on
+        fixture.term = 1  # the fixture's entries have term 2, as if another leader had appended them
         start = asyncio.create_task(fixture.level_upgrader.start())
         await asyncio.sleep(0)
-        assert fixture.rig.proposed
+        assert fixture.apply.proposed
         fixture.term = 2  # it leads again
         await fixture.commit()
-        assert fixture.rig.level.current == V2
+        assert fixture.apply.level.current == V2
         await fixture.commit()
         await start
-        assert fixture.rig.level.current == LATEST
+        assert fixture.apply.level.current == LATEST
         fixture.level_upgrader.stop()
 
     run(test)
 
 
-def test_a_log_without_room_is_asked_again() -> None:
+def test_an_upgrade_is_retried_when_the_log_is_full() -> None:
     async def test(fixture: Fixture) -> None:
-        fixture.rig.is_full = True
+        fixture.apply.is_full = True
         start = asyncio.create_task(fixture.level_upgrader.start())
         await asyncio.sleep(3 * POLL_INTERVAL_S)
-        fixture.rig.is_full = False
+        fixture.apply.is_full = False
         await fixture.commit()
         await start
-        assert fixture.rig.level.current == LATEST
+        assert fixture.apply.level.current == LATEST
         fixture.level_upgrader.stop()
 
     run(test)
 
 
-def test_a_member_that_never_started_stops_too() -> None:
+def test_an_upgrader_that_never_started_can_be_stopped() -> None:
     async def test(fixture: Fixture) -> None:
         fixture.level_upgrader.stop()
 

@@ -1,4 +1,4 @@
-"""Quorum reads: answered by the driver, or failed when their time is up, and then counted."""
+"""Quorum reads are completed by the driver, or fail and are counted when they time out."""
 
 import asyncio
 
@@ -11,7 +11,7 @@ from etcdpy.consensus.pending_reads import Reader
 
 
 class Reads:
-    """The driver's part: whom the test answers."""
+    """A fake driver that records reads for the test to complete."""
 
     def __init__(self) -> None:
         self.readers: list[Reader] = []
@@ -20,7 +20,7 @@ class Reads:
         self.readers.append(reader)
 
 
-def test_only_reads_whose_time_is_up_are_failed_and_counted() -> None:
+def test_only_reads_that_have_timed_out_are_failed_and_counted() -> None:
     async def test() -> None:
         reads = Reads()
         began: list[float] = []
@@ -39,9 +39,9 @@ def test_only_reads_whose_time_is_up_are_failed_and_counted() -> None:
         assert not second.done()
         third.set_result(8)
         linearizer.expire(now_s + 6, timeout_cause)
-        with pytest.raises(EtcdError) as refusal:
+        with pytest.raises(EtcdError) as error:
             await second
-        assert (refusal.value.code, refusal.value.cause) == (RAFT_INTERNAL, b"why")
+        assert (error.value.code, error.value.cause) == (RAFT_INTERNAL, b"why")
         assert third.result() == 8
         assert linearizer.failed_count == 1
         assert began == [pytest.approx(now_s, abs=1.0)]

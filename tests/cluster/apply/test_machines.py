@@ -1,4 +1,4 @@
-"""The state machines of a member are what replication goes by: mypy holds them to the contract."""
+"""A member's state machines. mypy checks that they implement the replication contract."""
 
 from random import Random
 from typing import Any
@@ -12,6 +12,6 @@ from tests.cluster.apply.ledger import Ledger
 MACHINES: list[Machine[Any]] = [TreeMachine(Tree(), lambda: None), Ledger(Random(1))]
 
 
-def test_each_has_a_number_of_its_own_and_begins_at_a_level_that_there_is() -> None:
+def test_each_machine_has_a_unique_number_and_a_valid_first_level() -> None:
     assert len({machine.number for machine in MACHINES}) == len(MACHINES)
     assert {machine.since for machine in MACHINES} <= set(LEVELS)

@@ -18,7 +18,7 @@ from tests.store.helpers import open_store, simulated
 CONFLICT = Withdrawal(False, "the evidence")
 
 
-class Rig:
+class Fixture:
     def __init__(self) -> None:
         self.files = simulated()
         self.data_dir, _ = open_store(self.files, Limits())
@@ -38,40 +38,40 @@ class Rig:
 
 
 def test_a_rolled_back_member_fails_with_its_own_error_class() -> None:
-    rig, withdrawal = Rig(), CONFLICT._replace(is_rolled_back=True)
-    rig.handle(withdrawal)
-    assert [type(error) for error in rig.failures] == [RolledBackError]
-    assert find_withdrawal(rig.data_dir) == withdrawal
+    fixture, withdrawal = Fixture(), CONFLICT._replace(is_rolled_back=True)
+    fixture.handle(withdrawal)
+    assert [type(error) for error in fixture.failures] == [RolledBackError]
+    assert find_withdrawal(fixture.data_dir) == withdrawal
 
 
 def test_a_full_disk_leaves_the_member_suspended(caplog: pytest.LogCaptureFixture) -> None:
-    rig = Rig()
-    rig.files.free_bytes = 0
-    rig.handle(CONFLICT)
-    assert (len(rig.reasons), rig.failures) == (1, [])
+    fixture = Fixture()
+    fixture.files.free_bytes = 0
+    fixture.handle(CONFLICT)
+    assert (len(fixture.reasons), fixture.failures) == (1, [])
     assert "do not restart this member" in caplog.text
 
 
 def test_a_damaged_file_counts_as_a_conflict() -> None:
-    rig = Rig()
-    write_withdrawal(rig.data_dir, CONFLICT._replace(is_rolled_back=True))
-    rig.files.poke(rig.path, b"{")
-    found = find_withdrawal(rig.data_dir)
+    fixture = Fixture()
+    write_withdrawal(fixture.data_dir, CONFLICT._replace(is_rolled_back=True))
+    fixture.files.poke(fixture.path, b"{")
+    found = find_withdrawal(fixture.data_dir)
     assert found is not None
     assert not found.is_rolled_back
 
 
 def test_the_file_of_another_store_is_ignored() -> None:
-    rig = Rig()
-    write_withdrawal(rig.data_dir, CONFLICT)
-    own = rig.data_dir.store_id.hex().encode()
-    rig.files.poke(rig.path, rig.files.peek(rig.path).replace(own, b"0" * len(own)))
-    assert find_withdrawal(rig.data_dir) is None
+    fixture = Fixture()
+    write_withdrawal(fixture.data_dir, CONFLICT)
+    own = fixture.data_dir.store_id.hex().encode()
+    fixture.files.poke(fixture.path, fixture.files.peek(fixture.path).replace(own, b"0" * len(own)))
+    assert find_withdrawal(fixture.data_dir) is None
 
 
 def test_a_conflict_without_a_withdrawal_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
-    rig = Rig()
+    fixture = Fixture()
     status = cast(Status, SimpleNamespace(ignored_conflict=(9, "the evidence")))
-    rig.handler.check(status)
-    rig.handler.check(status)
+    fixture.handler.check(status)
+    fixture.handler.check(status)
     assert caplog.text.count("ignoring peer 9") == 1

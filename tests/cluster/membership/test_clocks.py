@@ -1,4 +1,4 @@
-"""This machine's clock, however wrong; how far others' are off, from what they answer."""
+"""A member copes with a wrong local clock, and measures the clock offsets of its peers."""
 
 import re
 import time
@@ -23,14 +23,14 @@ SECOND_NS = 1_000_000_000
 YEAR_1990_S = 631_152_000
 
 
-def test_a_member_tells_its_time_to_older_ones_that_ask_for_it() -> None:
+def test_a_member_reports_its_time_to_older_releases_that_request_it() -> None:
     before_ns = time.time_ns()
     as_they_read = r'"Now":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z"'
     ((second, part),) = re.findall(
         as_they_read, call_handler(get_probing, TreeBackend()).body.decode()
     )
-    told_s = int(datetime.fromisoformat(second + "Z").timestamp())
-    assert before_ns <= told_s * SECOND_NS + int(part.ljust(9, "0")) <= time.time_ns()
+    reported_s = int(datetime.fromisoformat(second + "Z").timestamp())
+    assert before_ns <= reported_s * SECOND_NS + int(part.ljust(9, "0")) <= time.time_ns()
 
 
 @pytest.fixture
@@ -45,26 +45,26 @@ def find_difference(member: ClusterMember, other: ClusterMember) -> float | None
     return next((float(line.split()[-1]) for line in lines if line.startswith(name)), None)
 
 
-def test_a_clock_that_is_off_is_shown_and_said_by_the_others(cluster: Cluster) -> None:
+def test_a_clock_offset_is_measured_and_logged_by_the_peers(cluster: Cluster) -> None:
     first, second = cluster.all
     second.move_clock(OFFSET_S)
     cluster.start()
     cluster.identify()
     for member, other, ahead in ((first, second, 1), (second, first, -1)):
-        said = f"the clock difference against peer {other.id} is too high ["
-        wait_until(partial(has, member, said), DEADLINE_S, "the difference is said")
+        logged_lines = f"the clock difference against peer {other.id} is too high ["
+        wait_until(partial(has, member, logged_lines), DEADLINE_S, "the difference is said")
         assert find_difference(member, other) == pytest.approx(ahead * OFFSET_S, abs=5)
 
 
-def has(member: ClusterMember, said: str) -> bool:
-    return said in member.log_text()
+def has(member: ClusterMember, logged_lines: str) -> bool:
+    return logged_lines in member.log_text()
 
 
 class Machine:
     """A machine whose clock can be set."""
 
     def __init__(self, shown: str) -> None:
-        self.steady_ns = 5 * SECOND_NS  # since it was switched on
+        self.steady_ns = 5 * SECOND_NS  # since boot
         self.clock_ns = 0
         self.set(shown)
 
@@ -79,7 +79,7 @@ class Machine:
         return WallClock(lambda: self.clock_ns, lambda: self.steady_ns)
 
 
-def test_a_right_clock_is_taken_as_it_is() -> None:
+def test_a_correct_clock_is_used_unchanged() -> None:
     machine = Machine("2026-12-18")
     assert machine.wall_clock().now_ns() == machine.clock_ns
 
@@ -98,7 +98,7 @@ def test_a_clock_before_2000_is_read_as_a_later_one_until_it_is_set(shown: str) 
     assert clock.now_ns() == began_ns
 
 
-def test_a_clock_that_is_off_is_said_once_and_each_time_that_it_is_set(
+def test_a_wrong_clock_is_logged_once_and_again_after_each_jump(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     machine = Machine("1970-01-01")
@@ -115,7 +115,7 @@ def test_a_clock_that_is_off_is_said_once_and_each_time_that_it_is_set(
     assert re.search(r"was set back by 1h5m0s: keys with a TTL expire later$", back)
 
 
-def test_a_process_that_stood_still_between_two_clocks_sees_no_jump(
+def test_a_pause_between_two_clock_readings_is_not_a_jump(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     machine = Machine("2026-12-18")

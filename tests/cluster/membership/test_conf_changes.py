@@ -1,4 +1,4 @@
-"""Configuration changes to rows of members."""
+"""Applying configuration changes to the stored member list."""
 
 import msgpack
 import pytest
@@ -84,7 +84,7 @@ def test_a_change_carries_its_urls_and_its_proposers_token() -> None:
     assert (peer_urls_of(removed), token_of(removed)) == ((), b"other")
 
 
-def test_what_members_propose_passes() -> None:
+def test_valid_changes_pass_the_check() -> None:
     for change in (
         change_to_add(ONE, b"token"),
         change_to_add(TWO),
@@ -112,12 +112,12 @@ def test_what_members_propose_passes() -> None:
         msgpack.packb({(1, 2): 3}),
     ],
 )
-def test_a_change_that_could_not_be_applied_is_refused_before(context: bytes) -> None:
+def test_a_change_that_cannot_be_applied_is_rejected_in_advance(context: bytes) -> None:
     change = ConfChange(ConfChangeKind.ADD_VOTER, 3, context)
     with pytest.raises(ValueError, match=r".+"):
         check_data(encode_conf_change(change))
 
 
-def test_what_is_no_change_is_refused() -> None:
+def test_data_that_is_not_a_change_is_rejected() -> None:
     with pytest.raises(PeerError, match="must have three or five fields"):
         check_data(msgpack.packb(()))

@@ -1,4 +1,4 @@
-"""An early election: when a follower that lost the leader's stream campaigns, and when not."""
+"""When a follower that has lost the leader's stream campaigns before its election timeout."""
 
 import asyncio
 from dataclasses import dataclass, field
@@ -20,7 +20,7 @@ class FakeStatus:
 
 @dataclass
 class FakeDriver:
-    """Notes when it is asked to campaign; `elects` makes that succeed at once."""
+    """Records each campaign. With `elects`, a campaign succeeds at once."""
 
     status: FakeStatus = field(default_factory=FakeStatus)
     elects: bool = False
@@ -32,7 +32,7 @@ class FakeDriver:
 
 
 @dataclass
-class Scene:
+class Follower:
     """A follower whose leader's stream may break."""
 
     driver: FakeDriver
@@ -40,44 +40,44 @@ class Scene:
     election: EarlyElection
 
 
-def scene(*, elects: bool = False, seed: int = 0) -> Scene:
+def new_follower(*, elects: bool = False, seed: int = 0) -> Follower:
     driver = FakeDriver(elects=elects)
     active: set[int] = set()
     election = EarlyElection(cast(Driver, driver), active.__contains__, SPREAD_S, Random(seed))
-    return Scene(driver, active, election)
+    return Follower(driver, active, election)
 
 
-def test_it_campaigns_within_the_spread_and_once_when_that_elects() -> None:
+def test_a_follower_campaigns_within_the_spread_and_only_once_if_it_wins() -> None:
     async def test() -> None:
         for seed in range(50):
             began_s = asyncio.get_running_loop().time()
-            it = scene(elects=True, seed=seed)
-            it.election.peer_lost(LEADER)
+            follower = new_follower(elects=True, seed=seed)
+            follower.election.peer_lost(LEADER)
             await asyncio.sleep(100 * SPREAD_S)
-            assert len(it.driver.campaigns_s) == 1
-            assert 0 <= it.driver.campaigns_s[0] - began_s < SPREAD_S
+            assert len(follower.driver.campaigns_s) == 1
+            assert 0 <= follower.driver.campaigns_s[0] - began_s < SPREAD_S
 
     run_virtual(test)
 
 
-def test_two_members_seldom_ask_at_the_same_time() -> None:
+def test_two_members_seldom_campaign_at_the_same_time() -> None:
     async def test() -> None:
-        scenes = [scene(elects=True, seed=seed) for seed in range(20)]
-        for it in scenes:
-            it.election.peer_lost(LEADER)
+        followers = [new_follower(elects=True, seed=seed) for seed in range(20)]
+        for follower in followers:
+            follower.election.peer_lost(LEADER)
         await asyncio.sleep(SPREAD_S)
-        assert len({it.driver.campaigns_s[0] for it in scenes}) > 15
+        assert len({follower.driver.campaigns_s[0] for follower in followers}) > 15
 
     run_virtual(test)
 
 
-def test_without_success_it_asks_again_ever_less_often_and_then_leaves_it_to_the_timer() -> None:
+def test_failed_campaigns_back_off_and_then_defer_to_the_election_timer() -> None:
     async def test() -> None:
         began_s = asyncio.get_running_loop().time()
-        it = scene()
-        it.election.peer_lost(LEADER)
+        follower = new_follower()
+        follower.election.peer_lost(LEADER)
         await asyncio.sleep(100 * SPREAD_S)
-        campaigns_s = it.driver.campaigns_s
+        campaigns_s = follower.driver.campaigns_s
         assert len(campaigns_s) == ATTEMPTS_MAX
         for attempt, (before_s, campaign_s) in enumerate(
             zip([began_s, *campaigns_s], campaigns_s, strict=False)
@@ -87,44 +87,44 @@ def test_without_success_it_asks_again_ever_less_often_and_then_leaves_it_to_the
     run_virtual(test)
 
 
-def test_the_loss_of_another_peer_is_no_reason() -> None:
+def test_losing_another_peer_starts_no_campaign() -> None:
     async def test() -> None:
-        it = scene()
-        it.election.peer_lost(OTHER)
+        follower = new_follower()
+        follower.election.peer_lost(OTHER)
         await asyncio.sleep(100 * SPREAD_S)
-        assert it.driver.campaigns_s == []
+        assert follower.driver.campaigns_s == []
 
     run_virtual(test)
 
 
-def test_a_leader_that_is_connected_again_is_left_alone() -> None:
+def test_a_reconnected_leader_prevents_the_campaign() -> None:
     async def test() -> None:
-        it = scene()
-        it.election.peer_lost(LEADER)
-        it.active.add(LEADER)
+        follower = new_follower()
+        follower.election.peer_lost(LEADER)
+        follower.active.add(LEADER)
         await asyncio.sleep(100 * SPREAD_S)
-        assert it.driver.campaigns_s == []
+        assert follower.driver.campaigns_s == []
 
     run_virtual(test)
 
 
-def test_another_leader_that_was_found_meanwhile_is_left_alone() -> None:
+def test_a_new_leader_prevents_the_campaign() -> None:
     async def test() -> None:
-        it = scene()
-        it.election.peer_lost(LEADER)
-        it.driver.status.leader_id = OTHER
+        follower = new_follower()
+        follower.election.peer_lost(LEADER)
+        follower.driver.status.leader_id = OTHER
         await asyncio.sleep(100 * SPREAD_S)
-        assert it.driver.campaigns_s == []
+        assert follower.driver.campaigns_s == []
 
     run_virtual(test)
 
 
-def test_a_member_that_stops_does_not_campaign() -> None:
+def test_a_stopping_member_does_not_campaign() -> None:
     async def test() -> None:
-        it = scene()
-        it.election.peer_lost(LEADER)
-        it.election.stop()
+        follower = new_follower()
+        follower.election.peer_lost(LEADER)
+        follower.election.stop()
         await asyncio.sleep(100 * SPREAD_S)
-        assert it.driver.campaigns_s == []
+        assert follower.driver.campaigns_s == []
 
     run_virtual(test)

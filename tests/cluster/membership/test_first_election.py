@@ -1,4 +1,4 @@
-"""The first election: hurried once there is a majority to win it with, and nobody leads."""
+"""The first election starts early once a majority is connected and there is no leader."""
 
 import asyncio
 from dataclasses import dataclass, field
@@ -55,7 +55,7 @@ def hurry(driver: FakeDriver, voters: list[int], active: set[int]) -> asyncio.Ta
         ([1, 2, 3], {7}, False),
         ([1, 2, 3, 4], {2}, False),
         ([1, 2, 3, 4, 5], {2, 3}, True),
-        ([2, 3, 4], {2}, False),  # a learner has no vote of its own
+        ([2, 3, 4], {2}, False),  # a learner has no vote
         ([2, 3, 4], {2, 3}, True),
     ],
 )
@@ -71,7 +71,7 @@ def test_a_majority_has_to_be_connected(
     run_virtual(test)
 
 
-def test_who_connects_later_counts_for_some_seconds() -> None:
+def test_peers_that_connect_within_a_few_seconds_count_too() -> None:
     async def test() -> None:
         driver, active = FakeDriver(), set[int]()
         hurry(driver, [1, 2, 3], active)
@@ -90,7 +90,7 @@ def test_who_connects_later_counts_for_some_seconds() -> None:
     run_virtual(test)
 
 
-def test_nothing_is_hurried_once_there_is_a_leader_or_the_member_stops() -> None:
+def test_the_election_is_not_hurried_once_there_is_a_leader_or_the_member_stops() -> None:
     async def test() -> None:
         led, stopped = FakeDriver(FakeStatus(leader_id=2)), FakeDriver()
         hurry(led, [1, 2, 3], {2, 3})

@@ -1,4 +1,4 @@
-"""Whether a quorum has room, as member 1 of three sees it."""
+"""Whether a quorum has free disk space, as seen by member 1 of three."""
 
 from etcdpy.cluster.membership.full_disks import (
     ABSENCE_S_MAX,
@@ -29,7 +29,7 @@ def test_a_full_learner_does_not_count() -> None:
     assert disks.has_quorum_room
 
 
-def test_an_absent_member_matters_only_after_a_while_and_beside_a_full_one() -> None:
+def test_an_absent_member_matters_only_after_a_delay_and_if_another_is_full() -> None:
     disks = FullDisks(1, lambda member_id: member_id != 3)
     disks.update(VOTERS, 0.0, is_full=True)
     assert (disks.has_quorum_room, disks.is_needed) == (True, True)

@@ -1,4 +1,4 @@
-"""A leader that stops: who is asked to lead, and how long that may take."""
+"""Leadership transfer at shutdown: which member is chosen, and how long the leader waits."""
 
 import asyncio
 from dataclasses import dataclass, field
@@ -23,17 +23,17 @@ class FakeStatus:
 
 @dataclass
 class FakeDriver:
-    """A driver whose cluster obeys a transfer after a while, or never."""
+    """A driver that completes a transfer after a delay, or never."""
 
     status: FakeStatus = field(default_factory=FakeStatus)
-    obeys_after_s: float | None = 0.1
-    asked: list[int] = field(default_factory=list)
+    completes_after_s: float | None = 0.1
+    transfers: list[int] = field(default_factory=list)
 
     def transfer_leadership(self, to: int) -> None:
-        self.asked.append(to)
-        if self.obeys_after_s is not None:
+        self.transfers.append(to)
+        if self.completes_after_s is not None:
             loop = asyncio.get_running_loop()
-            loop.call_later(self.obeys_after_s, self._lead, to)
+            loop.call_later(self.completes_after_s, self._lead, to)
 
     def _lead(self, leader_id: int) -> None:
         self.status.role = Role.FOLLOWER
@@ -41,7 +41,7 @@ class FakeDriver:
 
 
 class Connections:
-    """For how long each peer has been connected; it can be lost later."""
+    """How long each peer has been connected. A test can disconnect a peer later."""
 
     def __init__(self, connected: dict[int, float]) -> None:
         self.connected = connected
@@ -60,13 +60,13 @@ async def time_of(
     return loop.time() - began_s
 
 
-def test_the_voter_that_was_connected_longest_leads(caplog: pytest.LogCaptureFixture) -> None:
+def test_the_longest_connected_voter_is_chosen(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO")
 
     async def main() -> None:
         driver = FakeDriver()
         took_s = await time_of(driver, Connections({2: 5.0, 3: 9.0, 4: 99.0}))
-        assert (driver.asked, driver.status.leader_id) == ([3], 3)
+        assert (driver.transfers, driver.status.leader_id) == ([3], 3)
         assert took_s == pytest.approx(0.1, abs=0.01)
 
     run_virtual(main)
@@ -74,9 +74,9 @@ def test_the_voter_that_was_connected_longest_leads(caplog: pytest.LogCaptureFix
     assert caplog.messages[1].startswith("1 finished leadership transfer from 1 to 3 (took ")
 
 
-def test_it_is_over_too_when_somebody_else_leads() -> None:
+def test_the_handover_also_ends_when_another_member_becomes_leader() -> None:
     async def main() -> None:
-        driver = FakeDriver(obeys_after_s=None)
+        driver = FakeDriver(completes_after_s=None)
         asyncio.get_running_loop().call_later(0.5, driver._lead, 2)
         assert await time_of(driver, Connections({2: 5.0, 3: 9.0})) < 0.6
 
@@ -91,33 +91,33 @@ def test_it_is_over_too_when_somebody_else_leads() -> None:
         (FakeStatus(), (1,)),
     ],
 )
-def test_who_does_not_lead_or_is_alone_asks_nobody(
+def test_a_follower_or_a_single_member_transfers_nothing(
     status: FakeStatus, voters: tuple[int, ...]
 ) -> None:
     async def main() -> None:
         driver = FakeDriver(status)
         assert await time_of(driver, Connections({2: 5.0}), voters) == 0.0
-        assert driver.asked == []
+        assert driver.transfers == []
 
     run_virtual(main)
 
 
-def test_without_a_connected_voter_nobody_is_waited_for(caplog: pytest.LogCaptureFixture) -> None:
+def test_without_a_connected_voter_the_leader_does_not_wait(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         driver = FakeDriver()
         assert await time_of(driver, Connections({4: 9.0})) == 0.0
-        assert driver.asked == []
+        assert driver.transfers == []
 
     run_virtual(main)
     assert caplog.messages == ["1 failed to transfer leadership (etcdserver: unhealthy cluster)"]
 
 
-def test_a_transfer_that_does_not_happen_is_given_up(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_stalled_transfer_times_out(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
-        driver = FakeDriver(obeys_after_s=None)
+        driver = FakeDriver(completes_after_s=None)
         took_s = await time_of(driver, Connections({2: 5.0}))
         assert took_s == pytest.approx(TIMEOUT_S, abs=0.1)
-        assert driver.asked == [2]
+        assert driver.transfers == [2]
 
     run_virtual(main)
     assert caplog.messages == [
@@ -126,21 +126,21 @@ def test_a_transfer_that_does_not_happen_is_given_up(caplog: pytest.LogCaptureFi
     ]
 
 
-def test_when_the_chosen_one_goes_away_another_is_asked() -> None:
+def test_another_voter_is_chosen_if_the_first_disconnects() -> None:
     async def main() -> None:
-        driver, connections = FakeDriver(obeys_after_s=3.0), Connections({2: 5.0, 3: 9.0})
+        driver, connections = FakeDriver(completes_after_s=3.0), Connections({2: 5.0, 3: 9.0})
         asyncio.get_running_loop().call_later(1.0, connections.connected.pop, 3)
         await time_of(driver, connections)
-        assert driver.asked == [3, 2]
+        assert driver.transfers == [3, 2]
 
     run_virtual(main)
 
 
-def test_when_all_others_go_away_nobody_is_waited_for() -> None:
-    """As when all members are told to stop at once: those that do not lead are gone at once."""
+def test_the_leader_stops_waiting_when_all_peers_disconnect() -> None:
+    """This happens when all members are stopped together, because followers exit at once."""
 
     async def main() -> None:
-        driver, connections = FakeDriver(obeys_after_s=None), Connections({2: 5.0, 3: 9.0})
+        driver, connections = FakeDriver(completes_after_s=None), Connections({2: 5.0, 3: 9.0})
         asyncio.get_running_loop().call_later(0.2, connections.connected.clear)
         assert await time_of(driver, connections) < 0.3
 

@@ -1,4 +1,4 @@
-"""Ids against the vectors that the real etcd gave."""
+"""Member and cluster IDs match those recorded from etcd."""
 
 import pytest
 

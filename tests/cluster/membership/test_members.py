@@ -1,4 +1,4 @@
-"""The members as one of them knows them: whom it dials, whom it ends with, when it leaves."""
+"""One member's view of the cluster: which peers it dials or drops, and when it exits."""
 
 import asyncio
 import random
@@ -35,7 +35,7 @@ def tree_of(*changes: ConfChange) -> Tree:
     return tree
 
 
-class Rig:
+class Fixture:
     """Member 1 with a transport that is not started."""
 
     def __init__(self, tree: Tree, remotes: Sequence[Member] = ()) -> None:
@@ -55,7 +55,7 @@ class Rig:
         return {peer.member_id: peer.urls for peer in self.transport.peers}
 
     def install(self, *changes: ConfChange) -> None:
-        """Put a snapshot in which these changes are applied in the place of the tree."""
+        """Replace the tree with a snapshot in which these changes are applied."""
         replace_state(self.tree, tree_of(*changes))
         self.cluster.follow()
 
@@ -63,88 +63,88 @@ class Rig:
 ADDED = [change_to_add(member) for member in (ME, TWO, THREE)]
 
 
-def test_who_is_a_member_at_the_start_is_dialled() -> None:
+def test_the_initial_members_are_dialled() -> None:
     async def test() -> None:
-        rig = Rig(tree_of(*ADDED))
-        assert rig.dialled == {2: TWO.peer_urls, 3: THREE.peer_urls}
+        fixture = Fixture(tree_of(*ADDED))
+        assert fixture.dialled == {2: TWO.peer_urls, 3: THREE.peer_urls}
 
     run_virtual(test)
 
 
-def test_the_dialled_follow_the_changes() -> None:
+def test_the_dialled_peers_follow_membership_changes() -> None:
     async def test() -> None:
-        rig = Rig(tree_of(*ADDED))
-        assert rig.cluster.apply(change_to_add(FOUR)) is None
-        assert rig.cluster.apply(change_to_update(2, ["http://b:1", "http://a:1"])) is None
-        assert rig.cluster.apply(change_to_remove(3)) is None
-        assert rig.dialled == {2: ("http://a:1", "http://b:1"), 4: FOUR.peer_urls}
-        await rig.transport.stop()
+        fixture = Fixture(tree_of(*ADDED))
+        assert fixture.cluster.apply(change_to_add(FOUR)) is None
+        assert fixture.cluster.apply(change_to_update(2, ["http://b:1", "http://a:1"])) is None
+        assert fixture.cluster.apply(change_to_remove(3)) is None
+        assert fixture.dialled == {2: ("http://a:1", "http://b:1"), 4: FOUR.peer_urls}
+        await fixture.transport.stop()
 
     run_virtual(test)
 
 
-def test_a_change_without_effect_changes_nobody() -> None:
+def test_a_change_without_effect_keeps_the_peers() -> None:
     async def test() -> None:
-        rig = Rig(tree_of(*ADDED))
-        before = rig.dialled
+        fixture = Fixture(tree_of(*ADDED))
+        before = fixture.dialled
         moved = change_to_update(2, THREE.peer_urls)
-        assert rig.cluster.apply(moved) is MembershipFailure.PEER_URL_EXISTS
-        assert rig.cluster.apply(change_to_remove(77)) is MembershipFailure.ID_NOT_FOUND
-        assert rig.dialled == before
+        assert fixture.cluster.apply(moved) is MembershipFailure.PEER_URL_EXISTS
+        assert fixture.cluster.apply(change_to_remove(77)) is MembershipFailure.ID_NOT_FOUND
+        assert fixture.dialled == before
 
     run_virtual(test)
 
 
-def test_others_are_told_where_this_member_has_moved() -> None:
+def test_peers_are_sent_the_new_urls_of_this_member() -> None:
     async def test() -> None:
-        rig = Rig(tree_of(*ADDED))
-        assert rig.cluster.apply(change_to_update(ME.id, ["http://new:1"])) is None
-        assert rig.transport.identity.peer_urls == ("http://new:1",)
-        assert ME.id not in rig.dialled
+        fixture = Fixture(tree_of(*ADDED))
+        assert fixture.cluster.apply(change_to_update(ME.id, ["http://new:1"])) is None
+        assert fixture.transport.identity.peer_urls == ("http://new:1",)
+        assert ME.id not in fixture.dialled
 
     run_virtual(test)
 
 
-def test_a_member_that_is_not_connected_has_said_no_level() -> None:
+def test_a_disconnected_member_has_no_known_level() -> None:
     async def test() -> None:
-        rig = Rig(tree_of(*ADDED))
-        assert rig.cluster.levels() == [1, 0, 0]
+        fixture = Fixture(tree_of(*ADDED))
+        assert fixture.cluster.levels() == [1, 0, 0]
 
     run_virtual(test)
 
 
-def test_a_joining_member_dials_those_it_has_heard_of() -> None:
+def test_a_joining_member_dials_the_remote_members_it_was_given() -> None:
     async def test() -> None:
-        rig = Rig(Tree(), remotes=[TWO, THREE])
-        assert rig.dialled == {2: TWO.peer_urls, 3: THREE.peer_urls}
+        fixture = Fixture(Tree(), remotes=[TWO, THREE])
+        assert fixture.dialled == {2: TWO.peer_urls, 3: THREE.peer_urls}
 
     run_virtual(test)
 
 
-def test_a_snapshot_brings_its_members() -> None:
+def test_the_members_of_a_snapshot_are_dialled() -> None:
     async def test() -> None:
-        rig = Rig(tree_of(*ADDED))
-        rig.install(*ADDED, change_to_update(2, ["http://new:1"]), change_to_add(FOUR))
-        assert rig.dialled == {2: ("http://new:1",), 3: THREE.peer_urls, 4: FOUR.peer_urls}
+        fixture = Fixture(tree_of(*ADDED))
+        fixture.install(*ADDED, change_to_update(2, ["http://new:1"]), change_to_add(FOUR))
+        assert fixture.dialled == {2: ("http://new:1",), 3: THREE.peer_urls, 4: FOUR.peer_urls}
 
     run_virtual(test)
 
 
-def test_a_snapshot_ends_with_those_that_it_removed() -> None:
+def test_members_removed_in_a_snapshot_are_dropped() -> None:
     async def test() -> None:
-        rig = Rig(tree_of(*ADDED))
-        rig.install(*ADDED, change_to_remove(3))
-        assert list(rig.dialled) == [2]
-        await rig.transport.stop()
+        fixture = Fixture(tree_of(*ADDED))
+        fixture.install(*ADDED, change_to_remove(3))
+        assert list(fixture.dialled) == [2]
+        await fixture.transport.stop()
 
     run_virtual(test)
 
 
-def test_a_snapshot_older_than_a_member_does_not_tell_it_that_it_was_removed() -> None:
+def test_a_snapshot_that_predates_a_member_does_not_remove_it() -> None:
     async def test() -> None:
-        rig = Rig(Tree(), remotes=[TWO, FOUR])
-        rig.install(*ADDED)  # the log after it adds member 4
-        assert list(rig.dialled) == [2, 3, 4]
+        fixture = Fixture(Tree(), remotes=[TWO, FOUR])
+        fixture.install(*ADDED)  # the log after it adds member 4
+        assert list(fixture.dialled) == [2, 3, 4]
 
     run_virtual(test)
 
@@ -152,37 +152,37 @@ def test_a_snapshot_older_than_a_member_does_not_tell_it_that_it_was_removed() -
 @pytest.mark.parametrize(
     ("is_reported_by_peer", "lingers_s"), [(True, LINGER_S), (False, LINGER_ELECTIONS * ELECTION_S)]
 )
-def test_a_removed_member_goes_on_for_a_while(is_reported_by_peer: bool, lingers_s: float) -> None:
+def test_a_removed_member_keeps_running_briefly(is_reported_by_peer: bool, lingers_s: float) -> None:
     async def test() -> None:
         loop = asyncio.get_running_loop()
-        rig = Rig(tree_of(*ADDED))
+        fixture = Fixture(tree_of(*ADDED))
         began_s = loop.time()
-        rig.cluster.leave(is_reported_by_peer=is_reported_by_peer)
-        rig.cluster.leave(is_reported_by_peer=True)  # to hear it again changes nothing
-        await rig.cluster.removed
+        fixture.cluster.leave(is_reported_by_peer=is_reported_by_peer)
+        fixture.cluster.leave(is_reported_by_peer=True)  # a second notice changes nothing
+        await fixture.cluster.removed
         assert loop.time() - began_s == pytest.approx(lingers_s)
 
     run_virtual(test)
 
 
-def test_who_stops_meanwhile_leaves_at_once() -> None:
+def test_stopping_cancels_the_delayed_exit() -> None:
     async def test() -> None:
-        rig = Rig(tree_of(*ADDED))
-        rig.cluster.leave(is_reported_by_peer=True)
-        rig.cluster.stop()
+        fixture = Fixture(tree_of(*ADDED))
+        fixture.cluster.leave(is_reported_by_peer=True)
+        fixture.cluster.stop()
         await asyncio.sleep(10)
-        assert not rig.cluster.removed.done()
+        assert not fixture.cluster.removed.done()
 
     run_virtual(test)
 
 
-def test_learners_do_not_vote_and_releases_are_as_said_last() -> None:
+def test_learners_do_not_vote_and_releases_are_the_last_reported_ones() -> None:
     async def test() -> None:
         learner = Member(3, THREE.peer_urls, is_learner=True)
-        rig = Rig(tree_of(change_to_add(ME), change_to_add(TWO), change_to_add(learner)))
-        assert rig.cluster.voter_ids == [1, 2]
-        assert rig.cluster.releases() == [PEER_VERSION, "", ""]
-        rig.transport.peers[1].version = "3.5.0"
-        assert rig.cluster.releases() == [PEER_VERSION, "", "3.5.0"]
+        fixture = Fixture(tree_of(change_to_add(ME), change_to_add(TWO), change_to_add(learner)))
+        assert fixture.cluster.voter_ids == [1, 2]
+        assert fixture.cluster.releases() == [PEER_VERSION, "", ""]
+        fixture.transport.peers[1].version = "3.5.0"
+        assert fixture.cluster.releases() == [PEER_VERSION, "", "3.5.0"]
 
     run_virtual(test)

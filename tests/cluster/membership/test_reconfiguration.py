@@ -1,4 +1,4 @@
-"""Changes of members: what the strict check lets through, and what becomes of a change.
+"""Membership changes: what the strict reconfiguration check allows, and the result of a change.
 
 Source: spec/v2/members.md sections 1, 3.2 and 4.
 """
@@ -38,15 +38,15 @@ NOT_ENOUGH_STARTED = "etcdserver: re-configuration failed due to not enough star
 UNHEALTHY = "etcdserver: unhealthy cluster"
 
 #: Connected for long enough, for too short a time, and not at all.
-WELL, NEW, DOWN = HEALTHY_AFTER_S + 0.1, HEALTHY_AFTER_S - 0.1, None
+HEALTHY, NEW, DOWN = HEALTHY_AFTER_S + 0.1, HEALTHY_AFTER_S - 0.1, None
 
 
 def url_of(member_id: int) -> str:
     return f"http://127.0.0.1:{member_id}"
 
 
-class Rig:
-    """A member of a cluster, and a log that takes every change."""
+class Fixture:
+    """A cluster member whose log accepts every change."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class Rig:
         learners: tuple[int, ...] = (),
         is_strict: bool = True,
     ) -> None:
-        """`connected` are the other members, and for how long."""
+        """`connected` gives how long each other member has been connected."""
         self.tree = Tree()
         self.proposed: list[ConfChange] = []
         self.is_answering = True
@@ -92,8 +92,8 @@ class Rig:
         return [member.id for member in members.list_members(self.tree)]
 
 
-async def refusal_of(change: Coroutine[None, None, object]) -> str:
-    """Return why a change was refused, nothing if it was not."""
+async def rejection_of(change: Coroutine[None, None, object]) -> str:
+    """Return why a change was rejected, or nothing if it was accepted."""
     try:
         await change
     except ReconfigurationError as error:
@@ -104,66 +104,66 @@ async def refusal_of(change: Coroutine[None, None, object]) -> str:
 # The strict check
 
 ADDITIONS = [
-    ({2: WELL, 3: WELL}, (), ""),
-    ({2: WELL, 3: NEW}, (), UNHEALTHY),
-    ({2: WELL, 3: DOWN}, (), UNHEALTHY),
-    ({}, (), ""),  # one that is alone may always be joined
-    ({2: WELL}, (), ""),
+    ({2: HEALTHY, 3: HEALTHY}, (), ""),
+    ({2: HEALTHY, 3: NEW}, (), UNHEALTHY),
+    ({2: HEALTHY, 3: DOWN}, (), UNHEALTHY),
+    ({}, (), ""),  # a single member can always add another
+    ({2: HEALTHY}, (), ""),
     ({2: DOWN}, (2,), NOT_ENOUGH_STARTED),  # the second add, before the first has started
-    ({2: WELL, 3: WELL}, (3,), NOT_ENOUGH_STARTED),
-    ({2: WELL, 3: WELL, 4: WELL}, (4,), ""),
-    ({2: WELL, 3: WELL, 4: DOWN}, (4,), ""),
-    ({2: WELL, 3: WELL, 4: DOWN}, (), ""),
-    ({2: WELL, 3: NEW, 4: DOWN}, (), UNHEALTHY),
-    ({2: WELL, 3: WELL, 4: WELL, 5: DOWN}, (), ""),
-    ({2: WELL, 3: WELL, 4: DOWN, 5: DOWN}, (), UNHEALTHY),
+    ({2: HEALTHY, 3: HEALTHY}, (3,), NOT_ENOUGH_STARTED),
+    ({2: HEALTHY, 3: HEALTHY, 4: HEALTHY}, (4,), ""),
+    ({2: HEALTHY, 3: HEALTHY, 4: DOWN}, (4,), ""),
+    ({2: HEALTHY, 3: HEALTHY, 4: DOWN}, (), ""),
+    ({2: HEALTHY, 3: NEW, 4: DOWN}, (), UNHEALTHY),
+    ({2: HEALTHY, 3: HEALTHY, 4: HEALTHY, 5: DOWN}, (), ""),
+    ({2: HEALTHY, 3: HEALTHY, 4: DOWN, 5: DOWN}, (), UNHEALTHY),
     ({2: DOWN}, (), UNHEALTHY),
 ]
 
 
 @pytest.mark.parametrize(("connected", "unstarted", "refusal"), ADDITIONS)
-def test_a_member_is_added_only_to_members_that_are_well(
+def test_a_member_is_added_only_to_a_healthy_cluster(
     connected: Mapping[int, float | None], unstarted: tuple[int, ...], refusal: str
 ) -> None:
     async def main() -> None:
-        rig = Rig(connected, unstarted=unstarted)
-        assert await refusal_of(rig.reconfiguration.add(URL)) == refusal
-        assert len(rig.proposed) == (0 if refusal else 1)
+        fixture = Fixture(connected, unstarted=unstarted)
+        assert await rejection_of(fixture.reconfiguration.add(URL)) == refusal
+        assert len(fixture.proposed) == (0 if refusal else 1)
 
     run_virtual(main)
 
 
 def test_the_voters_stay_while_an_admission_is_not_in_the_log() -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: WELL, 4: WELL}, unstarted=(4,))
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY, 4: HEALTHY}, unstarted=(4,))
         bindings = bindings_of(ME)
         bindings.bind(4, b"store")
-        rig.reconfiguration.find_unbound = lambda change: admission.find_unbound(
-            change, members.list_members(rig.tree), bindings
+        fixture.reconfiguration.find_unbound = lambda change: admission.find_unbound(
+            change, members.list_members(fixture.tree), bindings
         )
-        assert await refusal_of(rig.reconfiguration.add(URL)) == NOT_ENOUGH_STARTED
-        assert await refusal_of(rig.reconfiguration.remove(3)) == NOT_ENOUGH_STARTED
-        assert await refusal_of(rig.reconfiguration.add(URL, is_learner=True)) == ""
-        assert await refusal_of(rig.reconfiguration.remove(4)) == ""
+        assert await rejection_of(fixture.reconfiguration.add(URL)) == NOT_ENOUGH_STARTED
+        assert await rejection_of(fixture.reconfiguration.remove(3)) == NOT_ENOUGH_STARTED
+        assert await rejection_of(fixture.reconfiguration.add(URL, is_learner=True)) == ""
+        assert await rejection_of(fixture.reconfiguration.remove(4)) == ""
 
     run_virtual(main)
 
 
 REMOVALS = [
-    (2, {2: WELL, 3: WELL}, (), ""),
-    (ME, {2: WELL, 3: WELL}, (), ""),
-    (3, {2: WELL, 3: DOWN}, (), ""),  # the dead one of three
-    (2, {2: WELL, 3: DOWN}, (), UNHEALTHY),
-    (ME, {2: WELL, 3: DOWN}, (), UNHEALTHY),
-    (2, {2: NEW, 3: WELL}, (), UNHEALTHY),
-    (2, {2: WELL}, (), ""),  # either of two
-    (ME, {2: WELL}, (), ""),
+    (2, {2: HEALTHY, 3: HEALTHY}, (), ""),
+    (ME, {2: HEALTHY, 3: HEALTHY}, (), ""),
+    (3, {2: HEALTHY, 3: DOWN}, (), ""),  # the dead one of three
+    (2, {2: HEALTHY, 3: DOWN}, (), UNHEALTHY),
+    (ME, {2: HEALTHY, 3: DOWN}, (), UNHEALTHY),
+    (2, {2: NEW, 3: HEALTHY}, (), UNHEALTHY),
+    (2, {2: HEALTHY}, (), ""),  # either of two
+    (ME, {2: HEALTHY}, (), ""),
     (ME, {}, (), NOT_ENOUGH_STARTED),  # the only one
-    (ME, {2: WELL}, (2,), NOT_ENOUGH_STARTED),  # the only one that has started
+    (ME, {2: HEALTHY}, (2,), NOT_ENOUGH_STARTED),  # the only one that has started
     (2, {2: DOWN}, (2,), ""),
     (ME, {2: DOWN}, (), UNHEALTHY),
-    (2, {2: WELL, 3: WELL, 4: DOWN, 5: WELL}, (), ""),
-    (2, {2: WELL, 3: WELL, 4: DOWN, 5: DOWN}, (), UNHEALTHY),
+    (2, {2: HEALTHY, 3: HEALTHY, 4: DOWN, 5: HEALTHY}, (), ""),
+    (2, {2: HEALTHY, 3: HEALTHY, 4: DOWN, 5: DOWN}, (), UNHEALTHY),
 ]
 
 
@@ -175,55 +175,55 @@ def test_a_member_is_removed_only_if_the_others_are_a_quorum(
     refusal: str,
 ) -> None:
     async def main() -> None:
-        rig = Rig(connected, unstarted=unstarted)
-        assert await refusal_of(rig.reconfiguration.remove(member_id)) == refusal
-        assert (member_id in rig.member_ids) is bool(refusal)
+        fixture = Fixture(connected, unstarted=unstarted)
+        assert await rejection_of(fixture.reconfiguration.remove(member_id)) == refusal
+        assert (member_id in fixture.member_ids) is bool(refusal)
 
     run_virtual(main)
 
 
-def test_a_learner_counts_for_nothing_and_may_always_be_removed() -> None:
+def test_a_learner_does_not_count_and_may_always_be_removed() -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: DOWN, 4: DOWN}, learners=(3, 4), unstarted=(4,))
-        assert await refusal_of(rig.reconfiguration.add(URL)) == ""
-        rig = Rig({2: DOWN, 3: DOWN, 4: WELL}, learners=(4,))
-        assert await refusal_of(rig.reconfiguration.remove(4)) == ""
+        fixture = Fixture({2: HEALTHY, 3: DOWN, 4: DOWN}, learners=(3, 4), unstarted=(4,))
+        assert await rejection_of(fixture.reconfiguration.add(URL)) == ""
+        fixture = Fixture({2: DOWN, 3: DOWN, 4: HEALTHY}, learners=(4,))
+        assert await rejection_of(fixture.reconfiguration.remove(4)) == ""
 
     run_virtual(main)
 
 
-def test_without_the_check_anything_is_tried() -> None:
+def test_without_the_check_any_change_is_proposed() -> None:
     async def main() -> None:
-        rig = Rig({2: DOWN, 3: DOWN}, unstarted=(2, 3), is_strict=False)
-        assert await refusal_of(rig.reconfiguration.add(URL)) == ""
-        assert await refusal_of(rig.reconfiguration.remove(ME)) == ""
+        fixture = Fixture({2: DOWN, 3: DOWN}, unstarted=(2, 3), is_strict=False)
+        assert await rejection_of(fixture.reconfiguration.add(URL)) == ""
+        assert await rejection_of(fixture.reconfiguration.remove(ME)) == ""
 
     run_virtual(main)
 
 
 def test_new_urls_are_never_checked() -> None:
     async def main() -> None:
-        rig = Rig({2: DOWN, 3: DOWN}, unstarted=(2, 3))
-        assert await refusal_of(rig.reconfiguration.update(2, ["http://b:1", "http://a:1"])) == ""
-        moved = next(m for m in members.list_members(rig.tree) if m.id == 2)
+        fixture = Fixture({2: DOWN, 3: DOWN}, unstarted=(2, 3))
+        assert await rejection_of(fixture.reconfiguration.update(2, ["http://b:1", "http://a:1"])) == ""
+        moved = next(m for m in members.list_members(fixture.tree) if m.id == 2)
         assert moved.peer_urls == ("http://a:1", "http://b:1")
 
     run_virtual(main)
 
 
-# What becomes of a change
+# The result of a change
 
 
-def test_a_new_members_id_is_of_its_urls_and_the_second(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_new_member_id_depends_on_the_urls_and_the_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcdpy.cluster.membership.reconfiguration.time.time", lambda: 1795223560.9)
 
     async def main() -> None:
-        rig = Rig({})
-        added = await rig.reconfiguration.add(["http://127.0.0.1:22390", "http://10.0.0.9:1"])
+        fixture = Fixture({})
+        added = await fixture.reconfiguration.add(["http://127.0.0.1:22390", "http://10.0.0.9:1"])
         assert added.id == 0xBBA92D4E90DE408C
         assert added.peer_urls == ("http://10.0.0.9:1", "http://127.0.0.1:22390")
-        assert peer_urls_of(rig.proposed[0]) == added.peer_urls
-        assert added in members.list_members(rig.tree)
+        assert peer_urls_of(fixture.proposed[0]) == added.peer_urls
+        assert added in members.list_members(fixture.tree)
 
     run_virtual(main)
 
@@ -239,110 +239,110 @@ def test_a_new_members_id_is_of_its_urls_and_the_second(monkeypatch: pytest.Monk
         (lambda of: of.update(0, URL), MembershipFailure.ID_NOT_FOUND),
     ],
 )
-def test_a_change_without_effect_says_why(
+def test_a_change_without_effect_reports_why(
     change: Callable[[Reconfiguration], Coroutine[None, None, object]], refusal: MembershipFailure
 ) -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: WELL})
-        assert await refusal_of(change(rig.reconfiguration)) == refusal.value
-        assert rig.member_ids == [1, 2, 3]
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY})
+        assert await rejection_of(change(fixture.reconfiguration)) == refusal.value
+        assert fixture.member_ids == [1, 2, 3]
 
     run_virtual(main)
 
 
-def test_an_id_that_was_removed_is_known_as_such() -> None:
+def test_a_removed_id_is_reported_as_removed() -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: WELL})
-        await rig.reconfiguration.remove(3)
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY})
+        await fixture.reconfiguration.remove(3)
         cause = MembershipFailure.ID_REMOVED.value
-        assert await refusal_of(rig.reconfiguration.remove(3)) == cause
-        assert await refusal_of(rig.reconfiguration.update(3, URL)) == cause
+        assert await rejection_of(fixture.reconfiguration.remove(3)) == cause
+        assert await rejection_of(fixture.reconfiguration.update(3, URL)) == cause
 
     run_virtual(main)
 
 
-def test_an_id_that_is_nobodys_never_reaches_the_log() -> None:
+def test_an_unknown_id_never_reaches_the_log() -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: WELL})
-        await refusal_of(rig.reconfiguration.remove(0))
-        assert rig.proposed == []
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY})
+        await rejection_of(fixture.reconfiguration.remove(0))
+        assert fixture.proposed == []
 
     run_virtual(main)
 
 
-def test_equal_changes_have_results_of_their_own() -> None:
+def test_equal_changes_have_separate_results() -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: WELL})
-        results = [refusal_of(rig.reconfiguration.remove(3)) for _ in range(2)]
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY})
+        results = [rejection_of(fixture.reconfiguration.remove(3)) for _ in range(2)]
         assert await asyncio.gather(*results) == ["", MembershipFailure.ID_REMOVED.value]
 
     run_virtual(main)
 
 
-def test_a_change_of_another_member_answers_nobody() -> None:
+def test_a_change_from_another_member_completes_no_request() -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: WELL})
-        rig.is_answering = False
-        mine = asyncio.ensure_future(refusal_of(rig.reconfiguration.remove(3)))
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY})
+        fixture.is_answering = False
+        mine = asyncio.ensure_future(rejection_of(fixture.reconfiguration.remove(3)))
         await asyncio.sleep(0)
-        rig.commit(ConfChange(ConfChangeKind.REMOVE, 3, change_to_add(Member(3, URL)).context))
+        fixture.commit(ConfChange(ConfChangeKind.REMOVE, 3, change_to_add(Member(3, URL)).context))
         await asyncio.sleep(1.0)
         assert not mine.done()
-        rig.commit(rig.proposed[0])
+        fixture.commit(fixture.proposed[0])
         assert await mine == MembershipFailure.ID_REMOVED.value
 
     run_virtual(main)
 
 
-def test_a_change_that_is_not_applied_in_time_says_so_and_may_still_be() -> None:
+def test_a_change_that_times_out_may_still_be_applied() -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: WELL})
-        rig.is_answering = False
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY})
+        fixture.is_answering = False
         loop = asyncio.get_running_loop()
         began_s = loop.time()
-        cause = await refusal_of(rig.reconfiguration.remove(3))
+        cause = await rejection_of(fixture.reconfiguration.remove(3))
         assert cause == f"began at {began_s:.0f}"
         assert loop.time() - began_s == pytest.approx(TIMEOUT_S)
-        rig.commit(rig.proposed[0])
-        assert rig.member_ids == [1, 2]
+        fixture.commit(fixture.proposed[0])
+        assert fixture.member_ids == [1, 2]
 
     run_virtual(main)
 
 
-def test_a_change_that_finds_no_room_says_so_at_once() -> None:
+def test_a_change_fails_at_once_when_the_log_is_full() -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: WELL})
-        rig.room = EtcdError(RAFT_INTERNAL, b"etcdserver: too many requests")
-        cause = await refusal_of(rig.reconfiguration.remove(3))
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY})
+        fixture.room = EtcdError(RAFT_INTERNAL, b"etcdserver: too many requests")
+        cause = await rejection_of(fixture.reconfiguration.remove(3))
         assert cause == "etcdserver: too many requests"
 
     run_virtual(main)
 
 
-def test_a_client_that_goes_away_does_not_stop_its_change() -> None:
+def test_a_disconnected_client_does_not_stop_its_change() -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: WELL})
-        rig.is_answering = False
-        asked = asyncio.ensure_future(rig.reconfiguration.remove(3))
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY})
+        fixture.is_answering = False
+        asked = asyncio.ensure_future(fixture.reconfiguration.remove(3))
         await asyncio.sleep(0)
         asked.cancel()
         await asyncio.gather(asked, return_exceptions=True)
         assert asked.cancelled()
-        rig.commit(rig.proposed[0])
-        assert rig.member_ids == [1, 2]
+        fixture.commit(fixture.proposed[0])
+        assert fixture.member_ids == [1, 2]
 
     run_virtual(main)
 
 
 def test_each_change_has_a_token_of_its_own() -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: WELL}, is_strict=False)
-        await rig.reconfiguration.add(URL)
-        await rig.reconfiguration.update(2, ["http://b:1"])
-        await rig.reconfiguration.remove(3)
-        tokens = {token_of(change) for change in rig.proposed}
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY}, is_strict=False)
+        await fixture.reconfiguration.add(URL)
+        await fixture.reconfiguration.update(2, ["http://b:1"])
+        await fixture.reconfiguration.remove(3)
+        tokens = {token_of(change) for change in fixture.proposed}
         assert len(tokens) == 3
-        assert b"" not in tokens  # a founder's
+        assert b"" not in tokens  # the token of a founding member
 
     run_virtual(main)
 
@@ -352,13 +352,13 @@ def test_each_change_has_a_token_of_its_own() -> None:
 
 def test_one_learner_at_a_time_is_added_and_it_needs_no_started_majority() -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: WELL}, unstarted=(3,))
-        changes = rig.reconfiguration
-        assert await refusal_of(changes.add(URL)) == NOT_ENOUGH_STARTED
-        assert not await refusal_of(changes.add(URL, is_learner=True))
-        assert rig.proposed[-1].kind is ConfChangeKind.ADD_LEARNER
-        assert await refusal_of(changes.add((url_of(5),), is_learner=True)) == TOO_MANY_LEARNERS
-        known = await refusal_of(changes.add((url_of(2),), is_learner=True))
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY}, unstarted=(3,))
+        changes = fixture.reconfiguration
+        assert await rejection_of(changes.add(URL)) == NOT_ENOUGH_STARTED
+        assert not await rejection_of(changes.add(URL, is_learner=True))
+        assert fixture.proposed[-1].kind is ConfChangeKind.ADD_LEARNER
+        assert await rejection_of(changes.add((url_of(5),), is_learner=True)) == TOO_MANY_LEARNERS
+        known = await rejection_of(changes.add((url_of(2),), is_learner=True))
         assert known == MembershipFailure.PEER_URL_EXISTS.value
 
     run_virtual(main)
@@ -367,12 +367,12 @@ def test_one_learner_at_a_time_is_added_and_it_needs_no_started_majority() -> No
 @pytest.mark.parametrize("limit", [0, 1, 3])
 def test_learners_are_added_up_to_the_limit_even_at_the_same_time(limit: int) -> None:
     async def main() -> None:
-        changes = Rig({}).reconfiguration
+        changes = Fixture({}).reconfiguration
         changes.learners_max = limit
         additions = [changes.add((url_of(10 + each),), is_learner=True) for each in range(4)]
-        refusals = await asyncio.gather(*map(refusal_of, additions))
+        refusals = await asyncio.gather(*map(rejection_of, additions))
         assert refusals == [""] * limit + [TOO_MANY_LEARNERS] * (4 - limit)
-        assert await refusal_of(changes.add(URL, is_learner=True)) == TOO_MANY_LEARNERS
+        assert await rejection_of(changes.add(URL, is_learner=True)) == TOO_MANY_LEARNERS
 
     run_virtual(main)
 
@@ -386,14 +386,14 @@ def test_learners_are_added_up_to_the_limit_even_at_the_same_time(limit: int) ->
         ((2, 3), 4, NOT_ENOUGH_STARTED),
     ],
 )
-def test_a_learner_gets_a_vote_and_keeps_its_urls(
+def test_a_promoted_learner_keeps_its_urls(
     unstarted: tuple[int, ...], promoted: int, refusal: str
 ) -> None:
     async def main() -> None:
-        rig = Rig({2: WELL, 3: WELL, 4: WELL}, unstarted=unstarted, learners=(4,))
-        assert await refusal_of(rig.reconfiguration.promote(promoted)) == refusal
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY, 4: HEALTHY}, unstarted=unstarted, learners=(4,))
+        assert await rejection_of(fixture.reconfiguration.promote(promoted)) == refusal
         if not refusal:
-            (member,) = (one for one in members.list_members(rig.tree) if one.id == promoted)
+            (member,) = (one for one in members.list_members(fixture.tree) if one.id == promoted)
             assert (member.is_learner, member.peer_urls) == (False, (url_of(promoted),))
 
     run_virtual(main)
@@ -404,14 +404,14 @@ def test_a_learner_gets_a_vote_and_keeps_its_urls(
 
 def test_leadership_moves_before_a_removal_but_not_for_a_rejected_one() -> None:
     async def test() -> None:
-        rig, seen = Rig({2: WELL, 3: DOWN}), []
+        fixture, seen = Fixture({2: HEALTHY, 3: DOWN}), []
 
         async def step_aside(member_id: int) -> None:
-            seen.append((member_id, len(rig.proposed)))
+            seen.append((member_id, len(fixture.proposed)))
 
-        rig.reconfiguration.step_aside = step_aside
-        assert await refusal_of(rig.reconfiguration.remove(2)) == UNHEALTHY
-        await rig.reconfiguration.remove(3)
+        fixture.reconfiguration.step_aside = step_aside
+        assert await rejection_of(fixture.reconfiguration.remove(2)) == UNHEALTHY
+        await fixture.reconfiguration.remove(3)
         assert seen == [(3, 0)]
 
     run_virtual(test)
@@ -419,10 +419,10 @@ def test_leadership_moves_before_a_removal_but_not_for_a_rejected_one() -> None:
 
 def test_a_member_that_removes_itself_responds_even_if_it_never_applies_the_change() -> None:
     async def test() -> None:
-        rig = Rig({2: WELL, 3: WELL})
-        rig.is_answering = False
-        asyncio.get_running_loop().call_later(1, rig.reconfiguration.confirm_own_removal)
-        removals = (refusal_of(rig.reconfiguration.remove(member_id)) for member_id in (ME, 2))
+        fixture = Fixture({2: HEALTHY, 3: HEALTHY})
+        fixture.is_answering = False
+        asyncio.get_running_loop().call_later(1, fixture.reconfiguration.confirm_own_removal)
+        removals = (rejection_of(fixture.reconfiguration.remove(member_id)) for member_id in (ME, 2))
         own, other = await asyncio.gather(*removals)
         assert own == ""
         assert other.startswith("began at")

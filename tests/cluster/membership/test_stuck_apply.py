@@ -12,7 +12,7 @@ from etcdpy.consensus.messages import ConfState, Role
 RETRY_S = 2.0
 
 
-class Rig:
+class Fixture:
     """Member 1 leads voters 1 to 4. Member 3 has the longest log, and 4 is disconnected."""
 
     def __init__(self, *, is_stuck: bool = True, role: Role = Role.LEADER) -> None:
@@ -30,26 +30,26 @@ class Rig:
 
 
 def test_each_connected_voter_is_tried_in_turn_with_pauses() -> None:
-    rig = Rig()
+    fixture = Fixture()
     for step in range(6):
-        rig.monitor.check(step * RETRY_S / 2)
-    assert rig.targets == [3, 2, 3]
+        fixture.monitor.check(step * RETRY_S / 2)
+    assert fixture.targets == [3, 2, 3]
 
 
 def test_only_a_stuck_leader_with_a_peer_transfers_leadership() -> None:
-    alone = Rig()
+    alone = Fixture()
     alone.status.conf = ConfState((1,), (2,))
-    for rig in (Rig(is_stuck=False), Rig(role=Role.FOLLOWER), alone):
-        rig.monitor.check(0.0)
-        assert rig.targets == []
+    for fixture in (Fixture(is_stuck=False), Fixture(role=Role.FOLLOWER), alone):
+        fixture.monitor.check(0.0)
+        assert fixture.targets == []
 
 
 def test_the_start_and_the_end_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO", "etcdpy.etcdserver")
-    rig = Rig(role=Role.FOLLOWER)
+    fixture = Fixture(role=Role.FOLLOWER)
     for is_stuck in (True, True, False, False):
-        rig.status.is_apply_stuck = is_stuck
-        rig.monitor.check(0.0)
+        fixture.status.is_apply_stuck = is_stuck
+        fixture.monitor.check(0.0)
     began, ended = caplog.messages
     assert "cannot apply entry 6" in began
     assert "is applying entries again" in ended

@@ -1,4 +1,4 @@
-"""The words of a time-out: spec/v2/cluster.md section 8, etcd's rules."""
+"""The cause named in a timeout error follows etcd's rules: spec/v2/cluster.md section 8."""
 
 import asyncio
 from dataclasses import dataclass
@@ -17,8 +17,8 @@ TIMED_OUT = b"etcdserver: request timed out"
 LEADER_FAILED = TIMED_OUT + b", possibly due to previous leader failure"
 CONNECTION_LOST = TIMED_OUT + b", possibly due to connection lost"
 
-#: Connected since long before the request, since the midst of it, and not at all.
-LONG, BRIEFLY, NOT = 100.0, 3.0, None
+#: Connected since long before the request, since partway through it, and not at all.
+LONG, BRIEFLY, DISCONNECTED = 100.0, 3.0, None
 
 
 @dataclass
@@ -27,7 +27,7 @@ class FakeStatus:
 
 
 def explain(leader_id: int, connected: dict[int, float | None], member_count: int = 3) -> bytes:
-    """Return what member 1 says of a request that waited for `REQUEST_S`."""
+    """Return the cause that member 1 gives for a request that waited for `REQUEST_S`."""
     causes = TimeoutCauses(
         1,
         cast(Status, FakeStatus(leader_id)),
@@ -42,16 +42,16 @@ def explain(leader_id: int, connected: dict[int, float | None], member_count: in
     ("leader_id", "connected", "cause"),
     [
         (0, {2: LONG, 3: LONG}, TIMED_OUT),
-        (0, {2: NOT, 3: NOT}, TIMED_OUT),
-        (2, {2: LONG, 3: NOT}, TIMED_OUT),
+        (0, {2: DISCONNECTED, 3: DISCONNECTED}, TIMED_OUT),
+        (2, {2: LONG, 3: DISCONNECTED}, TIMED_OUT),
         (2, {2: BRIEFLY, 3: LONG}, CONNECTION_LOST),
-        (2, {2: NOT, 3: LONG}, CONNECTION_LOST),
-        (1, {2: LONG, 3: NOT}, TIMED_OUT),
-        (1, {2: BRIEFLY, 3: NOT}, CONNECTION_LOST),
-        (1, {2: NOT, 3: NOT}, CONNECTION_LOST),
+        (2, {2: DISCONNECTED, 3: LONG}, CONNECTION_LOST),
+        (1, {2: LONG, 3: DISCONNECTED}, TIMED_OUT),
+        (1, {2: BRIEFLY, 3: DISCONNECTED}, CONNECTION_LOST),
+        (1, {2: DISCONNECTED, 3: DISCONNECTED}, CONNECTION_LOST),
     ],
 )
-def test_the_cause_is_judged_by_leader_and_connections(
+def test_the_cause_depends_on_the_leader_and_the_connections(
     leader_id: int, connected: dict[int, float | None], cause: bytes
 ) -> None:
     async def main() -> None:
@@ -78,13 +78,13 @@ def test_a_lone_leader_is_a_quorum() -> None:
 @pytest.mark.parametrize(
     ("elected_after_s", "cause"),
     [
-        (-0.5, TIMED_OUT),  # led already when the request came
+        (-0.5, TIMED_OUT),  # it was already the leader when the request arrived
         (0.5, LEADER_FAILED),
         (1.5, LEADER_FAILED),
         (2.5, TIMED_OUT),  # the former leader was gone before the request came
     ],
 )
-def test_who_was_elected_during_a_request_says_that_the_leader_failed(
+def test_a_leader_elected_during_a_request_reports_a_leader_failure(
     elected_after_s: float, cause: bytes
 ) -> None:
     async def main() -> None:

@@ -1,4 +1,4 @@
-"""The cluster version: who decides it, when it rises, what is said of it."""
+"""The cluster version: which member decides it, when it rises, and what is logged."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -34,8 +34,8 @@ def test_the_lowest_release_counts_if_all_are_known(
     assert lowest(releases) == version
 
 
-class Rig:
-    """A monitor in a cluster that agrees at once to what is proposed."""
+class Fixture:
+    """A version monitor in a cluster that commits each proposal at once."""
 
     def __init__(self, *, version: str | None = None, is_leader: bool = True) -> None:
         self.version = version
@@ -43,7 +43,7 @@ class Rig:
         self.releases = ["3.4.23", "3.4.23"]
         self.proposed: list[str] = []
         self.times: list[float] = []
-        self.refusals = 0  # how many proposals are still to be refused
+        self.rejections = 0  # how many more proposals to reject
         self.fatal: list[FatalError] = []
         self.loop = asyncio.get_running_loop()
         self.began_s = self.loop.time()
@@ -58,15 +58,15 @@ class Rig:
     async def _agree(self, version: str) -> None:
         self.proposed.append(version)
         self.times.append(self.loop.time() - self.began_s)
-        if self.refusals:
-            self.refusals -= 1
+        if self.rejections:
+            self.rejections -= 1
             raise EtcdError(RAFT_INTERNAL, b"etcdserver: request timed out")
         self.version = version
 
 
-def run(test: Callable[[Rig], Coroutine[None, None, None]], rig: Callable[[], Rig] = Rig) -> None:
+def run(test: Callable[[Fixture], Coroutine[None, None, None]], fixture: Callable[[], Fixture] = Fixture) -> None:
     async def main() -> None:
-        made = rig()
+        made = fixture()
         made.monitor.start()
         await test(made)
         made.monitor.stop()
@@ -80,9 +80,9 @@ def _all_levels(caplog: pytest.LogCaptureFixture) -> None:
 
 
 def test_the_leader_decides_at_once_when_all_are_known(caplog: pytest.LogCaptureFixture) -> None:
-    async def test(rig: Rig) -> None:
+    async def test(fixture: Fixture) -> None:
         await asyncio.sleep(0.05)
-        assert (rig.proposed, rig.times) == (["3.4.0"], [0.0])
+        assert (fixture.proposed, fixture.times) == (["3.4.0"], [0.0])
 
     run(test)
     assert caplog.messages == [
@@ -92,41 +92,41 @@ def test_the_leader_decides_at_once_when_all_are_known(caplog: pytest.LogCapture
     ]
 
 
-def test_a_follower_says_what_another_has_decided(caplog: pytest.LogCaptureFixture) -> None:
-    async def test(rig: Rig) -> None:
+def test_a_follower_logs_the_version_that_the_leader_decided(caplog: pytest.LogCaptureFixture) -> None:
+    async def test(fixture: Fixture) -> None:
         await asyncio.sleep(30.0)
-        rig.version = "3.4.0"
+        fixture.version = "3.4.0"
         await asyncio.sleep(0.2)
-        assert rig.proposed == []
+        assert fixture.proposed == []
 
-    run(test, lambda: Rig(is_leader=False))
+    run(test, lambda: Fixture(is_leader=False))
     assert caplog.messages == [
         "set the initial cluster version to 3.4",
         "enabled capabilities for version 3.4",
     ]
 
 
-def test_who_becomes_leader_later_decides() -> None:
-    async def test(rig: Rig) -> None:
+def test_a_member_that_becomes_leader_later_decides() -> None:
+    async def test(fixture: Fixture) -> None:
         await asyncio.sleep(30.0)
-        rig.is_leader = True
+        fixture.is_leader = True
         await asyncio.sleep(0.2)
-        assert rig.proposed == ["3.4.0"]
+        assert fixture.proposed == ["3.4.0"]
 
-    run(test, lambda: Rig(is_leader=False))
+    run(test, lambda: Fixture(is_leader=False))
 
 
-def test_a_member_that_says_nothing_is_waited_for_a_moment(
+def test_a_member_of_unknown_version_is_waited_for_briefly(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    async def test(rig: Rig) -> None:
-        rig.releases = ["3.4.23", ""]
+    async def test(fixture: Fixture) -> None:
+        fixture.releases = ["3.4.23", ""]
         await asyncio.sleep(DECISION_WAIT_S * 2)
-        assert rig.proposed == ["3.0.0"]
-        assert rig.times[0] == pytest.approx(DECISION_WAIT_S, abs=0.2)
-        rig.releases = ["3.4.23", "3.4.1"]
+        assert fixture.proposed == ["3.0.0"]
+        assert fixture.times[0] == pytest.approx(DECISION_WAIT_S, abs=0.2)
+        fixture.releases = ["3.4.23", "3.4.1"]
         await asyncio.sleep(MONITOR_INTERVAL_S)
-        assert rig.proposed == ["3.0.0", "3.4.0"]
+        assert fixture.proposed == ["3.0.0", "3.4.0"]
 
     run(test)
     assert caplog.messages[2:] == [
@@ -138,39 +138,39 @@ def test_a_member_that_says_nothing_is_waited_for_a_moment(
 
 
 def test_a_version_is_never_lowered() -> None:
-    async def test(rig: Rig) -> None:
-        rig.releases = ["3.3.9", "3.4.23"]
+    async def test(fixture: Fixture) -> None:
+        fixture.releases = ["3.3.9", "3.4.23"]
         await asyncio.sleep(MONITOR_INTERVAL_S * 3)
-        assert rig.proposed == []
+        assert fixture.proposed == []
 
-    run(test, lambda: Rig(version="3.4.0"))
+    run(test, lambda: Fixture(version="3.4.0"))
 
 
-def test_a_refused_version_is_proposed_again() -> None:
-    async def test(rig: Rig) -> None:
-        rig.refusals = 2
+def test_a_rejected_version_is_proposed_again() -> None:
+    async def test(fixture: Fixture) -> None:
+        fixture.rejections = 2
         await asyncio.sleep(1.0)
-        assert rig.proposed == ["3.4.0"] * 3
+        assert fixture.proposed == ["3.4.0"] * 3
 
     run(test)
 
 
 def test_a_version_that_another_set_meanwhile_is_not_set_again() -> None:
-    async def test(rig: Rig) -> None:
-        rig.refusals = 1
+    async def test(fixture: Fixture) -> None:
+        fixture.rejections = 1
         await asyncio.sleep(0.05)
-        rig.version = "3.4.0"
+        fixture.version = "3.4.0"
         await asyncio.sleep(MONITOR_INTERVAL_S * 2)
-        assert rig.proposed == ["3.4.0"]
+        assert fixture.proposed == ["3.4.0"]
 
     run(test)
 
 
-def test_a_restarted_member_says_at_once_what_it_knows(caplog: pytest.LogCaptureFixture) -> None:
-    async def test(rig: Rig) -> None:
+def test_a_restarted_member_logs_the_stored_version_at_once(caplog: pytest.LogCaptureFixture) -> None:
+    async def test(fixture: Fixture) -> None:
         await asyncio.sleep(MONITOR_INTERVAL_S * 2)
 
-    run(test, lambda: Rig(version="3.4.0"))
+    run(test, lambda: Fixture(version="3.4.0"))
     assert caplog.messages == ["enabled capabilities for version 3.4"]
 
 
@@ -181,31 +181,31 @@ OLDER = (
 
 
 def test_a_member_older_than_its_cluster_does_not_start() -> None:
-    async def test(rig: Rig) -> None:
-        assert [str(error) for error in rig.fatal] == [OLDER]
+    async def test(fixture: Fixture) -> None:
+        assert [str(error) for error in fixture.fatal] == [OLDER]
 
-    run(test, lambda: Rig(version="3.6.0"))
+    run(test, lambda: Fixture(version="3.6.0"))
 
 
-def test_a_member_that_becomes_too_old_ends() -> None:
-    async def test(rig: Rig) -> None:
+def test_a_member_that_becomes_too_old_exits() -> None:
+    async def test(fixture: Fixture) -> None:
         await asyncio.sleep(0.05)
-        assert rig.fatal == []
-        rig.version = "3.6.0"
+        assert fixture.fatal == []
+        fixture.version = "3.6.0"
         await asyncio.sleep(MONITOR_INTERVAL_S + 0.1)
-        assert [str(error) for error in rig.fatal] == [OLDER]
+        assert [str(error) for error in fixture.fatal] == [OLDER]
 
-    run(test, lambda: Rig(version="3.4.0", is_leader=False))
+    run(test, lambda: Fixture(version="3.4.0", is_leader=False))
 
 
 def test_nothing_is_proposed_after_the_stop() -> None:
     async def main() -> None:
-        rig = Rig(is_leader=False)
-        rig.monitor.start()
+        fixture = Fixture(is_leader=False)
+        fixture.monitor.start()
         await asyncio.sleep(1.0)
-        rig.monitor.stop()
-        rig.is_leader = True
+        fixture.monitor.stop()
+        fixture.is_leader = True
         await asyncio.sleep(10.0)
-        assert rig.proposed == []
+        assert fixture.proposed == []
 
     run_virtual(main)

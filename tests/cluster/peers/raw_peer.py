@@ -31,7 +31,7 @@ class Answer(NamedTuple):
 
 
 class Dialled:
-    """A raw connection to a member's peer port that may be anything."""
+    """A raw connection to a member's peer port, on which a test can send anything."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader
@@ -100,7 +100,7 @@ async def dial(node: Node) -> AsyncIterator[Dialled]:
 
 @asynccontextmanager
 async def lone(**changes: Any) -> AsyncIterator[Node]:
-    """Member 1, which knows a member 2 that is not there, and has removed 66."""
+    """Yield member 1, which has an unreachable peer 2 and has removed member 0x66."""
     node = Node(1, faster(**changes))
     node.transport.add_peer(2, ["http://127.0.0.1:1"])
     node.removed.add(0x66)

@@ -17,7 +17,7 @@ REQUEST = SnapshotRequest(2, MESSAGE)
 
 
 class Body:
-    """A body made by hand, as the first release sends it; `chain` goes on over its blocks."""
+    """A request body in the first release's format. Each block's checksum continues the last."""
 
     def __init__(self) -> None:
         self.data = b""

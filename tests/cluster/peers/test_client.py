@@ -1,4 +1,4 @@
-"""What a peer answers is read whole, however the network cuts it, and no longer than may be."""
+"""A peer's response is read completely, however it is split, up to a size limit."""
 
 import asyncio
 
@@ -8,8 +8,8 @@ DEADLINE_S = 30.0
 PIECES = (b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\n01234", b"56789")
 
 
-async def find(bytes_max: int) -> bytes | None:
-    """Return what is found of a server that pauses amid its body."""
+async def fetch(bytes_max: int) -> bytes | None:
+    """Return the response of a server that pauses in the middle of its body."""
     answered = asyncio.Event()
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -30,9 +30,9 @@ async def find(bytes_max: int) -> bytes | None:
     return found
 
 
-def test_an_answer_that_comes_in_pieces_is_read_whole() -> None:
-    assert asyncio.run(find(10)) == b"0123456789"
+def test_a_response_that_arrives_in_pieces_is_read_completely() -> None:
+    assert asyncio.run(fetch(10)) == b"0123456789"
 
 
-def test_an_answer_that_is_too_long_is_none() -> None:
-    assert asyncio.run(find(9)) is None
+def test_an_oversized_response_is_discarded() -> None:
+    assert asyncio.run(fetch(9)) is None

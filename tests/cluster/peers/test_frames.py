@@ -1,4 +1,4 @@
-"""Frames survive any cut of the bytes, and nothing else."""
+"""Frames can be split at any byte, and any other change to them is detected."""
 
 import itertools
 
@@ -24,7 +24,7 @@ def encoded(seed: int = 7) -> bytes:
 
 
 @given(st.lists(st.integers(0, len(encoded())), max_size=8))
-def test_frames_come_out_whole_however_they_are_cut(cuts: list[int]) -> None:
+def test_frames_are_decoded_however_they_are_split(cuts: list[int]) -> None:
     data = encoded()
     decoder = FrameDecoder(7, ALL, 1024)
     got: list[Frame] = []
@@ -50,7 +50,7 @@ def test_no_damaged_byte_gets_through(position: int, flip: int) -> None:
 
 
 @given(st.binary(min_size=HEADER_BYTES, max_size=200))
-def test_random_bytes_are_no_frames(data: bytes) -> None:
+def test_random_bytes_are_not_frames(data: bytes) -> None:
     decoder = FrameDecoder(7, ALL, 1024)
     try:
         got = decoder.feed(data)
@@ -59,12 +59,12 @@ def test_random_bytes_are_no_frames(data: bytes) -> None:
     assert got == []
 
 
-def test_a_frame_of_another_stream_is_no_frame_of_this_one() -> None:
+def test_a_frame_of_another_stream_is_rejected() -> None:
     with pytest.raises(PeerError, match="checksum"):
         FrameDecoder(8, ALL, 1024).feed(encoded(7))
 
 
-def test_frames_do_not_change_places() -> None:
+def test_reordered_frames_are_rejected() -> None:
     encoder = FrameEncoder(7)
     first = encoder.encode(FrameKind.PING, b"a") + b"a"
     second = encoder.encode(FrameKind.PING, b"b") + b"b"
@@ -72,7 +72,7 @@ def test_frames_do_not_change_places() -> None:
         FrameDecoder(7, ALL, 1024).feed(second + first)
 
 
-def test_a_length_is_refused_before_its_bytes_come() -> None:
+def test_an_excessive_length_is_rejected_before_the_payload_arrives() -> None:
     head = FrameEncoder(7).encode(FrameKind.MESSAGES, bytes(1025))
     with pytest.raises(PeerError, match="1025 bytes exceeds the limit of 1024"):
         FrameDecoder(7, ALL, 1024).feed(head)

@@ -1,4 +1,4 @@
-"""Levels in the greeting: what each member's release knows, and who is too old to be heard."""
+"""Feature levels in the peer handshake, and the rejection of releases that are too old."""
 
 import pytest
 
@@ -24,14 +24,14 @@ TOO_OLD = "the cluster requires feature level 2; level 1 is too old"
 @pytest.mark.parametrize(
     ("said", "level"), [({}, 1), ({LEVEL: "2"}, 2), ({LEVEL: "3"}, 3), ({LEVEL: "-7"}, 1)]
 )
-def test_who_says_no_level_knows_the_first(said: dict[str, str], level: int) -> None:
+def test_a_peer_that_sends_no_level_has_the_first_level(said: dict[str, str], level: int) -> None:
     headers = {**handshake(2, 1, X_Etcdpy_Level=""), **said}
     heard = read_handshake(headers, Identity(CLUSTER_ID, 1, "3.4.23"), ())
     assert isinstance(heard, Handshake)
     assert heard.level == level
 
 
-def test_a_release_that_does_not_know_the_level_in_force_is_refused() -> None:
+def test_a_release_below_the_current_level_is_rejected() -> None:
     assert read_handshake(handshake(2, 1, X_Etcdpy_Level="2"), ME, ()).level == 2
     with pytest.raises(PeerConnectionError) as refused:
         read_handshake(handshake(2, 1, X_Etcdpy_Level=""), ME, ())
@@ -39,7 +39,7 @@ def test_a_release_that_does_not_know_the_level_in_force_is_refused() -> None:
     assert (STATUSES[cause], cause, str(refused.value)) == (426, Cause.VERSION, TOO_OLD)
 
 
-def test_one_that_accepts_and_is_too_old_is_left() -> None:
+def test_the_dialler_rejects_an_acceptor_that_is_too_old() -> None:
     headers = {PROTOCOL: "2", STREAM_SEED: "7"}
     with pytest.raises(PeerConnectionError, match=TOO_OLD) as refused:
         read_handshake_response(headers, ME, 2)
@@ -49,13 +49,13 @@ def test_one_that_accepts_and_is_too_old_is_left() -> None:
 
 
 def level_of(node: Node, other: Node) -> int:
-    """Return what `node` knows of the level of another one."""
+    """Return the level that `node` has recorded for another member."""
     peer = node.find_peer(other.id)
     assert peer is not None
     return peer.level
 
 
-def test_members_tell_each_other_and_count_only_while_connected() -> None:
+def test_levels_are_exchanged_and_count_only_while_connected() -> None:
     async def test() -> None:
         old, new = Node(1), Node(2, level=2)
         old.knows(new)
@@ -74,7 +74,7 @@ def test_members_tell_each_other_and_count_only_while_connected() -> None:
     run(test)
 
 
-def test_from_the_raise_on_no_connection_to_an_older_release_is_made() -> None:
+def test_after_an_upgrade_no_connection_to_an_older_release_is_made() -> None:
     async def test() -> None:
         old, new = Node(1), Node(2, level=2)
         new.transport.require_level(2)

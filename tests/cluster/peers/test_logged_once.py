@@ -1,4 +1,4 @@
-"""What a stranger or a peer does again and again is said once, and counted each time."""
+"""A repeated problem with a peer is logged once, and counted every time."""
 
 import pytest
 
@@ -11,19 +11,19 @@ from tests.http.peering import handshake, logged, run, until
 TIMES = 20
 
 
-def test_each_thing_is_new_once_of_each_until_it_is_forgotten() -> None:
-    said = LoggedOnce()
-    assert [said.is_new("a", "x"), said.is_new("a", "x"), said.is_new("a", "y")] == [1, 0, 1]
-    assert said.is_new("b", "x")
-    said.forget("a")
-    assert (said.has("a"), said.has("b")) == (False, True)
-    assert [said.is_new("a", "x"), said.is_new("b", "x")] == [True, False]
+def test_a_problem_is_new_once_per_peer_until_it_is_forgotten() -> None:
+    logged_once = LoggedOnce()
+    assert [logged_once.is_new("a", "x"), logged_once.is_new("a", "x"), logged_once.is_new("a", "y")] == [1, 0, 1]
+    assert logged_once.is_new("b", "x")
+    logged_once.forget("a")
+    assert (logged_once.has("a"), logged_once.has("b")) == (False, True)
+    assert [logged_once.is_new("a", "x"), logged_once.is_new("b", "x")] == [True, False]
 
 
-def test_there_is_an_end_to_it() -> None:
-    said = LoggedOnce()
-    assert all(said.is_new(f"{number:x}", "x") for number in range(LOGGED_COUNT_MAX))
-    assert not said.is_new("one more", "x")
+def test_the_number_of_remembered_problems_is_limited() -> None:
+    logged_once = LoggedOnce()
+    assert all(logged_once.is_new(f"{number:x}", "x") for number in range(LOGGED_COUNT_MAX))
+    assert not logged_once.is_new("one more", "x")
 
 
 def test_a_guest_peer_that_keeps_reconnecting_is_logged_once(

@@ -1,4 +1,4 @@
-"""Notes: what the services of two members say to each other on the peer stream."""
+"""Service messages (notes), which the services of two members exchange on the peer stream."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -10,7 +10,7 @@ from tests.http.peering import Node, faster, heartbeat, run, stop_all, until
 
 @asynccontextmanager
 async def pair(*levels: int) -> AsyncIterator[list[Node]]:
-    """Two members of these levels, connected."""
+    """Yield two connected members with these feature levels."""
     nodes = [Node(number + 1, faster(), level=level) for number, level in enumerate(levels)]
     one, two = nodes
     one.knows(two)
@@ -27,21 +27,21 @@ async def pair(*levels: int) -> AsyncIterator[list[Node]]:
 def test_notes_go_both_ways() -> None:
     async def test() -> None:
         async with pair(2, 2) as (one, two):
-            heard: list[tuple[int, bytes]] = []
+            received: list[tuple[int, bytes]] = []
             for node in (one, two):
-                node.transport.on_service_message = lambda sender, note: heard.append(
+                node.transport.on_service_message = lambda sender, note: received.append(
                     (sender, note)
                 )
             assert one.transport.send_service_message(2, b"a")
             assert two.transport.send_service_message(1, b"b")
-            await until(lambda: len(heard) == 2, "both are heard")
-            assert sorted(heard) == [(1, b"a"), (2, b"b")]
+            await until(lambda: len(received) == 2, "both are heard")
+            assert sorted(received) == [(1, b"a"), (2, b"b")]
             assert not one.transport.send_service_message(3, b"to nobody")
 
     run(test)
 
 
-def test_a_release_that_takes_none_is_sent_none() -> None:
+def test_a_release_without_support_for_notes_is_sent_none() -> None:
     async def test() -> None:
         async with pair(1, 2) as (one, two):
             assert not two.transport.send_service_message(1, b"a")
@@ -51,7 +51,7 @@ def test_a_release_that_takes_none_is_sent_none() -> None:
     run(test)
 
 
-def test_a_note_that_means_nothing_ends_its_stream() -> None:
+def test_an_invalid_note_ends_its_stream() -> None:
     async def test() -> None:
         async with pair(2, 2) as (one, two):
 
@@ -68,17 +68,17 @@ def test_a_note_that_means_nothing_ends_its_stream() -> None:
     run(test)
 
 
-def test_who_is_no_member_yet_has_nothing_to_say() -> None:
+def test_notes_from_an_unknown_peer_are_ignored() -> None:
     async def test() -> None:
         async with pair(2, 2) as (one, two):
-            heard: list[bytes] = []
-            two.transport.on_service_message = lambda _sender, note: heard.append(note)
+            received: list[bytes] = []
+            two.transport.on_service_message = lambda _sender, note: received.append(note)
             peer = two.find_peer(1)
             assert peer is not None
             peer.is_unknown = True
             assert one.transport.send_service_message(2, b"a")
             one.send(heartbeat(1, 2, 7))
             await until(lambda: two.driver.contexts == [7], "what follows is heard")
-            assert heard == []
+            assert received == []
 
     run(test)

@@ -1,4 +1,4 @@
-"""Dialling one peer: where, how often, what is said of it, and what waits meanwhile."""
+"""Dialling one peer: its URLs, backoff, logging, and the messages queued meanwhile."""
 
 import asyncio
 from collections.abc import Sequence
@@ -23,7 +23,7 @@ from tests.http.peering import (
 )
 
 
-def test_a_dead_peer_is_reported_and_costs_the_others_nothing() -> None:
+def test_a_dead_peer_is_reported_and_does_not_delay_the_others() -> None:
     async def test() -> None:
         one, two = Node(1), Node(2)
         try:
@@ -47,7 +47,7 @@ def test_a_dead_peer_is_reported_and_costs_the_others_nothing() -> None:
     run(test)
 
 
-def test_dialling_goes_on_slower_and_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_dialling_backs_off_and_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async def test() -> None:
         one = Node(1, faster(backoff_min_s=0.01, backoff_max_s=0.02))
         one.transport.add_peer(2, [closed_port_url()])
@@ -65,7 +65,7 @@ def test_dialling_goes_on_slower_and_is_logged_once(caplog: pytest.LogCaptureFix
 
 
 def test_a_peer_that_comes_back_is_connected_again_at_once() -> None:
-    """It dials us, and that is when we dial it, however long we had backed off."""
+    """When the peer dials us, we dial it back regardless of the backoff."""
 
     async def test() -> None:
         one = Node(1, faster(backoff_min_s=60, backoff_max_s=60))
@@ -91,7 +91,7 @@ def test_a_peer_that_comes_back_is_connected_again_at_once() -> None:
 
 
 @pytest.mark.interpreted
-def test_even_our_own_bug_does_not_end_the_dialling(caplog: pytest.LogCaptureFixture) -> None:
+def test_an_unexpected_exception_does_not_stop_the_dialling(caplog: pytest.LogCaptureFixture) -> None:
     async def test() -> None:
         async with cluster(1, 2, is_joined=False) as (one, two):
             dialer = one.transport.dialer
@@ -156,7 +156,7 @@ def test_a_peer_that_moves_is_dialled_at_its_new_address() -> None:
     run(test)
 
 
-def test_a_peer_that_is_not_where_it_moved_to_is_spoken_to_where_it_was() -> None:
+def test_a_peer_unreachable_at_its_new_url_is_still_reached_at_the_old_one() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
             one.transport.add_peer(2, [closed_port_url()])
@@ -171,8 +171,8 @@ def test_a_peer_that_is_not_where_it_moved_to_is_spoken_to_where_it_was() -> Non
     run(test)
 
 
-def test_a_peer_that_moved_unbeknown_is_answered_where_it_says_it_is() -> None:
-    """It may be the leader, and the only one who could tell of its move in the log."""
+def test_a_peer_that_has_moved_is_dialled_at_the_url_that_it_advertises() -> None:
+    """It may be the leader, and so the only source of the log entry with its new URL."""
 
     async def test() -> None:
         one, two = Node(1), Node(2)
@@ -182,7 +182,7 @@ def test_a_peer_that_moved_unbeknown_is_answered_where_it_says_it_is() -> None:
             await one.start()
             await two.start()
             await until(lambda: one.has_dialled(two) and two.has(one), "connected both ways")
-            one.transport.add_peer(2, [closed_port_url()])  # an old place comes up in the log
+            one.transport.add_peer(2, [closed_port_url()])  # the log replays an old URL
             peer = one.find_peer(2)
             assert peer is not None
             await until(lambda: peer.counters.streams_opened == 2 and one.has(two), "again")
@@ -240,7 +240,7 @@ def test_an_update_to_the_same_address_keeps_the_stream() -> None:
 
 
 def test_delays_are_between_half_and_all_of_the_backoff() -> None:
-    """Two members that start together must not go on colliding."""
+    """Two members that start together must not keep colliding."""
 
     class Draws:
         def __init__(self, values: Sequence[int]) -> None:
@@ -272,8 +272,8 @@ def test_delays_are_between_half_and_all_of_the_backoff() -> None:
     run(test)
 
 
-def test_aiohttp_answers_a_peer_as_any_server_does() -> None:
-    """A web server that knows nothing of us is no member."""
+def test_an_ordinary_web_server_is_not_accepted_as_a_peer() -> None:
+    """An unrelated web server is not taken for a member."""
 
     async def test() -> None:
         async def handle(request: web.BaseRequest) -> web.Response:

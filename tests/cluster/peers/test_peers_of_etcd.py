@@ -1,4 +1,4 @@
-"""A real etcd among the peers: both sides say clearly why nothing comes of it."""
+"""With a real etcd as a peer, both sides log clearly why they cannot connect."""
 
 from pathlib import Path
 
@@ -19,7 +19,7 @@ TOKEN = "mixed"
 
 
 @pytest.mark.parametrize("is_same_cluster", [True, False])
-def test_a_real_etcd_and_a_member_refuse_each_other(
+def test_a_real_etcd_and_a_member_reject_each_other(
     is_same_cluster: bool, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     async def test() -> None:

@@ -1,4 +1,4 @@
-"""Who is refused on the peer port and how, and what a stream takes before it is ended.
+"""Which requests the peer port rejects, and which input ends a stream.
 
 Source: spec/v2/cluster.md section 2, spec/v2/members.md sections 5 and 6.
 """
@@ -39,65 +39,65 @@ from tests.http.peering import (
 )
 
 
-class Refusal(NamedTuple):
+class Rejection(NamedTuple):
     status: int
     cause: Cause
     message: str
 
 
 def peer_of(node: Node) -> Peer:
-    """Return the member 2 of `lone`."""
+    """Return the peer state for member 2 in a member created by `lone`."""
     peer = node.find_peer(2)
     assert peer is not None
     return peer
 
 
-# Refusals
+# Rejections
 
 
 TOO_LOW = "remote version is too low: remote[2]={}, local=3.4.23"
 MANY_URLS = ",".join(["http://x:1"] * 17)
 
 
-def refused(
+def rejection_case(
     status: int, cause: Cause, message: str, ids: tuple[int, int] = (2, 1), **changed: str
 ) -> Any:
-    """Return a case: a greeting from and to `ids`, but for what is `changed`, and its refusal."""
+    """Return a case: a handshake between `ids` with `changed` headers, and its rejection."""
     case = f"{cause}, {ids} {list(changed.values())}"
     sender, to = ids
     headers = handshake(sender, to, **changed)
-    return pytest.param(headers, Refusal(status, cause, message), id=case[:60])
+    return pytest.param(headers, Rejection(status, cause, message), id=case[:60])
 
 
-def refused_for(header: str, value: str, status: int, cause: Cause, message: str) -> Any:
-    """Return a case: a good greeting but for one header, and its refusal."""
+def header_case(header: str, value: str, status: int, cause: Cause, message: str) -> Any:
+    """Return a case: a handshake with one invalid header, and its rejection."""
     changed = {header: value}
-    return refused(status, cause, message, (2, 1), **changed)
+    return rejection_case(status, cause, message, (2, 1), **changed)
 
 
 MISMATCH = "request cluster ID mismatch (got {} want c1)"
 WRONG = "request member ID mismatch (got {} want 1)"
 STRANGER = "unknown member 9"
-REFUSALS = [
-    refused_for("X-Etcd-Cluster-ID", "abc", 412, Cause.CLUSTER_ID, MISMATCH.format("abc")),
-    refused_for("X-Etcd-Cluster-ID", "", 412, Cause.CLUSTER_ID, MISMATCH.format("")),
-    refused(410, Cause.REMOVED, "removed member 66", (0x66, 1)),
-    refused(421, Cause.MEMBER_ID, WRONG.format(3), (2, 3)),
-    refused(421, Cause.MEMBER_ID, WRONG.format(1), (1, 1)),
-    refused_for("X-Server-From", "xyz", 404, Cause.UNKNOWN, "invalid from"),
-    refused(404, Cause.UNKNOWN, STRANGER, (9, 1), X_PeerURLs=""),
-    refused(404, Cause.UNKNOWN, STRANGER, (9, 1), X_PeerURLs="gopher://x:1"),
-    refused(404, Cause.UNKNOWN, STRANGER, (9, 1), X_PeerURLs=MANY_URLS),
-    refused_for("X-Server-Version", "2.3.8", 426, Cause.VERSION, TOO_LOW.format("2.3.8")),
-    refused_for("X-Server-Version", "three", 426, Cause.VERSION, TOO_LOW.format("three")),
-    refused_for(
+REJECTIONS = [
+    header_case("X-Etcd-Cluster-ID", "abc", 412, Cause.CLUSTER_ID, MISMATCH.format("abc")),
+    header_case("X-Etcd-Cluster-ID", "", 412, Cause.CLUSTER_ID, MISMATCH.format("")),
+    rejection_case(410, Cause.REMOVED, "removed member 66", (0x66, 1)),
+    rejection_case(421, Cause.MEMBER_ID, WRONG.format(3), (2, 3)),
+    rejection_case(421, Cause.MEMBER_ID, WRONG.format(1), (1, 1)),
+    header_case("X-Server-From", "xyz", 404, Cause.UNKNOWN, "invalid from"),
+    rejection_case(404, Cause.UNKNOWN, STRANGER, (9, 1), X_PeerURLs=""),
+    rejection_case(404, Cause.UNKNOWN, STRANGER, (9, 1), X_PeerURLs="gopher://x:1"),
+    rejection_case(404, Cause.UNKNOWN, STRANGER, (9, 1), X_PeerURLs=MANY_URLS),
+    header_case("X-Server-Version", "2.3.8", 426, Cause.VERSION, TOO_LOW.format("2.3.8")),
+    header_case("X-Server-Version", "three", 426, Cause.VERSION, TOO_LOW.format("three")),
+    header_case(
         "X-Min-Cluster-Version",
         "3.9.0",
         426,
         Cause.VERSION,
         "local version is too low: remote[2]=3.4.23, local=3.4.23",
     ),
-    refused_for(
+    header_case(
         "X-Etcdpy-Protocols",
         "0, 3",
         505,
@@ -121,11 +121,11 @@ def test_a_guest_that_never_had_a_stream_is_forgotten() -> None:
 @pytest.mark.parametrize(
     "line", ["GET /raft/stream/etcdpy/2", "POST /raft/snapshot/etcdpy"], ids=["stream", "snapshot"]
 )
-@pytest.mark.parametrize(("headers", "expected"), REFUSALS)
-def test_who_is_none_of_ours_is_told_why(
+@pytest.mark.parametrize(("headers", "expected"), REJECTIONS)
+def test_an_invalid_handshake_is_rejected_with_the_reason(
     line: str,
     headers: dict[str, str],
-    expected: Refusal,
+    expected: Rejection,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def test() -> None:
@@ -143,7 +143,7 @@ def test_who_is_none_of_ours_is_told_why(
     assert logged(caplog, expected.message) == 1
 
 
-def test_each_cause_is_logged_once_until_the_peer_was_heard(
+def test_each_cause_is_logged_once_until_the_peer_connects(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def test() -> None:
@@ -162,7 +162,7 @@ def test_each_cause_is_logged_once_until_the_peer_was_heard(
     run(test)
 
 
-def test_the_dialling_side_says_once_why_it_was_refused(caplog: pytest.LogCaptureFixture) -> None:
+def test_the_dialling_side_logs_once_why_it_was_rejected(caplog: pytest.LogCaptureFixture) -> None:
     async def test() -> None:
         async with lone() as node:
             stranger = Node(2, cluster_id=0xABC)
@@ -176,7 +176,7 @@ def test_the_dialling_side_says_once_why_it_was_refused(caplog: pytest.LogCaptur
     assert logged(caplog, "request cluster ID mismatch (got abc want c1)") == 2  # one on each side
 
 
-def test_a_removed_member_hears_of_it() -> None:
+def test_a_removed_member_is_notified() -> None:
     async def test() -> None:
         async with lone() as node:
             removed = Node(0x66)
@@ -203,7 +203,7 @@ def test_a_removed_member_hears_of_it() -> None:
         ("GET /raft/stream/x", 412, b"incompatible version\n"),
     ],
 )
-def test_the_port_answers_strangers_as_etcd_does(line: str, status: int, body: bytes) -> None:
+def test_the_port_responds_to_other_requests_as_etcd_does(line: str, status: int, body: bytes) -> None:
     async def test() -> None:
         async with lone() as node:
             answer = await ask(node, line)
@@ -224,7 +224,7 @@ def test_probing_is_answered(method: str) -> None:
     run(test)
 
 
-def test_what_a_real_etcd_sends_is_refused_in_its_words(caplog: pytest.LogCaptureFixture) -> None:
+def test_requests_of_a_real_etcd_are_rejected_with_the_messages_of_etcd(caplog: pytest.LogCaptureFixture) -> None:
     headers = {
         "X-Server-From": "2",
         "X-Server-Version": "3.4.23",
@@ -243,7 +243,7 @@ def test_what_a_real_etcd_sends_is_refused_in_its_words(caplog: pytest.LogCaptur
             answer = await ask(node, "GET /raft/stream/message/2", other)
             assert (answer.status, answer.body) == (412, b"cluster ID mismatch\n")
             assert answer.headers["x-etcd-cluster-id"] == "c1"
-            # A removed one too: at 410 it would stop for good.
+            # Even if it was removed, because a 410 would stop it permanently.
             answer = await ask(node, "GET /raft/stream/message/66", headers)
             assert answer.status == 412
             assert node.transport.counters.rejected == {Cause.REAL_ETCD: 5}
@@ -252,10 +252,10 @@ def test_what_a_real_etcd_sends_is_refused_in_its_words(caplog: pytest.LogCaptur
     assert logged(caplog, "rejected a request from etcd member 2") == 1
 
 
-# What a stream takes
+# Input on a stream
 
 
-def test_a_raw_peer_is_heard() -> None:
+def test_messages_from_a_raw_peer_are_delivered() -> None:
     async def test() -> None:
         async with lone() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
@@ -311,7 +311,7 @@ BROKEN = [
 
 
 @pytest.mark.parametrize(("kind", "payload"), BROKEN)
-def test_what_no_peer_sends_ends_the_stream_and_nothing_else(kind: int, payload: bytes) -> None:
+def test_invalid_input_ends_only_its_stream(kind: int, payload: bytes) -> None:
     async def test() -> None:
         async with lone() as node:
             async with dial(node) as dialled:
@@ -331,7 +331,7 @@ def test_what_no_peer_sends_ends_the_stream_and_nothing_else(kind: int, payload:
     run(test)
 
 
-def test_a_flipped_bit_is_found() -> None:
+def test_a_flipped_bit_is_detected() -> None:
     async def test() -> None:
         async with lone() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
@@ -344,7 +344,7 @@ def test_a_flipped_bit_is_found() -> None:
     run(test)
 
 
-def test_a_replayed_frame_is_found() -> None:
+def test_a_replayed_frame_is_detected() -> None:
     async def test() -> None:
         async with lone() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
@@ -357,7 +357,7 @@ def test_a_replayed_frame_is_found() -> None:
     run(test)
 
 
-def test_a_replayed_stream_is_found() -> None:
+def test_a_replayed_stream_is_detected() -> None:
     async def test() -> None:
         async with lone() as node:
             async with dial(node) as dialled:
@@ -373,7 +373,7 @@ def test_a_replayed_stream_is_found() -> None:
     run(test)
 
 
-def test_a_huge_frame_is_refused_by_its_head() -> None:
+def test_a_huge_frame_is_rejected_by_its_header() -> None:
     async def test() -> None:
         limits = {"batch_bytes_max": 1024, "frame_bytes_max": 1024}
         async with lone(**limits) as node, dial(node) as dialled:
@@ -414,7 +414,7 @@ def test_broken_streams_are_logged_once(caplog: pytest.LogCaptureFixture) -> Non
     assert logged(caplog, "lost the TCP streaming connection from peer 2") == 1
 
 
-def test_a_half_open_stream_is_given_up() -> None:
+def test_a_half_open_stream_is_closed() -> None:
     async def test() -> None:
         async with lone(read_timeout_s=0.2) as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
@@ -425,7 +425,7 @@ def test_a_half_open_stream_is_given_up() -> None:
     run(test)
 
 
-def test_who_pings_and_never_reads_is_cut() -> None:
+def test_a_peer_that_pings_and_never_reads_is_disconnected() -> None:
     async def test() -> None:
         async with lone() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
@@ -442,7 +442,7 @@ def test_who_pings_and_never_reads_is_cut() -> None:
     run(test)
 
 
-def test_what_is_on_its_way_on_the_stream_before_is_still_heard() -> None:
+def test_messages_in_flight_on_the_previous_stream_are_still_delivered() -> None:
     async def test() -> None:
         async with lone() as node, dial(node) as first, dial(node) as second, dial(node) as third:
             await first.open_stream(2, 1)
@@ -461,7 +461,7 @@ def test_what_is_on_its_way_on_the_stream_before_is_still_heard() -> None:
     run(test)
 
 
-def test_the_end_of_an_older_stream_is_no_loss() -> None:
+def test_the_end_of_an_older_stream_is_not_a_lost_peer() -> None:
     async def test() -> None:
         async with lone() as node, dial(node) as older, dial(node) as newer:
             await older.open_stream(2, 1)
@@ -479,7 +479,7 @@ def test_the_end_of_an_older_stream_is_no_loss() -> None:
     run(test)
 
 
-def test_nothing_is_said_before_the_dialler_has_spoken() -> None:
+def test_the_acceptor_sends_nothing_before_the_dialler_does() -> None:
     async def test() -> None:
         async with (
             lone(backoff_min_s=60.0, backoff_max_s=60.0) as node,
@@ -498,7 +498,7 @@ def test_nothing_is_said_before_the_dialler_has_spoken() -> None:
     run(test)
 
 
-def test_an_older_release_is_only_answered_on_the_stream_that_it_dialled() -> None:
+def test_an_older_release_gets_only_replies_on_the_stream_that_it_dialled() -> None:
     async def test() -> None:
         async with (
             lone(backoff_min_s=60.0, backoff_max_s=60.0) as node,
@@ -517,7 +517,7 @@ def test_an_older_release_is_only_answered_on_the_stream_that_it_dialled() -> No
     run(test)
 
 
-def test_a_dialler_that_does_not_read_holds_no_more_than_the_bounds_then_is_cut() -> None:
+def test_buffers_for_a_dialler_that_does_not_read_are_limited_until_it_is_disconnected() -> None:
     async def test() -> None:
         limits = {"write_bytes_max": 64 << 10, "queue_bytes_max": 256 << 10}
         async with lone(**limits) as node, dial(node) as dialled:
@@ -526,7 +526,7 @@ def test_a_dialler_that_does_not_read_holds_no_more_than_the_bounds_then_is_cut(
             await until(lambda: node.driver.contexts == [1], "heard")
             transport: Any = dialled.writer.transport
             transport.pause_reading()
-            # The system's buffers take some; then ours fill, then the rest is dropped.
+            # The kernel's buffers fill first, then ours, and then the rest is dropped.
             peer = peer_of(node)
             for i in range(400):
                 node.send(append(1, 2, i + 1, bytes(60_000)))
@@ -534,7 +534,7 @@ def test_a_dialler_that_does_not_read_holds_no_more_than_the_bounds_then_is_cut(
             assert peer.counters.dropped_messages > 200
             assert 0 < peer.queued_count <= 5
             assert 2 in node.driver.unreachable
-            peer.limits = faster(**limits, read_timeout_s=0.1)  # a cut empties the queue
+            peer.limits = faster(**limits, read_timeout_s=0.1)  # a disconnect empties the queue
             await until(lambda: node.transport.counters.rejected[Cause.TIMEOUT], "cut")
 
     run(test)
@@ -551,7 +551,7 @@ def test_stop_ends_accepted_streams() -> None:
     run(test)
 
 
-def test_a_request_that_comes_while_stopping_is_refused() -> None:
+def test_a_request_during_shutdown_is_rejected() -> None:
     async def test() -> None:
         async with lone() as node:
             await node.transport.stop()
@@ -562,7 +562,7 @@ def test_a_request_that_comes_while_stopping_is_refused() -> None:
 
 
 def test_members_with_other_ids_at_an_address_are_not_mixed_up() -> None:
-    """A URL that has come to belong to another member gives its messages to nobody."""
+    """If a URL now belongs to another member, messages for the old one are not delivered."""
 
     async def test() -> None:
         async with cluster(1, 2, 3) as (one, two, three):

@@ -1,4 +1,4 @@
-"""A snapshot arrives whole or not at all, and its fate is reported."""
+"""A snapshot arrives completely or not at all, and the outcome is reported."""
 
 import asyncio
 import struct
@@ -57,7 +57,7 @@ def test_a_snapshot_arrives_before_its_message() -> None:
     run(test)
 
 
-def test_an_empty_one_and_one_of_many_blocks_arrive_too() -> None:
+def test_an_empty_snapshot_and_one_of_many_blocks_arrive_too() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
             for rows in ([], [Rows(9, bytes([i % 256]) * 70_000) for i in range(100)]):
@@ -145,7 +145,7 @@ def test_messages_overtake_a_snapshot() -> None:
     run(test)
 
 
-def test_the_rate_is_held() -> None:
+def test_the_rate_limit_is_respected() -> None:
     async def test() -> None:
         async with cluster(1, 2, limits=faster(snapshot_bytes_per_s=1_000_000)) as (one, two):
             one.disk.rows = [Rows(9, bytes(50_000)) for _ in range(10)]
@@ -159,7 +159,7 @@ def test_the_rate_is_held() -> None:
     run(test)
 
 
-def test_pace_saves_up_no_more_than_a_tenth_of_a_second() -> None:
+def test_the_rate_limiter_saves_up_at_most_a_tenth_of_a_second() -> None:
     pace = RateLimiter(1000)
     assert pace.delay_s(100, 50.0) == 0
     assert pace.delay_s(100, 50.0) == 0
@@ -184,7 +184,7 @@ def test_a_damaged_file_is_a_failure_and_leaves_nothing(
     assert logged(caplog, "damaged block") == 1
 
 
-def test_another_snapshot_than_the_one_asked_for_is_not_sent() -> None:
+def test_only_the_requested_snapshot_is_sent() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
             one.disk.meta = SNAPSHOT._replace(index=8)
@@ -196,7 +196,7 @@ def test_another_snapshot_than_the_one_asked_for_is_not_sent() -> None:
     run(test)
 
 
-def test_rows_that_the_disk_finds_wrong_are_refused() -> None:
+def test_rows_that_fail_validation_on_disk_are_rejected() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
             one.disk.rows = [Rows(3, b"x")]
@@ -211,7 +211,7 @@ def test_rows_that_the_disk_finds_wrong_are_refused() -> None:
     run(test)
 
 
-def test_a_disk_that_refuses_ends_the_receiver() -> None:
+def test_a_disk_error_stops_the_receiver() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
             two.disk.rejection = FatalError("disk full")
@@ -223,7 +223,7 @@ def test_a_disk_that_refuses_ends_the_receiver() -> None:
     run(test)
 
 
-def test_nobody_takes_two_at_a_time() -> None:
+def test_a_member_receives_one_snapshot_at_a_time() -> None:
     async def test() -> None:
         limits = faster(snapshot_bytes_per_s=200_000)
         async with cluster(1, 2, 3, limits=limits) as (one, two, three):
@@ -240,7 +240,7 @@ def test_nobody_takes_two_at_a_time() -> None:
     run(test)
 
 
-def test_a_new_request_ends_the_transfer_going_on() -> None:
+def test_a_new_request_cancels_the_transfer_in_progress() -> None:
     async def test() -> None:
         async with cluster(1, 2, limits=faster(snapshot_bytes_per_s=200_000)) as (one, two):
             one.disk.rows = [Rows(9, bytes(20_000)) for _ in range(100)]
@@ -263,7 +263,7 @@ def test_a_new_request_ends_the_transfer_going_on() -> None:
 
 
 @pytest.mark.parametrize("who", ["sender", "receiver", "peer"])
-def test_a_transfer_ends_with_its_member(who: str) -> None:
+def test_removing_a_member_cancels_its_transfer(who: str) -> None:
     async def test() -> None:
         async with cluster(1, 2, limits=faster(snapshot_bytes_per_s=200_000)) as (one, two):
             one.disk.rows = [Rows(9, bytes(20_000)) for _ in range(100)]
@@ -283,7 +283,7 @@ def test_a_transfer_ends_with_its_member(who: str) -> None:
     run(test)
 
 
-def test_only_so_many_are_sent_at_a_time() -> None:
+def test_concurrent_transfers_are_limited() -> None:
     async def test() -> None:
         limits = faster(snapshot_bytes_per_s=400_000, snapshots_max=1)
         async with cluster(1, 2, 3, limits=limits) as (one, _, three):
@@ -299,7 +299,7 @@ def test_only_so_many_are_sent_at_a_time() -> None:
     run(test)
 
 
-def test_to_nobody_is_a_failure() -> None:
+def test_sending_to_an_unknown_member_fails() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, _):
             one.transport.send_snapshot(SnapshotRequest(9, MESSAGE._replace(to=9)))
@@ -308,8 +308,8 @@ def test_to_nobody_is_a_failure() -> None:
     run(test)
 
 
-def test_a_receiver_that_takes_nothing_is_given_up() -> None:
-    async def take_nothing(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+def test_a_receiver_that_reads_nothing_times_out() -> None:
+    async def read_nothing(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         transport: Any = writer.transport
         transport.pause_reading()
         await asyncio.sleep(30)
@@ -317,7 +317,7 @@ def test_a_receiver_that_takes_nothing_is_given_up() -> None:
     async def test() -> None:
         one = Node(1, faster(snapshot_stall_timeout_s=0.3, dial_timeout_s=0.2))
         one.disk.rows = [Rows(9, bytes(1_000_000)) for _ in range(50)]
-        async with raw_server(take_nothing) as url:
+        async with raw_server(read_nothing) as url:
             one.transport.add_peer(2, [url])
             await one.start()
             one.transport.send_snapshot(REQUEST)
@@ -328,13 +328,13 @@ def test_a_receiver_that_takes_nothing_is_given_up() -> None:
     run(test)
 
 
-def test_a_receiver_has_another_bound_after_the_last_byte(caplog: pytest.LogCaptureFixture) -> None:
-    async def take_all(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+def test_another_timeout_applies_after_the_last_byte(caplog: pytest.LogCaptureFixture) -> None:
+    async def read_all(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.read()
 
     async def test() -> None:
         one = Node(1, faster(snapshot_stall_timeout_s=60, snapshot_finish_timeout_s=0.05))
-        async with raw_server(take_all) as url:
+        async with raw_server(read_all) as url:
             one.transport.add_peer(2, [url])
             await one.start()
             one.transport.send_snapshot(REQUEST)
@@ -346,7 +346,7 @@ def test_a_receiver_has_another_bound_after_the_last_byte(caplog: pytest.LogCapt
     assert logged(caplog, "(no progress for 0.05 s)") == 1
 
 
-# What is no snapshot
+# Invalid snapshots
 
 
 def flipped(body: Body) -> Body:
@@ -355,12 +355,12 @@ def flipped(body: Body) -> Body:
 
 
 async def begin(node: Node, dialled: Dialled, body: bytes, missing: int) -> None:
-    """Send all but the end of a request, and return when some of it is on the disk."""
+    """Send all but the end of a request, and return once part of it is on disk."""
     send(dialled, body[:-missing], missing=missing)
     await until(lambda: node.disk.received and node.disk.received[0].rows, "begun")
 
 
-def test_a_body_made_by_hand_is_taken() -> None:
+def test_a_body_built_block_by_block_is_accepted() -> None:
     async def test() -> None:
         async with lone() as node:
             answer = await post(node, good().data)
@@ -421,7 +421,7 @@ BAD = [
 ]
 
 
-def test_rows_that_are_no_tree_are_refused_and_removed() -> None:
+def test_rows_that_are_not_a_tree_are_rejected_and_removed() -> None:
     body = Body().head().block(ROWS, 1, b"no tree").foot(1, 1, 7)
 
     async def test() -> None:
@@ -436,7 +436,7 @@ def test_rows_that_are_no_tree_are_refused_and_removed() -> None:
     run(test)
 
 
-def test_failed_transfers_are_reported_later_and_later_until_one_succeeds() -> None:
+def test_failure_reports_back_off_until_a_transfer_succeeds() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, _):
 
@@ -457,7 +457,7 @@ def test_failed_transfers_are_reported_later_and_later_until_one_succeeds() -> N
     run(test)
 
 
-def test_a_snapshot_for_which_there_is_no_room_is_refused() -> None:
+def test_a_snapshot_is_rejected_without_enough_disk_space() -> None:
     async def test() -> None:
         async with lone() as node:
             answer = await post(node, Body().head().block(ROWS, 1, b"too large").data)
@@ -475,7 +475,7 @@ def test_a_snapshot_for_which_there_is_no_room_is_refused() -> None:
         (9, Place(3, leader_id=2), 400, "9 claims to lead term 3, but the leader is 2"),
     ],
 )
-def test_nothing_of_it_is_taken_from_who_does_not_lead(
+def test_a_snapshot_from_a_non_leader_is_rejected_before_its_rows(
     sender: int, place: Place, status: int, message: str
 ) -> None:
     async def test() -> None:
@@ -489,7 +489,7 @@ def test_nothing_of_it_is_taken_from_who_does_not_lead(
     run(test)
 
 
-def test_who_leads_no_more_when_it_has_come_is_refused() -> None:
+def test_a_snapshot_is_rejected_if_its_sender_has_lost_leadership_meanwhile() -> None:
     async def test() -> None:
         async with lone() as node, dial(node) as dialled:
             body = good().data
@@ -503,7 +503,7 @@ def test_who_leads_no_more_when_it_has_come_is_refused() -> None:
 
 
 @pytest.mark.parametrize(("body", "complaint"), BAD)
-def test_what_is_no_snapshot_leaves_nothing(body: Body, complaint: str) -> None:
+def test_an_invalid_snapshot_leaves_nothing_behind(body: Body, complaint: str) -> None:
     async def test() -> None:
         async with lone() as node:
             answer = await post(node, body.data)
@@ -517,7 +517,7 @@ def test_what_is_no_snapshot_leaves_nothing(body: Body, complaint: str) -> None:
     run(test)
 
 
-def test_a_cut_request_leaves_nothing() -> None:
+def test_a_truncated_request_leaves_nothing_behind() -> None:
     async def test() -> None:
         async with lone() as node, dial(node) as dialled:
             data = good().data
@@ -531,7 +531,7 @@ def test_a_cut_request_leaves_nothing() -> None:
     run(test)
 
 
-def test_a_sender_that_stands_still_is_given_up() -> None:
+def test_a_stalled_sender_times_out() -> None:
     async def test() -> None:
         async with lone(snapshot_stall_timeout_s=0.2) as node, dial(node) as dialled:
             headers = handshake(2, 1) | {"Content-Length": "100000"}

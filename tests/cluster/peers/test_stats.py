@@ -1,4 +1,4 @@
-"""Figures about peers.  Source: spec/v2/observability.md sections 3.1 and 3.2."""
+"""Peer statistics. Source: spec/v2/observability.md sections 3.1 and 3.2."""
 
 import math
 import statistics
@@ -17,7 +17,7 @@ from etcdpy.cluster.peers.stats import (
 )
 
 
-def test_a_rate_is_that_of_the_samples_between_first_and_last() -> None:
+def test_a_rate_is_computed_between_the_first_and_last_samples() -> None:
     window = RateWindow()
     for i in range(11):
         window.add(i / 100, 50)
@@ -31,14 +31,14 @@ def test_a_rate_forgets_all_but_the_last_samples() -> None:
     assert window.rate(1.0).size_bytes == pytest.approx(RATE_SAMPLES_MAX / 0.199)
 
 
-def test_a_rate_ends_when_nothing_comes() -> None:
+def test_a_rate_expires_without_new_samples() -> None:
     window = RateWindow()
     window.add(0.0, 1)
     window.add(0.5, 1)
     assert window.rate(1.5).messages > 0
     assert window.rate(1.51) == Rate(0.0, 0.0)
     window.add(9.0, 1)
-    assert window.rate(9.0) == Rate(0.0, 0.0)  # one sample is no rate, and no infinite one
+    assert window.rate(9.0) == Rate(0.0, 0.0)  # a single sample gives no rate, rather than an infinite one
 
 
 def test_appends_show_rates_only_while_there_are_any() -> None:
@@ -59,7 +59,7 @@ def test_appends_show_rates_only_while_there_are_any() -> None:
     assert stats.render(9.0) == {"recvAppendRequestCnt": 1, "sendAppendRequestCnt": 2}
 
 
-def test_a_follower_never_heard_of_has_no_minimum() -> None:
+def test_a_follower_without_samples_has_no_minimum() -> None:
     assert FollowerStats().render() == {
         "latency": {
             "current": 0.0,
@@ -73,7 +73,7 @@ def test_a_follower_never_heard_of_has_no_minimum() -> None:
 
 
 @given(st.lists(st.integers(0, 5000), min_size=1, max_size=50))
-def test_latencies_are_the_textbooks(latencies_ms: list[int]) -> None:
+def test_latency_statistics_match_the_standard_formulas(latencies_ms: list[int]) -> None:
     stats = FollowerStats()
     for index, latency_ms in enumerate(latencies_ms, start=1):
         stats.append_sent(index, 100.0)
@@ -87,7 +87,7 @@ def test_latencies_are_the_textbooks(latencies_ms: list[int]) -> None:
     assert latency["maximum"] == pytest.approx(max(latencies_ms), abs=1e-6)
 
 
-def test_one_answer_may_answer_several_appends() -> None:
+def test_one_response_may_acknowledge_several_appends() -> None:
     stats = FollowerStats()
     for index in (1, 5, 9):
         stats.append_sent(index, float(index))
@@ -97,7 +97,7 @@ def test_one_answer_may_answer_several_appends() -> None:
     assert stats.succeeded_count == 2
 
 
-def test_an_empty_append_has_an_answer_of_its_own() -> None:
+def test_an_empty_append_has_its_own_response() -> None:
     stats = FollowerStats()
     stats.append_sent(5, 0.0)
     stats.append_sent(5, 2.0)
@@ -107,7 +107,7 @@ def test_an_empty_append_has_an_answer_of_its_own() -> None:
     assert (latency["minimum"], latency["maximum"]) == (2000, 3000)
 
 
-def test_what_is_awaited_is_bounded_and_lost_with_the_connection() -> None:
+def test_pending_appends_are_limited_and_dropped_with_the_connection() -> None:
     stats = FollowerStats()
     for index in range(10_000):
         stats.append_sent(index, 0.0)

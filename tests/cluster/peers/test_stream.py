@@ -1,4 +1,4 @@
-"""The dialling end of a stream: peers that are slow, silent, strange or talk garbage."""
+"""The dialling end of a stream, with peers that are slow, silent or send invalid data."""
 
 import asyncio
 import struct
@@ -42,7 +42,7 @@ async def accept_and_hold(reader: asyncio.StreamReader, writer: asyncio.StreamWr
     await asyncio.sleep(DEADLINE_S)
 
 
-def test_a_peer_that_reads_nothing_holds_no_more_than_the_bounds_then_is_cut() -> None:
+def test_buffers_for_a_peer_that_does_not_read_are_limited_until_it_is_disconnected() -> None:
     async def test() -> None:
         limits = {"write_bytes_max": 64 << 10, "queue_bytes_max": 256 << 10}
         one = Node(1, faster(**limits))
@@ -52,21 +52,21 @@ def test_a_peer_that_reads_nothing_holds_no_more_than_the_bounds_then_is_cut() -
             peer = one.find_peer(2)
             assert peer is not None
             await until(lambda: peer.counters.streams_opened == 1, "connected")
-            # The system's buffers take some; then ours fill, then the rest is dropped.
+            # The kernel's buffers fill first, then ours, and then the rest is dropped.
             for i in range(400):
                 one.send(append(1, 2, i + 1, bytes(60_000)))
                 await asyncio.sleep(0)
             assert peer.counters.dropped_messages > 300
             assert 0 < peer.queued_count <= 5
             assert 2 in one.driver.unreachable
-            peer.limits = faster(**limits, read_timeout_s=0.1)  # a cut empties the queue
+            peer.limits = faster(**limits, read_timeout_s=0.1)  # a disconnect empties the queue
             await until(lambda: one.transport.counters.failed[Cause.TIMEOUT], "cut")
             await one.stop()
 
     run(test)
 
 
-def test_the_queue_is_bounded_in_count() -> None:
+def test_the_queue_length_is_limited() -> None:
     async def test() -> None:
         one = Node(1, faster(queue_count_max=10))
         one.transport.add_peer(2, [closed_port_url()])
@@ -82,7 +82,7 @@ def test_the_queue_is_bounded_in_count() -> None:
     run(test)
 
 
-def test_what_waited_for_a_slow_peer_arrives_in_order_when_it_reads_again() -> None:
+def test_messages_queued_for_a_slow_peer_arrive_in_order_when_it_reads_again() -> None:
     async def test() -> None:
         limits = faster(write_bytes_max=64 << 10, queue_bytes_max=64 << 20)
         async with cluster(1, 2, limits=limits) as (one, two):
@@ -107,7 +107,7 @@ def test_what_waited_for_a_slow_peer_arrives_in_order_when_it_reads_again() -> N
 
 
 class Backlog(asyncio.Transport):
-    """A connection whose peer takes what a test says it takes, and answers nothing."""
+    """A transport whose backlog the test controls. Its peer never responds."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -134,11 +134,11 @@ class Backlog(asyncio.Transport):
 
 
 PING_S, SILENCE_S, TURNS = 0.05, 0.4, 100
-GREETING = Handshake(2, 1, "3.4.23", (), level=1, protocol=2)
+HANDSHAKE = Handshake(2, 1, "3.4.23", (), level=1, protocol=2)
 
 
 class Owner:
-    """Whose stream it is."""
+    """A fake owner of a stream that records the callbacks."""
 
     def __init__(self, read_timeout_s: float = SILENCE_S) -> None:
         self.limits = faster(ping_interval_s=PING_S, read_timeout_s=read_timeout_s)
@@ -162,20 +162,20 @@ class Owner:
 
 
 def outgoing(connection: asyncio.Transport, owner: Owner) -> PeerStream:
-    """Return the end that has dialled."""
-    return OutgoingStream(connection, 1, GREETING, owner)
+    """Return the dialling end of a stream."""
+    return OutgoingStream(connection, 1, HANDSHAKE, owner)
 
 
 def incoming(connection: asyncio.Transport, owner: Owner) -> PeerStream:
-    """Return the end that was dialled."""
-    return IncomingStream(connection, 1, GREETING, owner)
+    """Return the accepting end of a stream."""
+    return IncomingStream(connection, 1, HANDSHAKE, owner)
 
 
 @pytest.mark.parametrize("make", [outgoing, incoming])
 def test_a_peer_that_reads_slowly_is_not_taken_for_a_dead_one(
     monkeypatch: pytest.MonkeyPatch, make: Callable[[asyncio.Transport, Owner], PeerStream]
 ) -> None:
-    """Ping or pong wait behind what was written before, for longer than a dead peer would get."""
+    """A ping or pong can wait behind earlier data for longer than the read timeout."""
 
     async def main() -> None:
         loop = asyncio.get_running_loop()
@@ -194,10 +194,10 @@ def test_a_peer_that_reads_slowly_is_not_taken_for_a_dead_one(
     run_virtual(main)
 
 
-def test_a_peer_that_talks_for_long_is_not_taken_for_a_dead_one(
+def test_a_peer_that_sends_for_a_long_time_is_not_taken_for_a_dead_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Its pong waits behind what it had to say before."""
+    """Its pong waits behind its earlier data."""
 
     async def main() -> None:
         loop = asyncio.get_running_loop()
@@ -226,7 +226,7 @@ def test_a_peer_that_talks_for_long_is_not_taken_for_a_dead_one(
         pytest.param(b"", 0.5, None, id="of an older release"),
     ],
 )
-def test_a_pong_tells_how_far_the_peers_clock_is_off(
+def test_a_pong_gives_the_clock_offset_of_the_peer(
     monkeypatch: pytest.MonkeyPatch, told: bytes, trip_s: float, ahead_s: float | None
 ) -> None:
     async def main() -> None:
@@ -234,7 +234,7 @@ def test_a_pong_tells_how_far_the_peers_clock_is_off(
             "etcdpy.cluster.peers.stream.time.monotonic", asyncio.get_running_loop().time
         )
         monkeypatch.setattr("etcdpy.cluster.peers.stream.time.time_ns", lambda: 100 * 10**9)
-        stream = OutgoingStream(Backlog(), 1, GREETING, Owner(read_timeout_s=5.0))
+        stream = OutgoingStream(Backlog(), 1, HANDSHAKE, Owner(read_timeout_s=5.0))
         await asyncio.sleep(trip_s)
         pong = b"1 time?" + told
         stream.data_received(FrameEncoder(1 ^ 0xFFFFFFFF).encode(FrameKind.PONG, pong) + pong)
@@ -244,15 +244,15 @@ def test_a_pong_tells_how_far_the_peers_clock_is_off(
     run_virtual(main)
 
 
-async def never_answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Take the request and say nothing."""
+async def never_respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Read the request and never respond."""
     await reader.read()
 
 
-def test_a_server_that_never_answers_is_given_up() -> None:
+def test_a_server_that_never_responds_times_out() -> None:
     async def test() -> None:
         one = Node(1, faster(dial_timeout_s=0.1))
-        async with raw_server(never_answer) as url:
+        async with raw_server(never_respond) as url:
             one.transport.add_peer(2, [url])
             await one.start()
             await until(lambda: one.transport.counters.failed[Cause.TIMEOUT] >= 2, "given up")
@@ -278,7 +278,7 @@ def test_a_server_that_never_answers_is_given_up() -> None:
         b"HTTP/1.1 410 Gone\r\nContent-Length: 0\r\n\r\n",
     ],
 )
-def test_strange_answers_are_failures_like_others(answer: bytes) -> None:
+def test_unexpected_responses_are_ordinary_failures(answer: bytes) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(answer)
@@ -308,7 +308,7 @@ def test_strange_answers_are_failures_like_others(answer: bytes) -> None:
         [Message(MessageKind.SNAPSHOT, 1, 2, 3, snapshot=SNAPSHOT)],
     ],
 )
-def test_messages_that_are_not_the_acceptors_to_send_end_the_stream(
+def test_messages_that_an_acceptor_may_not_send_end_the_stream(
     messages: Sequence[Message],
 ) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -338,8 +338,8 @@ def test_messages_that_are_not_the_acceptors_to_send_end_the_stream(
     [
         b"\xff" * 64,
         struct.pack("<III", 8, 3, 0) + bytes(8),  # a pong with a bad checksum
-        struct.pack("<III", 5000, 4, 0),  # longer than an answer is
-        struct.pack("<III", 8, 1, 0) + bytes(8),  # messages do not come this way
+        struct.pack("<III", 5000, 4, 0),  # longer than any valid reply
+        struct.pack("<III", 8, 1, 0) + bytes(8),  # messages are not allowed in this direction
     ],
 )
 def test_garbage_from_the_accepting_side_ends_the_stream(garbage: bytes) -> None:

@@ -1,4 +1,4 @@
-"""What the other members get of what one sends, and what its driver is told."""
+"""How the transport delivers messages to peers, and what it reports to the driver."""
 
 import asyncio
 
@@ -42,7 +42,7 @@ def test_every_kind_of_message_arrives_as_it_was_sent() -> None:
     run(test)
 
 
-def test_messages_go_to_whom_they_are_for_and_in_order() -> None:
+def test_messages_reach_their_recipients_in_order() -> None:
     async def test() -> None:
         async with cluster(1, 2, 3) as (one, two, three):
             for i in range(0, 300, 3):
@@ -82,7 +82,7 @@ def test_a_batch_too_large_for_one_frame_is_split() -> None:
     run(test)
 
 
-def test_what_comes_before_the_first_connection_waits_for_it() -> None:
+def test_messages_sent_before_the_first_connection_are_queued() -> None:
     async def test() -> None:
         async with cluster(1, 2, is_joined=False) as (one, two):
             one.send(heartbeat(1, 2, 1))
@@ -92,7 +92,7 @@ def test_what_comes_before_the_first_connection_waits_for_it() -> None:
     run(test)
 
 
-def test_messages_to_nobody_are_dropped_in_silence() -> None:
+def test_messages_to_an_unknown_member_are_dropped_silently() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
             one.send(heartbeat(1, 9))
@@ -103,10 +103,10 @@ def test_messages_to_nobody_are_dropped_in_silence() -> None:
     run(test)
 
 
-# Losing and regaining
+# Disconnecting and reconnecting
 
 
-def test_a_stopped_peer_is_missed_at_once_and_told_of() -> None:
+def test_a_stopped_peer_is_detected_and_reported_at_once() -> None:
     async def test() -> None:
         async with cluster(1, 2, 3) as (one, two, three):
             await two.stop()
@@ -119,7 +119,7 @@ def test_a_stopped_peer_is_missed_at_once_and_told_of() -> None:
     run(test)
 
 
-def test_active_means_both_ways_and_since_when(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_peer_is_active_from_when_both_directions_work(monkeypatch: pytest.MonkeyPatch) -> None:
     async def fail(to: int, url: str, peer: Peer) -> OutgoingStream:
         raise PeerConnectionError(Cause.UNREACHABLE, "not any more")
 
@@ -148,7 +148,7 @@ def test_active_means_both_ways_and_since_when(monkeypatch: pytest.MonkeyPatch) 
     run(test)
 
 
-def test_a_cut_stream_is_dialled_again_and_what_was_lost_is_reported() -> None:
+def test_a_broken_stream_is_dialled_again_and_the_loss_is_reported() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
             peer = two.find_peer(1)
@@ -159,7 +159,7 @@ def test_a_cut_stream_is_dialled_again_and_what_was_lost_is_reported() -> None:
             await until(lambda: one.has(two), "connected again")
             one.send(heartbeat(1, 2, 7))
             await until(lambda: two.driver.contexts == [7], "arrived")
-            assert two.lost == []  # it could still be heard on the other stream
+            assert two.lost == []  # the peer was still reachable on the other stream
 
     run(test)
 
@@ -167,7 +167,7 @@ def test_a_cut_stream_is_dialled_again_and_what_was_lost_is_reported() -> None:
 # Changes at run time
 
 
-def test_a_removed_peer_is_told_and_refused() -> None:
+def test_a_removed_peer_is_notified_and_rejected() -> None:
     async def test() -> None:
         async with cluster(1, 2, 3) as (one, two, three):
             one.removed.add(2)
@@ -191,8 +191,8 @@ def test_what_was_sent_before_a_removal_still_arrives() -> None:
     run(test)
 
 
-def test_a_member_not_known_here_yet_is_heard_and_answered() -> None:
-    """Who lags behind the change that added a leader learns of it only from that leader."""
+def test_messages_are_exchanged_with_a_member_that_is_not_known_yet() -> None:
+    """A member that lacks the change that added the leader can learn it only from that leader."""
 
     async def test() -> None:
         one, two = Node(1), Node(2)
@@ -216,7 +216,7 @@ def test_a_member_not_known_here_yet_is_heard_and_answered() -> None:
     run(test)
 
 
-def test_a_guest_is_answered_at_the_address_that_it_says() -> None:
+def test_a_guest_is_dialled_at_its_advertised_url() -> None:
     async def test() -> None:
         one, two, moved = Node(1), Node(2), Node(1)
         one.knows(two)
@@ -227,7 +227,7 @@ def test_a_guest_is_answered_at_the_address_that_it_says() -> None:
             await until(lambda: two.has_dialled(moved), "dialled there")
             two.send(heartbeat(2, 1, 2))
             await until(lambda: moved.driver.contexts == [2], "answered there")
-            # Guests are not members: statistics show only those.
+            # Statistics show only members, not guests.
             assert two.transport.render_followers() == {}
         finally:
             await stop_all([one, two, moved])
@@ -235,7 +235,7 @@ def test_a_guest_is_answered_at_the_address_that_it_says() -> None:
     run(test)
 
 
-def test_guests_are_few_and_leave_nothing_behind() -> None:
+def test_guests_are_limited_and_leave_nothing_behind() -> None:
     async def test() -> None:
         host = Node(1, faster(unknown_peers_max=1))
         guests = [Node(2), Node(3)]
@@ -255,10 +255,10 @@ def test_guests_are_few_and_leave_nothing_behind() -> None:
     run(test)
 
 
-# What statistics are made of
+# Statistics
 
 
-def test_appends_are_counted_and_their_answers_timed() -> None:
+def test_appends_are_counted_and_their_responses_timed() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
             one.send(append(1, 2, 1, count=2))
@@ -293,11 +293,11 @@ def test_appends_that_could_not_be_sent_are_failures() -> None:
     run(test)
 
 
-# Life
+# Shutdown and limits
 
 
-def test_stop_lets_what_was_written_leave() -> None:
-    """The last message of a leader that hands over is the one that matters."""
+def test_stop_flushes_written_messages() -> None:
+    """The last message of a leader that transfers leadership must arrive."""
 
     async def test() -> None:
         async with cluster(1, 2) as (one, two):
@@ -308,7 +308,7 @@ def test_stop_lets_what_was_written_leave() -> None:
     run(test)
 
 
-def test_nothing_is_sent_or_taken_after_stop() -> None:
+def test_nothing_is_sent_or_received_after_stop() -> None:
     async def test() -> None:
         async with cluster(1, 2) as (one, _):
             await one.transport.stop()
@@ -335,7 +335,7 @@ def test_a_message_too_large_for_any_frame_is_dropped_and_reported() -> None:
     run(test)
 
 
-def test_the_limits_fit_together() -> None:
+def test_the_limits_are_consistent() -> None:
     assert LIMITS.ping_interval_s < LIMITS.read_timeout_s
     with pytest.raises(AssertionError):
         faster(ping_interval_s=3.0)

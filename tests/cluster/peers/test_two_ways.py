@@ -1,4 +1,4 @@
-"""Two members of whom only one can dial the other: both are heard, on the stream that there is."""
+"""If only one of two members can dial the other, its stream carries messages both ways."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -19,8 +19,8 @@ from tests.http.peering import (
 
 
 @asynccontextmanager
-async def hidden(**changes: object) -> AsyncIterator[tuple[Node, Node]]:
-    """Members 1 and 2, connected; 2 is not where 1 is told that it is."""
+async def one_way_pair(**changes: object) -> AsyncIterator[tuple[Node, Node]]:
+    """Yield the connected members 1 and 2. Member 1 has a wrong URL for member 2."""
     one, two = Node(1, faster(**changes)), Node(2, faster(**changes))
     two.transport.update_self([closed_port_url()])
     one.transport.add_peer(2, [closed_port_url()])
@@ -34,9 +34,9 @@ async def hidden(**changes: object) -> AsyncIterator[tuple[Node, Node]]:
         await stop_all([one, two])
 
 
-def test_both_are_heard_in_order() -> None:
+def test_messages_arrive_in_order_in_both_directions() -> None:
     async def test() -> None:
-        async with hidden() as (one, two):
+        async with one_way_pair() as (one, two):
             for i in range(200):
                 one.send(heartbeat(1, 2, i), heartbeat(1, 2, i + 1000))
                 two.send(heartbeat(2, 1, i))
@@ -52,10 +52,10 @@ def test_both_are_heard_in_order() -> None:
 
 
 def test_large_batches_go_both_ways_at_once() -> None:
-    """More than the buffers take, so that both wait for the other to read."""
+    """The batches exceed the buffers, so each side must wait for the other to read."""
 
     async def test() -> None:
-        async with hidden(write_bytes_max=64 << 10, queue_bytes_max=64 << 20) as (one, two):
+        async with one_way_pair(write_bytes_max=64 << 10, queue_bytes_max=64 << 20) as (one, two):
             for i in range(200):
                 one.send(append(1, 2, i + 1, bytes(100_000)))
                 two.send(append(2, 1, i + 1, bytes(100_000)))
@@ -67,12 +67,12 @@ def test_large_batches_go_both_ways_at_once() -> None:
     run(test)
 
 
-def test_what_was_said_before_there_was_a_stream_is_said_on_it() -> None:
+def test_messages_queued_before_the_stream_exists_are_sent_on_it() -> None:
     async def test() -> None:
         one, two = Node(1), Node(2)
         one.transport.add_peer(2, [closed_port_url()])
         two.knows(one)
-        one.send(heartbeat(1, 2, 1))  # nobody was dialled yet
+        one.send(heartbeat(1, 2, 1))  # neither has dialled yet
         try:
             await two.start()
             peer = two.find_peer(1)
@@ -87,9 +87,9 @@ def test_what_was_said_before_there_was_a_stream_is_said_on_it() -> None:
     run(test)
 
 
-def test_a_stream_of_its_own_is_used_once_it_is_there() -> None:
+def test_a_member_uses_its_own_stream_once_it_has_one() -> None:
     async def test() -> None:
-        async with hidden() as (one, two):
+        async with one_way_pair() as (one, two):
             peer = two.find_peer(1)
             assert peer is not None
             assert peer.counters.streams_accepted == 0
@@ -102,7 +102,7 @@ def test_a_stream_of_its_own_is_used_once_it_is_there() -> None:
             outgoing = two.find_peer(1)
             assert outgoing is peer
             assert peer.incoming is not None
-            peer.incoming.abort()  # and the other one again when that is lost
+            peer.incoming.abort()  # and falls back to the peer's stream when its own is lost
             await until(lambda: 2 in one.driver.unreachable, "what was on its way is reported")
             assert one.has(two)
             one.send(heartbeat(1, 2, 2))
@@ -111,9 +111,9 @@ def test_a_stream_of_its_own_is_used_once_it_is_there() -> None:
     run(test)
 
 
-def test_the_end_of_the_only_stream_is_the_loss_of_the_peer_on_both_sides() -> None:
+def test_both_sides_lose_the_peer_when_the_only_stream_ends() -> None:
     async def test() -> None:
-        async with hidden() as (one, two):
+        async with one_way_pair() as (one, two):
             peer = one.find_peer(2)
             assert peer is not None
             assert peer.incoming is not None
@@ -125,9 +125,9 @@ def test_the_end_of_the_only_stream_is_the_loss_of_the_peer_on_both_sides() -> N
     run(test)
 
 
-def test_that_it_cannot_be_dialled_is_counted_and_goes_on() -> None:
+def test_failed_dials_are_counted_and_retried() -> None:
     async def test() -> None:
-        async with hidden() as (one, _):
+        async with one_way_pair() as (one, _):
             failed = one.transport.counters.failed
             await until(lambda: failed[Cause.UNREACHABLE] >= 3, "dialled again and again")
             assert one.driver.unreachable == []
@@ -135,9 +135,9 @@ def test_that_it_cannot_be_dialled_is_counted_and_goes_on() -> None:
     run(test)
 
 
-def test_a_removed_peer_is_told_on_the_stream_that_it_dialled() -> None:
+def test_a_removed_peer_is_notified_on_the_stream_that_it_dialled() -> None:
     async def test() -> None:
-        async with hidden() as (one, two):
+        async with one_way_pair() as (one, two):
             one.removed.add(2)
             one.send(heartbeat(1, 2, 1))
             one.transport.remove_peer(2)
@@ -149,7 +149,7 @@ def test_a_removed_peer_is_told_on_the_stream_that_it_dialled() -> None:
 
 def test_a_corrected_address_is_dialled_once() -> None:
     async def test() -> None:
-        async with hidden() as (one, two):
+        async with one_way_pair() as (one, two):
             one.transport.add_peer(2, [two.url])
             await until(lambda: one.has_dialled(two), "found")
             peer = one.find_peer(2)

@@ -1,4 +1,4 @@
-"""What of a well-formed message reaches the core, from a member and from a guest."""
+"""Which well-formed messages reach the Raft core, from a member or a guest (an unknown peer)."""
 
 from typing import Any
 
@@ -25,8 +25,8 @@ GARBAGE = (Entry(0, 0, EntryKind.NORMAL, b"x"), Entry(0, 0, EntryKind.NORMAL, b"
 GARBAGE_CHANGE = (Entry(0, 0, EntryKind.CONF_CHANGE, b"garbage"),)
 
 
-def refusal(*messages: Message, is_unknown: bool, leader_id: int = 0) -> str:
-    """Return why these are not admitted, nothing if they are."""
+def rejection(*messages: Message, is_unknown: bool, leader_id: int = 0) -> str:
+    """Return why these messages are rejected, or nothing if they are admitted."""
     try:
         MessageValidator(CHECKS).check(
             messages, Place(TERM, leader_id, LAST), is_unknown=is_unknown
@@ -51,7 +51,7 @@ GOOD = {
 def test_a_guest_peer_may_send_only_leader_and_candidate_messages(
     kind: MessageKind,
 ) -> None:
-    assert refusal(GOOD[kind], is_unknown=False) == ""
+    assert rejection(GOOD[kind], is_unknown=False) == ""
     is_heard = kind.name in {
         "APPEND",
         "HEARTBEAT",
@@ -61,58 +61,58 @@ def test_a_guest_peer_may_send_only_leader_and_candidate_messages(
         "TIMEOUT_NOW",
     }
     expected = "" if is_heard else f"unexpected {kind.name} from unknown member 2"
-    assert refusal(GOOD[kind], is_unknown=True) == expected
+    assert rejection(GOOD[kind], is_unknown=True) == expected
 
 
 @pytest.mark.parametrize("kind", ["APPEND", "HEARTBEAT", "PRE_VOTE", "VOTE", "SNAPSHOT"])
 def test_a_guest_peer_that_is_too_far_ahead_is_rejected(kind: str) -> None:
     said = GOOD[MessageKind[kind]]
     later = said._replace(term=TERM + TERM_AHEAD_MAX)
-    assert refusal(later, is_unknown=True) == ""
+    assert rejection(later, is_unknown=True) == ""
     later = later._replace(term=later.term + 1)
-    assert refusal(later, is_unknown=True) == f"term {later.term} is too far ahead of local term 3"
+    assert rejection(later, is_unknown=True) == f"term {later.term} is too far ahead of local term 3"
     index = LAST + INDEX_AHEAD_MAX + 1
     for far in (said._replace(index=index), said._replace(commit=index)):
         assert (
-            refusal(far, is_unknown=True)
+            rejection(far, is_unknown=True)
             == f"{kind} index {index} is too far ahead of last index 7"
         )
 
 
-def test_a_guests_snapshot_is_not_far_ahead() -> None:
+def test_a_snapshot_from_a_guest_is_not_too_far_ahead() -> None:
     index = LAST + INDEX_AHEAD_MAX + 1
     far = GOOD[MessageKind.SNAPSHOT]._replace(snapshot=SNAPSHOT._replace(index=index))
     assert (
-        refusal(far, is_unknown=True) == f"SNAPSHOT index {index} is too far ahead of last index 7"
+        rejection(far, is_unknown=True) == f"SNAPSHOT index {index} is too far ahead of last index 7"
     )
 
 
-def test_with_a_member_that_is_far_ahead_one_has_to_catch_up() -> None:
-    """A guest may have taken it there step by step; if it were not heard, it would be lost."""
+def test_a_member_that_is_far_ahead_is_accepted() -> None:
+    """A guest may have moved it there step by step, and rejecting it would lose the member."""
     for later in (message(MessageKind.VOTE, term=2**62), message(MessageKind.APPEND, index=2**62)):
-        assert refusal(later, is_unknown=False) == ""
+        assert rejection(later, is_unknown=False) == ""
 
 
-def test_a_snapshot_of_an_earlier_term_is_refused() -> None:
+def test_a_snapshot_of_an_earlier_term_is_rejected() -> None:
     early = GOOD[MessageKind.SNAPSHOT]._replace(term=TERM - 1)
     for is_unknown in (False, True):
-        refused = refusal(early, is_unknown=is_unknown)
+        refused = rejection(early, is_unknown=is_unknown)
         assert refused == "snapshot from term 2, but the current term is 3"
 
 
 @pytest.mark.parametrize("entries", [GARBAGE, GARBAGE_CHANGE])
 def test_a_proposal_that_cannot_be_applied_is_rejected(entries: tuple[Entry, ...]) -> None:
     proposal = message(MessageKind.PROPOSE, entries=entries)
-    assert refusal(proposal, is_unknown=False) == "an entry cannot be applied: garbage"
+    assert rejection(proposal, is_unknown=False) == "an entry cannot be applied: garbage"
     fine = message(MessageKind.PROPOSE, entries=(Entry(0, 0, EntryKind.NORMAL, b"fine"),))
-    assert refusal(fine, is_unknown=False) == ""
-    assert refusal(fine, proposal, is_unknown=False) != ""  # nor what came with it
+    assert rejection(fine, is_unknown=False) == ""
+    assert rejection(fine, proposal, is_unknown=False) != ""  # the rest of its batch is rejected too
 
 
 def test_entries_from_a_guest_peer_are_validated() -> None:
     append = message(MessageKind.APPEND, entries=GARBAGE)
-    assert refusal(append, is_unknown=True) == "an entry cannot be applied: garbage"
-    assert refusal(append, is_unknown=False) == ""  # a member has read it when it was proposed
+    assert rejection(append, is_unknown=True) == "an entry cannot be applied: garbage"
+    assert rejection(append, is_unknown=False) == ""  # a member has validated it when it was proposed
 
 
 @pytest.mark.parametrize("kind", ["APPEND", "HEARTBEAT", "SNAPSHOT", "TIMEOUT_NOW"])
@@ -120,24 +120,24 @@ def test_a_guest_peer_cannot_lead_a_term_that_has_a_leader(kind: str) -> None:
     claim = GOOD[MessageKind[kind]]
     for leader_id in (ME, 9):
         refused = f"2 claims to lead term 3, but the leader is {leader_id:x}"
-        assert refusal(claim, is_unknown=True, leader_id=leader_id) == refused
-        # What that means of a member the core says.
-        assert refusal(claim, is_unknown=False, leader_id=leader_id) == ""
-        assert refusal(claim._replace(term=TERM + 1), is_unknown=True, leader_id=leader_id) == ""
-    assert refusal(claim, is_unknown=True, leader_id=OTHER) == ""
+        assert rejection(claim, is_unknown=True, leader_id=leader_id) == refused
+        # For a member, the core handles this case.
+        assert rejection(claim, is_unknown=False, leader_id=leader_id) == ""
+        assert rejection(claim._replace(term=TERM + 1), is_unknown=True, leader_id=leader_id) == ""
+    assert rejection(claim, is_unknown=True, leader_id=OTHER) == ""
 
 
 def test_a_guest_peer_cannot_commit_beyond_the_end_of_the_log() -> None:
     past = message(MessageKind.HEARTBEAT, commit=LAST + 1)
-    assert refusal(past, is_unknown=True) == "commit 8 is past the log's end 7"
-    assert refusal(past, is_unknown=False) == ""
-    assert refusal(past._replace(commit=LAST), is_unknown=True) == ""
+    assert rejection(past, is_unknown=True) == "commit 8 is past the log's end 7"
+    assert rejection(past, is_unknown=False) == ""
+    assert rejection(past._replace(commit=LAST), is_unknown=True) == ""
 
 
 # Through the port
 
 
-def test_what_is_not_admitted_ends_the_stream_and_the_next_is_heard() -> None:
+def test_a_rejected_message_ends_the_stream_and_the_next_stream_works() -> None:
     async def test() -> None:
         one, two = Node(1), Node(2)
         one.knows(two)

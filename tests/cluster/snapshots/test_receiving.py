@@ -1,4 +1,4 @@
-"""A leader's snapshot: durable before it counts, read before the log begins anew, then the tree."""
+"""A received snapshot is made durable and validated before it replaces the log and the tree."""
 
 import gc
 from functools import partial
@@ -33,8 +33,8 @@ def leaders_tree() -> Tree:
     return tree
 
 
-class Rig:
-    """A member with two entries of its own that is behind, on a disk that can crash."""
+class Fixture:
+    """A lagging member with two entries, on a disk that can crash."""
 
     def __init__(self) -> None:
         self.files: SimulatedFiles = simulated()
@@ -59,12 +59,12 @@ class Rig:
         return recovered
 
     def restart(self) -> Recovered:
-        """Lose what is not durable, and start again."""
+        """Lose all data that is not durable, and start again."""
         self.files = self.files.crash(0.0)
         return self._start()
 
     def receive(self, tree: Tree, version: int = 2) -> None:
-        """Take a whole snapshot from the peer port."""
+        """Receive a complete snapshot, as from the peer port."""
         file = self.received.begin(META, version)
         packed = [msgpack.packb(row) for row in rows(tree)]
         for at in range(0, len(packed), 10):
@@ -75,85 +75,85 @@ class Rig:
         return self.files.names("/data/snapshots")
 
 
-def test_the_tree_is_handed_over_once_log_and_disk_are_the_snapshots() -> None:
-    rig = Rig()
-    rig.receive(leaders_tree())
-    assert rig.prepared == [3]
-    rig.received.write(HARD_STATE, META)
-    assert rig.installed == []
-    assert rig.storage.last_index() == 2  # readers see nothing of it yet
-    rig.received.mark_persisted(HARD_STATE, META)
-    ((meta, level, states),) = rig.installed
+def test_the_tree_is_replaced_only_after_the_log_and_the_disk() -> None:
+    fixture = Fixture()
+    fixture.receive(leaders_tree())
+    assert fixture.prepared == [3]
+    fixture.received.write(HARD_STATE, META)
+    assert fixture.installed == []
+    assert fixture.storage.last_index() == 2  # readers see nothing of it yet
+    fixture.received.mark_persisted(HARD_STATE, META)
+    ((meta, level, states),) = fixture.installed
     assert (meta, level) == (META, 3)
     tree = states[TREE]
     assert tree.digest() == leaders_tree().digest()
     assert list(tree.history) == list(leaders_tree().history)
-    assert rig.storage.initial_state() == (HARD_STATE, META)
-    assert (rig.storage.first_index(), rig.storage.last_index()) == (41, 40)
+    assert fixture.storage.initial_state() == (HARD_STATE, META)
+    assert (fixture.storage.first_index(), fixture.storage.last_index()) == (41, 40)
 
 
-def test_a_tree_that_raft_does_not_take_is_let_go_once_the_log_has_reached_it() -> None:
-    rig = Rig()
-    rig.receive(leaders_tree())
+def test_a_tree_that_raft_ignores_is_released_once_the_log_reaches_it() -> None:
+    fixture = Fixture()
+    fixture.receive(leaders_tree())
     for applied, is_kept in ((META.index - 1, True), (META.index, False)):
-        rig.received.note_applied(applied)
-        assert (rig.received._prepared is not None) is is_kept
+        fixture.received.note_applied(applied)
+        assert (fixture.received._prepared is not None) is is_kept
 
 
-def test_what_was_written_survives_a_crash_before_it_was_visible() -> None:
-    rig = Rig()
-    rig.receive(leaders_tree())
-    rig.received.write(HARD_STATE, META)
-    recovered = rig.restart()
+def test_an_installed_snapshot_survives_a_crash_before_it_is_visible() -> None:
+    fixture = Fixture()
+    fixture.receive(leaders_tree())
+    fixture.received.write(HARD_STATE, META)
+    recovered = fixture.restart()
     assert recovered.storage.initial_state() == (HARD_STATE, META)
     assert restore(recovered.rows, RESTORERS)[TREE].digest() == leaders_tree().digest()
 
 
-def test_what_was_only_received_is_forgotten_by_a_restart() -> None:
-    rig = Rig()
-    rig.receive(leaders_tree())
-    recovered = rig.restart()
+def test_a_snapshot_that_was_only_received_is_discarded_by_a_restart() -> None:
+    fixture = Fixture()
+    fixture.receive(leaders_tree())
+    recovered = fixture.restart()
     assert recovered.storage.initial_state()[1] == SnapshotMeta()
     assert recovered.storage.last_index() == 2
-    assert rig.names() == []
+    assert fixture.names() == []
 
 
 @pytest.mark.parametrize("is_aborted", [True, False])
-def test_half_a_snapshot_leaves_nothing(is_aborted: bool) -> None:
-    rig = Rig()
-    file = rig.received.begin(META, 2)
+def test_a_partial_snapshot_leaves_nothing_behind(is_aborted: bool) -> None:
+    fixture = Fixture()
+    file = fixture.received.begin(META, 2)
     file.write_packed(TREE, 1, msgpack.packb((0,)))
     if is_aborted:
         file.abort()
     else:
-        rig.restart()
-    assert rig.names() == []
+        fixture.restart()
+    assert fixture.names() == []
 
 
-def test_rows_that_are_not_as_many_as_said_are_refused() -> None:
-    file = Rig().received.begin(META, 2)
+def test_a_wrong_row_count_is_rejected() -> None:
+    file = Fixture().received.begin(META, 2)
     with pytest.raises(ValueError, match="not contain 2 valid rows"):
         file.write_packed(TREE, 2, msgpack.packb((0,)))
 
 
-def test_a_received_snapshot_may_come_again() -> None:
-    rig = Rig()
-    rig.receive(Tree())
-    rig.receive(leaders_tree())
-    rig.received.write(HARD_STATE, META)
-    rig.received.mark_persisted(HARD_STATE, META)
-    assert rig.installed[0].states[TREE].digest() == leaders_tree().digest()
+def test_a_snapshot_may_be_received_twice() -> None:
+    fixture = Fixture()
+    fixture.receive(Tree())
+    fixture.receive(leaders_tree())
+    fixture.received.write(HARD_STATE, META)
+    fixture.received.mark_persisted(HARD_STATE, META)
+    assert fixture.installed[0].states[TREE].digest() == leaders_tree().digest()
 
 
-def test_rows_that_are_no_tree_do_not_replace_the_log() -> None:
-    rig = Rig()
-    file = rig.received.begin(META, 2)
+def test_rows_that_are_not_a_tree_do_not_replace_the_log() -> None:
+    fixture = Fixture()
+    file = fixture.received.begin(META, 2)
     file.write_packed(TREE, 1, msgpack.packb((99, "a row of a later version")))
     with pytest.raises(PeerError, match="snapshot of the tree is damaged at row 1"):
         file.finish(level=3)
     file.abort()
-    assert rig.names() == []
-    recovered = rig.restart()
+    assert fixture.names() == []
+    recovered = fixture.restart()
     assert recovered.storage.initial_state() == (HardState(1, 1, 1), SnapshotMeta())
     assert recovered.storage.entries(1, 3, 10**6) == [Entry(1, i, 0, b"own") for i in (1, 2)]
 
@@ -183,46 +183,46 @@ URLS = b'{"peerURLs":["http://127.0.0.1:1"]}'
 def test_a_snapshot_without_valid_membership_is_rejected(
     path: bytes, value: bytes, reason: str
 ) -> None:
-    rig = Rig()
+    fixture = Fixture()
     tree = leaders_tree()
     writes.set_(tree, path, value=value, now_ns=0)
     with pytest.raises(PeerError, match=reason):
-        rig.receive(tree)
+        fixture.receive(tree)
 
 
 def test_a_snapshot_is_rejected_before_it_fills_the_disk() -> None:
-    rig = Rig()
-    file = rig.received.begin(META, 2)
+    fixture = Fixture()
+    file = fixture.received.begin(META, 2)
     file.write_packed(TREE, 1, b"\x01")
-    rig.files.free_bytes = ROOM_BYTES_MIN + 5
+    fixture.files.free_bytes = ROOM_BYTES_MIN + 5
     with pytest.raises(NoSpaceError, match=r"not enough disk space .*: 2097157 bytes are free"):
         file.write_packed(TREE, 6, b"\x01" * 6)
     file.abort()
-    assert rig.names() == []
+    assert fixture.names() == []
 
 
-def test_one_that_begins_to_arrive_does_not_hinder_the_one_before() -> None:
-    rig = Rig()
-    rig.receive(leaders_tree())
-    rig.received.begin(META._replace(index=META.index + 1), 2).write_packed(
+def test_a_new_transfer_does_not_disturb_the_previous_snapshot() -> None:
+    fixture = Fixture()
+    fixture.receive(leaders_tree())
+    fixture.received.begin(META._replace(index=META.index + 1), 2).write_packed(
         TREE, 1, msgpack.packb((0,))
     )
-    rig.received.write(HARD_STATE, META)
-    rig.received.mark_persisted(HARD_STATE, META)
-    assert rig.installed[0].states[TREE].digest() == leaders_tree().digest()
+    fixture.received.write(HARD_STATE, META)
+    fixture.received.mark_persisted(HARD_STATE, META)
+    assert fixture.installed[0].states[TREE].digest() == leaders_tree().digest()
 
 
-def test_a_snapshot_that_went_away_does_not_replace_the_log() -> None:
-    rig = Rig()
+def test_a_missing_snapshot_does_not_replace_the_log() -> None:
+    fixture = Fixture()
     with pytest.raises(FatalError, match=r"\.received: cannot open it: no such file"):
-        rig.received.write(HARD_STATE, META)
-    assert rig.restart().storage.last_index() == 2
+        fixture.received.write(HARD_STATE, META)
+    assert fixture.restart().storage.last_index() == 2
 
 
-def test_the_collector_goes_on_after_an_installation() -> None:
-    rig = Rig()
-    rig.receive(leaders_tree())
-    rig.received.write(HARD_STATE, META)
+def test_garbage_collection_resumes_after_an_installation() -> None:
+    fixture = Fixture()
+    fixture.receive(leaders_tree())
+    fixture.received.write(HARD_STATE, META)
     assert gc.isenabled()
 
 
@@ -230,26 +230,26 @@ def test_receiving_does_not_scan_the_old_objects(monkeypatch: pytest.MonkeyPatch
     generations: list[int] = []
     monkeypatch.setattr("etcdpy.base.system.garbage_collector._Collector.is_claimed", True)
     monkeypatch.setattr(gc, "collect", lambda generation=2: generations.append(generation))
-    Rig().receive(leaders_tree())
+    Fixture().receive(leaders_tree())
     assert generations == [1]
 
 
-def test_one_of_the_first_release_is_kept_as_such() -> None:
-    rig = Rig()
-    file = rig.received.begin(META, 1)
+def test_a_snapshot_of_the_first_release_keeps_its_format() -> None:
+    fixture = Fixture()
+    file = fixture.received.begin(META, 1)
     for row in first_rows(leaders_tree()):
         file.write_packed(0, 1, msgpack.packb(row))
     file.finish(level=1)
-    rig.received.write(HARD_STATE, META)
-    rig.received.mark_persisted(HARD_STATE, META)
-    assert (rig.installed[0].level, rig.installed[0].meta) == (1, META)
-    assert rig.installed[0].states[TREE].digest() == leaders_tree().digest()
-    with rig.storage.snapshots.open(META) as reader:
+    fixture.received.write(HARD_STATE, META)
+    fixture.received.mark_persisted(HARD_STATE, META)
+    assert (fixture.installed[0].level, fixture.installed[0].meta) == (1, META)
+    assert fixture.installed[0].states[TREE].digest() == leaders_tree().digest()
+    with fixture.storage.snapshots.open(META) as reader:
         assert reader.version == 1
 
 
-def test_rows_of_a_machine_or_a_version_that_is_not_known_are_refused() -> None:
-    received = Rig().received
+def test_rows_of_an_unknown_machine_or_version_are_rejected() -> None:
+    received = Fixture().received
     with pytest.raises(PeerError, match="unknown format version 3"):
         received.begin(META, 3)
     file = received.begin(META, 2)

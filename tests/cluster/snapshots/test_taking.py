@@ -1,4 +1,4 @@
-"""When a snapshot is taken, and when it is given up for one that the leader sent."""
+"""When a snapshot is taken, and when it is abandoned."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -36,7 +36,7 @@ TERM_STARTS = [TermStart(1, 1, 77)]
 
 
 class FakeDriver:
-    """A driver that has applied what the test says; its writer's jobs are done at once."""
+    """A driver whose applied position the test sets. It runs writer jobs immediately."""
 
     def __init__(self) -> None:
         self.places: Callable[[], SnapshotMeta | None]
@@ -57,7 +57,7 @@ class FakeDriver:
 
 
 class FakeFiles:
-    """Records what is asked of the files that a snapshot names."""
+    """Records the calls for the files that a snapshot refers to."""
 
     def __init__(self) -> None:
         self.is_shrinking_log = False
@@ -75,7 +75,7 @@ class FakeFiles:
         self.calls.append("keep" if is_saved else "release")
 
 
-class Rig:
+class Fixture:
     """A member with ten applied entries."""
 
     def __init__(self, level: int = 2) -> None:
@@ -107,51 +107,51 @@ class Rig:
         )
         self.snapshotter.start()
 
-    async def take(self) -> SnapshotMeta:
-        """Have a snapshot taken if one is due; return the newest one's place."""
+    async def take_snapshot(self) -> SnapshotMeta:
+        """Take a snapshot if one is due, and return the newest snapshot's metadata."""
         self.snapshotter.note_applied(10)
-        await self.settle()
+        await self.wait_for_snapshot()
         return self.storage.snapshot_meta()
 
-    async def settle(self) -> None:
-        """Wait for the snapshot going on, if there is one."""
+    async def wait_for_snapshot(self) -> None:
+        """Wait for the snapshot in progress, if there is one."""
         if self.snapshotter._task is not None:
             await self.snapshotter._task
 
 
-def run(test: Callable[[Rig], Coroutine[None, None, None]]) -> None:
+def run(test: Callable[[Fixture], Coroutine[None, None, None]]) -> None:
     async def bounded() -> None:
         async with asyncio.timeout(DEADLINE_S):
-            await test(Rig())
+            await test(Fixture())
 
     asyncio.run(bounded())
 
 
 @pytest.mark.parametrize("block_bytes", [50, 1 << 18])
-def test_a_snapshot_is_all_machines_at_what_is_applied(
+def test_a_snapshot_has_all_machines_at_the_applied_index(
     monkeypatch: pytest.MonkeyPatch, block_bytes: int
 ) -> None:
     monkeypatch.setattr("etcdpy.store.snapshot_file.BLOCK_BYTES", block_bytes)
 
-    async def test(rig: Rig) -> None:
-        assert await rig.take() == SnapshotMeta(10, 1, CONF)
-        reader = rig.storage.open_snapshot()
+    async def test(fixture: Fixture) -> None:
+        assert await fixture.take_snapshot() == SnapshotMeta(10, 1, CONF)
+        reader = fixture.storage.open_snapshot()
         assert reader is not None
         with reader:
             states = restore(reader.rows(), RESTORERS)
             assert (reader.version, reader.level) == (2, 2)
-        assert states[TREE].digest() == rig.tree.digest()
-        assert states[ledger.NUMBER] == rig.ledger.notes
+        assert states[TREE].digest() == fixture.tree.digest()
+        assert states[ledger.NUMBER] == fixture.ledger.notes
 
     run(test)
 
 
 @pytest.mark.parametrize(("level", "stored"), [(DISK_SAFETY - 1, None), (DISK_SAFETY, TERM_STARTS)])
 def test_a_snapshot_stores_the_term_history_from_level_6(level: int, stored: object) -> None:
-    async def test(rig: Rig) -> None:
-        rig.level = level
-        await rig.take()
-        reader = rig.storage.open_snapshot()
+    async def test(fixture: Fixture) -> None:
+        fixture.level = level
+        await fixture.take_snapshot()
+        reader = fixture.storage.open_snapshot()
         assert reader is not None
         with reader:
             assert restore(reader.rows(), RESTORERS).get(term_rows.NUMBER) == stored
@@ -159,82 +159,82 @@ def test_a_snapshot_stores_the_term_history_from_level_6(level: int, stored: obj
     run(test)
 
 
-def test_at_the_first_level_it_is_one_that_the_first_release_reads(
+def test_at_the_first_level_a_snapshot_is_readable_by_the_first_release(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """That release takes the header first, and knows no machine but the tree."""
+    """That release expects the header first, and has no state machine but the tree."""
     monkeypatch.setattr("etcdpy.store.snapshot_file.BLOCK_BYTES", 50)
 
-    async def test(rig: Rig) -> None:
-        rig.level = 1
-        assert await rig.take() == SnapshotMeta(10, 1, CONF)
-        reader = rig.storage.open_snapshot()
+    async def test(fixture: Fixture) -> None:
+        fixture.level = 1
+        assert await fixture.take_snapshot() == SnapshotMeta(10, 1, CONF)
+        reader = fixture.storage.open_snapshot()
         assert reader is not None
         with reader:
             found = list(reader.rows())
             assert (reader.version, reader.level) == (1, 1)
         assert {machine for machine, _ in found} == {TREE}
         assert found[0][1][0][0] == HEADER
-        assert restore(found, RESTORERS)[TREE].digest() == rig.tree.digest()
+        assert restore(found, RESTORERS)[TREE].digest() == fixture.tree.digest()
 
     run(test)
 
 
-def test_one_that_was_begun_at_another_level_is_given_up() -> None:
-    async def test(rig: Rig) -> None:
-        rig.level = 1
-        places = rig.driver.places
+def test_a_snapshot_is_abandoned_if_the_level_changes() -> None:
+    async def test(fixture: Fixture) -> None:
+        fixture.level = 1
+        places = fixture.driver.places
 
         def rise() -> SnapshotMeta | None:
-            rig.level += 1
+            fixture.level += 1
             return places()
 
-        rig.driver.places = rise
-        assert await rig.take() == SnapshotMeta()
-        assert rig.fatal == []
-        rig.driver.places = places
-        assert (await rig.take()).index == 10
+        fixture.driver.places = rise
+        assert await fixture.take_snapshot() == SnapshotMeta()
+        assert fixture.fatal == []
+        fixture.driver.places = places
+        assert (await fixture.take_snapshot()).index == 10
 
     run(test)
 
 
-def test_none_ends_amid_an_entry() -> None:
+def test_a_snapshot_does_not_end_in_the_middle_of_an_entry() -> None:
     async def test() -> None:
-        rig = Rig()
-        rig.driver.is_entry_in_progress = True
-        rig.snapshotter.note_applied(10)
+        fixture = Fixture()
+        fixture.driver.is_entry_in_progress = True
+        fixture.snapshotter.note_applied(10)
         await asyncio.sleep(10.5 * PAUSE_S)
-        assert rig.storage.snapshot_meta() == SnapshotMeta()
-        rig.driver.is_entry_in_progress = False
-        await rig.settle()
-        assert rig.storage.snapshot_meta().index == 10
+        assert fixture.storage.snapshot_meta() == SnapshotMeta()
+        fixture.driver.is_entry_in_progress = False
+        await fixture.wait_for_snapshot()
+        assert fixture.storage.snapshot_meta().index == 10
 
     run_virtual(test)
 
 
-def test_a_stop_does_not_wait_for_an_entry_that_nobody_goes_on_with() -> None:
+def test_a_stop_does_not_wait_for_an_abandoned_entry() -> None:
     async def test() -> None:
-        rig = Rig()
-        rig.driver.is_entry_in_progress = True  # for good: the driver is stopped first
-        rig.snapshotter.note_applied(10)
+        fixture = Fixture()
+        fixture.driver.is_entry_in_progress = True  # permanently, because the driver is stopped first
+        fixture.snapshotter.note_applied(10)
         await asyncio.sleep(1.5 * PAUSE_S)
         async with asyncio.timeout(10 * PAUSE_S):
-            await rig.snapshotter.stop()
-        assert (rig.storage.snapshot_meta(), rig.fatal) == (SnapshotMeta(), [])
+            await fixture.snapshotter.stop()
+        assert (fixture.storage.snapshot_meta(), fixture.fatal) == (SnapshotMeta(), [])
 
     run_virtual(test)
 
 
-def test_others_have_the_loop_to_themselves_between_two_slices(
+def test_the_loop_is_free_for_other_work_between_slices(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("etcdpy.cluster.snapshots.taking.SLICE_S", 0.0)  # each row ends one
+    monkeypatch.setattr("etcdpy.cluster.snapshots.taking.SLICE_S", 0.0)  # each row ends a slice
 
     async def test() -> None:
-        rig = Rig()
+        fixture = Fixture()
         slices = 12  # the rows of its tree
         began_s = asyncio.get_running_loop().time()
-        assert await rig.take() == SnapshotMeta(10, 1, CONF)
+        assert await fixture.take_snapshot() == SnapshotMeta(10, 1, CONF)
         rested_s = asyncio.get_running_loop().time() - began_s
         assert rested_s == pytest.approx(slices * PAUSE_S)
 
@@ -242,44 +242,44 @@ def test_others_have_the_loop_to_themselves_between_two_slices(
 
 
 @pytest.mark.parametrize(("applied", "is_due"), [(SNAPSHOT_COUNT, False), (6, True)])
-def test_one_is_due_after_more_than_the_count(applied: int, is_due: bool) -> None:
-    async def test(rig: Rig) -> None:
-        rig.driver.places = lambda: SnapshotMeta(applied, 1, CONF)
-        rig.snapshotter.note_applied(applied)
-        await rig.settle()
-        assert rig.storage.snapshot_meta().index == (applied if is_due else 0)
+def test_a_snapshot_is_due_when_the_count_is_exceeded(applied: int, is_due: bool) -> None:
+    async def test(fixture: Fixture) -> None:
+        fixture.driver.places = lambda: SnapshotMeta(applied, 1, CONF)
+        fixture.snapshotter.note_applied(applied)
+        await fixture.wait_for_snapshot()
+        assert fixture.storage.snapshot_meta().index == (applied if is_due else 0)
 
     run(test)
 
 
-def test_one_is_due_earlier_when_the_log_holds_much(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def test(rig: Rig) -> None:
-        rig.driver.places = lambda: SnapshotMeta(2, 1, CONF)
-        rig.snapshotter.note_applied(2)
-        await rig.settle()
-        assert rig.storage.snapshot_meta().index == 0
+def test_a_snapshot_is_due_earlier_when_the_log_is_large(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test(fixture: Fixture) -> None:
+        fixture.driver.places = lambda: SnapshotMeta(2, 1, CONF)
+        fixture.snapshotter.note_applied(2)
+        await fixture.wait_for_snapshot()
+        assert fixture.storage.snapshot_meta().index == 0
         monkeypatch.setattr(
-            "etcdpy.cluster.snapshots.taking.LOG_BYTES_MAX", rig.storage.log_bytes - 1
+            "etcdpy.cluster.snapshots.taking.LOG_BYTES_MAX", fixture.storage.log_bytes - 1
         )
-        rig.snapshotter.note_applied(2)
-        await rig.settle()
-        assert rig.storage.snapshot_meta().index == 2
-        monkeypatch.setattr("etcdpy.cluster.snapshots.taking.LOG_BYTES_MAX", rig.storage.log_bytes)
-        rig.snapshotter.note_applied(3)  # it has grown by nothing since
-        assert rig.snapshotter._task is None
+        fixture.snapshotter.note_applied(2)
+        await fixture.wait_for_snapshot()
+        assert fixture.storage.snapshot_meta().index == 2
+        monkeypatch.setattr("etcdpy.cluster.snapshots.taking.LOG_BYTES_MAX", fixture.storage.log_bytes)
+        fixture.snapshotter.note_applied(3)  # the log has not grown since
+        assert fixture.snapshotter._task is None
 
     run(test)
 
 
 @pytest.mark.interpreted
-def test_one_is_due_when_the_log_cannot_be_read(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def test(rig: Rig) -> None:
-        rig.snapshotter._counts = SnapshotPolicy(99, TAIL_COUNT)
+def test_a_snapshot_is_due_when_the_log_cannot_be_read(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def test(fixture: Fixture) -> None:
+        fixture.snapshotter._counts = SnapshotPolicy(99, TAIL_COUNT)
         failures = [FatalError("cannot read a segment"), None]
-        monkeypatch.setattr(rig.storage, "take_read_failure", lambda: failures.pop(0))
-        assert (await rig.take()).index == 10
-        rig.snapshotter.note_applied(11)
-        assert rig.snapshotter._task is None
+        monkeypatch.setattr(fixture.storage, "take_read_failure", lambda: failures.pop(0))
+        assert (await fixture.take_snapshot()).index == 10
+        fixture.snapshotter.note_applied(11)
+        assert fixture.snapshotter._task is None
 
     run(test)
 
@@ -292,7 +292,7 @@ def test_one_is_due_when_the_log_cannot_be_read(monkeypatch: pytest.MonkeyPatch)
         (0, "skip compaction since there is an inflight snapshot"),
     ],
 )
-def test_the_log_says_how_much_of_it_was_let_go(
+def test_the_extent_of_the_compaction_is_logged(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
     needed_after: int,
@@ -301,100 +301,100 @@ def test_the_log_says_how_much_of_it_was_let_go(
     monkeypatch.setattr("tests.cluster.snapshots.test_taking.TAIL_COUNT", 3)
     caplog.set_level("INFO", "etcdpy.etcdserver")
 
-    async def test(rig: Rig) -> None:
+    async def test(fixture: Fixture) -> None:
         def compact(index: int) -> int:
-            rig.storage.compact(min(index, needed_after))
+            fixture.storage.compact(min(index, needed_after))
             return min(index, needed_after)
 
-        monkeypatch.setattr(rig.driver, "compact", compact)
-        await rig.take()
+        monkeypatch.setattr(fixture.driver, "compact", compact)
+        await fixture.take_snapshot()
 
     run(test)
     assert caplog.messages[-1] == said
 
 
 @pytest.mark.parametrize("asked_before", [0, 1])
-def test_none_is_taken_while_a_received_one_is_installed(asked_before: int) -> None:
-    """Neither begun then, nor ended."""
+def test_no_snapshot_is_taken_while_a_received_one_is_installed(asked_before: int) -> None:
+    """It is neither started nor finished during an installation."""
 
-    async def test(rig: Rig) -> None:
+    async def test(fixture: Fixture) -> None:
         places = [SnapshotMeta(10, 1, CONF)] * asked_before
-        rig.driver.places = lambda: places.pop() if places else None
-        assert await rig.take() == SnapshotMeta()
-        assert rig.fatal == []
-        rig.driver.places = lambda: SnapshotMeta(10, 1, CONF)
-        assert (await rig.take()).index == 10  # the next one is none the worse for it
+        fixture.driver.places = lambda: places.pop() if places else None
+        assert await fixture.take_snapshot() == SnapshotMeta()
+        assert fixture.fatal == []
+        fixture.driver.places = lambda: SnapshotMeta(10, 1, CONF)
+        assert (await fixture.take_snapshot()).index == 10  # the next snapshot is unaffected
 
     run(test)
 
 
-def test_one_is_given_up_between_two_slices_when_the_member_stops(
+def test_a_snapshot_is_abandoned_between_slices_when_the_member_stops(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("etcdpy.cluster.snapshots.taking.SLICE_S", 0.0)
 
     async def test() -> None:
-        rig = Rig()
+        fixture = Fixture()
         for number in range(20):
-            writes.set_(rig.tree, b"/1/more/%d" % number, value=b"v", now_ns=0)
-        rig.snapshotter.note_applied(10)
+            writes.set_(fixture.tree, b"/1/more/%d" % number, value=b"v", now_ns=0)
+        fixture.snapshotter.note_applied(10)
         began_s = asyncio.get_running_loop().time()
         await asyncio.sleep(2.5 * PAUSE_S)
-        await rig.snapshotter.stop()
+        await fixture.snapshotter.stop()
         assert asyncio.get_running_loop().time() - began_s == pytest.approx(3 * PAUSE_S)
-        assert rig.storage.snapshot_meta() == SnapshotMeta()
-        assert rig.tree.journal is None
-        assert rig.fatal == []
+        assert fixture.storage.snapshot_meta() == SnapshotMeta()
+        assert fixture.tree.journal is None
+        assert fixture.fatal == []
 
     run_virtual(test)
 
 
-def test_one_is_given_up_when_the_tree_became_another() -> None:
-    async def test(rig: Rig) -> None:
+def test_a_snapshot_is_abandoned_when_the_tree_is_replaced() -> None:
+    async def test(fixture: Fixture) -> None:
         count = 0
 
         def place() -> SnapshotMeta:
             nonlocal count
             count += 1
-            if count == 2:  # the one that ends it
-                replace_state(rig.tree, later)
+            if count == 2:  # the call that finishes the snapshot
+                replace_state(fixture.tree, later)
             return SnapshotMeta(10, 1, CONF)
 
         later = Tree()
         for _ in range(20):
             writes.set_(later, b"/1/other", value=b"v", now_ns=0)
-        rig.driver.places = place
-        assert await rig.take() == SnapshotMeta()
+        fixture.driver.places = place
+        assert await fixture.take_snapshot() == SnapshotMeta()
         assert count == 2
-        assert rig.fatal == []
+        assert fixture.fatal == []
 
     run(test)
 
 
 @pytest.mark.parametrize("is_replaced", [False, True])
 def test_the_named_files_are_kept_only_for_a_saved_snapshot(is_replaced: bool) -> None:
-    async def test(rig: Rig) -> None:
+    async def test(fixture: Fixture) -> None:
         later = Tree()
         for _ in range(20):
             writes.set_(later, b"/1/other", value=b"v", now_ns=0)
         if is_replaced:
-            rig.files.on_flush = lambda: replace_state(rig.tree, later)
-        assert (await rig.take()).index == (0 if is_replaced else 10)
+            fixture.files.on_flush = lambda: replace_state(fixture.tree, later)
+        assert (await fixture.take_snapshot()).index == (0 if is_replaced else 10)
         ending = ["release"] if is_replaced else ["sync", "keep"]
-        assert rig.files.calls == ["flush 10 at level 2", *ending]
+        assert fixture.files.calls == ["flush 10 at level 2", *ending]
 
     run(test)
 
 
-def test_a_disk_that_refuses_ends_the_member() -> None:
-    async def test(rig: Rig) -> None:
-        rig.driver.places = lambda: SnapshotMeta(99, 1, CONF)  # past what is on disk
-        assert await rig.take() == SnapshotMeta()
-        assert [str(error) for error in rig.fatal] == [
+def test_a_disk_error_stops_the_member() -> None:
+    async def test(fixture: Fixture) -> None:
+        fixture.driver.places = lambda: SnapshotMeta(99, 1, CONF)  # past what is on disk
+        assert await fixture.take_snapshot() == SnapshotMeta()
+        assert [str(error) for error in fixture.fatal] == [
             "will not take a snapshot at 99: the log ends at 10"
         ]
-        rig.driver.places = lambda: SnapshotMeta(10, 1, CONF)
-        assert await rig.take() == SnapshotMeta()  # not after a failure
+        fixture.driver.places = lambda: SnapshotMeta(10, 1, CONF)
+        assert await fixture.take_snapshot() == SnapshotMeta()  # not after a failure
 
     run(test)
 
@@ -406,12 +406,12 @@ def test_an_incomplete_snapshot_is_discarded_and_the_log_kept(
     pack = taking._pack_last_rows
     monkeypatch.setattr(taking, "_pack_last_rows", lambda each: pack(each)[1:])
 
-    async def test(rig: Rig) -> None:
-        assert await rig.take() == SnapshotMeta()
-        assert await rig.take() == SnapshotMeta()
+    async def test(fixture: Fixture) -> None:
+        assert await fixture.take_snapshot() == SnapshotMeta()
+        assert await fixture.take_snapshot() == SnapshotMeta()
         assert caplog.text.count("discarded the snapshot at index 10") == 1
-        assert rig.storage.snapshots.listing() == ([], [], [])
-        assert rig.storage.first_index() == 1
-        assert not rig.fatal
+        assert fixture.storage.snapshots.listing() == ([], [], [])
+        assert fixture.storage.first_index() == 1
+        assert not fixture.fatal
 
     run(test)

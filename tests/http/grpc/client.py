@@ -1,6 +1,6 @@
-"""The h2 package as a client of our connection, without a socket: both take and give bytes.
+"""The h2 package as an in-memory client of our HTTP/2 connection.
 
-h2 is strict, so it judges our frames, our use of its header table, and our respect for its windows.
+h2 is strict, so it also validates our frames, our use of its header table, and our flow control.
 """
 
 import asyncio
@@ -23,12 +23,12 @@ from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 from tests.http.grpc.services import Services
 
 SLICE_BYTES = 16_000
-#: What a transport holds before it says so, as asyncio's do.
+#: The buffer size at which a transport pauses its writer, as in asyncio.
 FULL_BYTES = 64 * 1024
 
 
 class Loop:
-    """As much of a loop as is needed, which runs nothing by itself: `turn` and `pass_time` do."""
+    """A minimal event loop that runs callbacks only in `turn` and `pass_time`."""
 
     def __init__(self) -> None:
         self.due: list[Callable[[], object]] = []
@@ -53,7 +53,7 @@ class Loop:
         return bool(due)
 
     def pass_time(self, time_s: float) -> None:
-        """Let time pass, and do what is due then."""
+        """Advance the clock and run the timers that are due."""
         until_s = self.now_s + time_s
         while True:
             due = sorted((one for one in self.later if one[0] <= until_s), key=lambda one: one[0])
@@ -67,7 +67,7 @@ class Loop:
 
 
 class Timer:
-    """Something to be done later."""
+    """A scheduled callback."""
 
     def __init__(self, what: Callable[[], object]) -> None:
         self.what = what
@@ -78,7 +78,7 @@ class Timer:
 
 
 class Wire(asyncio.Transport):
-    """The server's transport; the client takes what was written when it reads."""
+    """The server's transport. It buffers writes until the client reads them."""
 
     def __init__(self, client: "Client") -> None:
         super().__init__()
@@ -99,7 +99,7 @@ class Wire(asyncio.Transport):
         self.write(b"".join(list_of_data))
 
     def read(self) -> bytes:
-        """Take all that was written."""
+        """Return and clear the buffered bytes."""
         data, self.data = self.data, b""
         if self._is_full:
             self._is_full = False
@@ -128,7 +128,7 @@ class Wire(asyncio.Transport):
 
 
 class Port:
-    """The server of one port, as far as connections see it."""
+    """The part of a server that its connections use."""
 
     def __init__(self) -> None:
         self.limits, self.reached = Limits(), LimitCounts()
@@ -149,16 +149,16 @@ class Client:
         is_strict: bool = True,
         origin: Origin = NO_ORIGIN,
     ) -> None:
-        """With `step_bytes` the server gets what is sent in such portions.
+        """With `step_bytes`, the server receives data in pieces of that size.
 
-        Unless `is_strict`, heads are sent that nobody should send.
+        Without `is_strict`, the client can send invalid headers.
         """
         self._step_bytes = step_bytes
-        self.is_reading = True  # windows are opened for what comes
+        self.is_reading = True  # whether the client reopens its windows for received data
         self.loop, self.port, self.services = Loop(), Port(), Services()
         clock = lambda: self.loop.now_s  # noqa: E731
         loop = cast(asyncio.AbstractEventLoop, self.loop)
-        busy_wait = BusyWait(loop, IdleTime(), clock=count().__next__)  # has looked long enough
+        busy_wait = BusyWait(loop, IdleTime(), clock=count().__next__)  # each reading is late enough to end a busy wait
         self.busy_wait = busy_wait
         self.methods = self.services.by_path()
         server = self.grpc = GrpcServer(
@@ -185,7 +185,7 @@ class Client:
     # Bytes
 
     def turn(self) -> None:
-        """Let both sides have what the other has sent, until nothing is left."""
+        """Exchange data in both directions until neither side has any left."""
         while True:
             has_sent = self.send_out()
             is_run = self.loop.turn()
@@ -196,7 +196,7 @@ class Client:
                 return
 
     def send_out(self) -> bool:
-        """Let the server have what was sent."""
+        """Deliver the client's pending data to the server."""
         data = self.h2.data_to_send()
         step = self._step_bytes or len(data) or 1
         for at in range(0, len(data), step):
@@ -204,7 +204,7 @@ class Client:
         return bool(data)
 
     def raw(self, data: bytes) -> None:
-        """Send the server bytes that h2 would not send, and hear what it says."""
+        """Send bytes that h2 would not send, and process the server's reply."""
         self.server.data_received(data)
         self.turn()
 
@@ -236,7 +236,7 @@ class Client:
     def send(
         self, stream: int, message: bytes, *, is_last: bool = True, flag: bytes = b"\0"
     ) -> None:
-        """Send a message as windows allow."""
+        """Send a message as flow control allows."""
         data = flag + len(message).to_bytes(4, "big") + message
         while data:
             room = min(self.h2.local_flow_control_window(stream), SLICE_BYTES)
@@ -248,20 +248,20 @@ class Client:
             self.h2.send_data(stream, part, end_stream=is_last and not data)
 
     def ask(self, path: str, message: bytes, *fields: tuple[str, str]) -> int:
-        """Make a whole call and return its stream."""
+        """Send a complete request and return its stream."""
         stream = self.begin(path, *fields)
         self.send(stream, message)
         self.turn()
         return stream
 
     def status(self, stream: int) -> tuple[int, str]:
-        """Return how a call has ended."""
+        """Return the final status of a call."""
         assert stream in self.ended
         found = self.tails.get(stream) or self.heads[stream]
         return int(found["grpc-status"]), found.get("grpc-message", "")
 
     def messages(self, stream: int) -> list[bytes]:
-        """Return the messages of an answer."""
+        """Return the messages of a response."""
         data, found = bytes(self.data[stream]), []
         while data:
             size = int.from_bytes(data[1:5], "big")
@@ -271,14 +271,14 @@ class Client:
         return found
 
     def echo(self, message: bytes = b"hello", *fields: tuple[str, str]) -> None:
-        """Make sure that calls are answered."""
+        """Assert that the connection still serves calls."""
         stream = self.ask("/test.Service/Echo", message, *fields)
         assert self.status(stream) == (0, "")
         assert self.messages(stream) == [message]
 
     @property
     def goaway(self) -> tuple[int, str]:
-        """The code and the words with which the server has ended the connection."""
+        """The error code and debug text of the server's GOAWAY."""
         event = self.events[-1]
         assert isinstance(event, h2.events.ConnectionTerminated)
         assert self.wire.is_closed

@@ -10,7 +10,7 @@ PORTION_BYTES = 64 * 1024
 
 
 def flood(client: Client, data: bytes) -> bytes:
-    """Send very many frames, and return the last of what the server says; h2 would take long."""
+    """Send many frames and return the server's last output. This is much faster than h2."""
     written = b""
     for at in range(0, len(data), PORTION_BYTES):
         client.server.data_received(data[at : at + PORTION_BYTES])
@@ -20,7 +20,7 @@ def flood(client: Client, data: bytes) -> bytes:
 
 
 def head_of(path: str, stream: int) -> bytes:
-    """Return the frame that begins a call, without a look at anybody's table."""
+    """Return the HEADERS frame that starts a call. It does not use the HPACK table."""
     block = literal(b":method", b"POST") + literal(b":path", path.encode())
     block += literal(b"content-type", b"application/grpc")
     return frame(frames.HEADERS, frames.END_HEADERS, stream.to_bytes(4, "big"), block)
@@ -30,7 +30,7 @@ MB = 1_000_000
 
 
 def open_windows(client: Client, size: int = 64 * MB) -> None:
-    """Have the client take what the transport lets through."""
+    """Open the flow-control windows so wide that only the transport limits the server."""
     client.h2.update_settings({1: 4096, 4: size})
     client.h2.increment_flow_control_window(size)
     client.turn()

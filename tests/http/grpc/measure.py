@@ -1,7 +1,7 @@
-"""What a call costs without a socket; run by hand: `python -m tests.http.grpc.measure`.
+"""Measures the cost of a gRPC call without a socket: `python -m tests.http.grpc.measure`.
 
-In processor time, so that a busy machine disturbs less: frames, head, message and answer, but no
-service.  With it comes what a client costs that only waits.
+It reports CPU time, which a busy machine affects less. That covers frames, headers, message and
+response, but no service. It also reports the memory of an idle client.
 """
 
 import time
@@ -27,7 +27,7 @@ def requests(*, has_deadline: bool, batch: int) -> list[bytes]:
     body = b"\0\0\0\0\x40" + b"v" * 64
     calls = []
     for count in range(COUNT):
-        left_us = 4_999_990 - count * 7919 % 1000  # of five seconds, when the request leaves
+        left_us = 4_999_990 - count * 7919 % 1000  # what remains of five seconds when the request is sent
         timeout = [("grpc-timeout", f"{left_us}u")] if has_deadline else []
         stream = (2 * count + 3).to_bytes(4, "big")
         block = encoder.encode(fields + timeout)
@@ -37,7 +37,7 @@ def requests(*, has_deadline: bool, batch: int) -> list[bytes]:
 
 
 def call_us(data: list[bytes]) -> float:
-    """Return what one call takes, in the best of some rounds."""
+    """Return the CPU time of one call, as the best of several rounds."""
     best_s = float("inf")
     for _ in range(ROUNDS):
         client = Client()
@@ -51,8 +51,8 @@ def call_us(data: list[bytes]) -> float:
 
 
 def idle_bytes() -> tuple[float, float]:
-    """Return what a connection costs that waits, and a stream of it."""
-    clients = [Client() for _ in range(2)]  # what is made once is there
+    """Return the memory used by an idle connection, and by one of its streams."""
+    clients = [Client() for _ in range(2)]  # one-time allocations are done
     tracemalloc.start()
     before = tracemalloc.get_traced_memory()[0]
     servers = []

@@ -1,4 +1,4 @@
-"""Methods for the tests: what they answer is in the call."""
+"""gRPC methods for the tests. The request determines the response."""
 
 from collections.abc import Iterator
 
@@ -13,7 +13,7 @@ PIECE_BYTES = 30_000
 
 
 class Echo(Method):
-    """Answers a message with itself."""
+    """Responds with the request's message."""
 
     def on_message(self, call: Call, message: bytes) -> None:
         if message == b"refuse me":
@@ -22,7 +22,7 @@ class Echo(Method):
 
 
 class Late(Method):
-    """Answers nothing by itself."""
+    """Records calls, and leaves the response to the test."""
 
     def __init__(self) -> None:
         self.calls: list[Call] = []
@@ -38,7 +38,7 @@ class Late(Method):
 
 
 class Chat(Late):
-    """Answers each message of a stream with itself, at once."""
+    """Echoes each message of a stream immediately."""
 
     is_stream = True
 
@@ -55,7 +55,7 @@ class Chat(Late):
 
 
 class Large(Method):
-    """Answers a number with so many bytes, made as they are taken."""
+    """Responds with the requested number of bytes, generated as the client reads them."""
 
     def __init__(self) -> None:
         self.made_bytes = 0
@@ -72,7 +72,7 @@ class Large(Method):
 
 
 class Broken(Method):
-    """Fails in ways that are our own fault."""
+    """Fails as a bug in a handler would."""
 
     def on_message(self, call: Call, message: bytes) -> None:
         if message == b"size":
@@ -82,7 +82,7 @@ class Broken(Method):
 
 
 class Services:
-    """One of each."""
+    """One instance of each method."""
 
     def __init__(self) -> None:
         self.late, self.chat, self.large = Late(), Chat(), Large()

@@ -1,4 +1,4 @@
-"""Bursts of an honest client wait for flow control and delayed dispatch, and are never rejected.
+"""Bursts from a well-behaved client are delayed by flow control and queuing, never rejected.
 
 `tests/integration/test_bursts.py` has the same cases at full size, with real clients.
 """
@@ -20,7 +20,7 @@ from tests.http.grpc.client import Client
 from tests.http.grpc.flooding import CALM, flood, head_of, open_windows
 from tests.http.grpc.services import CHAT, ECHO, LARGE, LATE
 
-pytestmark = pytest.mark.interpreted  # budgets are replaced
+pytestmark = pytest.mark.interpreted  # the tests patch the budgets
 
 MB = 1_000_000
 FEW = 4  # calls that `small_budget` allows; one more of each method may run
@@ -72,7 +72,7 @@ def test_100_requests_of_a_megabyte_complete_in_bounded_memory() -> None:
     uploads.run()
     assert len(client.services.late.calls) <= ACTIVE_BYTES_MAX // MB + 2
     assert uploads.left
-    # Nothing is answered yet, and all that is small still passes.
+    # No call has a response yet, but small requests still get through.
     client.echo()
     client.send(chat, b"y" * 1000, is_last=False)
     client.h2.ping(b"12345678")
@@ -111,7 +111,7 @@ def test_cancelled_requests_give_their_windows_to_others(throttled: Uploads) -> 
     assert client.server._sender.unread_bytes == client.server._sender.admission.active_bytes == 0
 
 
-def test_the_body_timeout_spares_requests_that_we_keep_waiting(throttled: Uploads) -> None:
+def test_the_body_timeout_spares_requests_that_the_server_delays(throttled: Uploads) -> None:
     throttled.client.loop.pass_time(600)
     assert not throttled.client.wire.is_closed
 
@@ -244,11 +244,11 @@ def test_batches_of_cancellations_end_the_connection_only_if_rapid(
 ) -> None:
     monkeypatch.setattr("etcdpy.http.grpc.reader.RAPID_RESET_S", 1000 if is_rapid else 0)
     monkeypatch.setattr("etcdpy.http.http2.rate_limit.FRAMES_MAX", 500)
-    client, said = Client(info=ConnectionInfo(is_tls=True)), b""
+    client, output = Client(info=ConnectionInfo(is_tls=True)), b""
     for batch in range(FRAMES_PER_STREAM + 6):
         streams = range(200 * batch + 1, 200 * batch + 201, 2)
-        said += flood(client, heads(streams) + resets(streams))
-    assert said.endswith(CALM) is is_rapid
+        output += flood(client, heads(streams) + resets(streams))
+    assert output.endswith(CALM) is is_rapid
 
 
 def test_a_connection_yields_after_reading_a_large_amount(monkeypatch: pytest.MonkeyPatch) -> None:

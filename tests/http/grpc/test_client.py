@@ -1,4 +1,4 @@
-"""Our clients, on a loop and blocking, make the same calls to our server and to grpcio's."""
+"""Our async and blocking clients work alike, against both our server and grpcio's."""
 
 import asyncio
 import socket
@@ -36,19 +36,19 @@ PINGS = KeepaliveParams(interval_s=0.02, ping_timeout_s=0.1)
 Call = Callable[..., CallResult]
 
 
-def call_blocking(endpoints: list[str], *words: object, **options: object) -> CallResult:
+def call_blocking(endpoints: list[str], *arguments: object, **options: object) -> CallResult:
     tls = options.pop("tls", None)
     with BlockingClient(endpoints, tls) as client:  # type: ignore[arg-type]
-        return client.call(*words, **options)  # type: ignore[arg-type]
+        return client.call(*arguments, **options)  # type: ignore[arg-type]
 
 
-def call_on_loop(endpoints: list[str], *words: object, **options: object) -> CallResult:
+def call_on_loop(endpoints: list[str], *arguments: object, **options: object) -> CallResult:
     tls = options.pop("tls", None)
 
     async def run() -> CallResult:
         client = Client(*endpoints, tls and (lambda: tls))  # type: ignore[arg-type]
         try:
-            return await client.call(*words, **options)  # type: ignore[arg-type]
+            return await client.call(*arguments, **options)  # type: ignore[arg-type]
         finally:
             await client.close()
 
@@ -95,9 +95,9 @@ def test_errors_are_values(call: Call, url: str) -> None:
 
 
 def test_a_refused_connection_is_a_status(call: Call) -> None:
-    with closing(socket.socket()) as nobody:
-        nobody.bind(("127.0.0.1", 0))
-        gone = f"http://127.0.0.1:{nobody.getsockname()[1]}"
+    with closing(socket.socket()) as unused_port:
+        unused_port.bind(("127.0.0.1", 0))
+        gone = f"http://127.0.0.1:{unused_port.getsockname()[1]}"
         refused = call([gone], ECHO, b"x").status
     assert refused.code == 14
     assert "connection refused" in refused.text
@@ -160,13 +160,13 @@ def test_a_call_ends_when_its_server_stops(
 
 
 class Echo(grpc.GenericRpcHandler):
-    """What grpcio's server answers."""
+    """The handler for grpcio's server."""
 
     def service(self, details: object) -> "grpc.RpcMethodHandler[bytes, bytes]":
         return grpc.unary_unary_rpc_method_handler(lambda message, context: message)
 
 
-def test_grpcios_server(call: Call) -> None:
+def test_calls_to_a_grpcio_server(call: Call) -> None:
     server = grpc.server(ThreadPoolExecutor(2), [Echo()])
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
@@ -199,11 +199,11 @@ def test_a_server_that_responds_to_pings_is_kept(
     run_virtual(run)
 
 
-def test_a_server_that_is_silent_is_asked_and_then_left() -> None:
+def test_a_server_that_ignores_pings_is_disconnected() -> None:
     async def run() -> None:
         with closing(socket.socket()) as silent:
             silent.bind(("127.0.0.1", 0))
-            silent.listen()  # the system takes connections, and nobody reads
+            silent.listen()  # the kernel accepts connections, but nothing reads them
             client = Client(f"127.0.0.1:{silent.getsockname()[1]}", keepalive=PINGS)
             async with asyncio.timeout(DEADLINE_S):
                 assert (await client.call(ECHO, b"x")).status.code == 14
@@ -247,7 +247,7 @@ def test_connections_that_were_full_are_used_again_and_closed() -> None:
         asyncio.run(run(server))
 
 
-def test_a_dial_that_fails_does_so_for_all_who_waited() -> None:
+def test_a_failed_dial_fails_all_waiting_calls() -> None:
     dials = []
 
     def make_context() -> ssl.SSLContext:
@@ -272,7 +272,7 @@ def test_closing_does_not_wait_for_a_server_that_does_not_read(
 
     async def run(port: int) -> None:
         client = Client(f"127.0.0.1:{port}")
-        for _ in range(200):  # more than the system holds
+        for _ in range(200):  # more than the socket buffers hold
             await client.open(ECHO, metadata=[(b"x", bytes(60_000))])
         await asyncio.wait_for(client.close(), DEADLINE_S)
 

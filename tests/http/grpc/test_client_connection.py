@@ -1,4 +1,4 @@
-"""Our client's side against the h2 package as a server, without a socket."""
+"""Our client's HTTP/2 connection, tested in memory against the h2 package as the server."""
 
 import random
 
@@ -25,7 +25,7 @@ def pack(message: bytes) -> bytes:
 
 
 class Server:
-    """h2 on the other side; `requests` have what came of each stream."""
+    """An h2 server. `requests` holds the data received on each stream."""
 
     def __init__(self, *, is_reading: bool = True, size_max: int = 2**31 - 1) -> None:
         self.is_reading = is_reading
@@ -40,16 +40,16 @@ class Server:
         self.turn()
 
     def turn(self) -> None:
-        """Let both sides have what the other has sent, until nothing is left."""
+        """Exchange data in both directions until neither side has any left."""
         while True:
             asked, answered = self.client.take_output(), self.h2.data_to_send()
             if not (asked or answered):
                 return
             self.client.receive(answered)
             for event in self.h2.receive_data(asked):
-                self._note(event)
+                self._record(event)
 
-    def _note(self, event: h2.events.Event) -> None:
+    def _record(self, event: h2.events.Event) -> None:
         if isinstance(event, h2.events.RequestReceived):
             self.heads[event.stream_id] = {str(name): str(text) for name, text in event.headers}
             self.requests[event.stream_id] = bytearray()
@@ -62,8 +62,8 @@ class Server:
         elif isinstance(event, h2.events.StreamReset):
             self.was_reset[event.stream_id] = int(event.error_code)
 
-    def answer(self, stream: int, message: bytes) -> None:
-        """Answer a call well."""
+    def respond(self, stream: int, message: bytes) -> None:
+        """Send a successful response."""
         self.h2.send_headers(stream, HEAD)
         data = pack(message)
         while data:
@@ -84,7 +84,7 @@ def begin(server: Server, message: bytes = b"hi", timeout_s: float | None = None
     return call
 
 
-def test_a_call_is_what_a_server_expects() -> None:
+def test_a_request_has_the_format_that_a_server_expects() -> None:
     server = Server()
     call = begin(server, timeout_s=1.5)
     head = server.heads[1]
@@ -92,7 +92,7 @@ def test_a_call_is_what_a_server_expects() -> None:
     assert head["grpc-timeout"] == "1500000u"
     assert server.requests[1] == pack(b"hi")
     assert server.ended == {1}
-    server.answer(1, b"there")
+    server.respond(1, b"there")
     assert (server.client.next_message(call), call.status) == (b"there", Status(0))
 
 
@@ -100,7 +100,7 @@ def test_large_messages_go_both_ways_through_windows() -> None:
     server, message = Server(), random.Random(1).randbytes(2 * STREAM_WINDOW + 7)
     call = begin(server, message)
     assert server.requests[1] == pack(message)
-    server.answer(1, message)
+    server.respond(1, message)
     assert server.client.next_message(call) == message
 
 
@@ -139,7 +139,7 @@ def test_a_stream_that_is_not_read_gets_no_more_than_its_window() -> None:
         ([(":status", "404")], (12, "unexpected HTTP status code received from server: 404")),
     ],
 )
-def test_an_answer_of_a_head_alone(head: list[tuple[str, str]], status: tuple[int, str]) -> None:
+def test_a_response_with_only_headers(head: list[tuple[str, str]], status: tuple[int, str]) -> None:
     server = Server()
     call = begin(server)
     server.h2.send_headers(1, head, end_stream=True)
@@ -147,7 +147,7 @@ def test_an_answer_of_a_head_alone(head: list[tuple[str, str]], status: tuple[in
     assert call.status == Status(*status)
 
 
-def test_resets_and_goaways_tell_whether_a_call_can_be_made_again() -> None:
+def test_resets_and_goaways_determine_whether_a_call_can_be_retried() -> None:
     server = Server()
     calls = [begin(server) for _ in range(4)]
     server.h2.reset_stream(1, frames.REFUSED_STREAM)
@@ -161,7 +161,7 @@ def test_resets_and_goaways_tell_whether_a_call_can_be_made_again() -> None:
     assert calls[2].status == Status(14, "gone")
 
 
-def test_an_answer_that_is_too_large_is_refused_and_its_stream_ended() -> None:
+def test_an_oversized_response_is_rejected_and_its_stream_closed() -> None:
     server = Server(size_max=1000)
     call = begin(server)
     server.h2.send_headers(1, HEAD)
@@ -171,7 +171,7 @@ def test_an_answer_that_is_too_large_is_refused_and_its_stream_ended() -> None:
     assert server.was_reset == {1: frames.CANCEL}
 
 
-def test_a_call_that_is_answered_early_is_ended_on_both_sides() -> None:
+def test_an_early_response_closes_the_stream_on_both_sides() -> None:
     server = Server()
     call = server.client.begin("/a/b")
     server.turn()
@@ -181,7 +181,7 @@ def test_a_call_that_is_answered_early_is_ended_on_both_sides() -> None:
     assert server.was_reset == {1: frames.NO_ERROR}
 
 
-def test_random_bytes_of_a_server_end_calls_with_a_status() -> None:
+def test_random_bytes_from_a_server_end_calls_with_a_status() -> None:
     chance = random.Random(7)
     for _ in range(500):
         client = ClientConnection("x", is_tls=False)
@@ -194,21 +194,21 @@ def test_random_bytes_of_a_server_end_calls_with_a_status() -> None:
         assert call.status is not None
 
 
-def test_calls_that_a_goaway_ends_have_news() -> None:
+def test_calls_ended_by_a_goaway_are_reported() -> None:
     server = Server()
     _, second = begin(server), begin(server)
     server.h2.close_connection(last_stream_id=1)
     assert server.client.receive(server.h2.data_to_send()) == [second]
 
 
-def test_a_call_that_has_ended_just_before_a_fault_has_news() -> None:
+def test_a_call_that_ends_just_before_a_protocol_error_is_reported() -> None:
     server = Server()
     calls = [begin(server), begin(server)]
     server.h2.send_headers(1, HEAD + OK, end_stream=True)
     assert server.client.receive(server.h2.data_to_send() + b"no frame at all") == calls
 
 
-def test_a_balancers_page_is_not_read_as_a_message() -> None:
+def test_a_load_balancers_error_page_is_not_parsed_as_a_message() -> None:
     server = Server()
     call = begin(server)
     server.h2.send_headers(1, [(":status", "502"), ("content-type", "text/html")])

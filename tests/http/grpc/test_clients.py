@@ -1,4 +1,4 @@
-"""Real clients over real sockets: grpcio, plain and with TLS, those of Go and of node, and curl."""
+"""Real clients over real sockets: grpcio with and without TLS, Go, Node.js and curl."""
 
 import json
 import os
@@ -31,8 +31,8 @@ WHO = "/test.Service/Who"
 HEALTH = "/grpc.health.v1.Health/"
 
 
-class Who(Method):
-    """Tells who asks."""
+class WhoAmI(Method):
+    """Responds with the caller's identity."""
 
     def on_message(self, call: Call, message: bytes) -> None:
         call.reply(",".join(call.certificate_names).encode())
@@ -44,7 +44,7 @@ def pair(tmp_path: Path) -> Pair:
 
 
 def serve(tls: ServerTls | None = None, services: Services | None = None) -> ServerThread:
-    methods = {**(services or Services()).by_path(), **health_methods(), WHO.encode(): Who()}
+    methods = {**(services or Services()).by_path(), **health_methods(), WHO.encode(): WhoAmI()}
     return ServerThread(tls=tls, is_plain=tls is None, grpc=GrpcConfig(methods))
 
 
@@ -70,7 +70,7 @@ def call(
     timeout_s: float = DEADLINE_S,
     compression: grpc.Compression | None = None,
 ) -> bytes:
-    """Make a unary call.  Raises: grpc.RpcError."""
+    """Make a unary call, which raises `grpc.RpcError` if it fails."""
     method = channel.unary_unary(path, bytes, bytes)
     return method(message, timeout=timeout_s, compression=compression)
 
@@ -89,7 +89,7 @@ def test_many_calls_at_once(channel: grpc.Channel) -> None:
     assert [future.result() for future in futures] == [b"%d" % count for count in range(1000)]
 
 
-def test_errors_arrive_as_they_were_meant(channel: grpc.Channel) -> None:
+def test_errors_arrive_unchanged(channel: grpc.Channel) -> None:
     with pytest.raises(grpc.RpcError) as refused:
         call(channel, ECHO, b"refuse me")
     assert refused.value.code() is grpc.StatusCode.FAILED_PRECONDITION
@@ -121,7 +121,7 @@ def test_health(channel: grpc.Channel) -> None:
         states.cancel()
 
 
-def test_a_call_under_way_is_answered_at_a_stop() -> None:
+def test_a_call_in_progress_completes_during_shutdown() -> None:
     services = Services()
     with (
         serve(services=services) as server,
@@ -135,7 +135,7 @@ def test_a_call_under_way_is_answered_at_a_stop() -> None:
         assert future.result() == b"y"
 
 
-def test_a_stop_ends_streams_at_once(server: ServerThread, channel: grpc.Channel) -> None:
+def test_shutdown_ends_streams_at_once(server: ServerThread, channel: grpc.Channel) -> None:
     states = channel.unary_stream(HEALTH + "Watch", bytes, bytes)(b"")
     next(states)
     server.stop(DEADLINE_S)
@@ -144,7 +144,7 @@ def test_a_stop_ends_streams_at_once(server: ServerThread, channel: grpc.Channel
     assert ended.value.code() is grpc.StatusCode.UNAVAILABLE
 
 
-def test_tls_with_the_clients_certificate(tmp_path: Path, pair: Pair) -> None:
+def test_tls_with_a_client_certificate(tmp_path: Path, pair: Pair) -> None:
     authority = Authority(tmp_path, "clients")
     client = authority.issue("client", "alice")
     settings = TlsSettings(
@@ -207,8 +207,8 @@ def test_curl(server: ServerThread, tmp_path: Path) -> None:
     assert b"etcdserver" in plain.stdout
 
 
-class Found(Method):
-    """Answers etcd's Range with one key, whatever is asked."""
+class FixedRange(Method):
+    """Responds to every Range request with one key."""
 
     def on_message(self, call: Call, message: bytes) -> None:
         call.reply(b"\x0a\x00\x12\x07\x0a\x01k\x2a\x02vv\x20\x01")
@@ -216,9 +216,9 @@ class Found(Method):
 
 @pytest.mark.needs("etcdctl")
 @pytest.mark.parametrize("has_tls", [False, True])
-def test_gos_client(tmp_path: Path, pair: Pair, has_tls: bool) -> None:
+def test_the_go_client(tmp_path: Path, pair: Pair, has_tls: bool) -> None:
     tls = ServerTls(TlsSettings(str(pair.cert), str(pair.key)), has_http2=True)
-    grpc = GrpcConfig({b"/etcdserverpb.KV/Range": Found()})
+    grpc = GrpcConfig({b"/etcdserverpb.KV/Range": FixedRange()})
     with ServerThread(tls=tls if has_tls else None, is_plain=not has_tls, grpc=grpc) as server:
         words = [
             find_original("etcdctl"),
@@ -241,7 +241,7 @@ def test_gos_client(tmp_path: Path, pair: Pair, has_tls: bool) -> None:
 
 
 def find_modules() -> str:
-    """Return where node's @grpc/grpc-js is, empty if it is not there."""
+    """Return the location of Node's @grpc/grpc-js, or an empty string if it is missing."""
     if shutil.which("npm") is None:
         return ""
     run = subprocess.run(["npm", "root", "--global"], capture_output=True, text=True, check=False)
@@ -249,7 +249,7 @@ def find_modules() -> str:
     return root if (Path(root) / "@grpc" / "grpc-js").is_dir() else ""
 
 
-def test_nodes_client(server: ServerThread) -> None:
+def test_the_node_client(server: ServerThread) -> None:
     modules = os.environ.get("NODE_PATH") or find_modules()
     if not modules:
         pytest.skip("npm install --global @grpc/grpc-js")

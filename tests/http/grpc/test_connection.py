@@ -1,4 +1,4 @@
-"""Calls over HTTP/2, however their bytes and windows come."""
+"""gRPC calls over HTTP/2, however their bytes are split and their windows change."""
 
 import random
 
@@ -35,7 +35,7 @@ def test_calls_are_answered_however_bytes_arrive(step_bytes: int) -> None:
     assert client.server._sender.calls == {}
 
 
-def test_answers_of_one_turn_leave_in_one_write() -> None:
+def test_responses_of_one_loop_iteration_are_sent_in_one_write() -> None:
     client = Client()
     client.echo()
     streams = [client.begin(ECHO) for _ in range(20)]
@@ -60,7 +60,7 @@ def test_a_large_message_goes_both_ways_through_small_windows() -> None:
     assert client.server._sender.buffered_bytes == client.server._sender.unread_bytes == 0
 
 
-def test_nothing_is_sent_beyond_a_window_and_all_when_it_opens() -> None:
+def test_sending_stops_at_the_window_and_resumes_when_it_opens() -> None:
     client = Client()
     client.is_reading = False
     stream, small = client.ask(LARGE, b"300000"), client.ask(ECHO, b"x")
@@ -76,14 +76,14 @@ def test_nothing_is_sent_beyond_a_window_and_all_when_it_opens() -> None:
     assert client.status(stream) == (0, "")
 
 
-def test_a_window_can_shrink_below_nothing() -> None:
+def test_a_window_can_become_negative() -> None:
     client = Client()
     client.is_reading = False
     client.h2.increment_flow_control_window(1_000_000)
     stream = client.ask(LARGE, b"100000")
     client.h2.update_settings({INITIAL_WINDOW: 1000})
     client.turn()
-    client.h2.increment_flow_control_window(60_000, stream)  # still less than was sent too much
+    client.h2.increment_flow_control_window(60_000, stream)  # the window is still negative
     client.turn()
     assert len(client.data[stream]) == frames.WINDOW_DEFAULT
     client.h2.increment_flow_control_window(100_000, stream)
@@ -91,14 +91,14 @@ def test_a_window_can_shrink_below_nothing() -> None:
     assert client.status(stream) == (0, "")
 
 
-def test_windows_are_opened_for_as_much_as_a_client_sends() -> None:
+def test_windows_are_reopened_for_the_bytes_received() -> None:
     client = Client()
     for _ in range(CONNECTION_WINDOW // MESSAGE_BYTES_MAX + 1):
         client.ask(LATE, b"x" * MESSAGE_BYTES_MAX)
     assert client.h2.outbound_flow_control_window > CONNECTION_WINDOW // 4
 
 
-def test_a_stream_can_send_more_than_its_window_while_its_answers_are_taken() -> None:
+def test_a_stream_can_send_more_than_its_window_while_its_responses_are_read() -> None:
     client = Client()
     stream = client.begin(CHAT)
     for _ in range(STREAM_WINDOW // 1_000_000 + 2):
@@ -109,7 +109,7 @@ def test_a_stream_can_send_more_than_its_window_while_its_answers_are_taken() ->
     assert client.status(stream) == (0, "")
 
 
-def test_a_thousand_streams_at_once_their_parts_mixed() -> None:
+def test_a_thousand_interleaved_streams() -> None:
     client = Client()
     streams = [client.begin(ECHO) for _ in range(1000)]
     data = pack(b"v" * 40)
@@ -120,7 +120,7 @@ def test_a_thousand_streams_at_once_their_parts_mixed() -> None:
     assert [client.status(stream) for stream in streams] == [(0, "")] * 1000
 
 
-def test_large_uploads_that_mix_do_not_wait_for_each_other() -> None:
+def test_interleaved_large_uploads_do_not_wait_for_each_other() -> None:
     client, count = Client(), 64
     data = pack(b"v" * 300_000)
     streams = [client.begin(ECHO) for _ in range(count)]
@@ -150,7 +150,7 @@ def test_memory_for_incomplete_messages_is_limited() -> None:
     client.echo()
 
 
-def test_many_calls_at_once_are_answered_by_turns() -> None:
+def test_many_calls_are_spread_over_loop_iterations() -> None:
     client = Client()
     count = 5 * CONCURRENT_MESSAGES_MAX
     for _ in range(count):
@@ -162,7 +162,7 @@ def test_many_calls_at_once_are_answered_by_turns() -> None:
     assert not client.wire.is_held
 
 
-def test_many_messages_of_a_stream_are_taken_by_turns() -> None:
+def test_many_messages_of_a_stream_are_spread_over_loop_iterations() -> None:
     client = Client()
     stream = client.begin(CHAT)
     count = 5 * CONCURRENT_MESSAGES_MAX
@@ -187,7 +187,7 @@ def test_continuation_padding_and_priority() -> None:
 
 
 @pytest.mark.parametrize("size", [0, 64, 1000, 4096, 65536])
-def test_a_client_may_change_its_table(size: int) -> None:
+def test_a_client_may_change_its_hpack_table(size: int) -> None:
     client = Client()
     client.echo()
     client.h2.update_settings({h2.settings.SettingCodes.HEADER_TABLE_SIZE: size})
@@ -197,7 +197,7 @@ def test_a_client_may_change_its_table(size: int) -> None:
         assert client.status(client.ask(ECHO, b"refuse me"))[0] == 9
 
 
-def test_deadlines_change_the_table_each_time() -> None:
+def test_each_new_deadline_changes_the_hpack_table() -> None:
     client = Client()
     for count in range(300):
         client.echo(b"x", ("grpc-timeout", f"{4_999_000 + count}u"))
@@ -216,7 +216,7 @@ def test_a_deadline_ends_a_call_that_waits(is_whole: bool) -> None:
     client.loop.pass_time(0.3)
     client.turn()
     assert client.status(stream) == (4, "context deadline exceeded")
-    assert client.services.late.cut_count == is_whole  # else nobody knows of the call
+    assert client.services.late.cut_count == is_whole  # the handler must be told that the call has ended
 
 
 def test_a_call_without_any_time_left_fails_at_once() -> None:
@@ -238,7 +238,7 @@ def test_a_stream_lasts_until_it_is_reset() -> None:
     assert client.server._sender.calls == {}
 
 
-def test_a_lost_client_cuts_its_calls() -> None:
+def test_a_disconnect_cancels_the_clients_calls() -> None:
     client = Client()
     client.ask(LATE, b"x")
     client.begin(LATE)
@@ -275,7 +275,7 @@ def test_a_call_without_a_whole_message_fails(data: bytes, text: str) -> None:
     assert client.status(stream) == (2, "EOF")
 
 
-def test_a_message_that_is_too_long_is_refused_before_it_has_come() -> None:
+def test_an_oversized_message_is_rejected_before_it_arrives() -> None:
     client = Client()
     stream = client.begin(ECHO)
     client.h2.send_data(stream, b"\0" + (MESSAGE_BYTES_MAX + 8).to_bytes(4, "big") + b"x" * 100)
@@ -286,7 +286,7 @@ def test_a_message_that_is_too_long_is_refused_before_it_has_come() -> None:
     client.echo(b"x" * MESSAGE_BYTES_MAX)
 
 
-def test_a_defect_of_ours_fails_one_call(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_handler_bug_fails_only_its_call(caplog: pytest.LogCaptureFixture) -> None:
     client = Client()
     assert client.status(client.ask(BROKEN, b"")) == (13, "internal error")
     stream = client.ask(BROKEN, b"size")
@@ -295,10 +295,10 @@ def test_a_defect_of_ours_fails_one_call(caplog: pytest.LogCaptureFixture) -> No
     client.echo()
 
 
-def test_more_calls_than_may_be_open_are_refused_and_can_be_made_again() -> None:
+def test_calls_over_the_stream_limit_are_refused_and_can_be_retried() -> None:
     client = Client(limits=GrpcLimits(streams_max=10))
     client.h2.remote_settings[h2.settings.SettingCodes.MAX_CONCURRENT_STREAMS] = 100
-    client.h2.remote_settings.acknowledge()  # else h2 would not try
+    client.h2.remote_settings.acknowledge()  # otherwise h2 would not exceed the limit
     streams = [client.ask(LATE, b"x") for _ in range(11)]
     assert client.was_reset == {streams[-1]: frames.REFUSED_STREAM}
     client.services.late.calls[0].reply(b"")
@@ -306,7 +306,7 @@ def test_more_calls_than_may_be_open_are_refused_and_can_be_made_again() -> None
     client.echo()
 
 
-def test_a_half_closed_client_gets_its_answers() -> None:
+def test_a_half_closed_client_gets_its_responses() -> None:
     client = Client()
     late, chat = client.ask(LATE, b"x"), client.begin(CHAT)
     client.turn()
@@ -316,11 +316,11 @@ def test_a_half_closed_client_gets_its_answers() -> None:
     client.services.late.calls[0].reply(b"y")
     client.turn()
     assert client.messages(late) == [b"y"]
-    assert client.wire.is_closed  # whatever becomes of the stream
+    assert client.wire.is_closed  # even though the stream is still open
     assert chat not in client.ended
 
 
-def test_calls_that_had_to_wait_are_answered_to_a_half_closed_client() -> None:
+def test_a_half_closed_client_gets_responses_to_its_queued_calls() -> None:
     client = Client()
     streams = [client.begin(ECHO) for _ in range(3 * CONCURRENT_MESSAGES_MAX)]
     for stream in streams:
@@ -332,7 +332,7 @@ def test_calls_that_had_to_wait_are_answered_to_a_half_closed_client() -> None:
     assert client.wire.is_closed
 
 
-def test_an_answer_of_the_turn_in_which_a_client_closes_its_side_has_left() -> None:
+def test_a_pending_response_is_flushed_when_the_client_half_closes() -> None:
     client = Client()
     client.send(client.begin(ECHO), b"last words")
     client.send_out()
@@ -340,7 +340,7 @@ def test_an_answer_of_the_turn_in_which_a_client_closes_its_side_has_left() -> N
     assert b"last words" in client.wire.read()
 
 
-def test_a_client_that_closes_its_side_and_is_owed_nothing_is_closed() -> None:
+def test_a_half_closed_connection_without_pending_responses_is_closed() -> None:
     client = Client()
     client.echo()
     client.begin(CHAT)

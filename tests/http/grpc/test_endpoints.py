@@ -1,4 +1,4 @@
-"""What is no address of a server is refused before anybody dials it."""
+"""Invalid endpoints are rejected before they are dialled."""
 
 import socket
 
@@ -10,7 +10,7 @@ from etcdpy.http.grpc.endpoints import Endpoint, describe_failure
 @pytest.mark.parametrize(
     "text", ["a", "a:", "a:b", "a:65536", "ftp://a:1", "a..b:1", f"{'a' * 64}:1", "::1:1"]
 )
-def test_what_is_no_endpoint_is_refused(text: str) -> None:
+def test_an_invalid_endpoint_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"endpoint|address"):
         Endpoint.parse(text)
 
@@ -21,7 +21,7 @@ def test_endpoints_are_urls_or_addresses() -> None:
     assert Endpoint.parse("unix://a/b:1") == Endpoint("localhost", path="a/b:1")
 
 
-def test_a_name_that_is_not_known_is_said_to_be_so() -> None:
+def test_an_unknown_host_name_is_reported() -> None:
     error = socket.gaierror(socket.EAI_NONAME, "Name or service not known")
     assert "dial tcp: lookup a: no such host" in describe_failure(Endpoint("a", 1), error)
 

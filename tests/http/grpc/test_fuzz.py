@@ -1,4 +1,4 @@
-"""Random frames harm nobody, and random calls are answered; a failure names its seed."""
+"""Random frames do no harm, and random calls get responses. A failure names its seed."""
 
 import random
 from collections.abc import Callable
@@ -14,32 +14,32 @@ PATHS = (ECHO, LATE, CHAT, LARGE)
 
 
 def check_counts(client: Client) -> None:
-    """Nothing is left of calls that are over."""
+    """Assert that finished calls have left no state behind."""
     sender = client.server._sender
     assert (sender.calls, sender.ready) == ({}, {})
     assert (sender.buffered_bytes, sender.unread_bytes, sender.admission.active_bytes) == (0, 0, 0)
 
 
-def random_frame(chance: random.Random) -> bytes:
-    kind = chance.choice([0, 0, 0, 1, 1, 1, 2, 3, 4, 5, 6, 7, 8, 8, 9, 200])
-    flags = chance.choice([0, 1, 4, 5, 5, 4, 0x2D, 0xD, chance.randrange(256)])
-    stream = chance.choice([0, 1, 3, 5, 7, 9, 11, 2, 2**31 + 1]).to_bytes(4, "big")
-    payload = chance.randbytes(chance.choice([0, 4, 5, 6, 8, 12]))
-    if kind == frames.HEADERS and chance.random() < 0.9:
+def random_frame(rng: random.Random) -> bytes:
+    kind = rng.choice([0, 0, 0, 1, 1, 1, 2, 3, 4, 5, 6, 7, 8, 8, 9, 200])
+    flags = rng.choice([0, 1, 4, 5, 5, 4, 0x2D, 0xD, rng.randrange(256)])
+    stream = rng.choice([0, 1, 3, 5, 7, 9, 11, 2, 2**31 + 1]).to_bytes(4, "big")
+    payload = rng.randbytes(rng.choice([0, 4, 5, 6, 8, 12]))
+    if kind == frames.HEADERS and rng.random() < 0.9:
         payload = literal(b":method", b"POST") + literal(b"content-type", b"application/grpc")
-        payload += literal(b":path", chance.choice(PATHS).encode())
-    if kind == frames.DATA and chance.random() < 0.7:
-        payload = bytes(4) + b"\3" + b"123"[: chance.randrange(4)]
+        payload += literal(b":path", rng.choice(PATHS).encode())
+    if kind == frames.DATA and rng.random() < 0.7:
+        payload = bytes(4) + b"\3" + b"123"[: rng.randrange(4)]
     return frames.frame(kind, flags, stream, payload)
 
 
 @pytest.mark.parametrize("seed", range(4))
 def test_random_frames(seed: int, caplog: pytest.LogCaptureFixture) -> None:
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     for _ in range(250):
         client = Client()
         for _ in range(30):
-            data = b"".join(random_frame(chance) for _ in range(chance.randrange(4)))
+            data = b"".join(random_frame(rng) for _ in range(rng.randrange(4)))
             client.server.data_received(data)
             client.loop.turn()
             client.wire.read()
@@ -50,27 +50,27 @@ def test_random_frames(seed: int, caplog: pytest.LogCaptureFixture) -> None:
 
 
 class Session:
-    """Random steps of a client that keeps to the rules."""
+    """Random steps of a client that follows the protocol."""
 
-    def __init__(self, chance: random.Random) -> None:
-        self.chance = chance
-        self.client = Client(step_bytes=chance.choice([0, 0, 11, 1000]))
-        self.client.is_reading = chance.random() < 0.7
+    def __init__(self, rng: random.Random) -> None:
+        self.rng = rng
+        self.client = Client(step_bytes=rng.choice([0, 0, 11, 1000]))
+        self.client.is_reading = rng.random() < 0.7
         self.open: dict[int, tuple[str, list[bytes]]] = {}
         self.told: dict[int, tuple[str, list[bytes]]] = {}
 
     def begin(self) -> None:
-        path = self.chance.choice(PATHS)
-        fields = [("x", "y" * self.chance.randrange(50))] if self.chance.random() < 0.5 else []
+        path = self.rng.choice(PATHS)
+        fields = [("x", "y" * self.rng.randrange(50))] if self.rng.random() < 0.5 else []
         self.open[self.client.begin(path, *fields)] = (path, [])
 
     def send(self) -> None:
         if not self.open:
             return
-        stream = self.chance.choice(list(self.open))
+        stream = self.rng.choice(list(self.open))
         path, sent = self.open[stream]
-        is_last = path != CHAT or self.chance.random() < 0.3
-        message = b"%d" % self.chance.choice([0, 1, 10, 100_000, 300_000])
+        is_last = path != CHAT or self.rng.random() < 0.3
+        message = b"%d" % self.rng.choice([0, 1, 10, 100_000, 300_000])
         if path != LARGE:
             message = bytes(min(int(message), 20_000))
         if self.client.h2.local_flow_control_window(stream) < len(message) + 5:
@@ -82,21 +82,21 @@ class Session:
 
     def reset(self) -> None:
         if self.open:
-            stream = self.chance.choice(list(self.open))
+            stream = self.rng.choice(list(self.open))
             del self.open[stream]
             self.client.h2.reset_stream(stream, frames.CANCEL)
 
     def answer(self) -> None:
         late = self.client.services.late.calls
         if late:
-            late.pop(self.chance.randrange(len(late))).reply(b"z" * self.chance.choice([0, 9000]))
+            late.pop(self.rng.randrange(len(late))).reply(b"z" * self.rng.choice([0, 9000]))
 
     def change(self) -> None:
-        size = self.chance.choice([0, 2000, 65535, 200_000])
-        self.client.h2.update_settings({4: size, 1: self.chance.choice([0, 100, 4096])})
+        size = self.rng.choice([0, 2000, 65535, 200_000])
+        self.client.h2.update_settings({4: size, 1: self.rng.choice([0, 100, 4096])})
 
     def finish(self) -> None:
-        """Take all that is owed, and compare."""
+        """Read all outstanding responses and compare them with the expected ones."""
         client = self.client
         client.h2.update_settings({4: 2**24})
         client.h2.increment_flow_control_window(2**26)
@@ -119,10 +119,10 @@ class Session:
 
 @pytest.mark.parametrize("seed", range(40))
 def test_random_calls(seed: int) -> None:
-    chance = random.Random(seed)
-    session = Session(chance)
+    rng = random.Random(seed)
+    session = Session(rng)
     steps: list[Callable[[], None]] = [session.begin, session.begin, session.send, session.send]
     steps += [session.reset, session.answer, session.change, session.client.turn]
-    for _ in range(chance.choice([10, 60])):
-        chance.choice(steps)()
+    for _ in range(rng.choice([10, 60])):
+        rng.choice(steps)()
     session.finish()

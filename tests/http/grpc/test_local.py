@@ -1,4 +1,4 @@
-"""A process calls its own services as others do: answers, streams, ends, and what nobody reads."""
+"""In-process calls to a member's own services: identity, streams and backpressure."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ from etcdpy.http.grpc.server import GrpcLimits
 
 
 class Echo(Method):
-    """Says what it hears, and who says it."""
+    """Responds with the message and the caller's identity."""
 
     def on_message(self, call: Call, message: bytes) -> None:
         if message == b"no":
@@ -20,13 +20,13 @@ class Echo(Method):
 
 
 class Flood(Method):
-    """Sends as much as is taken, until its client leaves."""
+    """Sends as fast as the client reads, until the call is cancelled."""
 
     is_endless = True
 
     def __init__(self) -> None:
         self.sent = 0
-        self.is_cut = False
+        self.is_cancelled = False
 
     def on_message(self, call: Call, message: bytes) -> None:
         self.resume_writing(call)
@@ -37,10 +37,10 @@ class Flood(Method):
             self.sent += 1
 
     def on_cancel(self, call: Call) -> None:
-        self.is_cut = True
+        self.is_cancelled = True
 
 
-def test_a_call_is_answered_with_the_rights_of_whom_it_is_made_for() -> None:
+def test_a_call_runs_with_the_identity_of_the_original_client() -> None:
     async def run() -> None:
         port = InProcessServer({b"/a/b": Echo()}, GrpcLimits(), asyncio.get_running_loop())
         client = port.connect(("ann", "team"))
@@ -54,7 +54,7 @@ def test_a_call_is_answered_with_the_rights_of_whom_it_is_made_for() -> None:
     asyncio.run(run())
 
 
-def test_what_nobody_reads_is_bounded_and_ends_with_its_client() -> None:
+def test_an_unread_stream_is_limited_and_ends_with_its_client() -> None:
     async def run() -> None:
         flood = Flood()
         port = InProcessServer({b"/a/b": flood}, GrpcLimits(), asyncio.get_running_loop())
@@ -70,11 +70,11 @@ def test_what_nobody_reads_is_bounded_and_ends_with_its_client() -> None:
         for _ in range(200):
             await asyncio.sleep(0)
         assert before < flood.sent < before + 200
-        assert not flood.is_cut
+        assert not flood.is_cancelled
         client.close()
         assert stream.status is not None
         for _ in range(3):
             await asyncio.sleep(0)
-        assert flood.is_cut
+        assert flood.is_cancelled
 
     asyncio.run(run())

@@ -1,4 +1,4 @@
-"""What ends a client's connection, what it may do without end, and how we leave."""
+"""HTTP/2 protocol errors, flood limits, keepalive pings and graceful shutdown."""
 
 from collections.abc import Callable
 
@@ -49,14 +49,14 @@ TLS = ConnectionInfo(is_tls=True)
         (frame(frames.PUSH_PROMISE, 4, FIRST, bytes(4)), frames.PROTOCOL_ERROR),
     ],
 )
-def test_a_broken_rule_ends_the_connection_with_its_code(data: bytes, code: int) -> None:
+def test_a_connection_error_closes_the_connection_with_its_code(data: bytes, code: int) -> None:
     client = Client()
     client.raw(data + frame(frames.PING, 0, NO_STREAM, b"no more!"))
     assert client.goaway[0] == code
     assert client.port.reached == {}
 
 
-def test_a_broken_rule_of_a_stream_ends_that_call_alone() -> None:
+def test_a_stream_error_ends_only_that_call() -> None:
     client = Client()
     streams = [client.ask(LATE, b"x") for _ in range(3)]
     first, second, third = (stream.to_bytes(4, "big") for stream in streams)
@@ -71,7 +71,7 @@ def test_a_broken_rule_of_a_stream_ends_that_call_alone() -> None:
     client.echo()
 
 
-def test_frames_that_mean_nothing_are_passed_over() -> None:
+def test_meaningless_frames_are_ignored() -> None:
     client = Client()
     client.echo()
     client.raw(
@@ -83,14 +83,14 @@ def test_frames_that_mean_nothing_are_passed_over() -> None:
     client.echo()
 
 
-def test_what_is_no_preface_ends_the_connection() -> None:
+def test_an_invalid_preface_closes_the_connection() -> None:
     client = Client()
     client.server._reader._has_preface = False
     client.raw(b"PRI * HTTP/2.0\r\n\r\nSN")
     assert client.goaway[0] == frames.PROTOCOL_ERROR
 
 
-# Bounds
+# Limits
 
 
 def begin(client: Client, path: str = LATE) -> bytes:
@@ -98,7 +98,7 @@ def begin(client: Client, path: str = LATE) -> bytes:
 
 
 Flood = Callable[[Client], bytes]
-FLOODS: dict[str, tuple[Flood, int]] = {  # a frame, made once for each client, and its price
+FLOODS: dict[str, tuple[Flood, int]] = {  # a frame, built once for each client, and its cost against the limit
     "pings": (lambda client: frame(frames.PING, 0, NO_STREAM, bytes(8)), 1),
     "answers to pings": (lambda client: frame(frames.PING, 1, NO_STREAM, bytes(8)), 1),
     "settings": (lambda client: frames.settings({frames.ENABLE_PUSH: 0}), SETTINGS_COST),
@@ -138,7 +138,7 @@ def test_rapid_resets_close_the_connection() -> None:
     assert FRAMES_MAX - 200 < stream // 2 < FRAMES_MAX
 
 
-def test_who_takes_answers_may_send_as_many_frames_with_them() -> None:
+def test_a_client_that_reads_responses_may_keep_sending_control_frames() -> None:
     client = Client()
     update, ping = frames.window_update(NO_STREAM, 80), frame(frames.PING, 0, NO_STREAM, bytes(8))
     for count in range(FRAMES_MAX // 5):  # as Go's client does before each call
@@ -163,13 +163,13 @@ def test_an_oversized_header_list_is_rejected_and_hpack_stays_in_sync() -> None:
     client.turn()
     assert client.was_reset == {stream: frames.FRAME_SIZE_ERROR}
     client.echo(b"x", ("small", "s"))
-    # References that cost a byte each, to a field of some dozen.
+    # Each one-byte reference expands to a field of several dozen bytes.
     number = b"\0\0\1\1"
-    said = flood(client, frame(frames.HEADERS, frames.END_HEADERS, number, b"\xbe" * 10_000))
-    assert said == frames.reset(number, frames.FRAME_SIZE_ERROR)
+    output = flood(client, frame(frames.HEADERS, frames.END_HEADERS, number, b"\xbe" * 10_000))
+    assert output == frames.reset(number, frames.FRAME_SIZE_ERROR)
 
 
-def test_too_many_pings_end_a_plain_connection_in_the_words_that_clients_know() -> None:
+def test_too_many_pings_close_a_plain_connection_with_the_standard_error() -> None:
     client = Client()
     begin(client)
     ping = frame(frames.PING, 0, NO_STREAM, bytes(8))
@@ -178,7 +178,7 @@ def test_too_many_pings_end_a_plain_connection_in_the_words_that_clients_know() 
         client.raw(ping)
     for _ in range(STRIKES_MAX):
         client.raw(ping)
-    client.echo()  # what is sent to a client resets the count
+    client.echo()  # sending to the client resets the count
     for _ in range(STRIKES_MAX + 1):
         client.raw(ping)
     assert not client.wire.is_closed
@@ -186,7 +186,7 @@ def test_too_many_pings_end_a_plain_connection_in_the_words_that_clients_know() 
     assert client.goaway == (frames.ENHANCE_YOUR_CALM, "too_many_pings")
 
 
-def test_without_a_call_nobody_has_to_ping() -> None:
+def test_pings_without_an_open_call_count_as_too_many() -> None:
     client = Client()
     for _ in range(STRIKES_MAX + 2):
         client.loop.pass_time(60)
@@ -194,14 +194,14 @@ def test_without_a_call_nobody_has_to_ping() -> None:
     assert client.goaway[1] == "too_many_pings"
 
 
-# Silence
+# Keepalive and timeouts
 
 
 def pings(client: Client) -> int:
     return sum(isinstance(event, h2.events.PingReceived) for event in client.events)
 
 
-def test_a_silent_client_is_asked_for_a_sign_of_life() -> None:
+def test_a_silent_client_is_pinged() -> None:
     client = Client(limits=GrpcLimits(ping_interval_s=100, ping_timeout_s=10))
     for _ in range(3):
         client.loop.pass_time(90)
@@ -209,12 +209,12 @@ def test_a_silent_client_is_asked_for_a_sign_of_life() -> None:
     assert not pings(client)
     client.loop.pass_time(107)
     client.turn()
-    assert pings(client) == 1  # and h2 has answered
+    assert pings(client) == 1  # h2 has acknowledged the ping
     client.loop.pass_time(90)
     assert not client.wire.is_closed
 
 
-def test_a_client_that_gives_none_is_cut() -> None:
+def test_a_client_that_ignores_the_ping_is_disconnected() -> None:
     client = Client(limits=GrpcLimits(ping_interval_s=100, ping_timeout_s=10))
     client.loop.pass_time(130)
     client.loop.turn()
@@ -222,7 +222,7 @@ def test_a_client_that_gives_none_is_cut() -> None:
     assert client.wire.is_aborted
 
 
-def test_a_message_that_has_begun_may_not_stand_still() -> None:
+def test_a_stalled_message_times_out() -> None:
     client = Client()
     body_timeout_s = client.port.limits.body_timeout_s
     assert body_timeout_s is not None
@@ -237,25 +237,25 @@ def test_a_message_that_has_begun_may_not_stand_still() -> None:
     assert client.port.reached == {Limit.BODY_TIMEOUT: 1}
 
 
-# Leaving
+# Shutdown
 
 
-def test_leaving_waits_for_calls_and_not_for_streams() -> None:
+def test_graceful_shutdown_waits_for_calls_but_not_for_streams() -> None:
     client = Client()
     begin(client)
     client.begin(CHAT)
     client.turn()
     client.server.close_gracefully()
     client.loop.turn()
-    # The highest number first: a call that is on its way is answered.
+    # The first GOAWAY has the highest stream ID, so that a call in flight is still served.
     question = frame(frames.PING, 0, NO_STREAM, DRAIN_PAYLOAD)
     assert client.wire.read() == frames.goaway(frames.LAST_STREAM, 0, "") + question
     flood(client, head_of(LATE, 5) + frame(frames.DATA, frames.END_STREAM, b"\0\0\0\5", bytes(5)))
-    said = flood(
+    output = flood(
         client, frame(frames.PING, frames.ACK, NO_STREAM, DRAIN_PAYLOAD) + head_of(ECHO, 7)
     )
     late = b"\0\0\0\7"
-    assert said == frames.goaway(b"\0\0\0\5", 0, "") + frames.reset(late, frames.REFUSED_STREAM)
+    assert output == frames.goaway(b"\0\0\0\5", 0, "") + frames.reset(late, frames.REFUSED_STREAM)
     for call in client.services.late.calls:
         assert client.server.has_pending_request
         assert not client.wire.is_closed
@@ -264,7 +264,7 @@ def test_leaving_waits_for_calls_and_not_for_streams() -> None:
     assert client.wire.is_closed
 
 
-def test_a_cut_tells_what_was_not_begun() -> None:
+def test_an_abort_sends_a_goaway_with_the_last_stream_that_was_started() -> None:
     client = Client()
     client.ask(LATE, b"x")
     client.server.abort()

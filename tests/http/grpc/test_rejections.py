@@ -1,6 +1,6 @@
-"""Requests that are not served are refused as etcd 3.5.16 does it, to the letter.
+"""Invalid requests are rejected exactly as etcd 3.5.16 rejects them.
 
-Each answer was taken from that etcd, asked over a plain connection for a range without a key.
+Each response was recorded from that etcd, with a Range request without a key on a plain connection.
 Source: spec/v3/rpc.md section 3.
 """
 
@@ -26,7 +26,7 @@ Answer = tuple[int, int, str]
 
 
 class Range(Method):
-    """Finds that there is no key, as etcd does after all that is tested here."""
+    """Fails because the key is missing, as etcd does once the checks tested here have passed."""
 
     def on_message(self, call: Call, message: bytes) -> None:
         raise RpcError(3, "etcdserver: key is not provided")
@@ -37,7 +37,7 @@ def packed(data: bytes) -> bytes:
 
 
 def ask(client: Client, changed: Fields, data: bytes = EMPTY) -> int:
-    """Ask for a range with other fields than usual; an empty one is left out."""
+    """Send a Range request with some headers changed. An empty header is omitted."""
     fields = {
         ":method": "POST",
         ":scheme": "http",
@@ -127,7 +127,7 @@ HEADS: list[tuple[Fields, Answer]] = [
 
 
 @pytest.mark.parametrize(("fields", "answer"), HEADS, ids=repr)
-def test_a_head_is_refused_as_by_etcd(client: Client, fields: Fields, answer: Answer) -> None:
+def test_invalid_headers_are_rejected_as_in_etcd(client: Client, fields: Fields, answer: Answer) -> None:
     stream = ask(client, fields)
     assert (int(client.heads[stream][":status"]), *client.status(stream)) == answer
     assert stream not in client.was_reset
@@ -135,7 +135,7 @@ def test_a_head_is_refused_as_by_etcd(client: Client, fields: Fields, answer: An
 
 
 @pytest.mark.parametrize("name", ["connection", ":authority"])
-def test_a_malformed_head_is_reset(client: Client, name: str) -> None:
+def test_malformed_headers_reset_the_stream(client: Client, name: str) -> None:
     stream = client.h2.get_next_available_stream_id()
     head = [(":method", "POST"), (":scheme", "http"), (":path", RANGE), (":authority", "x")]
     client.h2.send_headers(stream, [*head, (name, "y"), ("content-type", "application/grpc")])
@@ -144,18 +144,18 @@ def test_a_malformed_head_is_reset(client: Client, name: str) -> None:
     client.echo()
 
 
-def test_two_hosts_are_one_too_many(client: Client) -> None:
+def test_two_host_headers_are_rejected(client: Client) -> None:
     stream = client.begin(RANGE, ("host", "x"), ("host", "y"))
     client.turn()
-    words = "num values of :authority: 1, num values of host: 2"
-    assert client.status(stream) == (13, f"{words}, both must only have 1 value as per HTTP/2 spec")
+    error_text = "num values of :authority: 1, num values of host: 2"
+    assert client.status(stream) == (13, f"{error_text}, both must only have 1 value as per HTTP/2 spec")
 
 
 @pytest.mark.parametrize(
     ("kind", "answered"),
     [("+x", "+x"), (";x", "+x"), ("+", ""), ("", "")],
 )
-def test_the_answer_has_the_content_type_of_its_request(
+def test_the_response_has_the_content_type_of_its_request(
     client: Client, kind: str, answered: str
 ) -> None:
     stream = ask(client, {"content-type": f"application/grpc{kind}"})
@@ -193,14 +193,14 @@ def test_a_message_is_decompressed_or_rejected_as_in_etcd(
     assert (int(client.heads[stream][":status"]), *client.status(stream)) == answer
 
 
-def test_who_may_compress_gets_a_compressed_answer() -> None:
+def test_a_client_that_accepts_compression_gets_a_compressed_response() -> None:
     client = Client()
     for size in (0, 10, 60_000, 100_000):
         stream = client.ask("/test.Service/Echo", b"x" * size, ("grpc-encoding", "gzip"))
         assert client.status(stream) == (0, "")
         assert client.heads[stream]["grpc-encoding"] == "gzip"
         data = bytes(client.data[stream])
-        is_packed = size < 100_000  # it would take long
+        is_packed = size < 100_000  # compressing it would take too long
         assert data[0] == is_packed
         assert (gzip.decompress(data[5:]) if is_packed else data[5:]) == b"x" * size
     client.echo()

@@ -1,4 +1,4 @@
-"""Slow readers, and calls that take turns: little waits in the transport, nothing overtakes."""
+"""Backpressure from slow readers, and fair scheduling of concurrent responses."""
 
 import h2.events
 
@@ -20,7 +20,7 @@ def test_a_large_response_is_generated_only_as_the_client_reads() -> None:
     client.loop.turn()
     assert len(client.wire.data) < FULL_BYTES + 2**20
     assert client.services.large.made_bytes < FULL_BYTES + 2**20
-    assert client.wire.is_held  # it is asked for nothing more either
+    assert client.wire.is_held  # nothing more is generated either
     for _ in range(100):
         client.loop.turn()
     assert client.services.large.made_bytes < FULL_BYTES + 2**20
@@ -50,7 +50,7 @@ def test_requests_behind_a_slow_reader_wait_and_are_answered() -> None:
     assert client.status(large) == client.status(small) == (0, "")
 
 
-def test_an_event_passes_a_large_answer() -> None:
+def test_an_event_overtakes_a_large_response() -> None:
     client = Client()
     open_windows(client)
     chat, other, large = client.begin(CHAT), client.begin(LARGE), client.begin(LARGE)
@@ -74,7 +74,7 @@ def test_an_event_passes_a_large_answer() -> None:
     assert client.services.chat.resumed_count > 0
 
 
-def test_large_answers_take_turns_frame_by_frame() -> None:
+def test_large_responses_alternate_frame_by_frame() -> None:
     client = Client()
     open_windows(client)
     streams = [client.begin(LARGE) for _ in range(3)]
@@ -87,7 +87,7 @@ def test_large_answers_take_turns_frame_by_frame() -> None:
     assert max(order[:30].count(stream) for stream in streams) <= 11
 
 
-def test_who_is_behind_is_told_when_to_go_on() -> None:
+def test_a_paused_handler_resumes_when_its_client_catches_up() -> None:
     client = Client()
     client.is_reading = False
     chat = client.begin(CHAT)
@@ -98,7 +98,7 @@ def test_who_is_behind_is_told_when_to_go_on() -> None:
     client.turn()
     assert call.waiting_bytes > 0
     resumed_before = client.services.chat.resumed_count
-    client.send(chat, b"z", is_last=False)  # is not taken while earlier answers wait
+    client.send(chat, b"z", is_last=False)  # not read while earlier responses wait
     client.turn()
     assert len(client.services.chat.messages) == 2
     client.h2.increment_flow_control_window(MB)
@@ -109,7 +109,7 @@ def test_who_is_behind_is_told_when_to_go_on() -> None:
     assert [len(message) for message in client.messages(chat)] == [60_000, 60_000, 1]
 
 
-def test_a_stream_whose_answers_are_not_taken_cannot_send_without_end() -> None:
+def test_a_stream_with_unread_responses_cannot_send_indefinitely() -> None:
     client = Client()
     client.is_reading = False
     chat = client.begin(CHAT)
@@ -141,7 +141,7 @@ def test_a_client_that_leaves_many_streams_unread_can_open_no_more() -> None:
     assert client.server._sender.buffered_bytes == 0
 
 
-def test_a_client_that_never_reads_is_cut() -> None:
+def test_a_client_that_never_reads_is_disconnected() -> None:
     client = Client()
     open_windows(client)
     client.send(client.begin(LARGE), b"5000000")
@@ -154,7 +154,7 @@ def test_a_client_that_never_reads_is_cut() -> None:
     assert client.port.reached == {Limit.SEND_TIMEOUT: 1}
 
 
-def test_a_deadline_in_the_middle_of_an_answer_ends_its_stream() -> None:
+def test_a_deadline_in_the_middle_of_a_response_ends_its_stream() -> None:
     client = Client()
     client.is_reading = False
     stream = client.begin(LARGE, ("grpc-timeout", "1S"))
@@ -165,7 +165,7 @@ def test_a_deadline_in_the_middle_of_an_answer_ends_its_stream() -> None:
     assert client.was_reset == {stream: frames.CANCEL}
 
 
-def test_only_a_client_that_was_waited_for_is_answered_before_the_turn_ends() -> None:
+def test_a_response_is_written_immediately_only_after_a_busy_wait_for_its_client() -> None:
     client = Client()
     busy_wait = client.busy_wait
     for is_waited_for in (False, True):

@@ -1,4 +1,4 @@
-"""HPACK against the hpack package: what one writes the other reads."""
+"""Our HPACK codec agrees with the hpack package in both directions."""
 
 import contextlib
 import random
@@ -14,26 +14,26 @@ from etcdpy.http.http2.huffman import decompress
 NAMES = [b":path", b":method", b"content-type", b"grpc-timeout", b"token", b"x-bin"]
 
 
-def text_of(chance: random.Random) -> bytes:
-    if chance.random() < 0.5:
-        return chance.randbytes(chance.randrange(30))
-    return bytes(chance.choices(b"abcdefghijkl0123456789/-{}\\ \0\xff", k=chance.randrange(300)))
+def text_of(rng: random.Random) -> bytes:
+    if rng.random() < 0.5:
+        return rng.randbytes(rng.randrange(30))
+    return bytes(rng.choices(b"abcdefghijkl0123456789/-{}\\ \0\xff", k=rng.randrange(300)))
 
 
-def test_blocks_are_read_as_they_were_meant() -> None:
-    chance = random.Random(7)
+def test_we_decode_what_the_library_encodes() -> None:
+    rng = random.Random(7)
     for _ in range(8):
         encoder, reader = hpack.Encoder(), HpackDecoder()
         for _ in range(40):
-            fields = [(chance.choice(NAMES), text_of(chance)) for _ in range(chance.randrange(9))]
-            if chance.random() < 0.1:
-                encoder.header_table_size = chance.choice([0, 100, 1000, 4096])
-            marked = [(*field, chance.random() < 0.2) for field in fields]
-            block = encoder.encode(marked, huffman=chance.random() < 0.7)
+            fields = [(rng.choice(NAMES), text_of(rng)) for _ in range(rng.randrange(9))]
+            if rng.random() < 0.1:
+                encoder.header_table_size = rng.choice([0, 100, 1000, 4096])
+            marked = [(*field, rng.random() < 0.2) for field in fields]
+            block = encoder.encode(marked, huffman=rng.random() < 0.7)
             assert reader.read(block) == fields
 
 
-def test_what_is_written_is_read() -> None:
+def test_the_library_decodes_what_we_encode() -> None:
     for size in (0, 126, 127, 128, 300, 20_000):
         block = literal(b"name", b"v" * size) + literal(b"n" * size, b"")
         assert hpack.Decoder().decode(block, raw=True) == [
@@ -45,10 +45,10 @@ def test_what_is_written_is_read() -> None:
         ]
 
 
-def test_random_codes_mean_the_same_or_nothing() -> None:
-    chance = random.Random(7)
+def test_random_huffman_codes_decode_alike_or_are_rejected() -> None:
+    rng = random.Random(7)
     for _ in range(5_000):
-        data = chance.randbytes(chance.randrange(1, 8))
+        data = rng.randbytes(rng.randrange(1, 8))
         try:
             expected = decode_huffman(data)
         except hpack.HPACKDecodingError:
@@ -60,9 +60,9 @@ def test_random_codes_mean_the_same_or_nothing() -> None:
             assert decompress(data) == expected
 
 
-def test_random_blocks_are_read_or_refused() -> None:
-    chance = random.Random(7)
+def test_random_blocks_are_decoded_or_rejected() -> None:
+    rng = random.Random(7)
     for _ in range(5_000):
         reader = HpackDecoder()
         with contextlib.suppress(Http2ConnectionError):
-            reader.read(chance.randbytes(chance.randrange(40)))
+            reader.read(rng.randbytes(rng.randrange(40)))

@@ -1,4 +1,4 @@
-"""Kinds of certificate chains, with whether Go accepts each as a client's or a server's.
+"""Kinds of certificate chains, and whether Go accepts each from a client or from a server.
 
 Each kind has CAs with names of its own, so that one file can hold the trusted certificates of all.
 Source: etcd 3.5.30; `test_kinds.py` compares every kind with it.
@@ -52,7 +52,7 @@ class Critical:
 
 @dataclass(frozen=True)
 class Case:
-    """What is presented, the leaf first, and what is trusted."""
+    """The presented chain, leaf first, and the trusted certificates."""
 
     name: str
     is_accepted: bool
@@ -118,7 +118,7 @@ def _encode(tag, content):
 
 
 def rewritten(issued, signer, *, is_version_1=False, is_sha1=False):
-    """Return a certificate as `cryptography` no longer writes it; `signer` has an ECDSA key."""
+    """Return a certificate in a form that `cryptography` no longer writes. `signer` uses ECDSA."""
     fields = [each.raw for each in single(issued.der).children()[0].children()]
     algorithm = bytes.fromhex("300906072a8648ce3d0401") if is_sha1 else fields[2]
     fields[2] = algorithm

@@ -1,4 +1,4 @@
-"""Who is refused is told why, by the alert that etcd 3.5 sends.
+"""A rejected client receives the same TLS alert that etcd 3.5 sends.
 
 Source: recorded with openssl s_client and Go's client beside etcd 3.5.16.
 """
@@ -23,8 +23,8 @@ def authority(tmp_path: Path) -> Authority:
     return Authority(tmp_path)
 
 
-def farewell(port: int, pair: Pair | None, version: ssl.TLSVersion) -> str:
-    """Return the alert that ends a connection; nothing if it ends in order."""
+def closing_alert(port: int, pair: Pair | None, version: ssl.TLSVersion) -> str:
+    """Return the alert that ends a connection, or nothing if it closes normally."""
     context = client_context(None, pair)
     context.minimum_version = context.maximum_version = version
     with socket.create_connection(("127.0.0.1", port), DEADLINE_S) as sock:
@@ -56,7 +56,7 @@ def test_the_alert_names_the_cause(
 ) -> None:
     tmp_path = authority.directory
     if (implementation, case) == ("pyOpenSSL", "expired CA"):
-        alert = ""  # found after OpenSSL's part, which alone can send alerts
+        alert = ""  # detected after OpenSSL's handshake, and only OpenSSL can send alerts
     server, eve = authority.issue("server", "server"), authority.issue("eve", "eve")
     old = Authority(tmp_path, "old", issuer=authority, days=0)
     below = old.issue("below", "below")
@@ -72,4 +72,4 @@ def test_the_alert_names_the_cause(
     files = str(server.cert), str(server.key), str(authority.path)
     crl = authority.revoke(tmp_path / "crl", eve.serial)
     with ServerThread(tls=ServerTls(TlsSettings(*files, crl_file=str(crl)))) as running:
-        assert farewell(running.port, shown[case], version) == alert
+        assert closing_alert(running.port, shown[case], version) == alert

@@ -1,4 +1,4 @@
-"""Names in certificates, and lists of revoked ones: Go's rules, on plain values.
+"""Name matching and certificate revocation lists follow Go's rules.
 
 Source: spec/v2/tls.md sections 3 and 4.
 """
@@ -34,17 +34,17 @@ NAMES = CertificateNames("cn", ("10.9.9.9", "2001:db8::1"), ("a.example.com", "*
         "x.b.example.com",
     ],
 )
-def test_a_certificate_is_for_its_alternative_names(host: str) -> None:
+def test_a_certificate_matches_its_alternative_names(host: str) -> None:
     assert describe_host_mismatch(NAMES, host) == ""
 
 
 @pytest.mark.parametrize(
     "host",
     [
-        "cn",  # a common name is no host
+        "cn",  # a common name is not a host name
         "127.0.0.1",
         "b.example.com",
-        "x.y.b.example.com",  # a star is one label
+        "x.y.b.example.com",  # a wildcard matches one label
         ".b.example.com",
         "example.com",
         "a.example.com.evil.org",
@@ -82,13 +82,13 @@ def test_a_certificate_does_not_match_other_hosts(host: str) -> None:
         ),
     ],
 )
-def test_a_mismatch_is_told_in_gos_words(
+def test_a_mismatch_gets_the_same_error_as_in_go(
     names: CertificateNames, host: str, error_text: str
 ) -> None:
     assert describe_host_mismatch(names, host) == error_text
 
 
-def test_a_star_in_a_peers_certificate_stands_for_any_depth() -> None:
+def test_a_wildcard_in_a_peer_certificate_matches_any_depth() -> None:
     assert is_peer_name(["*.example.com"], "a.b.example.com.")
     assert is_peer_name(["x", "a.example.com"], "a.example.com.")
     assert not is_peer_name(["*.example.com"], "example.com.")
@@ -109,7 +109,7 @@ def test_of_several_common_names_the_last_counts(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("is_der", [False, True])
-def test_a_list_is_read_in_both_forms(tmp_path: Path, is_der: bool) -> None:
+def test_a_revocation_list_is_read_as_pem_or_der(tmp_path: Path, is_der: bool) -> None:
     serials = (1, 0x80, 0xFF00, 2**127 + 5)
     path = Authority(tmp_path).revoke(tmp_path / "crl", *serials, is_der=is_der)
     assert parse_revoked(path.read_bytes()) == frozenset(serials)
@@ -131,13 +131,13 @@ def test_an_empty_list_revokes_nothing(tmp_path: Path) -> None:
         b"-----BEGIN CERTIFICATE-----\nMAA=\n-----END CERTIFICATE-----\n",
     ],
 )
-def test_what_is_no_list_is_refused(content: bytes) -> None:
+def test_an_invalid_revocation_list_is_rejected(content: bytes) -> None:
     with pytest.raises(ValueError, match="not a certificate revocation list"):
         parse_revoked(content)
 
 
 @given(st.data())
-def test_a_damaged_list_is_read_or_refused_and_nothing_else(data: st.DataObject) -> None:
+def test_a_damaged_list_is_either_read_or_rejected(data: st.DataObject) -> None:
     whole = bytes.fromhex(
         "306b3013020101300d06092a864886f70d01010b0500300d310b3009060355040613025858"
         "170d3230303130313030303030305a170d3330303130313030303030305a3014301202010b170d"

@@ -1,4 +1,4 @@
-"""TLS over real sockets: who is let in, with what, and that files are read again.
+"""TLS over real sockets: protocol versions, client certificates and reloading of files.
 
 Source: spec/v2/tls.md sections 3 and 4.
 """
@@ -46,8 +46,8 @@ def settings(pair: Pair, **values: object) -> TlsSettings:
     return TlsSettings(str(pair.cert), str(pair.key), **texts)  # type: ignore[arg-type]
 
 
-def ask(port: int, context: ssl.SSLContext, path: str = "/version") -> int:
-    """Return the status of an answer.  Raises: REFUSED."""
+def get_status(port: int, context: ssl.SSLContext, path: str = "/version") -> int:
+    """Return the status of a response. A rejected connection raises one of `REFUSED`."""
     with Connection(f"https://127.0.0.1:{port}", DEADLINE_S, context) as connection:
         return connection.request("GET", path).status
 
@@ -66,11 +66,11 @@ def reason_in(log: pytest.LogCaptureFixture) -> str:
 # Listeners
 
 
-def test_plain_and_tls_on_one_socket_are_told_apart_by_the_first_byte(
+def test_plain_and_tls_on_one_socket_are_distinguished_by_the_first_byte(
     authority: Authority, pair: Pair
 ) -> None:
     with ServerThread(tls=ServerTls(settings(pair))) as server:
-        assert ask(server.port, client_context(authority)) == 200
+        assert get_status(server.port, client_context(authority)) == 200
         with Connection(f"http://127.0.0.1:{server.port}") as plain:
             assert plain.request("GET", "/version").status == 200
 
@@ -93,29 +93,29 @@ def test_a_silent_client_that_disconnects_is_cleaned_up(pair: Pair) -> None:
     with ServerThread(tls=ServerTls(settings(pair)), is_plain=False) as server:
         for _ in range(3):
             socket.create_connection(("127.0.0.1", server.port), DEADLINE_S).close()
-        assert ask(server.port, client_context(None)) == 200
+        assert get_status(server.port, client_context(None)) == 200
     assert not server.errors
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-def test_both_versions_are_spoken(
+def test_tls_1_2_and_1_3_are_supported(
     authority: Authority, pair: Pair, version: ssl.TLSVersion
 ) -> None:
     context = client_context(authority)
     context.minimum_version = context.maximum_version = version
     with ServerThread(tls=ServerTls(settings(pair))) as server:
-        assert ask(server.port, context) == 200
+        assert get_status(server.port, context) == 200
 
 
 def test_old_tls_versions_are_rejected(pair: Pair, logged: pytest.LogCaptureFixture) -> None:
     context = client_context(None)
     context.set_ciphers("ALL:@SECLEVEL=0")
-    with warnings.catch_warnings(action="ignore"):  # Python says that nobody should use them
+    with warnings.catch_warnings(action="ignore"):  # Python deprecates them
         context.minimum_version = ssl.TLSVersion.TLSv1
         context.maximum_version = ssl.TLSVersion.TLSv1_1
     with ServerThread(tls=ServerTls(settings(pair))) as server:
         with pytest.raises(REFUSED):
-            ask(server.port, context)
+            get_status(server.port, context)
         assert reason_in(logged).startswith("tls: client offered only unsupported versions")
 
 
@@ -128,15 +128,15 @@ def test_renegotiation_is_disabled(pair: Pair) -> None:
         ) as client:
             assert client.stdin is not None
             assert client.stdout is not None
-            client.stdin.write(b"R\n")  # alone in a line: the client asks for another handshake
+            client.stdin.write(b"R\n")  # on a line of its own, this makes the client renegotiate
             client.stdin.flush()
-            client.wait(DEADLINE_S)  # refused, it ends
+            client.wait(DEADLINE_S)  # the client exits when it is rejected
             said = client.stdout.read()
     assert b"RENEGOTIATING" in said
     assert b"no renegotiation" in said
 
 
-def test_a_chosen_suite_is_the_one_that_is_spoken(authority: Authority, pair: Pair) -> None:
+def test_the_configured_cipher_suite_is_used(authority: Authority, pair: Pair) -> None:
     chosen = ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305", "TLS_RSA_WITH_RC4_128_SHA")
     context = client_context(authority)
     context.maximum_version = ssl.TLSVersion.TLSv1_2
@@ -148,17 +148,17 @@ def test_a_chosen_suite_is_the_one_that_is_spoken(authority: Authority, pair: Pa
         assert wrapped.cipher()[0] == "ECDHE-ECDSA-CHACHA20-POLY1305"  # type: ignore[index]
 
 
-def test_suites_of_tls_1_3_alone_leave_no_older_version(pair: Pair) -> None:
+def test_only_tls_1_3_suites_disable_older_versions(pair: Pair) -> None:
     context = client_context(None)
     context.maximum_version = ssl.TLSVersion.TLSv1_2
     chosen = ("TLS_AES_128_GCM_SHA256",)
     with ServerThread(tls=ServerTls(settings(pair, cipher_suites=chosen))) as server:
-        assert ask(server.port, client_context(None)) == 200
+        assert get_status(server.port, client_context(None)) == 200
         with pytest.raises(REFUSED):
-            ask(server.port, context)
+            get_status(server.port, context)
 
 
-def test_no_version_outside_the_chosen_ones_is_spoken(pair: Pair) -> None:
+def test_only_the_configured_versions_are_accepted(pair: Pair) -> None:
     for bound, other in (
         ({"min_version": "TLS1.3"}, ssl.TLSVersion.TLSv1_2),
         ({"max_version": "TLS1.2"}, ssl.TLSVersion.TLSv1_3),
@@ -166,22 +166,22 @@ def test_no_version_outside_the_chosen_ones_is_spoken(pair: Pair) -> None:
         context = client_context(None)
         context.minimum_version = context.maximum_version = other
         with ServerThread(tls=ServerTls(settings(pair, **bound))) as server:
-            assert ask(server.port, client_context(None)) == 200
+            assert get_status(server.port, client_context(None)) == 200
             with pytest.raises(REFUSED):
-                ask(server.port, context)
+                get_status(server.port, context)
 
 
-# Clients' certificates
+# Client certificates
 
 
-def test_words_beside_an_authority_may_be_of_any_language(
+def test_a_ca_file_may_contain_non_ascii_comments(
     tmp_path: Path, authority: Authority, pair: Pair
 ) -> None:
     commented = tmp_path / "commented.pem"
     commented.write_bytes("Autorité de Noël\n".encode() + Path(authority.path).read_bytes())
     with ServerThread(tls=ServerTls(settings(pair, trusted_ca_file=commented))) as server:
         bob = authority.issue("bob", "bob", ips=(), usages=(CLIENT_AUTH,))
-        assert ask(server.port, client_context(authority, bob)) == 200
+        assert get_status(server.port, client_context(authority, bob)) == 200
 
 
 @pytest.mark.parametrize("how", ["trusted_ca_file", "client_cert_auth"])
@@ -191,7 +191,7 @@ def test_either_flag_demands_a_certificate(
     value = {"trusted_ca_file": authority.path, "client_cert_auth": True}[how]
     with ServerThread(tls=ServerTls(settings(pair, **{how: value}))) as server:
         with pytest.raises(REFUSED):
-            ask(server.port, client_context(authority))
+            get_status(server.port, client_context(authority))
         assert reason_in(logged) == "tls: client didn't provide a certificate"
 
 
@@ -200,7 +200,7 @@ def test_a_certificate_without_alternative_names_is_enough_for_a_client(
 ) -> None:
     bob = authority.issue("bob", "bob", ips=(), usages=(CLIENT_AUTH,))
     with ServerThread(tls=ServerTls(settings(pair, trusted_ca_file=authority.path))) as server:
-        assert ask(server.port, client_context(authority, bob)) == 200
+        assert get_status(server.port, client_context(authority, bob)) == 200
 
 
 @pytest.mark.parametrize(
@@ -221,16 +221,16 @@ def test_an_invalid_client_certificate_is_rejected(
     }[case]()
     with ServerThread(tls=ServerTls(settings(pair, trusted_ca_file=authority.path))) as server:
         with pytest.raises(REFUSED):
-            ask(server.port, client_context(authority, shown))
+            get_status(server.port, client_context(authority, shown))
         assert reason_in(logged) == f"tls: failed to verify certificate: {reason}"
 
 
-def test_without_a_ca_the_systems_authorities_count(
+def test_without_a_ca_file_the_system_cas_are_trusted(
     authority: Authority, pair: Pair, logged: pytest.LogCaptureFixture
 ) -> None:
     with ServerThread(tls=ServerTls(settings(pair, client_cert_auth=True))) as server:
         with pytest.raises(REFUSED):
-            ask(server.port, client_context(authority, pair))
+            get_status(server.port, client_context(authority, pair))
         assert "unknown authority" in reason_in(logged)
 
 
@@ -246,19 +246,19 @@ def test_only_revoked_certificates_are_rejected(
     crl = authority.revoke(tmp_path / "crl", eve.serial, is_der=is_der)
     tls = ServerTls(settings(pair, trusted_ca_file=authority.path, crl_file=crl))
     with ServerThread(tls=tls) as server:
-        assert ask(server.port, client_context(authority, bob)) == 200
+        assert get_status(server.port, client_context(authority, bob)) == 200
         with pytest.raises(REFUSED):
-            ask(server.port, client_context(authority, eve))
+            get_status(server.port, client_context(authority, eve))
         assert reason_in(logged) == "transport: certificate serial 0b05aa revoked"
         authority.revoke(crl, bob.serial, eve.serial)
         with pytest.raises(REFUSED):
-            ask(server.port, client_context(authority, bob))
+            get_status(server.port, client_context(authority, bob))
         authority.revoke(crl)
-        assert ask(server.port, client_context(authority, eve)) == 200
+        assert get_status(server.port, client_context(authority, eve)) == 200
 
 
 @pytest.mark.parametrize("content", [None, b"no list"])
-def test_an_unreadable_list_lets_nobody_in_who_has_a_certificate(
+def test_an_unreadable_revocation_list_rejects_every_client_certificate(
     tmp_path: Path, authority: Authority, pair: Pair, content: bytes | None
 ) -> None:
     crl = tmp_path / "crl"
@@ -267,9 +267,9 @@ def test_an_unreadable_list_lets_nobody_in_who_has_a_certificate(
     tls = ServerTls(settings(pair, trusted_ca_file=authority.path, crl_file=crl))
     with ServerThread(tls=tls) as server:
         with pytest.raises(REFUSED):
-            ask(server.port, client_context(authority, pair))
+            get_status(server.port, client_context(authority, pair))
         authority.revoke(crl)
-        assert ask(server.port, client_context(authority, pair)) == 200
+        assert get_status(server.port, client_context(authority, pair)) == 200
 
 
 @pytest.mark.parametrize(
@@ -287,7 +287,7 @@ def test_an_unreadable_list_lets_nobody_in_who_has_a_certificate(
         ({"has_source_check": True}, True),
     ],
 )
-def test_who_may_come_is_a_matter_of_names(
+def test_only_allowed_names_are_accepted(
     authority: Authority,
     pair: Pair,
     values: dict[str, object],
@@ -298,10 +298,10 @@ def test_who_may_come_is_a_matter_of_names(
     tls = ServerTls(settings(pair, trusted_ca_file=authority.path, **values))
     with ServerThread(tls=tls) as server:
         if is_admitted:
-            assert ask(server.port, client_context(authority, bob)) == 200
+            assert get_status(server.port, client_context(authority, bob)) == 200
             return
         with pytest.raises(REFUSED):
-            ask(server.port, client_context(authority, bob))
+            get_status(server.port, client_context(authority, bob))
         assert reason_in(logged) == "client certificate authentication failed"
         assert 'IPAddresses ["127.0.0.1"], DNSNames ["bob.example.com"]' in logged.messages[-1]
 
@@ -330,16 +330,16 @@ def test_a_peer_certificate_must_match_the_remote_address(
     tls = ServerTls(settings(pair, trusted_ca_file=authority.path, has_source_check=True))
     with ServerThread(PEER_ROUTES, tls=tls, is_plain=False) as server:
         if not error_text:
-            assert ask(server.port, client_context(authority, peer)) == 200
+            assert get_status(server.port, client_context(authority, peer)) == 200
             return
         with pytest.raises(REFUSED):
-            ask(server.port, client_context(authority, peer))
+            get_status(server.port, client_context(authority, peer))
         assert reason_in(logged) == error_text
 
 
 @pytest.mark.parametrize("is_user", [True, False])
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-def test_the_names_of_the_verified_chain_are_known_where_they_stand_for_users(
+def test_the_names_of_the_verified_chain_are_available_when_they_identify_users(
     authority: Authority, pair: Pair, is_user: bool, version: ssl.TLSVersion
 ) -> None:
     bob = authority.issue("bob", "bob")
@@ -355,41 +355,41 @@ def test_the_names_of_the_verified_chain_are_known_where_they_stand_for_users(
     context = client_context(authority, bob)
     context.minimum_version = context.maximum_version = version
     with ServerThread(tls=tls) as server:
-        assert ask(server.port, context) == 200
-        assert ask(server.port, context) == 200
+        assert get_status(server.port, context) == 200
+        assert get_status(server.port, context) == 200
     assert seen == [("bob", "test ca") if is_user else ()] * 2
 
 
-# Files that change
+# Reloading
 
 
 def replace(old: Path, new: Path) -> None:
     os.replace(new, old)
 
 
-def test_certificate_and_authority_are_replaced_without_a_restart(
+def test_certificate_and_ca_are_replaced_without_a_restart(
     tmp_path: Path, authority: Authority, pair: Pair
 ) -> None:
     bob = authority.issue("bob", "bob")
     tls = ServerTls(settings(pair, trusted_ca_file=authority.path))
     with ServerThread(tls=tls) as server:
-        assert ask(server.port, client_context(authority, bob)) == 200
+        assert get_status(server.port, client_context(authority, bob)) == 200
         (tmp_path / "new").mkdir()
         other = Authority(tmp_path / "new")
         old_context = client_context(authority, bob)
         fresh, newcomer = other.issue("server", "server"), other.issue("bob", "bob")
         context = client_context(other, newcomer)
         replace(pair.cert, fresh.cert)
-        # Half of it: the former pair goes on being served.
-        assert ask(server.port, old_context) == 200
+        # With only one of the two files replaced, the previous pair stays in use.
+        assert get_status(server.port, old_context) == 200
         replace(pair.key, fresh.key)
         with pytest.raises(NotSentError, match="CERTIFICATE_VERIFY_FAILED"):
-            ask(server.port, old_context)
+            get_status(server.port, old_context)
         replace(authority.path, other.path)
-        assert ask(server.port, context) == 200
+        assert get_status(server.port, context) == 200
 
 
-def test_files_that_are_gone_leave_the_former_ones_in_use_and_it_is_said_once(
+def test_missing_files_leave_the_previous_ones_in_use_and_are_logged_once(
     pair: Pair, logged: pytest.LogCaptureFixture
 ) -> None:
     tls = ServerTls(settings(pair))
@@ -402,7 +402,7 @@ def test_files_that_are_gone_leave_the_former_ones_in_use_and_it_is_said_once(
     ]
 
 
-def test_a_value_is_made_again_only_when_a_file_is_another(tmp_path: Path) -> None:
+def test_a_value_is_rebuilt_only_when_a_file_changes(tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.write_text("a")
     os.utime(path, (1, 1))
@@ -416,16 +416,16 @@ def test_a_value_is_made_again_only_when_a_file_is_another(tmp_path: Path) -> No
     assert [value.get(), value.get()] == [1, 1]
     path.write_text("b")
     assert value.get() == 2
-    # Its time stamp is so new that another change might not show in it.
+    # The modification time is so recent that another change might not alter it.
     assert value.get() == 3
     os.utime(path, (2, 2))
     assert [value.get(), value.get()] == [4, 4]
 
 
-# What can't be used
+# Invalid settings
 
 
-def test_settings_that_cannot_be_used_are_refused_in_etcds_words(
+def test_invalid_settings_get_the_same_errors_as_in_etcd(
     tmp_path: Path, authority: Authority, pair: Pair
 ) -> None:
     other = authority.issue("other", "other")
@@ -452,11 +452,11 @@ def test_settings_that_cannot_be_used_are_refused_in_etcds_words(
             ClientTls(refused).check()
 
 
-def test_a_dial_of_plain_urls_needs_no_files() -> None:
+def test_dialling_plain_urls_needs_no_files() -> None:
     ClientTls(TlsSettings("/nope", "/nope"))  # nothing is read
 
 
-# The end
+# Shutdown
 
 
 def test_a_request_with_tls_is_finished_when_the_server_stops(

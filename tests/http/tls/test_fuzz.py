@@ -21,7 +21,7 @@ from tests.harness.certificates import Authority
 from tests.http.tls.random_chains import NOW_S, Case, Generator, sequence
 
 SOAK_S = float(os.environ.get("ETCDPY_SOAK_S", "20"))
-#: Older releases have other rules for policies and name constraints. etcd 3.5.30 is built with it.
+#: The Go release of etcd 3.5.30. Older ones have other rules for policies and name constraints.
 GO_VERSION = (1, 26)
 
 

@@ -1,4 +1,4 @@
-"""What a TLS listener does before it has a client: probes, time limit, pacing and revocation."""
+"""What a TLS listener does during handshakes: probes, timeout, pacing and revocation."""
 
 import asyncio
 import collections
@@ -33,13 +33,13 @@ def files(tmp_path):
 @pytest.fixture
 def tls(files):
     paths = files.server.cert, files.server.key, files.authority.path
-    for path in paths:  # young files are read again for each handshake
+    for path in paths:  # recently modified files are read again for each handshake
         os.utime(path, (1, 1))
     return ServerTls(TlsSettings(*map(str, paths)))
 
 
 def rejections(caplog, count):
-    """Wait for so many lines about rejected connections; return their levels and errors."""
+    """Wait for `count` log lines about rejected connections; return their levels and errors."""
 
     def found():
         lines = [(each.levelno, each.getMessage()) for each in caplog.records]
@@ -68,7 +68,7 @@ def test_a_handshake_times_out_after_ten_seconds(tls, caplog, monkeypatch, sent,
         socket.socket() as sock,
     ):
         sock.settimeout(DEADLINE_S)
-        # In the server's loop, so that the bytes are there when the time begins to count.
+        # In the server's loop, so that the bytes have arrived when the timeout starts.
         server.call(lambda: (sock.connect(("127.0.0.1", server.port)), sock.sendall(sent)))
         with contextlib.suppress(ConnectionResetError):
             assert sock.recv(1) == b""

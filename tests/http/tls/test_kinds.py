@@ -51,12 +51,12 @@ class Written:
         cases = kinds.cases(usage)
         pairs = {name: case.write(directory) for name, case in cases.items()}
         trusted = kinds.write_trusted(directory / "trusted.pem", cases)
-        for path in directory.iterdir():  # young files are read again for each handshake
+        for path in directory.iterdir():  # recently modified files are read again for each handshake
             os.utime(path, (1, 1))
         return Written(cases, pairs, trusted)
 
     def differences(self, is_accepted):
-        """Return the kinds about which a function of their names does not decide as Go does."""
+        """Return the names of the kinds for which `is_accepted` disagrees with Go."""
         return [name for name, case in self.cases.items() if is_accepted(name) != case.is_accepted]
 
     def flags(self):
@@ -120,7 +120,7 @@ def test_a_listener_with_pyopenssl_accepts_the_same_clients(clients, implementat
         assert not clients.differences(lambda name: is_served(url, presenting(clients.pairs[name])))
 
 
-def test_our_own_rules_decide_alike_without_the_checks_of_openssl(clients):
+def test_our_own_rules_agree_without_the_checks_of_openssl(clients):
     roots = {each.der for case in clients.cases.values() for each in case.trusted}
     store = TrustStore(map(parse_certificate, roots), Usage.CLIENT)
 
@@ -294,7 +294,7 @@ def test_many_intermediates_cost_a_limited_number_of_signature_checks(monkeypatc
     assert 12 < len(checks) <= chains.SIGNATURE_CHECKS_MAX
 
 
-def test_only_the_newest_chains_are_remembered(monkeypatch):
+def test_only_the_newest_chains_are_cached(monkeypatch):
     monkeypatch.setattr(chains, "CACHED_CHAINS_MAX", 2)
     root = issue("root", None, CA)
     store = TrustStore([parse_certificate(root.der)], Usage.CLIENT)

@@ -1,6 +1,6 @@
-"""Certificates and keys in the forms that people have them in: taken as by etcd, or explained.
+"""Common forms of certificate and key files are accepted as in etcd, or get a helpful error.
 
-Source: each form was given to etcd 3.5.16; the words are its own up to the parenthesis.
+Source: each form was given to etcd 3.5.16. The messages are etcd's, up to the parenthesis.
 """
 
 import subprocess
@@ -31,7 +31,7 @@ def pair(tmp_path: Path) -> Pair:
 
 
 def load(cert: Path, key: Path) -> str:
-    """Return why a pair is refused, with short names for its files; nothing if it is not."""
+    """Return why a pair is rejected, with short file names, or nothing if it is accepted."""
     try:
         ServerTls(TlsSettings(str(cert), str(key)))
     except TlsError as error:
@@ -40,8 +40,8 @@ def load(cert: Path, key: Path) -> str:
 
 
 def rewrite_key(content: bytes, kind: PrivateFormat, password: bytes = b"") -> bytes:
-    secrecy = BestAvailableEncryption(password) if password else NoEncryption()
-    return load_pem_private_key(content, None).private_bytes(Encoding.PEM, kind, secrecy)
+    encryption = BestAvailableEncryption(password) if password else NoEncryption()
+    return load_pem_private_key(content, None).private_bytes(Encoding.PEM, kind, encryption)
 
 
 @pytest.mark.parametrize(
@@ -58,7 +58,7 @@ def rewrite_key(content: bytes, kind: PrivateFormat, password: bytes = b"") -> b
     ],
     ids=["DOS", "text", "mark", "one file", "key first", "no last line end", "curve", "PKCS#8"],
 )
-def test_it_is_taken_however_it_is_written(
+def test_every_valid_form_is_accepted(
     pair: Pair, change: Callable[[bytes, bytes], tuple[bytes, bytes]]
 ) -> None:
     cert, key = change(pair.cert.read_bytes(), pair.key.read_bytes())
@@ -113,7 +113,7 @@ NO_KEY = "tls: failed to find any PEM data in key input"
         ),
     ],
 )
-def test_what_is_wrong_with_a_file_is_said(
+def test_the_error_describes_the_problem_with_a_file(
     pair: Pair, change: Callable[[bytes, bytes], tuple[bytes, bytes]], reason: str
 ) -> None:
     cert, key = change(pair.cert.read_bytes(), pair.key.read_bytes())
@@ -123,7 +123,7 @@ def test_what_is_wrong_with_a_file_is_said(
 
 
 @pytest.mark.parametrize("kind", [PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL])
-def test_of_an_encrypted_key_it_is_said_how_to_decrypt_it(pair: Pair, kind: PrivateFormat) -> None:
+def test_the_error_for_an_encrypted_key_explains_how_to_decrypt_it(pair: Pair, kind: PrivateFormat) -> None:
     pair.key.write_bytes(rewrite_key(pair.key.read_bytes(), kind, b"secret"))
     assert load(pair.cert, pair.key) == (
         "tls: failed to parse private key (server-key.pem: the key is encrypted, and etcdpy"
@@ -131,7 +131,7 @@ def test_of_an_encrypted_key_it_is_said_how_to_decrypt_it(pair: Pair, kind: Priv
     )
 
 
-def test_binary_files_are_said_to_be_converted(pair: Pair) -> None:
+def test_the_error_for_a_binary_file_explains_how_to_convert_it(pair: Pair) -> None:
     command = ["openssl", "x509", "-outform", "DER", "-in", str(pair.cert), "-out", str(pair.cert)]
     subprocess.run(command, check=True, capture_output=True)
     assert load(pair.cert, pair.key) == (
@@ -141,16 +141,16 @@ def test_binary_files_are_said_to_be_converted(pair: Pair) -> None:
 
 
 def write_rsa(directory: Path, bits: int, *flags: str) -> Pair:
-    """Write a certificate of the authority in `directory` for an RSA key."""
+    """Write a certificate for an RSA key, signed by the CA in `directory`."""
     key = rsa.generate_private_key(65537, bits)
     made = Pair(directory / "weak.pem", directory / "weak-key.pem", 1)
     secret = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
     made.key.write_bytes(secret)
     signer = ["-CA", f"{directory}/test-ca.pem", "-CAkey", f"{directory}/ca-key.pem"]
     request = ["openssl", "req", "-new", "-subj", "/CN=weak", "-key", str(made.key)]
-    asked = subprocess.run(request, check=True, capture_output=True).stdout
+    signing_request = subprocess.run(request, check=True, capture_output=True).stdout
     command = ["openssl", "x509", "-req", *signer, "-set_serial", "1", *flags]
-    issued = subprocess.run(command, input=asked, check=True, capture_output=True).stdout
+    issued = subprocess.run(command, input=signing_request, check=True, capture_output=True).stdout
     made.cert.write_bytes(issued)
     return made
 
@@ -166,7 +166,7 @@ def write_rsa(directory: Path, bits: int, *flags: str) -> Pair:
         (2048, ("-sha1",), "it is signed with SHA-1 or MD5; reissue the certificate with SHA-256"),
     ],
 )
-def test_weak_certificates_are_named(
+def test_weak_certificates_are_reported(
     tmp_path: Path, bits: int, flags: tuple[str, ...], cause: str
 ) -> None:
     authority = Authority(tmp_path)
@@ -178,7 +178,7 @@ def test_weak_certificates_are_named(
     assert load(weak.cert, weak.key) == expected
 
 
-def test_a_key_of_another_kind_is_not_the_certificates(tmp_path: Path, pair: Pair) -> None:
+def test_a_key_of_another_type_does_not_match_the_certificate(tmp_path: Path, pair: Pair) -> None:
     key = rsa.generate_private_key(65537, 2048)
     secret = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
     pair.key.write_bytes(secret)
@@ -188,7 +188,7 @@ def test_a_key_of_another_kind_is_not_the_certificates(tmp_path: Path, pair: Pai
     )
 
 
-def test_a_file_of_authorities_may_have_other_things_in_it(tmp_path: Path, pair: Pair) -> None:
+def test_a_ca_file_may_have_other_content(tmp_path: Path, pair: Pair) -> None:
     mixed = tmp_path / "mixed.pem"
     authority, key = (tmp_path / "test-ca.pem").read_bytes(), pair.key.read_bytes()
     mixed.write_bytes(b"\xef\xbb\xbfours\r\n" + key + authority + b"-----BEGIN CERTIFICATE-----\n")

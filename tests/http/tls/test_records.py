@@ -1,4 +1,4 @@
-"""A session carries every byte, however the network cuts its records, and no altered byte."""
+"""A TLS session delivers every byte, however its records are split, and detects tampering."""
 
 import contextlib
 import random
@@ -40,7 +40,7 @@ class Wire:
                 self.session.do_handshake()
 
     def deliver(self, data=b"", size=1 << 18):
-        """Return what the session reads when it is asked as uvloop asks; None marks the end."""
+        """Return what the session reads when it is called as uvloop calls it. None marks EOF."""
         self.incoming.write(data)
         pieces = []
         with contextlib.suppress(ssl.SSLWantReadError):

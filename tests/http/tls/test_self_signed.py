@@ -1,4 +1,4 @@
-"""Certificates that a member makes for itself.  Source: spec/v2/tls.md section 5."""
+"""The self-signed certificates that a member generates. Source: spec/v2/tls.md section 5."""
 
 import datetime
 import stat
@@ -13,7 +13,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.http.tls.self_signed import make_self_signed
 
 
-def test_it_is_what_etcd_makes(tmp_path: Path) -> None:
+def test_the_certificate_is_like_the_one_that_etcd_generates(tmp_path: Path) -> None:
     made = make_self_signed(tmp_path / "fixtures" / "client", ["127.0.0.1:1", "localhost:2"])
     certificate = x509.load_pem_x509_certificate(made.cert.read_bytes())
     key = certificate.public_key()
@@ -32,7 +32,7 @@ def test_it_is_what_etcd_makes(tmp_path: Path) -> None:
     assert [str(ip) for ip in names.get_values_for_type(x509.IPAddress)] == ["127.0.0.1"]
 
 
-def test_it_counts_for_as_many_years_as_wanted(tmp_path: Path) -> None:
+def test_the_certificate_is_valid_for_the_requested_years(tmp_path: Path) -> None:
     made = make_self_signed(tmp_path, ["127.0.0.1:1"], 3)
     certificate = x509.load_pem_x509_certificate(made.cert.read_bytes())
     lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
@@ -48,14 +48,14 @@ def test_only_its_owner_reads_the_key(tmp_path: Path) -> None:
     assert stat.S_IMODE((tmp_path / "fixtures").stat().st_mode) == 0o700
 
 
-def test_what_is_there_is_used_again(tmp_path: Path) -> None:
+def test_existing_files_are_reused(tmp_path: Path) -> None:
     before = make_self_signed(tmp_path, ["127.0.0.1:1"]).cert.read_bytes()
     assert make_self_signed(tmp_path, ["10.0.0.1:1"]).cert.read_bytes() == before
     (tmp_path / "key.pem").unlink()
     assert make_self_signed(tmp_path, ["10.0.0.1:1"]).cert.read_bytes() != before
 
 
-def test_a_folder_that_cannot_be_made_is_named(tmp_path: Path) -> None:
+def test_a_directory_that_cannot_be_created_is_reported(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
     with pytest.raises(ConfigError, match=r"could not get certs .*file.*not a directory"):
         make_self_signed(tmp_path / "file" / "client", ["127.0.0.1:1"])

@@ -1,4 +1,4 @@
-"""Sessions are not resumed, so every connection of a client is verified at its own time."""
+"""Sessions are not resumed, so a client is verified again on every connection."""
 
 import contextlib
 import os
@@ -31,13 +31,13 @@ def tls(authority: Authority, implementation: str) -> ServerTls:
     files = str(pair.cert), str(pair.key), str(authority.path)
     for (
         path
-    ) in files:  # of young files a context is made for each handshake, which remembers nothing
+    ) in files:  # recently modified files get a new context, without sessions, for each handshake
         os.utime(path, (1, 1))
     return ServerTls(TlsSettings(*files, client_cert_auth=True))
 
 
 def pass_days(monkeypatch: pytest.MonkeyPatch, days: float) -> None:
-    """Let our own look at the time be later; OpenSSL's stays as it is."""
+    """Advance the clock of our verifier. OpenSSL's clock is unchanged."""
     later = SimpleNamespace(time=lambda: time.time() + days * DAY_S)
     monkeypatch.setattr(verifier, "time", later)
 
@@ -54,7 +54,7 @@ class Resumer:
         self.session: ssl.SSLSession | None = None
 
     def ask(self) -> bytes:
-        """Return how the response begins; nothing if the client is rejected."""
+        """Return the start of the response, or nothing if the client is rejected."""
         answer = b""
         with (
             contextlib.suppress(ssl.SSLError, ConnectionError),
@@ -65,7 +65,7 @@ class Resumer:
         ):
             assert wrapped.session_reused is False
             wrapped.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-            while part := wrapped.recv(4096):  # to its end: what is cut off is not resumed
+            while part := wrapped.recv(4096):  # read to the end, because an aborted session is not resumed
                 answer += part
                 self.session = wrapped.session
         return answer[:12]

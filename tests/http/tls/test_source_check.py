@@ -24,7 +24,7 @@ HOSTS = """
 
 
 class Peer(SecureMember):
-    """A member that asks only the test's name server."""
+    """A member that queries only the test's name server."""
 
     names: NameServer
     files: Files

@@ -77,7 +77,7 @@ def test_only_a_valid_token_counts_as_its_user() -> None:
     assert caller.usage.v3_users.find(token.encode()) is None
 
 
-def test_a_rejected_write_is_not_applied_and_waits_for_its_turn() -> None:
+def test_a_rejected_write_is_not_applied_and_its_rejection_is_delayed() -> None:
     caller = MeteredCaller(rate=2)
     large = rpc.PutRequest(key=PUT.key, value=b"v" * 50_000)
     streams = [caller.open("KV/Put", request) for request in (PUT, PUT, PUT, large)]

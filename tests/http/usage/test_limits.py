@@ -45,7 +45,7 @@ def test_a_named_client_has_its_own_limit_or_none(rate: int, others: int) -> Non
 
 
 @pytest.mark.parametrize("rate", [1, 100])
-def test_a_crowd_does_not_refill_the_bucket_of_a_client_over_its_limit(rate: int) -> None:
+def test_many_other_clients_do_not_refill_the_bucket_of_a_client_over_its_limit(rate: int) -> None:
     limiter, loop = make(rate)
     admitted(limiter, A)
     limiter.reject_later(A, "v3", lambda: None)

@@ -61,7 +61,7 @@ def test_each_resolution_counts_every_request_once_and_finds_a_burst():
 
 
 @pytest.mark.parametrize(("age_minutes", "step_s"), [(15, 10), (120, 60), (1440, 600)])
-def test_the_chosen_steps_reach_back_far_enough(age_minutes, step_s):
+def test_the_chosen_steps_cover_the_requested_period(age_minutes, step_s):
     past, age_ms = Past(Table(), Table()), age_minutes * MINUTE_MS
     assert choose_step_s(age_ms) == step_s
     for time_ms in range(START_MS, START_MS + age_ms + 1, step_s * 1000):
