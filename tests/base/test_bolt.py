@@ -1,4 +1,4 @@
-"""Whatever is written as a bbolt file is read from it again, on as many pages as were measured."""
+"""A written bbolt file can be read back, and has as many pages as were measured in advance."""
 
 import random
 from itertools import islice
@@ -12,8 +12,8 @@ from tests.harness.bolt_writer import file_of, write
 from tests.harness.boltfile import BoltFile
 
 
-def chosen(source: random.Random) -> list[Item]:
-    """Return entries of all sizes, of which some take several pages."""
+def random_entries(source: random.Random) -> list[Item]:
+    """Return random entries of all sizes, some of which span several pages."""
     count = source.choice([0, 1, 2, 40, 3000])
     keys = {source.randbytes(source.choice([1, 17, 17, 300])) for _ in range(count)}
     if source.random() < 0.3:
@@ -23,9 +23,11 @@ def chosen(source: random.Random) -> list[Item]:
 
 
 @pytest.mark.parametrize("seed", range(25))
-def test_what_is_written_is_read_again(seed: int) -> None:
+def test_written_entries_are_read_back(seed: int) -> None:
     source = random.Random(seed)
-    buckets = {b"%d" % number: chosen(source) for number in range(source.choice([1, 3, 200]) % 9)}
+    buckets = {
+        b"%d" % number: random_entries(source) for number in range(source.choice([1, 3, 200]) % 9)
+    }
     file = BoltFile(write(buckets))
     assert {name: list(found.items()) for name, found in file.buckets.items()} == buckets
 
@@ -47,5 +49,5 @@ def test_entries_that_differ_from_their_measured_sizes_are_an_error() -> None:
         file_of({b"b": lambda: [[(b"k", bytes(2 * PAGE_BYTES))]]}, {b"b": [[(1, 1)]]})
 
 
-def test_a_file_of_nothing_is_one_too() -> None:
+def test_an_empty_file_is_valid() -> None:
     assert BoltFile(write({})).buckets == {}

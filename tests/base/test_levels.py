@@ -1,4 +1,4 @@
-"""Who adds a level adds the next number, and makes it the latest."""
+"""A new feature level must have the next number and become the latest."""
 
 from etcdpy.base import levels
 

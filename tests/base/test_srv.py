@@ -1,4 +1,4 @@
-"""SRV records: their names, their order, and a real name server's answers.
+"""SRV records: their names, their order, and lookups on a real name server.
 
 Source: RFC 2782; spec/v2/cluster.md sections 4.2 and 10.
 """
@@ -25,21 +25,23 @@ from tests.harness.resolver import fake_resolver
         ("x", True, "etcd-server-ssl-x"),
     ],
 )
-def test_a_service_has_its_kind_and_then_its_name(name: str, is_tls: bool, service: str) -> None:
+def test_a_service_name_has_the_kind_followed_by_the_suffix(
+    name: str, is_tls: bool, service: str
+) -> None:
     assert service_of("etcd-server", name, is_tls=is_tls) == service
 
 
 @pytest.fixture
 def names(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> NameServer:
-    """A name server, which this process asks for records, and no other."""
+    """A name server, which is the only one that this process queries."""
     server = NameServer(tmp_path)
 
-    def ask_it() -> Resolver:
+    def make_resolver() -> Resolver:
         resolver = Resolver(configure=False)
         resolver.nameservers = [server.address]
         return resolver
 
-    monkeypatch.setattr(srv, "_system_resolver", ask_it)
+    monkeypatch.setattr(srv, "_system_resolver", make_resolver)
     return server
 
 
@@ -50,7 +52,7 @@ def test_records_are_found(names: NameServer) -> None:
     assert found == [Record("a.ex.test.", 65535), Record("b.ex.test.", 3, 1, 2)]
 
 
-def test_an_answer_that_is_no_datagram_is_found_too(names: NameServer) -> None:
+def test_a_response_too_large_for_a_datagram_is_fetched_too(names: NameServer) -> None:
     for number in range(100):
         names.add("_x._tcp.ex.test", "SRV", f"{number} 0 {number + 1} host-{number}.ex.test.")
     with names:
@@ -67,7 +69,7 @@ def test_an_answer_that_is_no_datagram_is_found_too(names: NameServer) -> None:
         ("SRV", "SRV", "server misbehaving"),
     ],
 )
-def test_records_that_are_not_found_are_said_in_gos_words(
+def test_missing_records_get_the_same_error_as_in_go(
     names: NameServer, record: str | None, failing: str, reason: str
 ) -> None:
     values = {"A": "127.0.0.1", "SRV": "0 0 1 a."}
@@ -79,17 +81,17 @@ def test_records_that_are_not_found_are_said_in_gos_words(
     assert str(refused.value) == f"lookup _x._tcp.ex.test on {names.address}:53: {reason}"
 
 
-def test_a_server_that_does_not_answer_is_given_up(
+def test_an_unresponsive_server_times_out(
     names: NameServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It listens, and reads nothing."""
+    """The server listens but never reads."""
     monkeypatch.setattr(srv, "LOOKUP_TIMEOUT_S", 0.2)
     with pytest.raises(NameLookupError, match="i/o timeout"):
         asyncio.run(srv.lookup_srv("x", "ex.test"))
     names.close()
 
 
-def test_addresses_are_the_systems(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_addresses_are_resolved_by_the_system(monkeypatch: pytest.MonkeyPatch) -> None:
     asked = fake_resolver(monkeypatch, {"a.ex.test": "127.0.0.7"})
     assert asyncio.run(srv.lookup_host("a.ex.test.")) == ["127.0.0.7"]
     assert asyncio.run(srv.lookup_host("::1")) == ["::1"]

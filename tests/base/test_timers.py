@@ -1,4 +1,4 @@
-"""What is repeated comes at its interval, until it is stopped."""
+"""A periodic action runs at its interval until it is stopped."""
 
 import asyncio
 
@@ -20,7 +20,7 @@ def test_each_action_has_its_interval_and_all_stop_together() -> None:
     run_virtual(main)
 
 
-def test_an_action_that_fails_is_done_again() -> None:
+def test_a_failing_action_keeps_running() -> None:
     async def main() -> None:
         timers, calls = Timers(), []
         problems: list[object] = []

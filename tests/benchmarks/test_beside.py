@@ -1,4 +1,4 @@
-"""Which program stands beside etcdpy in a run."""
+"""Selecting the program that a benchmark run compares with etcdpy."""
 
 import os
 import shutil
@@ -17,7 +17,7 @@ def program(place: Path, name: str) -> Path:
     return path
 
 
-def test_a_named_etcd_takes_the_place_of_the_one_on_the_path(
+def test_a_named_etcd_replaces_the_one_on_the_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PATH", os.environ["PATH"])
@@ -26,7 +26,7 @@ def test_a_named_etcd_takes_the_place_of_the_one_on_the_path(
     assert shutil.which("etcd") == str(named)
 
 
-def test_what_is_no_etcd_is_refused(tmp_path: Path) -> None:
+def test_a_program_that_is_not_etcd_is_rejected(tmp_path: Path) -> None:
     for path in (program(tmp_path, "other"), tmp_path / "etcd"):
         with pytest.raises(ValueError, match="no program that is called etcd"):
             beside.use(path)
@@ -45,6 +45,6 @@ def test_a_compiled_directory_is_run_without_building_it(
     assert subprocess.check_output(command, cwd=tmp_path) == b"the other build\n"
 
 
-def test_what_is_neither_a_commit_nor_a_directory_is_refused() -> None:
+def test_a_name_that_is_neither_a_commit_nor_a_directory_is_rejected() -> None:
     with pytest.raises(ValueError, match="neither a directory nor a commit"):
         beside.built("no-such-commit")

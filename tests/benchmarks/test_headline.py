@@ -1,4 +1,4 @@
-"""The part `headline`: its plan, its tables, and the Kubernetes load on a real cluster."""
+"""The `headline` benchmarks: their plan, their tables, and the Kubernetes load on a cluster."""
 
 from pathlib import Path
 
@@ -57,7 +57,7 @@ def test_the_report_fills_the_headline_blocks() -> None:
 
 
 @pytest.mark.interpreted
-def test_a_compiled_build_is_a_further_contender(
+def test_a_compiled_build_is_an_additional_contender(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     words = ["--server", "etcdpy", "--compiled", str(tmp_path)]

@@ -1,4 +1,4 @@
-"""The page on performance, its charts and the run that it shows."""
+"""Generating the performance page and its charts from a benchmark run."""
 
 import xml.etree.ElementTree as ET
 from pathlib import Path
@@ -50,7 +50,7 @@ def test_each_row_is_in_one_table(run: Run) -> None:
     assert [row.unit for row in report._rows(run, "large")] == ["s"]
 
 
-def test_the_page_is_filled_and_filled_again(run: Run) -> None:
+def test_the_page_can_be_filled_repeatedly(run: Run) -> None:
     page = "".join(path.read_text() for path in report.PAGES)
     filled = report.fill(page, run)
     assert report.fill(filled, run) == filled
@@ -61,7 +61,7 @@ def test_the_page_is_filled_and_filled_again(run: Run) -> None:
         report.fill("<!-- figures: unheard -->\n<!-- end -->", run)
 
 
-def test_what_plain_python_reaches_stands_in_a_block_of_its_own(run: Run) -> None:
+def test_plain_python_results_have_their_own_block(run: Run) -> None:
     page = "<!-- figures: plain -->\n<!-- end -->"
     assert "Not measured." in report.fill(page, run)
     plain = Run(run.started, 60, run.command, {**MACHINE, "build": "plain Python"}, PLAN, run.rows)
@@ -77,7 +77,7 @@ def test_mutual_tls_has_a_table_for_each_build(run: Run) -> None:
     assert report.fill(page, run, tls=[run, run]).count("| v3 Put, 64 conn | cpu us each |") == 2
 
 
-def test_what_v3_reaches_stands_in_blocks_of_its_own(run: Run) -> None:
+def test_v3_results_have_their_own_blocks(run: Run) -> None:
     page = "<!-- figures: v3 -->\n<!-- end --><!-- figures: v3_keys -->\n<!-- end -->"
     assert "Not measured." in report.fill(page, run)
     filled = report.fill(page, run, v3=run)
@@ -86,7 +86,7 @@ def test_what_v3_reaches_stands_in_blocks_of_its_own(run: Run) -> None:
     assert "| GET, 64 conn" not in filled
 
 
-def test_what_a_call_costs_says_what_a_core_does_and_when_etcd_overtakes(run: Run) -> None:
+def test_the_cost_of_a_call_gives_the_rate_per_core_and_the_crossover_with_etcd(run: Run) -> None:
     page = "<!-- figures: v3_costs -->\n<!-- end --><!-- figures: v3_summary -->\n<!-- end -->"
     filled = report.fill(page, run, v3=run)
     assert "| Put, 64 conn | 20 | 70 | 50,000 | 4 |" in filled
@@ -129,7 +129,7 @@ def test_numbers_on_axes_are_short() -> None:
     assert [short(value) for value in (0, 2.5, 250, 1500, 2e6)] == ["0", "2.5", "250", "1.5k", "2M"]
 
 
-def test_a_run_is_read_as_it_was_kept(run: Run, tmp_path: Path) -> None:
+def test_a_saved_run_is_read_back_unchanged(run: Run, tmp_path: Path) -> None:
     path = run.keep(tmp_path / "run.json")
     assert Run.read(path) == run
-    assert path.read_text().count("\n") > len(run.rows)  # one line each: differences can be read
+    assert path.read_text().count("\n") > len(run.rows)  # one line per row keeps diffs readable

@@ -1,4 +1,4 @@
-"""Whether a member is busy with a snapshot is read from its log, whichever server's it is."""
+"""Detecting a snapshot in progress from the log of etcd or etcdpy."""
 
 from pathlib import Path
 
@@ -23,12 +23,14 @@ BEGUN = "I | etcdserver: start to snapshot (applied: 20, lastsnap: 9)\n"
         (BEGUN + BEGUN + "I | etcdserver: saved snapshot at index 20\n", False),
     ],
 )
-def test_a_snapshot_goes_on_from_its_begin_to_its_end(log: str, expected: bool) -> None:
+def test_a_snapshot_is_in_progress_between_its_start_and_end_lines(
+    log: str, expected: bool
+) -> None:
     assert is_taking_one(log) is expected
 
 
 @pytest.mark.parametrize("kind", list(Kind))
-def test_either_server_says_so(kind: Kind, tmp_path: Path) -> None:
+def test_both_servers_log_their_snapshots(kind: Kind, tmp_path: Path) -> None:
     with Member(kind, tmp_path, "--snapshot-count", "10").start() as member:
         for number in range(20):
             assert member.request("PUT", f"/v2/keys/{number}", {"value": "v"}).status == 201

@@ -1,4 +1,4 @@
-"""What wrk has counted, put together over rounds."""
+"""Parsing wrk's output, and combining it over rounds."""
 
 import pytest
 
@@ -13,7 +13,7 @@ def test_latencies_are_pooled_over_runs() -> None:
     assert pooled_ms([], 0.5) == 0
 
 
-def test_the_result_is_found_among_what_else_is_said() -> None:
+def test_the_result_is_found_among_other_output() -> None:
     figures = '"requests": 8, "duration_us": 2000000, "max_us": 9, "errors": 1, "steps": {"3": 8}'
     load = parse(f"Running 1s test\nRESULT {{{figures}}}\n")
     assert (load.per_s, load.errors, load.steps) == (4.0, 1, {"3": 8})

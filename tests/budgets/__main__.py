@@ -21,7 +21,8 @@ def main() -> None:
         parser.error("--update needs Python 3.11")
 
     loop = FreezableLoop()
-    from tests.budgets.operations import count_operations  # only now, for the patched clocks
+    # Imported late, so that it sees the patched clocks.
+    from tests.budgets.operations import count_operations
 
     with tempfile.TemporaryDirectory() as directory:
         found = loop.run_until_complete(count_operations(loop, Path(directory)))

@@ -75,7 +75,7 @@ class Work:
             sys.settrace(None)
             sys.setprofile(None)
 
-    async def settle(self) -> None:
+    async def wait_until_idle(self) -> None:
         """Wait until the event loop has no more of etcdpy's callbacks to run."""
         before = -1
         while before != (before := self.calls.total()):

@@ -84,7 +84,7 @@ class Client:
                 stack.enter_context(work.counting())
             received = await self._reader.read(1 << 20)
             if work is not None:
-                await work.settle()
+                await work.wait_until_idle()
         assert received, "the member closed the connection"
         self._connection.receive(received)
 

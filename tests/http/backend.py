@@ -188,7 +188,9 @@ class TreeBackend:
         self._finish_change(member_id, rejection)
 
     async def remove_member(self, member_id: int) -> None:
-        self._finish_change(member_id, tree_members.remove_member(self.tree, member_id, self.now_ns()))
+        self._finish_change(
+            member_id, tree_members.remove_member(self.tree, member_id, self.now_ns())
+        )
 
     def _finish_change(self, member_id: int, rejection: MembershipFailure | None) -> None:
         """Finish a configuration change, which uses a log index even if it is rejected."""

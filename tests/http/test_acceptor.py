@@ -86,7 +86,9 @@ class RecordingSocket(socket.socket):
 
     def __init__(self) -> None:
         super().__init__()
-        self.accepted_sockets: asyncio.Future[socket.socket] = asyncio.get_running_loop().create_future()
+        self.accepted_sockets: asyncio.Future[socket.socket] = (
+            asyncio.get_running_loop().create_future()
+        )
 
     def accept(self) -> tuple[socket.socket, Any]:
         accepted, address = super().accept()

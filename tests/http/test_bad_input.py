@@ -69,7 +69,9 @@ def cause_of(data: bytes) -> str:
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     ],
 )
-def test_anything_but_http_1_is_closed_without_a_response(server: ServerThread, data: bytes) -> None:
+def test_anything_but_http_1_is_closed_without_a_response(
+    server: ServerThread, data: bytes
+) -> None:
     assert exchange(server.port, data).data == b""
 
 
@@ -131,9 +133,7 @@ def test_continue_is_not_sent_for_an_unused_body(server: ServerThread) -> None:
 
 
 @pytest.mark.parametrize("method", [b"get", b"FOO", b"M-SEARCH", b"PROPFIND"])
-def test_a_method_unknown_to_the_parser_gets_405(
-    server: ServerThread, method: bytes
-) -> None:
+def test_a_method_unknown_to_the_parser_gets_405(server: ServerThread, method: bytes) -> None:
     reply = exchange(server.port, request(method, b"/v2/keys/a"))
     assert reply.status == 405
     assert b"Allow: HEAD,GET,PUT,POST,DELETE\r\n" in reply.data
@@ -317,13 +317,17 @@ def test_a_path_of_10000_levels_is_written_listed_and_removed(server: ServerThre
         b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",  # TLS, which has no line end
     ],
 )
-def test_stalled_request_headers_close_the_connection(short_timeout_server: ServerThread, data: bytes) -> None:
+def test_stalled_request_headers_close_the_connection(
+    short_timeout_server: ServerThread, data: bytes
+) -> None:
     with connect(short_timeout_server.port) as sock:
         sock.sendall(data)
         assert sock.recv(100) == b""
 
 
-def test_a_slow_head_after_a_served_request_closes_the_connection(short_timeout_server: ServerThread) -> None:
+def test_a_slow_head_after_a_served_request_closes_the_connection(
+    short_timeout_server: ServerThread,
+) -> None:
     with connect(short_timeout_server.port) as sock:
         sock.sendall(request(is_last=False))
         read_response(sock)

@@ -63,7 +63,9 @@ def test_a_trailer_ends_with_its_first_empty_line() -> None:
         ),
     ],
 )
-def test_an_invalid_body_gets_the_same_error_as_in_go(data: bytes, error_text: bytes, portion: int) -> None:
+def test_an_invalid_body_gets_the_same_error_as_in_go(
+    data: bytes, error_text: bytes, portion: int
+) -> None:
     reader, _, _ = feed_all(data, portion)
     assert (reader.is_done, reader.error_text) == (True, error_text)
 

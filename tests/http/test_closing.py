@@ -81,7 +81,8 @@ def test_each_head_gets_the_full_timeout() -> None:
         assert transport.written.count(b"HTTP/1.1 200 OK") == 3
         await asyncio.sleep(59)
         assert not transport.is_aborted
-        transport.protocol.data_received(OPTIONS[9:10])  # partial progress does not extend the timeout
+        # Partial progress does not extend the timeout.
+        transport.protocol.data_received(OPTIONS[9:10])
         await asyncio.sleep(2)
         assert transport.is_aborted
         assert reached == {Limit.HEAD_TIMEOUT: 1}

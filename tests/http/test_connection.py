@@ -21,7 +21,7 @@ from tests.http.backend import TreeBackend
 from tests.http.rawsocket import FORM_HEAD, connect, exchange, put, read_all, read_response, request
 from tests.http.server import ServerThread
 from tests.http.socketless import Transport
-from tests.http.socketless import connect as connect_alone
+from tests.http.socketless import connect as connect_socketless
 from tests.tree import writes
 
 BAD = b"GET /version HTTP/1.1\r\nHost: x\r\nHost: y\r\n\r\n"
@@ -130,7 +130,9 @@ def test_a_large_unused_body_closes_the_connection(
     assert found == ([404, 200] if is_keep_alive else [404])
 
 
-def test_only_the_last_response_before_an_invalid_body_has_connection_close(server: ServerThread) -> None:
+def test_only_the_last_response_before_an_invalid_body_has_connection_close(
+    server: ServerThread,
+) -> None:
     broken = request(b"PUT", b"/v2/keys/b", FORM_HEAD + CHUNKED, is_last=False) + b"zz\r\n"
     data = exchange(server.port, request(is_last=False) * 3 + broken).data
     assert statuses(data) == [200, 200, 200, 400]
@@ -145,7 +147,9 @@ def test_an_invalid_unused_body_does_not_fail_its_request(server: ServerThread) 
     assert b"Connection: close\r\n" in reply.data
 
 
-def test_a_body_that_turns_invalid_after_its_response_closes_the_connection(server: ServerThread) -> None:
+def test_a_body_that_turns_invalid_after_its_response_closes_the_connection(
+    server: ServerThread,
+) -> None:
     with connect(server.port) as sock:
         data = request(b"PUT", b"/v2/stats/self", CHUNKED, is_last=False)
         sock.sendall(data + b"5\r\nhello\r\n")

@@ -96,7 +96,8 @@ def send_in_pieces(server: ServerThread, stream: bytes, cuts: list[int]) -> byte
         try:
             for begin, end in zip([0, *cuts], [*cuts, len(stream)], strict=True):
                 sock.sendall(stream[begin:end])
-                server.call(lambda: None)  # the server has read the piece, or will read it with the next one
+                # The server has read the piece, or will read it with the next one.
+                server.call(lambda: None)
             sock.shutdown(socket.SHUT_WR)
         except OSError:  # the server has rejected a request and closed the connection
             pass
@@ -104,7 +105,9 @@ def send_in_pieces(server: ServerThread, stream: bytes, cuts: list[int]) -> byte
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_split_requests_get_the_same_responses_as_whole_ones(both: list[ServerThread], seed: int) -> None:
+def test_split_requests_get_the_same_responses_as_whole_ones(
+    both: list[ServerThread], seed: int
+) -> None:
     rng = random.Random(seed)
     for number in range(STREAMS):
         stream = draw_stream(rng)

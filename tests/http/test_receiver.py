@@ -89,7 +89,9 @@ def test_the_request_line_is_checked_before_the_head_is_complete() -> None:
 
 @pytest.mark.parametrize("portion", [1000, 65536, 10_000_000])
 @pytest.mark.parametrize("is_ended", [False, True])
-def test_a_head_over_the_limit_is_rejected_however_it_is_split(portion: int, is_ended: bool) -> None:
+def test_a_head_over_the_limit_is_rejected_however_it_is_split(
+    portion: int, is_ended: bool
+) -> None:
     start = b"GET / HTTP/1.1\r\nHost: x\r\nA: "
     filler = b"v" * (HEADER_BYTES_MAX - len(start) - 4)
     assert isinstance(receive(start + filler + b"\r\n\r\n", portion)[0], Head)

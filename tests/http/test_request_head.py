@@ -96,7 +96,9 @@ def test_a_head_is_parsed_unchanged(
     "line",
     [b"", b"hello", b"GET /a", b"GET /a b HTTP/1.1", b"GET  /a HTTP/1.1", b"GET /a HTTP/1.10"],
 )
-def test_an_invalid_request_line_gets_400_but_no_response_if_it_is_the_first_on_a_shared_port(line: bytes) -> None:
+def test_an_invalid_request_line_gets_400_but_no_response_if_it_is_the_first_on_a_shared_port(
+    line: bytes,
+) -> None:
     head = line + b"\r\n" + HOST
     assert read(head) == CLOSE_WITHOUT_RESPONSE
     assert read(head, is_first=False) == BAD

@@ -70,8 +70,7 @@ def test_reading_resets_the_timeout() -> None:
 
 @contextmanager
 def narrow_connection(server: ServerThread) -> Iterator[socket.socket]:
-    """Yield a connection with small kernel buffers. On exit, wait until the server sees it close.
-    """
+    """Yield a connection with small kernel buffers; on exit, wait for the server to close it."""
     with socket.socket() as sock:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         sock.settimeout(DEADLINE_S)

@@ -21,7 +21,9 @@ def server() -> Iterator[ServerThread]:
         yield running
 
 
-def send_and_count(server: ServerThread, *requests: tuple[str, str, dict[str, str] | None]) -> Traffic:
+def send_and_count(
+    server: ServerThread, *requests: tuple[str, str, dict[str, str] | None]
+) -> Traffic:
     """Send requests one after another, and return the counters."""
     connection = Connection(f"http://127.0.0.1:{server.port}")
     try:
@@ -53,7 +55,9 @@ def test_a_clock_jump_does_not_make_a_request_slow(
     with ServerThread() as server:
         hours_ns = itertools.count(server.backend.now_ns(), 3_600 * 10**9)
         monkeypatch.setattr(server.backend, "now_ns", lambda: next(hours_ns))
-        seen = send_and_count(server, ("PUT", "/v2/keys/a", {"value": "1"}), ("GET", "/v2/keys/a", None))
+        seen = send_and_count(
+            server, ("PUT", "/v2/keys/a", {"value": "1"}), ("GET", "/v2/keys/a", None)
+        )
         assert sum(seen.durations[method].total for method in ("PUT", "GET")) < SLOW_NS
     assert not [record for record in caplog.records if "took too long" in record.message]
 
@@ -98,7 +102,9 @@ def test_watches_are_counted_separately_and_rejected_ones_as_failures(server: Se
 
 
 def test_reads_of_whole_trees_are_counted(server: ServerThread) -> None:
-    seen = send_and_count(server, ("GET", "/v2/keys/?recursive=true", None), ("GET", "/v2/keys/", None))
+    seen = send_and_count(
+        server, ("GET", "/v2/keys/?recursive=true", None), ("GET", "/v2/keys/", None)
+    )
     assert seen.recursive_reads_count == 1
 
 

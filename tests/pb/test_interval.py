@@ -1,4 +1,4 @@
-"""Which keys a request is about.  Source: the v3 API's KV page, "Range selection"."""
+"""The keys that a request selects. Source: the v3 API's KV page, "Range selection"."""
 
 import pytest
 

@@ -108,7 +108,7 @@ def test_the_fast_decoder_skips_unknown_fields_and_rejects_truncated_ones() -> N
         KeyValue.read(data[:-1])
 
 
-def test_what_is_written_is_read() -> None:
+def test_written_messages_are_read_back() -> None:
     theirs = rpc_pb2.RangeResponse(more=True, count=2**40)
     theirs.header.cluster_id = 2**64 - 1
     theirs.header.revision = -1

@@ -40,8 +40,8 @@ NUMBERS = [0, 1, 127, 128, 300, 2**31, 2**63 - 1, -1, -(2**63)]
 TEXTS = [b"", b"a", b"\0", b"\xff" * 130, b"x" * 20_000]
 
 
-def chance_message(random: Random, message: Any, depth: int = 0) -> Any:
-    """Set some of the fields of a message."""
+def random_message(random: Random, message: Any, depth: int = 0) -> Any:
+    """Set a random subset of a message's fields."""
     for field in message.DESCRIPTOR.fields:
         if random.random() < 0.5:
             continue
@@ -50,7 +50,7 @@ def chance_message(random: Random, message: Any, depth: int = 0) -> Any:
             if depth < 5:
                 target = target.add() if field.is_repeated else target
                 target.SetInParent()
-                chance_message(random, target, depth + 1)
+                random_message(random, target, depth + 1)
         elif field.type == field.TYPE_BYTES:
             setattr(message, field.name, random.choice(TEXTS))
         elif field.type == field.TYPE_BOOL:
@@ -97,7 +97,7 @@ def test_random_messages_are_read_as_protobuf_reads_them(name: str) -> None:
     message_type, read = READERS[name]
     random = Random(name)
     for _ in range(500):
-        message = chance_message(random, message_type())
+        message = random_message(random, message_type())
         data = message.SerializeToString()
         request = read(data)
         assert_same(request, message)
@@ -108,11 +108,11 @@ def test_random_messages_are_read_as_protobuf_reads_them(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", READERS)
-def test_random_bytes_are_refused_or_read_as_protobuf_reads_them(name: str) -> None:
+def test_random_bytes_are_rejected_or_read_as_protobuf_reads_them(name: str) -> None:
     message_type, read = READERS[name]
     random, read_count = Random(name), 0
     for _ in range(2_000):
-        data = bytearray(chance_message(random, message_type()).SerializeToString()[:60])
+        data = bytearray(random_message(random, message_type()).SerializeToString()[:60])
         for _ in range(random.randint(1, 3)):
             data.insert(random.randint(0, len(data)), random.choice([0, 1, 8, 10, 16, 18, 24, 255]))
         try:
@@ -150,7 +150,7 @@ def test_random_bytes_are_refused_or_read_as_protobuf_reads_them(name: str) -> N
         (read_put, "7b7800", "unexpected EOF"),
     ],
 )
-def test_malformed_bytes_are_refused_in_etcds_words(
+def test_malformed_bytes_get_the_same_errors_as_in_etcd(
     read: Callable[[bytes], Request], data: str, text: str
 ) -> None:
     with pytest.raises(MalformedError) as refused:
@@ -159,11 +159,11 @@ def test_malformed_bytes_are_refused_in_etcds_words(
 
 
 @pytest.mark.parametrize(
-    ("read", "data", "anew"),
+    ("read", "data", "reencoded"),
     [
         (read_put, "0a0161120162120163", "0a0161120163"),  # the last of several values counts
         (read_put, "1201620a0161", "0a0161120162"),
-        (read_put, "0a0161a00601", "0a0161"),  # a field that is not known
+        (read_put, "0a0161a00601", "0a0161"),  # an unknown field
         (read_put, "0a0161791122334455667788", "0a0161"),
         (read_put, "0a01617d11223344", "0a0161"),
         (read_put, "0a01617b0a01627c", "0a0161"),  # a group
@@ -171,7 +171,11 @@ def test_malformed_bytes_are_refused_in_etcds_words(
         (read_compaction, "08027801", "0802"),
         (read_txn, "7801", ""),
         (read_txn, "12030a0178", "unexpected EOF"),
-        (read_txn, "120a0a030a016112030a0162", "120512030a0162"),  # the last kind of an operation
+        (
+            read_txn,
+            "120a0a030a016112030a0162",
+            "120512030a0162",
+        ),  # the last member of a oneof counts
         (read_txn, "12027801", "1200"),
         (read_txn, "0a0520012a0102", "proto: wrong wireType = 2 for field CreateRevision"),
         (read_txn, "0a072001300210021a", "unexpected EOF"),
@@ -179,21 +183,21 @@ def test_malformed_bytes_are_refused_in_etcds_words(
         (read_txn, "0a04200120021a00", "0a0220021a00"),
     ],
 )
-def test_what_others_could_read_differently_is_written_anew(
-    read: Callable[[bytes], Request], data: str, anew: str
+def test_ambiguous_encodings_are_reencoded(
+    read: Callable[[bytes], Request], data: str, reencoded: str
 ) -> None:
-    if not anew or set(anew) <= set("0123456789abcdef"):
+    if not reencoded or set(reencoded) <= set("0123456789abcdef"):
         request = read(bytes.fromhex(data))
         assert not request.is_canonical
-        assert request.encode().hex() == anew
+        assert request.encode().hex() == reencoded
     else:
-        with pytest.raises(MalformedError, match=anew):
+        with pytest.raises(MalformedError, match=reencoded):
             read(bytes.fromhex(data))
 
 
 @pytest.mark.parametrize("size", [0, 1, 126, 127, 128, 16383, 16384])
 @pytest.mark.parametrize("rest", ["", "3801", "3800", "38014001", "4001"])
-def test_a_range_of_one_key_is_read_whole_or_refused(size: int, rest: str) -> None:
+def test_a_range_of_one_key_is_read_completely_or_rejected(size: int, rest: str) -> None:
     message_type, read = READERS["range"]
     data = length_delimited(b"\x0a", (b"\x38\x01" * size)[:size]) + bytes.fromhex(rest)
     assert_same(read(data), message_type.FromString(data))
@@ -202,7 +206,7 @@ def test_a_range_of_one_key_is_read_whole_or_refused(size: int, rest: str) -> No
 
 
 def nested(depth: int) -> bytes:
-    """Return a transaction in so many others."""
+    """Return a transaction nested `depth` levels deep."""
     data = b""
     for _ in range(depth):
         data = length_delimited(b"\x12", length_delimited(b"\x22", data))

@@ -11,7 +11,7 @@ from typing import Any
 import etcdpy
 
 ROOT = Path(etcdpy.__file__).parent
-#: A smaller number is a threshold only if its name says so: most of them are tags and codes.
+#: A smaller number is a threshold only if its name says so, because most are tags and codes.
 LARGE = 32
 _SIZE_NAME = re.compile(r"(_MAX|_MIN|AT_ONCE|_KEYS|_REVISIONS|_VERSIONS|_NODES|_CHANGES)$")
 _DURATION_NAME = re.compile(r"(_|^)(S|MS|US|NS|TICKS|SECONDS)(_|$)")

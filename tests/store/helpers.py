@@ -1,7 +1,7 @@
-"""What the store's tests share: shapes, and a member whose every state is known.
+"""Shared helpers for the store's tests, including a member whose expected state is always known.
 
-`Member` drives a real Storage as a driver would, and keeps beside it what a reader of the log must
-find after a restart: the state before the operation that is going on, and the one after it.
+`Member` drives a real Storage as the driver would. It tracks what a restart must find: either the
+state before the operation in progress, or the state after it.
 """
 
 import random
@@ -26,12 +26,12 @@ from tests.store.simulated_files import SimulatedFiles
 DATA = "/data"
 METADATA = b"member 1"
 CONF = ConfState((1, 2, 3), (4,))
-# So little that most of what is committed is on disk alone.
+# So small that most committed entries are only on disk.
 SMALL = Limits(segment_bytes=400, wals_max=1, snapshots_max=1, memory_bytes=500)
 
 
 class State(NamedTuple):
-    """All that a member has ever accepted and not replaced, and its hard state."""
+    """All entries that a member has accepted and not replaced, and its hard state."""
 
     entries: tuple[Entry, ...]  # from index 1
     hard_state: HardState
@@ -56,7 +56,7 @@ def entry(index: int, term: int = 1, size: int = 20) -> Entry:
 def open_store(
     files: Files, limits: Limits = SMALL, wal_path: str = ""
 ) -> tuple[DataDir, Recovered]:
-    """Open what is there, or create it."""
+    """Open the store, or create it if there is none."""
     data_dir = DataDir.open(files, DATA, wal_path)
     if data_dir.is_fresh:
         storage = Storage.create(data_dir, METADATA, limits)
@@ -69,13 +69,13 @@ def open_store(
 
 
 def save_snapshot(storage: Storage, meta: SnapshotMeta, entries: Iterable[Entry]) -> None:
-    """Have a snapshot hold `entries`; every other one is of the first format."""
+    """Save a snapshot of `entries`. Every second snapshot uses the first format."""
     first_meta = meta if meta.index % 2 else None
     _fill(storage.begin_snapshot(first_meta), meta, entries)
 
 
 def receive_snapshot(storage: Storage, meta: SnapshotMeta, entries: Iterable[Entry]) -> None:
-    """Do the same with one that another member has sent, but for its installation."""
+    """Receive a snapshot of `entries` from another member, without installing it."""
     first_meta = meta if meta.index % 2 else None
     _fill(storage.snapshots.begin_received(first_meta), meta, entries)
 
@@ -100,7 +100,7 @@ def entries_in(rows: Iterable[tuple[int, list[SnapshotRow]]]) -> list[Entry]:
 
 
 def log_of(storage: Storage) -> list[Entry]:
-    """Return all entries that can be read, be they in memory or not."""
+    """Return all readable entries, whether or not they are in memory."""
     entries: list[Entry] = []
     low, end = storage.first_index(), storage.last_index() + 1
     while low < end:
@@ -112,7 +112,7 @@ def log_of(storage: Storage) -> list[Entry]:
 
 
 def state_of(recovered: Recovered) -> State:
-    """Return all that a restart found: the snapshot's rows are the entries up to it."""
+    """Return the state that a restart found. The snapshot's rows are the entries that it covers."""
     storage = recovered.storage
     hard_state, meta = storage.initial_state()
     assert recovered.metadata == METADATA
@@ -129,19 +129,19 @@ def state_of(recovered: Recovered) -> State:
 
 
 class Member:
-    """A member on simulated files: what it does, and what its disk must then say."""
+    """A member on simulated files, with the state that its disk must hold."""
 
     def __init__(self, files: SimulatedFiles, limits: Limits = SMALL) -> None:
         self.files = files
         self.limits = limits
         self.state = EMPTY  # acknowledged
-        self.next_state = EMPTY  # what it becomes when the operation going on returns
+        self.next_state = EMPTY  # the state once the operation in progress returns
         self.findings: list[RecoveryWarning] = []
         self.storage: Storage
         self.data_dir: DataDir
 
     def start(self) -> None:
-        """Start or restart, and check that exactly what was acknowledged is there."""
+        """Start or restart, and check that exactly the acknowledged state is recovered."""
         self.data_dir, recovered = open_store(self.files, self.limits)
         self.storage = recovered.storage
         self.findings += recovered.findings
@@ -149,7 +149,7 @@ class Member:
         meta = self.storage.snapshot_meta()
         allowed = [_raised(state, meta.index) for state in (self.state, self.next_state)]
         assert found in allowed, f"found {found}, allowed {allowed}"
-        # The commit index that recovery raised is not on disk: keep what is.
+        # The commit index that recovery raised is not on disk, so keep the stored one.
         kept = [s for s in (self.next_state, self.state) if _raised(s, meta.index) == found]
         self.state = self.next_state = kept[0]
 
@@ -175,13 +175,13 @@ class Member:
         self.append(entries, HardState(term, self.state.hard_state.vote or 1, commit))
 
     def rewrite(self, count: int) -> None:
-        """In a new term, replace all that is not committed."""
+        """Replace all uncommitted entries in a new term."""
         term, _, commit = self.state.hard_state
         entries = [entry(commit + 1 + i, term + 1) for i in range(count)]
         self.append(entries, HardState(term + 1, 2, commit))
 
     def snapshot(self) -> None:
-        """Take a snapshot of what is committed, and forget the log up to it."""
+        """Take a snapshot at the commit index, and compact the log up to it."""
         index = self.state.hard_state.commit
         if index <= self.storage.snapshot_meta().index:
             return
@@ -191,7 +191,7 @@ class Member:
         self.storage.compact(index)
 
     def install(self, count: int) -> None:
-        """Take over a leader's snapshot, `count` entries past what is committed here."""
+        """Install a leader's snapshot that is `count` entries past the local commit index."""
         term, _, commit = self.state.hard_state
         added = tuple(entry(commit + 1 + i, term + 1) for i in range(count))
         entries = self.state.entries[:commit] + added
@@ -214,7 +214,7 @@ def _raised(state: State, index: int) -> State:
 
 
 def script(member: Member) -> None:
-    """A short life: every operation, cuts, purges and a restart among them."""
+    """Run a short history with every operation, including segment cuts, purges and a restart."""
     member.start()
     member.extend(1)
     member.append((), HardState(1, 1, 1))
@@ -244,14 +244,14 @@ def script(member: Member) -> None:
 
 
 def restarted(member: Member, files: SimulatedFiles) -> Member:
-    """Return the same member, with what was acknowledged to it, on another disk."""
+    """Return a member with the same expected state on another disk."""
     after = Member(files, member.limits)
     after.state, after.next_state = member.state, member.next_state
     return after
 
 
 def check_recovery(member: Member, files: SimulatedFiles) -> None:
-    """A restart finds what was acknowledged, goes on, and so does the one after it."""
+    """Assert that a restart finds all acknowledged data, accepts writes, and can restart again."""
     after = restarted(member, files)
     after.start()
     after.extend(2)

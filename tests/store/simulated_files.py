@@ -1,12 +1,12 @@
-"""A disk that can lose, tear, delay and refuse: `Files` in memory, for store tests and simulator.
+"""An in-memory `Files` that can lose, tear, delay and fail writes, for tests and the simulator.
 
-It keeps two states: what the system shows (the page cache and the directories in memory) and what
-would still be there after a power loss.  `fdatasync` and `fsync_dir` carry the first over to the
-second.  `crash` makes a new disk from the durable state and, of what was not synced, any subset:
-page by page, name by name, each file's size old, new or between.  `kill` is the process's death
-alone: handles and locks go, the page cache stays.
+It keeps two states: the visible one (the page cache and the directories in memory) and the durable
+one, which survives a power loss. `fdatasync` and `fsync_dir` copy the first to the second. `crash`
+builds a new disk from the durable state plus any subset of the unsynced changes: page by page and
+name by name, with each file's size old, new or in between. `kill` ends only the process: handles
+and locks are released, and the page cache stays.
 
-Deterministic: everything that is left to chance comes from one seeded source.
+It is deterministic: all randomness comes from one seeded source.
 """
 
 import errno
@@ -18,28 +18,28 @@ from functools import cache
 
 
 class SimulatedCrash(BaseException):
-    """The power went, or the process was killed, in the middle of an operation.
+    """The power failed, or the process was killed, in the middle of an operation.
 
-    Not an Exception, so that no handler of the code under test can stop it.
+    It is not an Exception, so that no handler in the code under test can catch it.
     """
 
 
 @dataclass(slots=True)
 class Inode:
-    """A file's bytes: as the system shows them, and as they are on the disk."""
+    """A file's cached bytes and its durable bytes."""
 
     cached: bytearray = field(default_factory=bytearray)
     durable: bytearray = field(default_factory=bytearray)
-    dirty: set[int] = field(default_factory=set)  # pages that differ, as far as the system knows
+    dirty: set[int] = field(default_factory=set)  # pages that the kernel considers unsynced
 
     def copy_page(self, page: int, page_bytes: int) -> None:
-        """Carry one page over, within both sizes."""
+        """Make one page durable, as far as both sizes allow."""
         start, end = page * page_bytes, (page + 1) * page_bytes
         data = self.cached[start : min(end, len(self.durable))]
         self.durable[start : start + len(data)] = data
 
     def resize_durable(self, size: int) -> None:
-        """Set the durable size; what is new is zeros."""
+        """Set the durable size, padding with zeros."""
         del self.durable[size:]
         self.durable.extend(bytes(size - len(self.durable)))
 
@@ -59,8 +59,9 @@ class Half(dict[str, "Inode | Directory | None"]):
 
 @dataclass(slots=True)
 class Directory:
-    """Names, as the system shows them and as they are on the disk, and what leads from one to the
-    other: each change maps names to what they name now, None for nothing.
+    """A directory's visible names, its durable names, and the unsynced changes between them.
+
+    Each change maps names to their new targets, or to None for a removal.
     """
 
     cached: dict[str, "Inode | Directory"] = field(default_factory=dict)
@@ -68,7 +69,7 @@ class Directory:
     pending: list[dict[str, "Inode | Directory | None"]] = field(default_factory=list)
 
     def change(self, names: dict[str, "Inode | Directory | None"]) -> None:
-        """Change names in memory, in one step that is kept or lost as a whole."""
+        """Change names in memory, in one step that a crash keeps or loses as a whole."""
         self.pending.append(names)
         _apply(self.cached, names)
 
@@ -84,18 +85,18 @@ class Directory:
 def _apply(
     entries: "dict[str, Inode | Directory]", names: "dict[str, Inode | Directory | None]"
 ) -> None:
-    for name, thing in names.items():
-        if thing is None:
+    for name, target_node in names.items():
+        if target_node is None:
             entries.pop(name, None)
         else:
-            entries[name] = thing
+            entries[name] = target_node
 
 
 class SimulatedFiles:
     """`Files` on a simulated disk.
 
-    `on_operation(operation, path)` is called before each operation and may raise an OSError (the
-    operation then does nothing, but for the cases in `_refuse_sync`), or count, or delay.
+    `on_operation(operation, path)` is called before each operation. It may count, delay, or raise
+    an OSError, in which case the operation has no effect (except as described in `_refuse_sync`).
     """
 
     def __init__(
@@ -109,13 +110,13 @@ class SimulatedFiles:
         self.page_bytes = page_bytes
         self.on_operation = on_operation
         self.operation_count = 0
-        self.crash_at: int | None = None  # the operation, by count, in whose middle to crash
-        self.free_bytes: int | None = None  # None: no end
+        self.crash_at: int | None = None  # the number of the operation during which to crash
+        self.free_bytes: int | None = None  # None means unlimited
         self.root = Directory()
         self._handles: dict[int, tuple[Inode, str]] = {}
         self._locks: dict[int, int] = {}  # id of inode -> handle
         self._last_handle = 2
-        self._fates: dict[Move, bool] = {}  # whether each survives the crash being computed
+        self._survives: dict[Move, bool] = {}  # whether each survives the crash being computed
 
     # ---- Files
 
@@ -126,11 +127,11 @@ class SimulatedFiles:
             raise _error(errno.EEXIST, path)
         inode = Inode()
         directory.change({name: inode})
-        return self._hand_out(inode, path)
+        return self._new_handle(inode, path)
 
     def open(self, path: str) -> int:
         self._begin("open", path)
-        return self._hand_out(self._inode(path), path)
+        return self._new_handle(self._inode(path), path)
 
     def close(self, handle: int) -> None:
         inode, path = self._handles[handle]
@@ -254,7 +255,7 @@ class SimulatedFiles:
         inode = self._inode(path)
         if id(inode) in self._locks:
             raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN), path)
-        handle = self._hand_out(inode, path)
+        handle = self._new_handle(inode, path)
         self._locks[id(inode)] = handle
         return handle
 
@@ -265,62 +266,62 @@ class SimulatedFiles:
     def random_bytes(self, count: int) -> bytes:
         return self.chance.randbytes(count)
 
-    # ---- what happens to disks
+    # ---- Faults and inspection
 
     def kill(self) -> None:
-        """End the process that uses the disk; what the system shows stays as it is."""
+        """End the process that uses the disk. The page cache is kept."""
         self._handles.clear()
         self._locks.clear()
         self.crash_at = None
 
     def crash(self, survival: float | None = None) -> "SimulatedFiles":
-        """Return the disk as it is after a power loss; this one stays as it was.
+        """Return the disk as it would be after a power loss. This disk is unchanged.
 
-        Each page and each change of names that was not synced is still there with the
-        probability `survival`: 0.0 loses all, 1.0 none; None draws the probability.
+        Each unsynced page and name change survives with the probability `survival`: 0.0 loses all,
+        1.0 keeps all, and None picks a random probability.
         """
         if survival is None:
             survival = self.chance.random()
         after = SimulatedFiles(
             self.chance, page_bytes=self.page_bytes, on_operation=self.on_operation
         )
-        self._fates.clear()
+        self._survives.clear()
         after.root = self._crash_directory(self.root, survival, {})
         return after
 
     def peek(self, path: str) -> bytes:
-        """Return a file's bytes as the system shows them; no operation."""
+        """Return a file's visible bytes. This does not count as an operation."""
         return bytes(self._inode(path).cached)
 
     def poke(self, path: str, data: bytes) -> None:
-        """Make these a file's bytes, durable; no operation."""
+        """Durably replace a file's bytes. This does not count as an operation."""
         inode = self._inode(path)
         inode.cached[:] = data
         inode.durable[:] = data
         inode.dirty.clear()
 
     def flip(self, path: str, offset: int, mask: int = 1) -> None:
-        """Durably invert the bits of `mask` in one byte; no operation."""
+        """Durably invert the bits of `mask` in one byte. This does not count as an operation."""
         data = bytearray(self.peek(path))
         data[offset] ^= mask
         self.poke(path, bytes(data))
 
     def contents(self, path: str = "") -> dict[str, bytes]:
-        """Return the bytes of every file below a directory, by path; no operation."""
+        """Return every file below a directory, by path. This does not count as an operation."""
         found: dict[str, bytes] = {}
-        for name, thing in self._directory(path).cached.items():
-            if isinstance(thing, Directory):
+        for name, target_node in self._directory(path).cached.items():
+            if isinstance(target_node, Directory):
                 found |= self.contents(f"{path}/{name}")
             else:
-                found[f"{path}/{name}"] = bytes(thing.cached)
+                found[f"{path}/{name}"] = bytes(target_node.cached)
         return found
 
     def names(self, path: str) -> list[str]:
-        """Return the names in a directory as the system shows them; no operation."""
+        """Return the visible names in a directory. This does not count as an operation."""
         return sorted(self._directory(path).cached)
 
     def remove(self, path: str) -> None:
-        """Remove a file for good; no operation."""
+        """Durably remove a file. This does not count as an operation."""
         directory, name = self._parent(path)
         del directory.cached[name]
         directory.durable.pop(name, None)
@@ -332,17 +333,17 @@ class SimulatedFiles:
         for names in directory.pending:
             survives = self.chance.random() < survival
             if isinstance(names, Half):
-                survives = self._fates.setdefault(names.move, survives or names.move.is_durable)
+                survives = self._survives.setdefault(names.move, survives or names.move.is_durable)
             if survives:
                 _apply(entries, names)
         after = Directory()
-        for name, thing in entries.items():
-            if isinstance(thing, Directory):
-                after.cached[name] = self._crash_directory(thing, survival, seen)
+        for name, target_node in entries.items():
+            if isinstance(target_node, Directory):
+                after.cached[name] = self._crash_directory(target_node, survival, seen)
             else:
-                if id(thing) not in seen:
-                    seen[id(thing)] = self._crash_inode(thing, survival)
-                after.cached[name] = seen[id(thing)]
+                if id(target_node) not in seen:
+                    seen[id(target_node)] = self._crash_inode(target_node, survival)
+                after.cached[name] = seen[id(target_node)]
         after.durable = dict(after.cached)
         return after
 
@@ -356,7 +357,7 @@ class SimulatedFiles:
         return after
 
     def _crash_size(self, inode: Inode, survival: float) -> int:
-        """Return the old size, the new one, or a page's border between."""
+        """Return the old size, the new one, or a page boundary between them."""
         old, new = len(inode.durable), len(inode.cached)
         if not inode.dirty or old == new:
             return old
@@ -368,7 +369,7 @@ class SimulatedFiles:
             return self.chance.choice(borders)
         return old
 
-    # ---- inside
+    # ---- Internals
 
     def _is_crash_next(self) -> bool:
         return self.operation_count == self.crash_at
@@ -401,8 +402,10 @@ class SimulatedFiles:
         inode.dirty.clear()
 
     def _refuse_sync(self, inode: Inode) -> None:
-        """Do what Linux does when a sync fails: some pages are on the disk, the others are in
-        memory and count as clean, so that no later sync will write them.
+        """Fail a sync as Linux does.
+
+        Some pages reach the disk. The others stay in memory but are marked clean, so that no later
+        sync writes them.
         """
         if self.chance.random() < 0.5:
             inode.resize_durable(len(inode.cached))
@@ -411,7 +414,7 @@ class SimulatedFiles:
                 inode.copy_page(page, self.page_bytes)
         inode.dirty.clear()
 
-    def _hand_out(self, inode: Inode, path: str) -> int:
+    def _new_handle(self, inode: Inode, path: str) -> int:
         self._last_handle += 1
         self._handles[self._last_handle] = (inode, path)
         return self._last_handle
@@ -426,22 +429,22 @@ class SimulatedFiles:
     def _walk(self, names: Iterable[str], path: str) -> Directory:
         directory = self.root
         for name in names:
-            thing = directory.cached.get(name)
-            if thing is None:
+            target_node = directory.cached.get(name)
+            if target_node is None:
                 raise _error(errno.ENOENT, path)
-            if isinstance(thing, Inode):
+            if isinstance(target_node, Inode):
                 raise _error(errno.ENOTDIR, path)
-            directory = thing
+            directory = target_node
         return directory
 
     def _inode(self, path: str) -> Inode:
         directory, name = self._parent(path)
-        thing = directory.cached.get(name)
-        if thing is None:
+        target_node = directory.cached.get(name)
+        if target_node is None:
             raise _error(errno.ENOENT, path)
-        if isinstance(thing, Directory):
+        if isinstance(target_node, Directory):
             raise _error(errno.EISDIR, path)
-        return thing
+        return target_node
 
 
 @cache
@@ -450,5 +453,5 @@ def _names_of(path: str) -> tuple[str, ...]:
 
 
 def _error(number: int, path: str) -> OSError:
-    """Return the OSError, of its own class, that the system raises for `number`."""
+    """Return the OSError subclass instance that the system raises for this errno."""
     return OSError(number, os.strerror(number), path)

@@ -1,6 +1,6 @@
-"""Whatever happens to the process or the power, at any operation: nothing acknowledged is lost.
+"""No acknowledged write is lost, at whichever operation the process or the power fails.
 
-Source: DESIGN section 4; each test runs `helpers.script` once per place where it can go wrong.
+Source: DESIGN section 4; each test runs `helpers.script` once for each possible point of failure.
 """
 
 import errno
@@ -18,9 +18,9 @@ from tests.store.interruptions import fill_disk_at, interrupted
 from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
 
 SURVIVALS = (0.0, 1.0, None, None, None)
-#: Of those that try many second places for each first one, each so manieth outside the soak.
+#: Outside the soak, tests with two failures try only every nth point.
 STRIDE = 7
-#: Of the others, so many are in one test.
+#: The other tests cover this many points per case.
 SEVERAL = 30
 
 
@@ -58,7 +58,7 @@ def test_kill_at_every_operation_then_power_loss(operation: int) -> None:
     member.files.kill()
     after = restarted(member, member.files)
     after.start()
-    # What the restart found in the system's memory counts from now on.
+    # What the restart found in the page cache must be durable from now on.
     for survival in SURVIVALS:
         check_recovery(after, after.files.crash(survival))
     after.extend(1)
@@ -85,7 +85,7 @@ def test_power_loss_during_recovery_too(operation: int) -> None:
 
 @pytest.mark.parametrize("operation", sampled(range(operation_total()), STRIDE))
 def test_power_loss_in_the_recovery_after_a_kill(operation: int) -> None:
-    """What the restart has found in the system's memory only is lost with what followed from it."""
+    """Data that the restart found only in the page cache is lost, with all that followed it."""
     for second in range(operation % 4, 60, 4):
         member = Member(simulated(operation))
         crash_in(member, operation)
@@ -101,7 +101,7 @@ def test_power_loss_in_the_recovery_after_a_kill(operation: int) -> None:
 
 
 @parametrize_batched("operation", range(operation_total()), SEVERAL, stride=3)
-def test_refused_operation_ends_the_member_and_loses_nothing(operation: int) -> None:
+def test_a_failed_operation_stops_the_member_and_loses_nothing(operation: int) -> None:
     files = simulated(operation)
     member = Member(files)
 
@@ -110,14 +110,14 @@ def test_refused_operation_ends_the_member_and_loses_nothing(operation: int) -> 
             raise OSError(errno.EIO, os.strerror(errno.EIO), path)
 
     files.on_operation = refuse
-    # Some refusals are survived: a snapshot that cannot be read, where the log reaches back.
+    # Some failures are survivable, such as an unreadable snapshot that the log covers.
     with suppress(FatalError, ConfigError):
         script(member)
     files.on_operation = None
     files.kill()
     for survival in SURVIVALS:
         check_recovery(member, files.crash(survival))
-    # The process went, the system stayed: what a refused fsync dropped must not be relied on.
+    # Only the process died, so data dropped by a failed fsync is visible but not durable.
     after = restarted(member, files)
     after.start()
     after.extend(1)
@@ -126,7 +126,7 @@ def test_refused_operation_ends_the_member_and_loses_nothing(operation: int) -> 
 
 
 @parametrize_batched("free_bytes", range(0, bytes_total(), 37), SEVERAL, stride=3)
-def test_full_disk_ends_the_member_and_loses_nothing(free_bytes: int) -> None:
+def test_a_full_disk_stops_the_member_and_loses_nothing(free_bytes: int) -> None:
     files = simulated(free_bytes)
     files.free_bytes = free_bytes
     member = Member(files)

@@ -1,4 +1,4 @@
-"""What a data directory must look like to be started on, and what is never touched."""
+"""Which data directories a member starts on, and which files it never touches."""
 
 import errno
 import json
@@ -18,7 +18,7 @@ FIRST = "0000000000000001-0000000000000001"
 
 
 def started(wal_path: str = "") -> SimulatedFiles:
-    """Return a disk with a store on it that nobody uses."""
+    """Return a disk with a store that is not in use."""
     files = simulated()
     data_dir, recovered = open_store(files, wal_path=wal_path)
     recovered.storage.close()
@@ -33,7 +33,7 @@ def put(files: SimulatedFiles, path: str, data: bytes = b"") -> None:
     files.close(handle)
 
 
-def refusing(files: SimulatedFiles, operation: str, where: str, number: int) -> None:
+def fail_operation(files: SimulatedFiles, operation: str, where: str, number: int) -> None:
     def on_operation(name: str, path: str) -> None:
         if name == operation and path.endswith(where):
             raise OSError(number, os.strerror(number), path)
@@ -41,7 +41,7 @@ def refusing(files: SimulatedFiles, operation: str, where: str, number: int) -> 
     files.on_operation = on_operation
 
 
-def test_a_missing_directory_is_made_with_those_above_it() -> None:
+def test_a_missing_directory_is_created_with_its_parents() -> None:
     files = simulated()
     data_dir = DataDir.open(files, "/a/b/c/")
     assert data_dir.is_fresh
@@ -70,7 +70,7 @@ def test_one_process_per_data_directory() -> None:
     DataDir.open(files, DATA).close()
 
 
-def test_a_refused_directory_is_unlocked() -> None:
+def test_a_rejected_directory_is_unlocked() -> None:
     files = started()
     put(files, f"{DATA}/wal/x")
     for name in files.names(f"{DATA}/wal"):
@@ -98,7 +98,7 @@ def test_a_refused_directory_is_unlocked() -> None:
         (True, "holds data of etcdpy and of etcd ({}): nothing in it was changed; move away"),
     ],
 )
-def test_a_data_directory_of_etcd_is_refused_and_left_alone(
+def test_a_data_directory_of_etcd_is_rejected_and_left_alone(
     path: str, is_ours_too: bool, text: str
 ) -> None:
     files = started() if is_ours_too else simulated()
@@ -114,7 +114,7 @@ def test_a_data_directory_of_etcd_is_refused_and_left_alone(
     assert set(count) == {"list_names"}
 
 
-def test_strangers_are_told_and_left_alone() -> None:
+def test_unknown_files_are_reported_and_left_alone() -> None:
     files = simulated()
     put(files, f"{DATA}/junk")
     put(files, f"{DATA}/snap")
@@ -125,7 +125,7 @@ def test_strangers_are_told_and_left_alone() -> None:
 
 
 @pytest.mark.parametrize("path", ["snap", "proxy/cluster"])
-def test_folders_with_etcds_names_are_strangers(path: str) -> None:
+def test_folders_with_the_names_of_etcd_are_unknown_files(path: str) -> None:
     files = simulated()
     make_dirs(files, f"{DATA}/{path}")
     put(files, f"{DATA}/{path}/mine")
@@ -140,53 +140,53 @@ def test_folders_in_member_are_not_a_store(path: str) -> None:
     assert (data_dir.is_fresh, data_dir.unknown_files) == (True, ())
 
 
-def test_what_may_not_be_looked_into_is_no_etcds() -> None:
+def test_an_unreadable_folder_is_not_taken_for_the_data_of_etcd() -> None:
     files = simulated()
     put(files, f"{DATA}/member/snap/db")
-    refusing(files, "list_names", "member/snap", errno.EACCES)
+    fail_operation(files, "list_names", "member/snap", errno.EACCES)
     assert DataDir.open(files, DATA).is_fresh
 
 
 def test_a_disk_that_cannot_be_read_is_not_taken_for_ours() -> None:
     files = simulated()
     put(files, f"{DATA}/member/snap/db")
-    refusing(files, "list_names", "member/snap", errno.EIO)
+    fail_operation(files, "list_names", "member/snap", errno.EIO)
     with pytest.raises(FatalError, match="cannot read /data/member/snap: input/output error"):
         DataDir.open(files, DATA)
 
 
-def test_a_path_that_is_a_file_is_refused_in_etcds_words() -> None:
+def test_a_path_that_is_a_file_gets_the_same_error_as_in_etcd() -> None:
     files = simulated()
     put(files, DATA)
     with pytest.raises(ConfigError, match=r"^error listing data dir: /data$"):
         DataDir.open(files, DATA)
 
 
-def test_a_path_that_cannot_be_made_is_refused_in_etcds_words() -> None:
+def test_a_path_that_cannot_be_created_gets_the_same_error_as_in_etcd() -> None:
     files = simulated()
-    refusing(files, "mkdir", DATA, errno.EACCES)
+    fail_operation(files, "mkdir", DATA, errno.EACCES)
     text = "^cannot access data directory: mkdir /data: permission denied$"
     with pytest.raises(ConfigError, match=text):
         DataDir.open(files, DATA)
 
 
-def test_a_directory_that_cannot_be_written_is_refused() -> None:
+def test_a_read_only_directory_is_rejected() -> None:
     files = simulated()
-    refusing(files, "lock", "LOCK", errno.EROFS)
+    fail_operation(files, "lock", "LOCK", errno.EROFS)
     text = "^cannot access data directory: open /data/LOCK: read-only file system$"
     with pytest.raises(ConfigError, match=text):
         DataDir.open(files, DATA)
 
 
-def test_a_directory_above_that_may_not_be_read_is_no_obstacle() -> None:
+def test_an_unreadable_parent_does_not_stop_the_start() -> None:
     files = simulated()
-    refusing(files, "fsync_dir", "/", errno.EACCES)
+    fail_operation(files, "fsync_dir", "/", errno.EACCES)
     assert DataDir.open(files, DATA).is_fresh
 
 
-def test_a_parent_that_cannot_be_synced_is_an_obstacle() -> None:
+def test_a_parent_that_cannot_be_synced_stops_the_start() -> None:
     files = simulated()
-    refusing(files, "fsync_dir", "/", errno.EIO)
+    fail_operation(files, "fsync_dir", "/", errno.EIO)
     with pytest.raises(ConfigError, match="input/output error"):
         DataDir.open(files, DATA)
 
@@ -205,7 +205,7 @@ def test_a_parent_that_cannot_be_synced_is_an_obstacle() -> None:
         (b'{"version": 1, "state": "ready", "id": 7}', r"damaged"),
     ],
 )
-def test_a_format_file_that_is_not_known_is_refused(content: bytes, text: str) -> None:
+def test_an_unknown_format_file_is_rejected(content: bytes, text: str) -> None:
     files = started()
     files.poke(f"{DATA}/etcdpy.format", content)
     with pytest.raises(FatalError, match=f"^/data/etcdpy.format: {text}"):
@@ -214,7 +214,7 @@ def test_a_format_file_that_is_not_known_is_refused(content: bytes, text: str) -
 
 def test_a_format_file_that_cannot_be_made_durable_stops_the_start() -> None:
     files = started()
-    refusing(files, "fsync_dir", DATA, errno.EIO)
+    fail_operation(files, "fsync_dir", DATA, errno.EIO)
     with pytest.raises(FatalError, match=r"cannot persist /data/etcdpy.format: input/output"):
         DataDir.open(files, DATA)
 
@@ -229,13 +229,13 @@ def test_the_log_may_live_elsewhere() -> None:
 
 
 @pytest.mark.parametrize("wal_path", ["", "/none", "/data/LOCK"])
-def test_a_store_whose_log_is_gone_is_not_begun_anew(wal_path: str) -> None:
+def test_a_store_without_its_log_is_not_recreated(wal_path: str) -> None:
     files = started("/fast/wal")
     with pytest.raises(FatalError, match=r"the write-ahead log .* /data is missing: .*--wal-dir"):
         DataDir.open(files, DATA, wal_path)
 
 
-def test_a_log_of_another_store_is_refused() -> None:
+def test_a_log_of_another_store_is_rejected() -> None:
     files = started("/fast/wal")
     data_dir = DataDir.open(files, "/other", "/other/wal")
     Storage.create(data_dir, METADATA)
@@ -246,7 +246,7 @@ def test_a_log_of_another_store_is_refused() -> None:
 
 
 @pytest.mark.parametrize("path", [f"wal/{FIRST}.segment", f"snapshots/{FIRST}.snapshot"])
-def test_data_without_a_format_file_is_not_begun_over(path: str) -> None:
+def test_data_without_a_format_file_is_not_overwritten(path: str) -> None:
     files = simulated()
     put(files, f"{DATA}/{path}", b"data")
     with pytest.raises(ConfigError, match=r"no etcdpy.format file, but there are \d log segm"):
@@ -254,14 +254,14 @@ def test_data_without_a_format_file_is_not_begun_over(path: str) -> None:
     assert files.peek(f"{DATA}/{path}") == b"data"
 
 
-def test_a_log_directory_of_etcd_is_not_begun_over() -> None:
+def test_a_log_directory_of_etcd_is_not_overwritten() -> None:
     files = simulated()
     put(files, "/fast/0000000000000000-0000000000000000.wal")
     with pytest.raises(ConfigError, match=r"^/fast holds the write-ahead log of an etcd \(0000"):
         DataDir.open(files, DATA, "/fast")
 
 
-def test_a_log_directory_may_hold_strangers() -> None:
+def test_a_log_directory_may_hold_unknown_files() -> None:
     files = simulated()
     put(files, "/fast/lost+found")
     _, recovered = open_store(files, wal_path="/fast")
@@ -300,18 +300,18 @@ def test_a_copy_of_a_data_directory_does_not_write_to_the_log_of_the_other() -> 
     ("operation", "where", "text"),
     [("mkdir", "/fast", "mkdir /fast"), ("lock", "log.LOCK", r"open /fast/log\.LOCK")],
 )
-def test_a_log_directory_that_cannot_be_written_is_refused_by_its_name(
+def test_a_read_only_log_directory_is_named_in_the_error(
     operation: str, where: str, text: str
 ) -> None:
     files = simulated()
-    refusing(files, operation, where, errno.EACCES)
+    fail_operation(files, operation, where, errno.EACCES)
     data_dir = DataDir.open(files, DATA, "/fast")
     text = f"^cannot access log directory: {text}: permission denied$"
     with pytest.raises(ConfigError, match=text):
         Storage.create(data_dir, METADATA)
 
 
-def test_an_empty_folder_of_snapshots_that_a_copy_left_out_is_made_again() -> None:
+def test_an_empty_snapshot_folder_that_a_copy_omitted_is_recreated() -> None:
     files = started()
     files.remove(f"{DATA}/snapshots")
     data_dir, recovered = open_store(files)
@@ -320,29 +320,29 @@ def test_an_empty_folder_of_snapshots_that_a_copy_left_out_is_made_again() -> No
     data_dir.close()
 
 
-def test_a_folder_of_snapshots_that_cannot_be_made_stops_the_start() -> None:
+def test_a_snapshot_folder_that_cannot_be_created_stops_the_start() -> None:
     files = started()
-    refusing(files, "mkdir", "/snapshots", errno.EROFS)
+    fail_operation(files, "mkdir", "/snapshots", errno.EROFS)
     with pytest.raises(FatalError, match="cannot make /data/snapshots: read-only file system"):
         DataDir.open(files, DATA)
 
 
 def test_a_log_directory_that_cannot_be_read_stops_the_start() -> None:
     files = started()
-    refusing(files, "list_names", "/wal", errno.EACCES)
+    fail_operation(files, "list_names", "/wal", errno.EACCES)
     with pytest.raises(FatalError, match="cannot read /data/wal: permission denied"):
         DataDir.open(files, DATA)
 
 
 def unfinished(wal_path: str = "") -> SimulatedFiles:
-    """Return a disk on which a creation was interrupted once the first segment was there."""
+    """Return a disk on which a store's creation was interrupted after the first segment."""
     files = started(wal_path)
     path = f"{DATA}/etcdpy.format"
     files.poke(path, read_format(files, path)._replace(state=CREATING).encode())
     return files
 
 
-def test_an_unfinished_creation_is_done_anew() -> None:
+def test_an_unfinished_creation_is_repeated() -> None:
     files = unfinished()
     put(files, f"{DATA}/wal/{FIRST}.segment.tmp")
     assert DataDir.open(files, DATA).is_fresh
@@ -354,7 +354,7 @@ def test_an_unfinished_creation_is_done_anew() -> None:
     member.start()
 
 
-def test_what_an_unfinished_creation_left_elsewhere_is_not_this_ones_log() -> None:
+def test_a_log_left_elsewhere_by_an_unfinished_creation_is_not_used() -> None:
     files = unfinished("/former")
     data_dir, recovered = open_store(files, wal_path="/fast")
     recovered.storage.close()
@@ -373,15 +373,15 @@ def test_an_unfinished_creation_does_not_clear_another_stores_log() -> None:
 
 
 @pytest.mark.parametrize("operation", ["write", "mkdir"])
-def test_a_refused_creation_names_the_directory(operation: str) -> None:
+def test_a_failed_creation_names_the_directory(operation: str) -> None:
     files = simulated()
     data_dir = DataDir.open(files, DATA)
-    refusing(files, operation, "", errno.ENOSPC)
+    fail_operation(files, operation, "", errno.ENOSPC)
     with pytest.raises(FatalError, match="cannot create a store in /data: no space left on device"):
         Storage.create(data_dir, METADATA)
 
 
-def test_a_creation_that_cannot_be_finished_is_not_one() -> None:
+def test_a_creation_that_fails_at_its_last_step_does_not_count() -> None:
     files = simulated()
     data_dir = DataDir.open(files, DATA)
     left = iter(range(1))
@@ -396,7 +396,7 @@ def test_a_creation_that_cannot_be_finished_is_not_one() -> None:
     assert data_dir.is_fresh
 
 
-def test_a_raised_format_is_there_after_a_crash_and_never_falls() -> None:
+def test_a_raised_format_survives_a_crash_and_is_never_lowered() -> None:
     files = started()
     data_dir = DataDir.open(files, DATA)
     assert data_dir.format_version == 1
@@ -409,7 +409,7 @@ def test_a_raised_format_is_there_after_a_crash_and_never_falls() -> None:
 def test_a_format_that_cannot_be_raised_stops_the_member() -> None:
     files = started()
     data_dir = DataDir.open(files, DATA)
-    refusing(files, "rename", f"{DATA}/etcdpy.format.tmp", errno.EIO)
+    fail_operation(files, "rename", f"{DATA}/etcdpy.format.tmp", errno.EIO)
     with pytest.raises(FatalError, match=r"cannot write /data/etcdpy\.format: input/output"):
         data_dir.upgrade_format(2)
     assert data_dir.format_version == 1

@@ -27,7 +27,7 @@ def files() -> OsFiles:
     return OsFiles()
 
 
-def test_bytes_come_back_from_where_they_were_put(files: OsFiles, tmp_path: Path) -> None:
+def test_written_bytes_are_read_back_at_their_offsets(files: OsFiles, tmp_path: Path) -> None:
     path = str(tmp_path / "file")
     handle = files.create(path)
     files.write(handle, 0, b"hello")
@@ -69,7 +69,7 @@ def test_a_write_without_progress_is_an_error(
     files.close(handle)
 
 
-def test_only_our_own_mistake_makes_close_fail(
+def test_close_fails_only_for_an_invalid_handle(
     files: OsFiles, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     handle = files.create(str(tmp_path / "file"))
@@ -84,7 +84,7 @@ def test_only_our_own_mistake_makes_close_fail(
     files.close(handle)
 
 
-def test_names_change_as_asked(files: OsFiles, tmp_path: Path) -> None:
+def test_names_are_created_renamed_and_removed(files: OsFiles, tmp_path: Path) -> None:
     directory = str(tmp_path / "directory")
     files.mkdir(directory)
     assert (tmp_path / "directory").stat().st_mode & 0o777 == 0o700
@@ -99,7 +99,9 @@ def test_names_change_as_asked(files: OsFiles, tmp_path: Path) -> None:
         files.create(directory + "/c")
 
 
-def test_a_lock_is_held_against_other_processes_until_death(files: OsFiles, tmp_path: Path) -> None:
+def test_a_lock_excludes_other_processes_until_its_holder_dies(
+    files: OsFiles, tmp_path: Path
+) -> None:
     path = str(tmp_path / "LOCK")
     holder = subprocess.Popen(
         [sys.executable, "-c", HOLD, path],
@@ -120,7 +122,7 @@ def test_a_lock_is_held_against_other_processes_until_death(files: OsFiles, tmp_
     files.close(files.lock(path))
 
 
-def test_without_syncs_only_the_syncs_are_left_out(tmp_path: Path) -> None:
+def test_disabling_syncs_changes_nothing_else(tmp_path: Path) -> None:
     path = str(tmp_path / "file")
     files = UnsyncedFiles()
     handle = files.create(path)
@@ -131,13 +133,13 @@ def test_without_syncs_only_the_syncs_are_left_out(tmp_path: Path) -> None:
     files.close(handle)
 
 
-def test_random_bytes_are_as_many_as_asked_and_differ(files: OsFiles) -> None:
+def test_random_bytes_have_the_requested_length_and_differ(files: OsFiles) -> None:
     first, second = files.random_bytes(8), files.random_bytes(8)
     assert len(first) == len(second) == 8
     assert first != second
 
 
-def test_a_whole_file_is_replaced_at_once(files: OsFiles, tmp_path: Path) -> None:
+def test_a_whole_file_is_replaced_atomically(files: OsFiles, tmp_path: Path) -> None:
     path = str(tmp_path / "file")
     (tmp_path / "file.tmp").write_bytes(b"left by a crash")
     write_whole(files, path, b"one")
@@ -152,12 +154,12 @@ def test_a_file_that_cannot_be_read_is_named(files: OsFiles, tmp_path: Path) -> 
         read_whole(files, path)
 
 
-def test_reasons_are_the_systems_in_lower_case() -> None:
+def test_reasons_are_the_system_messages_in_lower_case() -> None:
     full = OSError(errno.ENOSPC, "No space left on device")
     assert str(disk_error("write", "/x", full)) == "cannot write /x: no space left on device"
 
 
-def test_paths_lose_what_hides_their_parent() -> None:
+def test_paths_are_normalized_so_that_their_parent_is_known() -> None:
     assert DataDir.open(simulated(), "/data/").path == "/data"
     assert parent("data") == "."
     assert parent("/data/wal") == "/data"
@@ -167,11 +169,11 @@ def test_paths_lose_what_hides_their_parent() -> None:
     ("error", "expected"),
     [
         (None, b"bcd"),
-        (errno.EAGAIN, None),  # it lies on the disk alone
-        (errno.EOPNOTSUPP, b"bcd"),  # as of a file system in memory
+        (errno.EAGAIN, None),  # the data is only on disk
+        (errno.EOPNOTSUPP, b"bcd"),  # as on an in-memory file system
     ],
 )
-def test_a_read_that_would_wait_is_not_done(
+def test_a_cached_read_never_blocks(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: int | None, expected: bytes | None
 ) -> None:
     files = OsFiles()
@@ -189,7 +191,7 @@ def test_a_read_that_would_wait_is_not_done(
     files.close(handle)
 
 
-def test_a_read_that_is_refused_says_so(tmp_path: Path) -> None:
+def test_a_failed_read_raises_an_error(tmp_path: Path) -> None:
     files = OsFiles()
     handle = files.create(str(tmp_path / "file"))
     files.close(handle)

@@ -30,21 +30,21 @@ def handle(tmp_path: Path) -> Iterator[int]:
     os.close(handle)
 
 
-def is_told(flusher: KernelFlusher, within_s: float) -> bool:
+def is_signalled(flusher: KernelFlusher, within_s: float) -> bool:
     return bool(select.select([flusher.fileno()], [], [], within_s)[0])
 
 
-def test_the_end_is_told_once_for_each_beginning(flusher: KernelFlusher, handle: int) -> None:
-    assert not is_told(flusher, 0)
+def test_each_flush_signals_its_completion_once(flusher: KernelFlusher, handle: int) -> None:
+    assert not is_signalled(flusher, 0)
     for _ in range(20):
         os.write(handle, b"x" * 5000)
         flusher.begin(handle)
-        assert is_told(flusher, DEADLINE_S)
+        assert is_signalled(flusher, DEADLINE_S)
         flusher.end()
-        assert not is_told(flusher, 0)
+        assert not is_signalled(flusher, 0)
 
 
-def test_what_cannot_be_durable_is_refused_at_once(flusher: KernelFlusher, handle: int) -> None:
+def test_an_invalid_file_is_rejected_at_once(flusher: KernelFlusher, handle: int) -> None:
     closed, no_file = os.dup(handle), os.eventfd(0)
     os.close(closed)
     for bad, number in ((closed, errno.EBADF), (no_file, errno.EINVAL)):
@@ -52,17 +52,17 @@ def test_what_cannot_be_durable_is_refused_at_once(flusher: KernelFlusher, handl
             flusher.begin(bad)
         assert caught.value.errno == number
     os.close(no_file)
-    assert not is_told(flusher, 0)
+    assert not is_signalled(flusher, 0)
     flusher.begin(handle)
-    assert is_told(flusher, DEADLINE_S)
+    assert is_signalled(flusher, DEADLINE_S)
     flusher.end()
 
 
-def test_a_refusal_of_the_disk_is_raised_at_the_end(
+def test_a_disk_error_is_raised_on_completion(
     flusher: KernelFlusher, handle: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     flusher.begin(handle)
-    assert is_told(flusher, DEADLINE_S)
+    assert is_signalled(flusher, DEADLINE_S)
     monkeypatch.setattr("etcdpy.store.flusher._EVENT", _Refusing)
     with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)) as caught:
         flusher.end()
@@ -75,16 +75,16 @@ class _Refusing:
         return 0, 0, -errno.ENOSPC, 0
 
 
-def test_to_wait_is_the_same_in_one(flusher: KernelFlusher, handle: int) -> None:
+def test_wait_flushes_synchronously(flusher: KernelFlusher, handle: int) -> None:
     closed = os.dup(handle)
     os.close(closed)
     flusher.wait(handle)
     with pytest.raises(OSError, match=os.strerror(errno.EBADF)):
         flusher.wait(closed)
-    assert not is_told(flusher, 0)
+    assert not is_signalled(flusher, 0)
 
 
-def test_closing_takes_what_is_going_on_with_it(handle: int) -> None:
+def test_closing_during_a_flush_releases_the_descriptor(handle: int) -> None:
     flusher = KernelFlusher.create()
     if flusher is None:
         pytest.skip("this system has no asynchronous fdatasync")
@@ -94,14 +94,14 @@ def test_closing_takes_what_is_going_on_with_it(handle: int) -> None:
     assert len(before - set(os.listdir("/proc/self/fd"))) == 1
 
 
-def test_there_is_none_on_a_machine_whose_calls_are_not_known(
+def test_there_is_no_flusher_on_an_unknown_architecture(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(os, "uname", lambda: os.uname_result(("Linux", "", "", "", "vax")))
     assert KernelFlusher.create() is None
 
 
-def test_without_a_descriptor_nothing_stays_behind(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nothing_leaks_when_no_descriptor_is_available(monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: int) -> int:
         raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
 
@@ -117,5 +117,5 @@ def test_without_a_descriptor_nothing_stays_behind(monkeypatch: pytest.MonkeyPat
 
 
 def count_contexts() -> int:
-    """Return how many of the system's contexts this process has: each is a mapping of its own."""
+    """Return the number of this process's kernel AIO contexts. Each is a separate mapping."""
     return Path("/proc/self/maps").read_text().count("/[aio]")

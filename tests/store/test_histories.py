@@ -1,7 +1,7 @@
-"""Random lives of a member against what was acknowledged to it.
+"""Random histories of a member, checked against the writes that were acknowledged.
 
-Each step may be cut short by a power loss, a kill or a refused operation; after it the disk must
-hold what was acknowledged, or in addition, whole, the one operation that was going on.
+Each step may be interrupted by a power loss, a kill or a failed operation. The disk must then hold
+the acknowledged state, with or without the whole operation that was in progress.
 """
 
 import errno
@@ -29,7 +29,7 @@ steps = st.one_of(
 )
 
 
-class Lives(RuleBasedStateMachine):
+class Histories(RuleBasedStateMachine):
     """One member through many restarts."""
 
     @initialize(
@@ -43,13 +43,13 @@ class Lives(RuleBasedStateMachine):
         self.member = Member(simulated(seed, page_bytes), limits)
         self.member.start()
 
-    def take(self, step: tuple[str, *tuple[int, ...]]) -> None:
+    def apply_step(self, step: tuple[str, *tuple[int, ...]]) -> None:
         name, *arguments = step
         getattr(self.member, name)(*arguments)
 
     @rule(step=steps)
-    def go_on(self, step: tuple[str, *tuple[int, ...]]) -> None:
-        self.take(step)
+    def run_step(self, step: tuple[str, *tuple[int, ...]]) -> None:
+        self.apply_step(step)
 
     @rule()
     def restart(self) -> None:
@@ -61,11 +61,13 @@ class Lives(RuleBasedStateMachine):
         self.reboot()
 
     @rule(step=steps, at=st.integers(0, 30), is_kill=st.booleans())
-    def end_within_a_step(self, step: tuple[str, *tuple[int, ...]], at: int, is_kill: bool) -> None:
+    def crash_within_a_step(
+        self, step: tuple[str, *tuple[int, ...]], at: int, is_kill: bool
+    ) -> None:
         files = self.member.files
         files.crash_at = files.operation_count + at
         with suppress(SimulatedCrash):
-            self.take(step)
+            self.apply_step(step)
         files.crash_at = None
         if is_kill:
             files.kill()
@@ -79,7 +81,7 @@ class Lives(RuleBasedStateMachine):
         is_kill=st.booleans(),
         number=st.sampled_from([errno.EIO, errno.ENOSPC]),
     )
-    def refuse_within_a_step(
+    def fail_within_a_step(
         self, step: tuple[str, *tuple[int, ...]], at: int, is_kill: bool, number: int
     ) -> None:
         files = self.member.files
@@ -90,8 +92,8 @@ class Lives(RuleBasedStateMachine):
                 raise OSError(number, os.strerror(number), path)
 
         files.on_operation = refuse
-        refusal = self.find_refusal(step)
-        assert refusal is None or "/data" in refusal
+        error = self.find_error(step)
+        assert error is None or "/data" in error
         files.on_operation = None
         if is_kill:
             files.kill()
@@ -105,16 +107,16 @@ class Lives(RuleBasedStateMachine):
     ) -> None:
         files = self.member.files
         files.free_bytes = free_bytes
-        refusal = self.find_refusal(step)
-        assert refusal is None or "no space left on device" in refusal
+        error = self.find_error(step)
+        assert error is None or "no space left on device" in error
         files.free_bytes = None
         files.kill()
         self.member.start()
 
-    def find_refusal(self, step: tuple[str, *tuple[int, ...]]) -> str | None:
-        """Take the step; return what it was refused with, if it was."""
+    def find_error(self, step: tuple[str, *tuple[int, ...]]) -> str | None:
+        """Take the step, and return its error if it failed."""
         try:
-            self.take(step)
+            self.apply_step(step)
         except FatalError as error:
             return str(error)
         return None
@@ -170,6 +172,6 @@ def test_entries_near_the_size_thresholds_survive(seed: int) -> None:
 
 
 @pytest.mark.parametrize("examples", [20, pytest.param(60, marks=pytest.mark.soak)])
-def test_lives(examples: int) -> None:
+def test_random_histories(examples: int) -> None:
     chosen = settings(max_examples=examples, stateful_step_count=30)
-    run_state_machine_as_test(Lives, settings=chosen)
+    run_state_machine_as_test(Histories, settings=chosen)

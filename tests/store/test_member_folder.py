@@ -87,7 +87,9 @@ def test_an_interrupted_creation_is_repeated() -> None:
 
 
 @pytest.mark.parametrize(("is_alone", "version"), [(True, V3_ENGINE), (False, V2)])
-def test_removing_it_resets_the_member(path: Path, is_alone: bool, version: int) -> None:
+def test_removing_the_member_folder_resets_the_member(
+    path: Path, is_alone: bool, version: int
+) -> None:
     first = create(path)
     shutil.rmtree(path / "member")
     assert find_id(path) is None
@@ -95,14 +97,16 @@ def test_removing_it_resets_the_member(path: Path, is_alone: bool, version: int)
     assert version_of(path) == version
 
 
-def test_swapping_it_replaces_the_store(path: Path, other: Path) -> None:
+def test_swapping_the_member_folder_replaces_the_store(path: Path, other: Path) -> None:
     create(path)
     store_id = create(other)
     swap_in(other, path)
     assert find_id(path) == find_id(path) == store_id
 
 
-def test_a_copy_of_it_is_enough_and_keeps_older_releases_out(path: Path, other: Path) -> None:
+def test_a_copy_of_the_member_folder_is_enough_and_keeps_older_releases_out(
+    path: Path, other: Path
+) -> None:
     store_id = create(other)
     shutil.copytree(other / "member", path / "member")
     assert has_store(str(path))
@@ -110,7 +114,7 @@ def test_a_copy_of_it_is_enough_and_keeps_older_releases_out(path: Path, other: 
     assert version_of(path) == V3_ENGINE
 
 
-def test_it_can_replace_an_unfinished_restore(path: Path, other: Path) -> None:
+def test_the_member_folder_can_replace_an_unfinished_restore(path: Path, other: Path) -> None:
     with closing(DataDir.open(OsFiles(), str(path))) as data_dir:
         data_dir.begin_restore()
     store_id = create(other)
@@ -118,7 +122,9 @@ def test_it_can_replace_an_unfinished_restore(path: Path, other: Path) -> None:
     assert find_id(path) == store_id
 
 
-def test_a_new_member_with_peers_uses_it_at_once_if_it_is_a_volume(path: Path, other: Path) -> None:
+def test_a_new_member_with_peers_uses_the_member_folder_at_once_if_it_is_a_volume(
+    path: Path, other: Path
+) -> None:
     for directory in (path, other):
         directory.mkdir()
     (path / "member").symlink_to(other)
@@ -129,7 +135,7 @@ def test_a_new_member_with_peers_uses_it_at_once_if_it_is_a_volume(path: Path, o
     assert find_id(path) == store_id
 
 
-def test_two_directories_cannot_share_it(path: Path, other: Path) -> None:
+def test_two_directories_cannot_share_a_member_folder(path: Path, other: Path) -> None:
     create(other)
     path.mkdir()
     (path / "member").symlink_to(other / "member")
@@ -192,14 +198,14 @@ def test_an_older_copy_over_the_moved_store_is_refused(path: Path, other: Path) 
         (["member/log/*.segment"], "the write-ahead log .* is missing"),
     ],
 )
-def test_a_part_of_it_is_refused(path: Path, removed: list[str], text: str) -> None:
+def test_a_partial_member_folder_is_refused(path: Path, removed: list[str], text: str) -> None:
     create(path)
     for pattern in removed:
         next(path.glob(pattern)).unlink()
     check_refused(text, path)
 
 
-def test_a_part_of_it_beside_the_old_layout_is_refused(path: Path, other: Path) -> None:
+def test_a_partial_member_folder_beside_the_old_layout_is_refused(path: Path, other: Path) -> None:
     create(path, is_alone=False)
     create(other)
     (other / "member/etcdpy.store").unlink()
@@ -280,7 +286,7 @@ def test_emptying_a_volume_or_removing_its_mount_point_resets_the_member(path: P
     assert find_id(path, files=Volume(mount)) is None
 
 
-def test_emptying_it_resets_a_member_that_has_left_its_volume(path: Path) -> None:
+def test_emptying_the_member_folder_resets_a_member_that_has_left_its_volume(path: Path) -> None:
     mount = path / "member"
     mount.mkdir(parents=True)
     assert create(path, files=Volume(mount)) == find_id(path)

@@ -1,4 +1,4 @@
-"""A `--data-dir` that is one level off must not start an empty cluster beside the data."""
+"""A `--data-dir` that is one level too high or too low must not start an empty cluster."""
 
 import shutil
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The bytes of the log: what is written is read, and what was not written is not."""
+"""The WAL's record format: written records are read back, and any other bytes are rejected."""
 
 from typing import Any
 
@@ -41,7 +41,7 @@ entries_strategy = st.lists(
 
 
 @given(entries_strategy, st.none() | st.tuples(*[st.integers(0, 2**64 - 1)] * 3))
-def test_a_batch_comes_back(
+def test_a_batch_is_read_back(
     entries: list[tuple[int, int, int, bytes]], hard_state: tuple[int, int, int] | None
 ) -> None:
     data, crc = encode_frame(SALT, BATCH, 0, msgpack.packb((hard_state, entries)))
@@ -52,19 +52,19 @@ def test_a_batch_comes_back(
 
 
 @given(st.binary(max_size=200))
-def test_random_bytes_are_no_frame(data: bytes) -> None:
+def test_random_bytes_are_not_a_frame(data: bytes) -> None:
     assert find_frame(data, 0, SALT) is None
     assert find_frame(SALT + data, 0, SALT) is None
 
 
-def test_a_frame_is_good_only_where_it_was_written() -> None:
+def test_a_frame_is_valid_only_at_its_own_offset() -> None:
     data, _ = encode_frame(SALT, BATCH, 8, b"body")
     assert find_frame(bytes(8) + data, 8, SALT) is not None
     assert find_frame(bytes(9) + data, 9, SALT) is None
     assert find_frame(bytes(8) + data, 8, b"another!") is None
 
 
-def test_a_later_head_counts_only_where_it_says_it_is() -> None:
+def test_a_later_header_counts_only_at_its_recorded_offset() -> None:
     stale, _ = encode_frame(SALT, BATCH, 3, b"body")
     real, _ = encode_frame(SALT, BATCH, 10 + len(stale), b"body")
     assert find_next_frame_header(bytes(10) + stale + real, 0, SALT) == 10 + len(stale)
@@ -72,14 +72,14 @@ def test_a_later_head_counts_only_where_it_says_it_is() -> None:
     assert find_next_frame_header(bytes(10) + stale + SALT, 0, SALT) is None
 
 
-def test_a_segments_head_comes_back() -> None:
+def test_a_segment_header_is_read_back() -> None:
     data = encode_segment_header(HEAD)
     head, link = decode_segment_header(data + b"frames", "path")
     assert head == HEAD
     assert link.end == len(data)
 
 
-def test_an_unknown_version_is_refused_by_name() -> None:
+def test_an_unknown_version_is_named_in_the_error() -> None:
     body = encode_segment_header(HEAD)[FILE_HEADER.size :]
     version = FORMAT_VERSION + 1
     data = FILE_HEADER.pack(SEGMENT_MAGIC, version, len(body), header_crc(version, body)) + body
@@ -98,13 +98,13 @@ def test_an_unknown_version_is_refused_by_name() -> None:
         {"hard_state": (1, 2, 10)},
     ],
 )
-def test_a_whole_head_that_makes_no_sense_is_refused(changed: dict[str, Any]) -> None:
+def test_an_intact_but_invalid_header_is_rejected(changed: dict[str, Any]) -> None:
     with pytest.raises(FatalError, match=r"^/p: the segment's header at offset 0 is malformed"):
         decode_segment_header(encode_segment_header(HEAD._replace(**changed)), "/p")
 
 
 @pytest.mark.parametrize("length", range(20))
-def test_too_few_bytes_for_a_head_are_refused(length: int) -> None:
+def test_a_truncated_header_is_rejected(length: int) -> None:
     with pytest.raises(FatalError, match="its header is damaged at offset 0"):
         decode_segment_header(encode_segment_header(HEAD)[:length], "/p")
 
@@ -131,22 +131,22 @@ def decode_body(body: bytes, decode: object = decode_batch) -> object:
         ("abc", []),
     ],
 )
-def test_a_whole_frame_that_is_no_batch_raises_what_callers_expect(value: object) -> None:
+def test_an_intact_frame_that_is_not_a_batch_raises_the_expected_error(value: object) -> None:
     with pytest.raises(DECODE_ERRORS):
         decode_body(msgpack.packb(value))
 
 
 @pytest.mark.parametrize("body", [b"", b"\xc1", b"\x92\xc0", b"\x92\xc0\x90\x00"])
-def test_a_whole_frame_that_is_no_msgpack_raises_what_callers_expect(body: bytes) -> None:
+def test_an_intact_frame_that_is_not_msgpack_raises_the_expected_error(body: bytes) -> None:
     with pytest.raises(DECODE_ERRORS):
         decode_body(body)
 
 
-def test_an_install_comes_back() -> None:
+def test_an_install_record_is_read_back() -> None:
     assert decode_body(msgpack.packb(((1, 2, 3), 3, 1)), decode_install) == ((1, 2, 3), 3, 1)
 
 
-def test_numbers_are_whole_and_not_negative() -> None:
+def test_numbers_must_be_non_negative_integers() -> None:
     check_ints(0, 2**64)
     with pytest.raises(TypeError):
         check_ints(1, 1.5)
@@ -154,5 +154,5 @@ def test_numbers_are_whole_and_not_negative() -> None:
         check_ints(-1)
 
 
-def test_a_frames_head_has_the_length_that_is_said() -> None:
+def test_a_frame_header_has_the_declared_length() -> None:
     assert len(encode_frame(SALT, BATCH, 0, b"")[0]) == FRAME_HEADER_BYTES

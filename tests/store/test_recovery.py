@@ -1,4 +1,4 @@
-"""Which snapshot a restart takes, what it does with the others, and when it refuses."""
+"""Which snapshot a restart uses, what it does with the others, and when it fails."""
 
 import msgpack
 import pytest
@@ -43,13 +43,13 @@ def with_snapshots(limits: Limits = KEEP_ALL) -> tuple[Member, list[str]]:
     return member, paths
 
 
-def spoil(member: Member, path: str, position: int = -20) -> None:
+def corrupt(member: Member, path: str, position: int = -20) -> None:
     data = bytearray(member.files.peek(path))
     data[position] ^= 1
     member.files.poke(path, bytes(data))
 
 
-def test_the_newest_snapshot_is_taken() -> None:
+def test_the_newest_snapshot_is_used() -> None:
     member, _ = with_snapshots()
     member.start()
     assert member.storage.snapshot_meta() == SnapshotMeta(18, 1, CONF)
@@ -57,12 +57,12 @@ def test_the_newest_snapshot_is_taken() -> None:
 
 
 @pytest.mark.parametrize(("damaged", "index"), [(1, 8), (2, 0)])
-def test_older_ones_take_the_place_of_damaged_ones_while_the_log_reaches_back(
+def test_an_older_snapshot_replaces_a_damaged_one_if_the_log_reaches_back(
     damaged: int, index: int
 ) -> None:
     member, paths = with_snapshots()
     for path in paths[2 - damaged :]:
-        spoil(member, path)
+        corrupt(member, path)
     member.start()
     assert member.storage.snapshot_meta().index == index
     skipped = [note for note in member.findings if isinstance(note, SnapshotSkipped)]
@@ -78,7 +78,7 @@ def test_older_ones_take_the_place_of_damaged_ones_while_the_log_reaches_back(
 
 def test_a_damaged_snapshot_without_the_log_before_it_stops_the_start() -> None:
     member, paths = with_snapshots(PURGE)
-    spoil(member, paths[1])
+    corrupt(member, paths[1])
     names = member.files.names(SNAPSHOTS)
     with pytest.raises(FatalError) as caught:
         open_store(member.files)
@@ -98,7 +98,7 @@ def test_a_lost_snapshot_stops_the_start() -> None:
         open_store(member.files)
 
 
-def test_a_snapshot_past_the_logs_end_says_that_the_log_lost_its_end() -> None:
+def test_a_snapshot_past_the_end_of_the_log_means_that_the_log_is_truncated() -> None:
     member, paths = with_snapshots()
     for path in segment_paths(member.files)[-2:]:
         member.files.remove(path)
@@ -106,19 +106,19 @@ def test_a_snapshot_past_the_logs_end_says_that_the_log_lost_its_end() -> None:
         open_store(member.files)
 
 
-def test_a_snapshot_of_another_term_than_the_logs_stops_the_start() -> None:
+def test_a_snapshot_whose_term_differs_from_the_log_stops_the_start() -> None:
     member, _ = with_snapshots()
     member.start()
     meta = SnapshotMeta(17, 7, CONF)
     save_snapshot(member.storage, meta, [])
     member.stop()
     newest = f"{SNAPSHOTS}/{1:016x}-{18:016x}.snapshot"
-    spoil(member, newest)
+    corrupt(member, newest)
     with pytest.raises(FatalError, match=r"0007-.*: the log has an entry of another term at "):
         open_store(member.files)
 
 
-def test_a_file_under_another_snapshots_name_is_not_taken() -> None:
+def test_a_snapshot_file_with_the_wrong_name_is_not_used() -> None:
     member, paths = with_snapshots()
     member.files.poke(paths[1], member.files.peek(paths[0]))
     member.start()
@@ -126,7 +126,7 @@ def test_a_file_under_another_snapshots_name_is_not_taken() -> None:
     assert "its name does not match its index and term" in str(member.findings[0])
 
 
-def test_unfinished_and_strange_files_are_cleared_and_noted() -> None:
+def test_unfinished_and_unknown_files_are_cleared_and_reported() -> None:
     member, _ = with_snapshots()
     unfinished = f"{3:016x}-{40:016x}.snapshot.tmp"
     for name in (
@@ -165,7 +165,7 @@ def test_a_damaged_received_snapshot_that_was_installed_stops_the_start() -> Non
     member.install(20)
     member.stop()
     newest = f"{SNAPSHOTS}/{member.files.names(SNAPSHOTS)[-1]}"
-    spoil(member, newest)
+    corrupt(member, newest)
     with pytest.raises(FatalError, match=f"{newest}: damaged block at offset"):
         open_store(member.files)
 
@@ -183,7 +183,7 @@ def test_a_snapshot_proves_its_commit_index() -> None:
     assert state_of(recovered).entries == member.state.entries
 
 
-def test_a_log_cut_to_a_snapshot_with_its_commit_only_proven_reads_on() -> None:
+def test_a_log_compacted_to_a_snapshot_is_readable_before_its_commit_index_is_stored() -> None:
     member = Member(simulated(), KEEP_ALL)
     member.start()
     member.append([entry(1, size=400), entry(2)], HardState(1, 1, 0))
@@ -199,7 +199,7 @@ def test_a_log_cut_to_a_snapshot_with_its_commit_only_proven_reads_on() -> None:
     assert member.storage.last_index() == 3
 
 
-def test_whole_frames_that_do_not_add_up_stop_the_start() -> None:
+def test_intact_but_inconsistent_frames_stop_the_start() -> None:
     member, _ = with_snapshots()
     path = segment_paths(member.files)[-1]
     data = member.files.peek(path).rstrip(b"\0")
@@ -218,8 +218,8 @@ def test_whole_frames_that_do_not_add_up_stop_the_start() -> None:
         )
 
 
-def test_a_head_that_does_not_continue_the_log_stops_the_start() -> None:
-    """Good bytes, good links, and still another log: only a program could have written that."""
+def test_a_header_that_does_not_continue_the_log_stops_the_start() -> None:
+    """The checksums and links are valid, so only a program could have written this log."""
     member = Member(simulated(), KEEP_ALL)
     member.start()
     member.extend(1, size=400)

@@ -64,7 +64,7 @@ def copy_of(member: Member) -> Member:
 
 
 def try_start(member: Member) -> bool:
-    """Return whether all data is there and stays; otherwise assert that nothing was changed."""
+    """Return whether the member starts and keeps all data. If not, assert that nothing changed."""
     before = member.files.contents()
     try:
         member.start()

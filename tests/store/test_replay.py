@@ -1,4 +1,4 @@
-"""What frames add up to, with and without what a snapshot makes superfluous."""
+"""Replaying WAL frames into a log, with and without skipping what a snapshot covers."""
 
 import random
 
@@ -23,7 +23,9 @@ from etcdpy.store.segments import FrameLocation
 SALT = b"saltsalt"
 
 
-def begun(index: int = 0, term: int = 0, floor: int = 0, memory_bytes: int = 1 << 20) -> Replay:
+def new_replay(
+    index: int = 0, term: int = 0, floor: int = 0, memory_bytes: int = 1 << 20
+) -> Replay:
     head = SegmentHeader(1, SALT, b"", b"", SegmentLink(0, 0, 0), index, term, (term, 0, 0))
     return Replay(head, floor, memory_bytes)
 
@@ -39,8 +41,8 @@ def entries(first: int, last: int, term: int = 1) -> list[EntryTuple]:
     return [(term, index, 0, b"%d.%d" % (term, index)) for index in range(first, last + 1)]
 
 
-def test_entries_that_follow_are_added() -> None:
-    log = begun()
+def test_consecutive_entries_are_appended() -> None:
+    log = new_replay()
     read(log, BATCH, (None, entries(1, 2)))
     read(log, BATCH, ((1, 1, 2), entries(3, 3)))
     assert log.entries == entries(1, 3)
@@ -48,7 +50,7 @@ def test_entries_that_follow_are_added() -> None:
 
 
 def test_entries_at_a_known_index_replace_the_tail() -> None:
-    log = begun()
+    log = new_replay()
     read(log, BATCH, (None, entries(1, 5)))
     read(log, BATCH, (None, entries(3, 3, term=2)))
     assert log.entries == entries(1, 2) + entries(3, 3, term=2)
@@ -71,28 +73,28 @@ def test_entries_at_a_known_index_replace_the_tail() -> None:
         (((2, 7, 3), []), "commit 3 is past the last entry 2"),
     ],
 )
-def test_what_raft_never_writes_makes_no_sense(value: object, reason: str) -> None:
-    log = begun()
+def test_frames_that_raft_never_writes_are_rejected(value: object, reason: str) -> None:
+    log = new_replay()
     read(log, BATCH, ((2, 7, 1), entries(1, 2)))
     with pytest.raises(ValueError, match=reason):
         read(log, BATCH, value)
 
 
-def test_a_later_term_votes_anew() -> None:
-    log = begun()
+def test_a_later_term_allows_a_new_vote() -> None:
+    log = new_replay()
     read(log, BATCH, ((2, 7, 0), []))
     read(log, BATCH, ((2, 7, 0), []))
     read(log, BATCH, ((3, 8, 0), []))
     assert log.end.hard_state == (3, 8, 0)
 
 
-def test_an_unknown_kind_of_frame_makes_no_sense() -> None:
+def test_an_unknown_kind_of_frame_is_rejected() -> None:
     with pytest.raises(ValueError, match="unknown kind of frame 9"):
-        read(begun(), 9, None)
+        read(new_replay(), 9, None)
 
 
-def test_an_install_begins_the_log_anew() -> None:
-    log = begun()
+def test_an_install_resets_the_log() -> None:
+    log = new_replay()
     read(log, BATCH, (None, entries(1, 5)))
     read(log, INSTALL, ((4, 0, 20), 20, 3))
     assert log.entries == []
@@ -103,8 +105,8 @@ def test_an_install_begins_the_log_anew() -> None:
     assert log.entries == entries(21, 22, term=4)
 
 
-def test_a_snapshot_joins_where_term_and_index_are_the_logs() -> None:
-    log = begun(index=10, term=2, floor=12)
+def test_a_snapshot_joins_the_log_where_term_and_index_match() -> None:
+    log = new_replay(index=10, term=2, floor=12)
     read(log, BATCH, (None, entries(11, 14, term=3)))
     assert log.entries == entries(12, 14, term=3)
     assert log.joins(12, 3)
@@ -112,35 +114,35 @@ def test_a_snapshot_joins_where_term_and_index_are_the_logs() -> None:
 
 
 def test_a_snapshot_does_not_join_before_or_after_the_log() -> None:
-    before = begun(index=10, term=2, floor=9)
+    before = new_replay(index=10, term=2, floor=9)
     assert not before.joins(9, 2)
-    after = begun(index=10, term=2, floor=11)
+    after = new_replay(index=10, term=2, floor=11)
     assert not after.joins(11, 2)
-    assert begun(index=10, term=2, floor=10).joins(10, 2)
+    assert new_replay(index=10, term=2, floor=10).joins(10, 2)
 
 
 def test_the_base_moves_down_with_a_rewrite_before_it() -> None:
-    """A segment may begin with entries that the one before it had too, rewritten."""
-    log = begun(index=10, term=2, floor=10)
+    """A segment may begin by rewriting entries of the previous segment."""
+    log = new_replay(index=10, term=2, floor=10)
     read(log, BATCH, (None, entries(8, 12, term=3)))
     assert log.joins(10, 3)
     assert not log.joins(10, 2)
     assert log.entries == entries(10, 12, term=3)
-    low = begun(index=10, term=2, floor=7)
+    low = new_replay(index=10, term=2, floor=7)
     read(low, BATCH, (None, entries(8, 12, term=3)))
     assert not low.joins(7, 2), "the term there is not known any more"
 
 
 @given(st.integers(0, 2**32), st.integers(0, 12))
 def test_a_floor_only_leaves_out_what_is_below_it(seed: int, floor: int) -> None:
-    """Two ways, one result: with a floor, and without one and then cut."""
-    chance = random.Random(seed)
-    whole, floored = begun(), begun(floor=floor)
+    """Replaying with a floor gives the same log as replaying without one and then compacting."""
+    rng = random.Random(seed)
+    whole, floored = new_replay(), new_replay(floor=floor)
     hard_state: HardStateTuple = (1, 1, 0)
     for term in range(1, 8):
-        first = chance.randint(hard_state[2] + 1, whole.end.index + 1)
-        added = entries(first, first + chance.randint(0, 4), term)
-        hard_state = (term, 1, chance.randint(hard_state[2], added[-1][1]))
+        first = rng.randint(hard_state[2] + 1, whole.end.index + 1)
+        added = entries(first, first + rng.randint(0, 4), term)
+        hard_state = (term, 1, rng.randint(hard_state[2], added[-1][1]))
         for log in (whole, floored):
             read(log, BATCH, (hard_state, added))
     assert floored.end == whole.end
@@ -152,11 +154,11 @@ def test_a_floor_only_leaves_out_what_is_below_it(seed: int, floor: int) -> None
         assert floored.joins(floor, term) == expected
 
 
-def test_committed_entries_are_left_out_of_memory_where_there_are_many() -> None:
-    log = begun(memory_bytes=1000)
+def test_committed_entries_over_the_memory_limit_stay_on_disk() -> None:
+    log = new_replay(memory_bytes=1000)
     read(log, BATCH, ((1, 1, 0), entries(1, 5)))
     read(log, BATCH, ((1, 1, 4), entries(6, 9)))
-    assert log.entries == entries(1, 9)  # the first frame's last one is not committed
+    assert log.entries == entries(1, 9)  # the first frame's last entry is not committed
     read(log, BATCH, ((1, 1, 7), entries(10, 13)))
     assert log.entries == entries(6, 13)
     read(log, BATCH, ((2, 2, 8), entries(9, 9, term=2)))

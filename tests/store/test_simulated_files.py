@@ -23,7 +23,7 @@ def outcomes(files: SimulatedFiles) -> set[bytes]:
     return {files.crash().peek("/f") for _ in range(300)}
 
 
-def test_what_was_synced_is_there() -> None:
+def test_synced_data_survives() -> None:
     files, _ = with_file(b"0123456789")
     assert outcomes(files) == {b"0123456789"}
 
@@ -51,7 +51,7 @@ def test_a_truncation_is_lost_or_kept() -> None:
     assert {len(data) for data in outcomes(files)} == {3, 4, 8, 10}
 
 
-def test_a_refused_sync_drops_pages_that_no_later_sync_writes() -> None:
+def test_a_failed_sync_drops_pages_that_no_later_sync_writes() -> None:
     files, handle = with_file(bytes(8))
     files.write(handle, 0, b"aaaabbbb")
 
@@ -80,7 +80,7 @@ def test_names_are_lost_one_change_at_a_time() -> None:
     assert {tuple(files.crash().names("/")) for _ in range(20)} == {("g", "h")}
 
 
-def test_a_full_disk_takes_what_fits() -> None:
+def test_a_full_disk_writes_what_fits() -> None:
     files, handle = with_file(b"01")
     files.free_bytes = 3
     with pytest.raises(OSError, match="No space left"):
@@ -122,7 +122,7 @@ def test_the_same_seed_gives_the_same_disk() -> None:
     assert found[0] == found[1]
 
 
-def test_errors_are_the_systems() -> None:
+def test_errors_match_those_of_the_system() -> None:
     files, _ = with_file()
     files.mkdir("/d")
     with pytest.raises(FileNotFoundError):

@@ -1,4 +1,4 @@
-"""One snapshot file: in slices out, in blocks back, and no byte of it taken on trust."""
+"""A snapshot file is written in slices and read in blocks, and every byte of it is verified."""
 
 import errno
 import os
@@ -33,7 +33,7 @@ from tests.store.helpers import simulated, write_rows
 from tests.store.simulated_files import SimulatedFiles
 
 PATH = "/snapshot"
-ASIDE = "/snapshot.tmp"
+TEMPORARY_PATH = "/snapshot.tmp"
 STORE_ID = b"store"
 META = SnapshotMeta(7, 3, ConfState((1, 2), (3,)))
 LEVEL = 4
@@ -46,7 +46,7 @@ FIRST_FORMAT = (
 
 @pytest.fixture(params=[None, META], ids=["format 2", "format 1"])
 def first_meta(request: pytest.FixtureRequest) -> SnapshotMeta | None:
-    """Return what makes a writer write the first format, or the one of today."""
+    """Return the argument that selects the first file format or the current one."""
     return cast("SnapshotMeta | None", request.param)
 
 
@@ -60,15 +60,15 @@ def rows_of(count: int) -> list[SnapshotRow]:
     return [(b"/key%d" % number, number, None, b"v" * 10, "text") for number in range(count)]
 
 
-def begun(
+def new_writer(
     files: SimulatedFiles, first_meta: SnapshotMeta | None = None, store_id: bytes = STORE_ID
 ) -> SnapshotWriter:
-    return SnapshotWriter(files, ASIDE, store_id, lambda meta: PATH, first_meta)
+    return SnapshotWriter(files, TEMPORARY_PATH, store_id, lambda meta: PATH, first_meta)
 
 
 def written(rows: list[SnapshotRow], first_meta: SnapshotMeta | None = None) -> SimulatedFiles:
     files = simulated()
-    writer = begun(files, first_meta)
+    writer = new_writer(files, first_meta)
     write_rows(writer, TREE, rows)
     writer.finish(META, level_of(first_meta))
     return files
@@ -94,14 +94,14 @@ def rows_in(reader: SnapshotReader) -> list[SnapshotRow]:
 
 @pytest.mark.usefixtures("small_blocks")
 @pytest.mark.parametrize("count", [0, 1, 2, 3, 50])
-def test_rows_come_back(count: int, first_meta: SnapshotMeta | None) -> None:
+def test_rows_are_read_back(count: int, first_meta: SnapshotMeta | None) -> None:
     assert read(written(rows_of(count), first_meta)) == rows_of(count)
 
 
 @pytest.mark.usefixtures("small_blocks")
-def test_rows_are_of_the_machine_that_they_were_written_for() -> None:
+def test_rows_keep_their_state_machine() -> None:
     files = simulated()
-    writer = begun(files)
+    writer = new_writer(files)
     write_rows(writer, OTHER, rows_of(3))
     write_rows(writer, TREE, [(1,)])
     write_rows(writer, TREE, [(2,)])
@@ -115,8 +115,8 @@ def test_rows_are_of_the_machine_that_they_were_written_for() -> None:
     assert found == [*expected, (TREE, (1,)), (TREE, (2,)), (OTHER, (3,))]
 
 
-def test_the_first_format_is_the_first_releases_to_the_byte() -> None:
-    """What commit 1e02830 wrote for these rows."""
+def test_the_first_format_matches_the_first_release_byte_for_byte() -> None:
+    """The expected bytes are what commit 1e02830 wrote for these rows."""
     assert written([(1, b"a"), (2,)], META).peek(PATH).hex() == FIRST_FORMAT
 
 
@@ -124,16 +124,16 @@ values = st.none() | st.booleans() | st.integers(-(2**63), 2**64 - 1) | st.binar
 
 
 @given(st.lists(st.lists(values, max_size=4).map(tuple), max_size=30), st.integers(1, 100))
-def test_rows_of_any_shape_come_back(rows: list[SnapshotRow], block_bytes: int) -> None:
+def test_rows_of_any_shape_are_read_back(rows: list[SnapshotRow], block_bytes: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(snapshot_file, "BLOCK_BYTES", block_bytes)
         assert read(written(rows)) == rows
 
 
 @pytest.mark.usefixtures("small_blocks")
-def test_a_file_that_is_written_in_slices_has_no_name_before_it_is_whole() -> None:
+def test_a_file_gets_its_name_only_when_it_is_complete() -> None:
     files = simulated()
-    writer = begun(files)
+    writer = new_writer(files)
     sizes = []
     for row in rows_of(20):
         write_rows(writer, TREE, [row])
@@ -147,10 +147,10 @@ def test_a_file_that_is_written_in_slices_has_no_name_before_it_is_whole() -> No
 
 
 @pytest.mark.usefixtures("small_blocks")
-def test_packed_blocks_make_the_same_rows_at_a_receiver(first_meta: SnapshotMeta | None) -> None:
+def test_packed_blocks_give_the_receiver_the_same_rows(first_meta: SnapshotMeta | None) -> None:
     files = written(rows_of(20), first_meta)
     other = simulated(1)
-    writer = begun(other, first_meta, b"other")
+    writer = new_writer(other, first_meta, b"other")
     with SnapshotReader(files, PATH, STORE_ID) as reader:
         for block in reader.blocks():
             writer.write_packed(block)
@@ -161,7 +161,7 @@ def test_packed_blocks_make_the_same_rows_at_a_receiver(first_meta: SnapshotMeta
 
 def test_rows_and_packed_rows_keep_their_order() -> None:
     files = simulated()
-    writer = begun(files)
+    writer = new_writer(files)
     write_rows(writer, TREE, [(1,)])
     writer.write_packed(PackedRows(TREE, 2, msgpack.packb((2,)) + msgpack.packb((3,))))
     write_rows(writer, TREE, [(4,)])
@@ -179,14 +179,14 @@ def test_rows_and_packed_rows_keep_their_order() -> None:
         (0, b"\x01", "more than 0 rows"),
     ],
 )
-def test_what_is_not_whole_rows_is_not_taken(count: int, data: bytes, reason: str) -> None:
-    writer = begun(simulated())
+def test_blocks_with_incomplete_rows_are_rejected(count: int, data: bytes, reason: str) -> None:
+    writer = new_writer(simulated())
     with pytest.raises(ValueError, match=reason):
         writer.write_packed(PackedRows(TREE, count, data))
 
 
 @pytest.mark.usefixtures("small_blocks")
-def test_every_flipped_byte_is_found(first_meta: SnapshotMeta | None) -> None:
+def test_every_flipped_byte_is_detected(first_meta: SnapshotMeta | None) -> None:
     files = written(rows_of(6), first_meta)
     data = files.peek(PATH)
     for position in range(len(data)):
@@ -198,7 +198,7 @@ def test_every_flipped_byte_is_found(first_meta: SnapshotMeta | None) -> None:
 
 
 @pytest.mark.usefixtures("small_blocks")
-def test_every_prefix_and_every_byte_too_many_is_found(first_meta: SnapshotMeta | None) -> None:
+def test_every_truncation_and_every_extra_byte_is_detected(first_meta: SnapshotMeta | None) -> None:
     files = written(rows_of(6), first_meta)
     data = files.peek(PATH)
     for end in range(len(data)):
@@ -218,7 +218,7 @@ def read_all(files: SimulatedFiles) -> None:
 
 
 @pytest.mark.usefixtures("small_blocks")
-def test_a_block_that_is_lost_or_moved_is_found() -> None:
+def test_a_lost_or_moved_block_is_detected() -> None:
     files = written(rows_of(20))
     data = files.peek(PATH)
     with SnapshotReader(files, PATH, STORE_ID) as reader:
@@ -234,7 +234,7 @@ def test_a_block_that_is_lost_or_moved_is_found() -> None:
 
 
 def forged(head: Any, rows: list[bytes], foot: Any, version: int = 2) -> SimulatedFiles:
-    """Return a file with good checksums, and contents that our writer would not write."""
+    """Return a file with valid checksums, and contents that our writer would not produce."""
     body = msgpack.packb(head)
     crc = crc32(body, crc32(struct.pack("<II", version, len(body))))
     data = FILE_HEADER.pack(SNAPSHOT_MAGIC, version, len(body), crc) + body
@@ -247,7 +247,7 @@ def forged(head: Any, rows: list[bytes], foot: Any, version: int = 2) -> Simulat
     return files
 
 
-def test_a_foot_that_counts_something_else_is_found() -> None:
+def test_a_footer_with_wrong_counts_is_detected() -> None:
     for files in (
         forged([STORE_ID], [b"\x01"], [*META, LEVEL, 2, 1, 1]),
         forged([STORE_ID, *META], [b"\x01"], [2, 1, 1], version=1),
@@ -260,7 +260,7 @@ def test_a_foot_that_counts_something_else_is_found() -> None:
     "place",
     [(1, 2), (-1, 2, ((), ())), (1, "2", ((), ())), (1, 2, ((1.5,), ())), (1, 2, 3)],
 )
-def test_a_place_that_makes_no_sense_is_found(place: tuple[Any, ...]) -> None:
+def test_invalid_metadata_is_detected(place: tuple[Any, ...]) -> None:
     for files in (
         forged([STORE_ID], [], [*place, LEVEL]),
         forged([STORE_ID, *place], [], [0, 0, 0], version=1),
@@ -272,26 +272,26 @@ def test_a_place_that_makes_no_sense_is_found(place: tuple[Any, ...]) -> None:
             read_all(files)
 
 
-def test_a_head_or_foot_of_another_shape_is_found() -> None:
+def test_a_malformed_header_or_footer_is_detected() -> None:
     with pytest.raises(CorruptSnapshotError, match="its header at offset 0 is malformed"):
         read_all(forged(3, [], [*META, LEVEL, 0, 0, 0]))
     with pytest.raises(CorruptSnapshotError, match=r"its footer at offset \d+ is malformed"):
         read_all(forged([STORE_ID], [], 3))
 
 
-def test_a_snapshot_of_another_store_is_not_ours() -> None:
+def test_a_snapshot_of_another_store_is_rejected() -> None:
     with pytest.raises(CorruptSnapshotError, match="belongs to another data directory"):
         SnapshotReader(written([]), PATH, b"other")
 
 
 @pytest.mark.parametrize("row", [b"\xc1", b"\x92\x01", b"\x01\x02", b""])
-def test_whole_blocks_that_are_no_rows_name_the_file(row: bytes) -> None:
+def test_the_error_for_intact_blocks_with_invalid_rows_names_the_file(row: bytes) -> None:
     files = forged([STORE_ID], [row], [*META, LEVEL, 1, 1, len(row)])
     with pytest.raises(FatalError, match=r"^snapshot /snapshot: "):
         read(files)
 
 
-def test_rows_of_a_file_that_goes_bad_meanwhile_name_file_and_offset() -> None:
+def test_the_error_for_damage_after_opening_names_file_and_offset() -> None:
     files = written(rows_of(3))
     data = bytearray(files.peek(PATH))
     with SnapshotReader(files, PATH, STORE_ID) as reader:
@@ -301,7 +301,7 @@ def test_rows_of_a_file_that_goes_bad_meanwhile_name_file_and_offset() -> None:
             list(reader.rows())
 
 
-def refusing(files: SimulatedFiles, operation: str, skip: int = 0) -> None:
+def fail_operation(files: SimulatedFiles, operation: str, skip: int = 0) -> None:
     left = iter(range(skip))
 
     def on_operation(name: str, path: str) -> None:
@@ -331,20 +331,22 @@ def refusing(files: SimulatedFiles, operation: str, skip: int = 0) -> None:
         ),
     ],
 )
-def test_a_refusal_names_the_file(operation: str, skip: int, reason: str) -> None:
+def test_a_disk_error_names_the_file(operation: str, skip: int, reason: str) -> None:
     files = simulated()
-    refusing(files, operation, skip)
+    fail_operation(files, operation, skip)
     with pytest.raises(FatalError, match=f"^{reason}input/output error$"):
         write_six_rows(files)
 
 
 def write_six_rows(files: SimulatedFiles) -> None:
-    writer = begun(files)
+    writer = new_writer(files)
     write_rows(writer, TREE, rows_of(6))
     writer.finish(META, LEVEL)
 
 
-def test_what_is_read_back_wrong_is_no_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_file_that_reads_back_wrong_does_not_become_a_snapshot(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     files = simulated()
     write = files.write
     monkeypatch.setattr(
@@ -356,13 +358,13 @@ def test_what_is_read_back_wrong_is_no_snapshot(monkeypatch: pytest.MonkeyPatch)
         write_six_rows(files)
 
 
-def test_who_reads_it_first_may_refuse_it() -> None:
+def test_the_validation_callback_may_reject_a_snapshot() -> None:
     def refuse(reader: SnapshotReader) -> None:
         assert rows_in(reader) == rows_of(6)
         raise ValueError("not this one")
 
     files = simulated()
-    writer = begun(files)
+    writer = new_writer(files)
     write_rows(writer, TREE, rows_of(6))
     with pytest.raises(ValueError, match="not this one"):
         writer.finish(META, LEVEL, refuse)
@@ -371,18 +373,18 @@ def test_who_reads_it_first_may_refuse_it() -> None:
     assert files.names("/") == []
 
 
-def test_the_room_is_the_disks() -> None:
+def test_the_space_check_uses_the_free_space_of_the_disk() -> None:
     files = simulated()
-    writer = begun(files)
+    writer = new_writer(files)
     files.free_bytes = 5
     with pytest.raises(NoSpaceError, match=" 5 bytes are free"):
         writer.check_room(1)
-    refusing(files, "room")
+    fail_operation(files, "room")
     with pytest.raises(FatalError, match=r"^cannot check the free space for /snapshot.tmp: "):
         writer.check_room(1)
 
 
-def test_what_are_no_rows_is_known_from_damage() -> None:
+def test_invalid_rows_are_distinguished_from_damage() -> None:
     files = forged([STORE_ID], [b"\xa1\xff"], [*META, LEVEL, 1, 1, 2])
     with (
         SnapshotReader(files, PATH, STORE_ID) as reader,
@@ -391,26 +393,26 @@ def test_what_are_no_rows_is_known_from_damage() -> None:
         list(reader.rows())
 
 
-def test_a_snapshot_given_up_leaves_nothing() -> None:
+def test_an_aborted_snapshot_leaves_nothing_behind() -> None:
     files = simulated()
-    writer = begun(files)
+    writer = new_writer(files)
     write_rows(writer, TREE, rows_of(3))
     writer.abort()
     assert files.names("/") == []
-    again = begun(files)
-    refusing(files, "unlink")
+    again = new_writer(files)
+    fail_operation(files, "unlink")
     with pytest.raises(FatalError, match=r"^cannot remove /snapshot.tmp: "):
         again.abort()
 
 
-def test_what_an_earlier_attempt_left_is_replaced() -> None:
+def test_the_file_of_an_earlier_attempt_is_replaced() -> None:
     files = simulated()
-    write_rows(begun(files), TREE, rows_of(9))
+    write_rows(new_writer(files), TREE, rows_of(9))
     write_six_rows(files)
     assert read(files) == rows_of(6)
 
 
-def test_rows_may_come_from_a_generator_and_are_taken_once() -> None:
+def test_rows_may_come_from_a_generator_and_are_consumed_once() -> None:
     seen = []
 
     def rows() -> Iterator[SnapshotRow]:
@@ -419,7 +421,7 @@ def test_rows_may_come_from_a_generator_and_are_taken_once() -> None:
             yield (number,)
 
     files = simulated()
-    writer = begun(files)
+    writer = new_writer(files)
     write_rows(writer, TREE, rows())
     writer.finish(META, LEVEL)
     assert seen == [0, 1, 2]

@@ -1,4 +1,4 @@
-"""Entries that are on disk alone are found there, whatever has replaced what."""
+"""Entries that are only on disk are found there, even after the tail has been rewritten."""
 
 import errno
 
@@ -19,12 +19,12 @@ def location(offset: int, path: str = "a") -> FrameLocation:
     return FrameLocation(path, b"", offset, offset + 10)
 
 
-def test_a_span_ends_where_something_else_begins() -> None:
+def test_a_span_ends_where_another_begins() -> None:
     spans = Spans(4, 1, span_bytes=30)
     spans.note(entries(5, 6), location(0))
     spans.note(entries(7, 7), location(10))
     assert spans.read_range(5, 8) == (5, 8, FrameLocation("a", b"", 0, 20))
-    spans.note(entries(7, 9), location(20))  # in place of another
+    spans.note(entries(7, 9), location(20))  # replaces an earlier entry
     assert spans.read_range(6, 10) == (6, 7, FrameLocation("a", b"", 0, 20))
     assert spans.read_range(8, 10) == (8, 10, location(20))
     spans.note(entries(10, 10, term=2) + entries(11, 11, term=3), location(30))
@@ -39,14 +39,14 @@ def test_a_span_ends_where_something_else_begins() -> None:
         spans.read_range(10, 12)
 
 
-def test_a_span_has_a_size() -> None:
+def test_a_span_has_a_size_limit() -> None:
     spans = Spans(0, 0, span_bytes=20)
     for index in range(1, 6):
         spans.note(entries(index, index), location(10 * index))
     assert [spans.read_range(index, 9)[:2] for index in (1, 3, 5)] == [(1, 3), (3, 5), (5, 9)]
 
 
-def held(member: Member) -> list[Entry]:
+def expected_entries(member: Member) -> list[Entry]:
     return list(member.state.entries[member.storage.first_index() - 1 :])
 
 
@@ -54,20 +54,20 @@ def refuse(path: str) -> int:
     raise OSError(errno.EMFILE, "")
 
 
-def test_all_is_found_whatever_a_member_has_done() -> None:
-    class Looking(Member):
+def test_all_entries_are_found_after_any_history() -> None:
+    class CheckingMember(Member):
         def append(self, entries=(), hard_state=None) -> None:  # type: ignore[no-untyped-def]
             super().append(entries, hard_state)
-            assert log_of(self.storage) == held(self)
+            assert log_of(self.storage) == expected_entries(self)
             low, high = self.storage.first_index(), self.storage.first_in_memory()
             if low < high:
                 found = self.storage.reader(low, high, 1)()
-                assert found == held(self)[:1]
+                assert found == expected_entries(self)[:1]
 
-    script(Looking(simulated()))
+    script(CheckingMember(simulated()))
 
 
-def test_what_cannot_be_read_is_told_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_read_error_is_reported_once(monkeypatch: pytest.MonkeyPatch) -> None:
     member = Member(simulated())
     member.start()
     member.extend(20)
@@ -79,10 +79,10 @@ def test_what_cannot_be_read_is_told_once(monkeypatch: pytest.MonkeyPatch) -> No
             read()
     assert "too many open files" in str(member.storage.take_read_failure())
     assert member.storage.take_read_failure() is None
-    assert read() == held(member)[:1]
+    assert read() == expected_entries(member)[:1]
 
 
-def test_what_is_kept_behind_a_snapshot_stays_on_the_disk() -> None:
+def test_entries_kept_before_a_snapshot_stay_on_disk() -> None:
     member = Member(simulated())
     member.start()
     member.extend(20, size=60)
@@ -95,4 +95,4 @@ def test_what_is_kept_behind_a_snapshot_stays_on_the_disk() -> None:
         member.extend(5, size=60)
         member.purge()
     assert member.storage.first_in_memory() > 6
-    assert log_of(member.storage) == held(member)
+    assert log_of(member.storage) == expected_entries(member)

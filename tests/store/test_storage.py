@@ -1,4 +1,4 @@
-"""The Storage that consensus asks for: two halves, a disk and a view, that never get ahead."""
+"""The Storage that consensus uses. Its in-memory view never gets ahead of the disk."""
 
 import errno
 import os
@@ -39,13 +39,13 @@ def member() -> Member:
     return started
 
 
-def test_it_is_what_consensus_asks_for(member: Member) -> None:
+def test_storage_implements_the_consensus_interface(member: Member) -> None:
     storage: interfaces.Storage = member.storage
     assert storage.initial_state() == (HardState(), SnapshotMeta())
     assert (storage.first_index(), storage.last_index(), storage.term(0)) == (1, 0, 0)
 
 
-def test_what_comes_out_is_the_consensus_own_values(member: Member) -> None:
+def test_storage_returns_the_types_of_consensus(member: Member) -> None:
     member.extend(3)
     member.snapshot()
     member.extend(2)
@@ -59,7 +59,7 @@ def test_what_comes_out_is_the_consensus_own_values(member: Member) -> None:
     assert isinstance(first, Entry)
 
 
-def test_what_is_written_is_not_readable_before_it_is_stable(member: Member) -> None:
+def test_written_entries_are_not_readable_before_they_are_stable(member: Member) -> None:
     batch = (HardState(1, 1, 1), [entry(1), entry(2)])
     member.storage.write(*batch)
     assert member.storage.last_index() == 0
@@ -69,7 +69,7 @@ def test_what_is_written_is_not_readable_before_it_is_stable(member: Member) -> 
     assert member.storage.initial_state()[0] == batch[0]
 
 
-def test_nothing_to_write_costs_nothing(member: Member) -> None:
+def test_an_empty_write_does_no_io(member: Member) -> None:
     before = member.files.operation_count
     member.storage.write(None, [])
     member.storage.mark_persisted(None, [])
@@ -96,14 +96,14 @@ def test_the_log_is_not_compacted_before_its_snapshot_is_durable(member: Member)
     assert member.storage.term(5) == 1
 
 
-def test_a_snapshot_is_not_taken_of_what_is_not_durable(member: Member) -> None:
+def test_a_snapshot_of_entries_that_are_not_durable_is_rejected(member: Member) -> None:
     member.extend(2)
     with pytest.raises(FatalError, match="will not take a snapshot at 3: the log ends at 2"):
         save_snapshot(member.storage, SnapshotMeta(3, 1, CONF), [])
 
 
 @pytest.mark.parametrize("meta", [SnapshotMeta(2, 9, CONF), SnapshotMeta(3, 1, CONF)])
-def test_a_snapshot_of_another_log_is_not_taken_note_of(member: Member, meta: SnapshotMeta) -> None:
+def test_a_snapshot_of_another_log_is_rejected(member: Member, meta: SnapshotMeta) -> None:
     member.extend(2)
     with pytest.raises(FatalError, match="does not match the log"):
         member.storage.snapshot_saved(meta)
@@ -131,7 +131,7 @@ def test_the_newest_snapshot_can_be_sent(member: Member) -> None:
         assert entries_in(reader.rows()) == list(member.state.entries[:3])
 
 
-def test_a_snapshot_that_went_away_is_named(member: Member) -> None:
+def test_a_missing_snapshot_is_named_in_the_error(member: Member) -> None:
     member.extend(3)
     member.extend(1)
     member.snapshot()
@@ -141,7 +141,7 @@ def test_a_snapshot_that_went_away_is_named(member: Member) -> None:
         member.storage.open_snapshot()
 
 
-def test_rows_of_a_snapshot_that_went_away_name_it(member: Member) -> None:
+def test_reading_rows_of_a_missing_snapshot_names_it(member: Member) -> None:
     member.extend(3)
     member.extend(1)
     member.snapshot()
@@ -176,10 +176,10 @@ def test_a_received_snapshot_can_be_read_before_it_is_installed(member: Member) 
     assert member.storage.snapshot_meta() == SnapshotMeta()
     assert member.storage.open_snapshot() is None
     member.stop()
-    member.start()  # finds what was acknowledged, and nothing else
+    member.start()  # finds exactly the acknowledged state
 
 
-def test_a_received_snapshot_cannot_be_read_before_it_is_whole(member: Member) -> None:
+def test_a_received_snapshot_cannot_be_read_before_it_is_complete(member: Member) -> None:
     meta = SnapshotMeta(9, 2, CONF)
     write_rows(member.storage.snapshots.begin_received(), FIRST_MACHINE, [entry(9)])
     with pytest.raises(FatalError, match=r"snapshot /data/.*\.received: cannot open it"):
@@ -191,7 +191,7 @@ def test_a_snapshot_that_was_not_received_cannot_be_installed(member: Member) ->
         member.storage.install(SnapshotMeta(9, 1, CONF), HardState(1, 0, 9))
 
 
-def test_an_ignored_snapshot_does_not_displace_the_one_to_fall_back_to() -> None:
+def test_an_ignored_snapshot_does_not_displace_the_fallback() -> None:
     member = Member(simulated(), Limits(snapshots_max=2))
     member.start()
     member.extend(3)
@@ -235,8 +235,8 @@ def test_retention_of_0_keeps_all() -> None:
     assert len(member.files.names("/data/snapshots")) == 6
 
 
-def test_retention_does_not_count_what_is_newer_than_the_snapshot_in_use() -> None:
-    """One that was renamed and is not yet read back must not push out the one in use."""
+def test_retention_ignores_snapshots_newer_than_the_one_in_use() -> None:
+    """A snapshot that is renamed but not yet verified must not displace the one in use."""
     member = Member(simulated(), Limits(snapshots_max=1))
     member.start()
     member.extend(3)
@@ -247,7 +247,7 @@ def test_retention_does_not_count_what_is_newer_than_the_snapshot_in_use() -> No
     assert len(member.files.names("/data/snapshots")) == 2
 
 
-def test_a_refused_removal_of_a_snapshot_names_it() -> None:
+def test_a_failed_removal_of_a_snapshot_names_it() -> None:
     member = Member(simulated(), Limits(snapshots_max=1))
     member.start()
     for _ in range(3):
@@ -270,7 +270,7 @@ def test_a_refused_removal_of_a_snapshot_names_it() -> None:
         ("fsync_dir", "cannot clean up /data/snapshots: input/output error"),
     ],
 )
-def test_a_snapshot_directory_that_refuses_stops_the_start(operation: str, text: str) -> None:
+def test_an_error_in_the_snapshot_directory_stops_the_start(operation: str, text: str) -> None:
     member = Member(simulated())
     member.start()
     member.stop()
@@ -284,7 +284,7 @@ def test_a_snapshot_directory_that_refuses_stops_the_start(operation: str, text:
         member.start()
 
 
-def test_a_log_directory_that_refuses_stops_the_start() -> None:
+def test_an_error_in_the_log_directory_stops_the_start() -> None:
     member = Member(simulated())
     member.start()
     member.stop()
@@ -326,8 +326,8 @@ for index in range(1, 10**9):
 """
 
 
-def test_what_a_killed_process_acknowledged_is_there(tmp_path: Path) -> None:
-    """On the real file system, over several segments."""
+def test_writes_acknowledged_by_a_killed_process_survive(tmp_path: Path) -> None:
+    """This runs on the real file system, over several segments."""
     path = str(tmp_path / "data")
     writer = subprocess.Popen(
         [sys.executable, "-c", WRITER, path], stdout=subprocess.PIPE, text=True

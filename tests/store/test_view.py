@@ -1,4 +1,4 @@
-"""The log in memory against a plain list."""
+"""The in-memory log, compared with a plain list."""
 
 import random
 from collections.abc import Sequence
@@ -20,7 +20,7 @@ def view(index: int = 0, last: int = 0) -> LogView:
     return LogView(index, 1, entries(index + 1, last))
 
 
-def test_entries_are_bounded_by_bytes_but_never_none() -> None:
+def test_reads_are_limited_by_size_but_return_at_least_one_entry() -> None:
     log = view(0, 10)
     size = 10 + ENTRY_OVERHEAD_BYTES
     assert log.entries(3, 9, 0) == entries(3, 3)
@@ -30,7 +30,7 @@ def test_entries_are_bounded_by_bytes_but_never_none() -> None:
 
 
 @pytest.mark.parametrize(("low", "high"), [(5, 7), (0, 6), (6, 12)])
-def test_entries_outside_are_refused(low: int, high: int) -> None:
+def test_entries_out_of_range_are_rejected(low: int, high: int) -> None:
     with pytest.raises(LookupError, match="are outside 6 to 10"):
         view(5, 10).entries(low, high, 100)
 
@@ -44,17 +44,17 @@ def test_terms_reach_from_the_compacted_entry_to_the_last() -> None:
 
 
 @pytest.mark.parametrize("first", [5, 12])
-def test_a_gap_or_a_compacted_entry_is_refused(first: int) -> None:
+def test_a_gap_or_a_compacted_entry_is_rejected(first: int) -> None:
     with pytest.raises(FatalError, match=f"entry {first} does not continue the log"):
         view(5, 10).extend(entries(first, first))
 
 
-def test_compaction_past_the_end_is_refused() -> None:
+def test_compaction_past_the_end_is_rejected() -> None:
     with pytest.raises(LookupError):
         view(0, 5).compact(6)
 
 
-def test_compaction_gives_memory_back_a_slice_at_a_time() -> None:
+def test_compaction_frees_memory_a_slice_at_a_time() -> None:
     count = 5 * RELEASE_COUNT
     log = view(0, count)
     log.compact(count)
@@ -67,7 +67,7 @@ def test_compaction_gives_memory_back_a_slice_at_a_time() -> None:
 
 
 @pytest.mark.parametrize("batch", [1, RELEASE_COUNT, 3 * RELEASE_COUNT])
-def test_the_memory_that_waits_shrinks_however_large_the_batches_are(batch: int) -> None:
+def test_unfreed_memory_shrinks_however_large_the_batches_are(batch: int) -> None:
     log = view()
     for _ in range(60):
         first = log.last_index + 1
@@ -76,7 +76,7 @@ def test_the_memory_that_waits_shrinks_however_large_the_batches_are(batch: int)
     assert len(log._entries) <= 6 * max(batch, RELEASE_COUNT)
 
 
-def test_the_log_begins_anew_after_an_installed_snapshot() -> None:
+def test_an_installed_snapshot_resets_the_log() -> None:
     log = LogView(20, 3, [])
     assert (log.compacted_index, log.last_index, log.term(20)) == (20, 20, 3)
     log.extend(entries(21, 22))
@@ -90,7 +90,7 @@ operations = st.lists(
 
 
 @given(operations)
-def test_the_view_is_a_list_whose_head_is_forgotten(steps: list[tuple[str, int]]) -> None:
+def test_the_view_behaves_like_a_list_with_a_compacted_prefix(steps: list[tuple[str, int]]) -> None:
     log = view()
     compacted, kept = 0, [(1, 0, 0, b"")]  # kept[0] is the compacted entry
     for term, (operation, number) in enumerate(steps, start=2):
@@ -119,7 +119,7 @@ def memory_bytes(some: Sequence[EntryTuple]) -> int:
     return sum(len(entry[3]) + ENTRY_MEMORY_BYTES for entry in some)
 
 
-def test_what_takes_memory_is_counted_whatever_becomes_of_it() -> None:
+def test_memory_use_is_counted_correctly_after_any_operation() -> None:
     source = random.Random(3)
     log = view(0, 30)
     for _ in range(300):
@@ -135,7 +135,7 @@ def test_what_takes_memory_is_counted_whatever_becomes_of_it() -> None:
         assert log.size_bytes == memory_bytes(log._entries[log._released :])
 
 
-def test_the_oldest_are_forgotten_while_all_take_too_much() -> None:
+def test_the_oldest_entries_are_evicted_while_memory_is_over_the_limit() -> None:
     log = view(0, 3 * RELEASE_COUNT)
     room_bytes = memory_bytes(entries(1, 20))
     log.shrink(0, room_bytes)

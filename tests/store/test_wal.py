@@ -1,4 +1,4 @@
-"""Appending, cutting, purging; and the log's refusal to go on after its disk refused."""
+"""Appending to, cutting and purging the WAL. After a disk error, it rejects all further writes."""
 
 import errno
 import os
@@ -35,7 +35,7 @@ def fill(wal: Wal, count: int) -> None:
         wal.append(HardState(1, 1, index - 1), [entry(index, 1, 60)])
 
 
-def refuse(files: SimulatedFiles, operation: str) -> None:
+def fail_operation(files: SimulatedFiles, operation: str) -> None:
     def on_operation(name: str, path: str) -> None:
         if name == operation:
             raise OSError(errno.EIO, os.strerror(errno.EIO), path)
@@ -89,7 +89,7 @@ def test_preallocation_pauses_while_the_recent_frames_are_large() -> None:
     assert has_zeros()
 
 
-def test_a_frame_that_preallocates_is_not_begun() -> None:
+def test_a_frame_that_needs_preallocation_is_not_written_asynchronously() -> None:
     files, wal = new_log(10**6, ahead_bytes=300)
     before = files.operation_count
     assert wal.begin_append(None, [entry(1)]) is None
@@ -111,7 +111,7 @@ def test_a_small_append_counts_as_a_few_pages_written(tmp_path: Path) -> None:
     assert written_bytes() - before <= 50 * 4 * os.sysconf("SC_PAGE_SIZE")
 
 
-def test_a_log_goes_on_over_the_zeros_that_it_left() -> None:
+def test_a_reopened_log_reuses_its_preallocated_zeros() -> None:
     files, wal = new_log(1000, ahead_bytes=300)
     fill(wal, 1)
     path = f"{WAL}/{files.names(WAL)[0]}"
@@ -130,7 +130,7 @@ def test_a_log_goes_on_over_the_zeros_that_it_left() -> None:
         assert wal.end.index == 1 + count
 
 
-def test_a_frame_that_is_made_durable_beside_is_the_same_and_counts_at_its_end() -> None:
+def test_an_asynchronous_append_writes_the_same_bytes_and_counts_once_synced() -> None:
     files, wal = new_log(10**6)
     others, other = new_log(10**6)
     path = f"{WAL}/{files.names(WAL)[0]}"
@@ -146,7 +146,7 @@ def test_a_frame_that_is_made_durable_beside_is_the_same_and_counts_at_its_end()
     assert files.peek(path) == others.peek(path)
 
 
-def test_a_frame_that_did_not_become_durable_is_the_last() -> None:
+def test_no_frame_follows_a_failed_sync() -> None:
     files, wal = new_log(10**6)
     path = f"{WAL}/{files.names(WAL)[0]}"
     size = len(files.peek(path))
@@ -159,7 +159,7 @@ def test_a_frame_that_did_not_become_durable_is_the_last() -> None:
     assert wal.end.index == 0
 
 
-def test_a_frame_that_needs_a_new_segment_is_not_begun() -> None:
+def test_a_frame_that_needs_a_new_segment_is_not_written_asynchronously() -> None:
     files, wal = new_log()
     fill(wal, 3)
     before = files.operation_count
@@ -171,7 +171,7 @@ def test_a_frame_that_needs_a_new_segment_is_not_begun() -> None:
     assert len(wal.segments) == 3
 
 
-def test_what_raft_never_does_is_not_begun_either() -> None:
+def test_an_invalid_asynchronous_append_is_rejected_too() -> None:
     _, wal = new_log()
     with pytest.raises(FatalError, match="will not write to the log"):
         wal.begin_append(None, [entry(3)])
@@ -190,12 +190,12 @@ def test_segments_are_cut_past_their_limit_and_named_by_their_first_entry() -> N
 
 
 @pytest.mark.parametrize("operation", ["write", "fdatasync"])
-def test_nothing_is_tried_again_after_a_refusal(operation: str) -> None:
+def test_nothing_is_retried_after_a_disk_error(operation: str) -> None:
     files, wal = new_log(10**6)
     fill(wal, 2)
     path = f"{WAL}/{files.names(WAL)[0]}"
     size = len(files.peek(path))
-    refuse(files, operation)
+    fail_operation(files, operation)
     reason = rf"^cannot write \d+ bytes at offset {size} of {path}: input/output error$"
     with pytest.raises(FatalError, match=reason):
         fill(wal, 1)
@@ -213,10 +213,10 @@ def test_nothing_is_tried_again_after_a_refusal(operation: str) -> None:
 
 
 @pytest.mark.parametrize("operation", ["create", "write", "fdatasync", "rename", "fsync_dir"])
-def test_a_refused_cut_ends_the_log_and_loses_nothing(operation: str) -> None:
+def test_a_failed_cut_stops_the_log_and_loses_nothing(operation: str) -> None:
     files, wal = new_log()
     fill(wal, 2)
-    refuse(files, operation)
+    fail_operation(files, operation)
     with pytest.raises(FatalError, match=r"cannot create a segment in /wal: input/output error"):
         fill(wal, 1)
     files.on_operation = None
@@ -224,17 +224,17 @@ def test_a_refused_cut_ends_the_log_and_loses_nothing(operation: str) -> None:
         fill(wal, 1)
 
 
-def test_a_refused_creation_names_the_directory() -> None:
+def test_a_failed_creation_names_the_directory() -> None:
     files = simulated()
     with pytest.raises(FatalError, match=r"cannot create a write-ahead log in /wal: no such file"):
         Wal.create(files, WAL, STORE_ID, b"", Limits(segment_bytes=100))
 
 
 @pytest.mark.parametrize("operation", ["unlink", "fsync_dir"])
-def test_a_refused_purge_ends_the_log(operation: str) -> None:
+def test_a_failed_purge_stops_the_log(operation: str) -> None:
     files, wal = new_log()
     fill(wal, 7)
-    refuse(files, operation)
+    fail_operation(files, operation)
     with pytest.raises(FatalError, match=r"cannot remove /wal/0000000000000001-.*: input/output"):
         wal.purge(6, 1)
 
@@ -243,7 +243,7 @@ def test_a_refused_purge_ends_the_log(operation: str) -> None:
     ("snapshot_index", "segments_max", "left"),
     [(6, 1, 1), (6, 2, 2), (6, 4, 4), (6, 0, 4), (5, 1, 2), (3, 1, 3), (1, 1, 4), (0, 1, 4)],
 )
-def test_purge_keeps_what_the_snapshot_needs_and_as_many_as_asked(
+def test_purge_keeps_the_needed_segments_and_the_configured_number(
     snapshot_index: int, segments_max: int, left: int
 ) -> None:
     files, wal = new_log()
@@ -266,7 +266,7 @@ def test_purge_keeps_what_the_snapshot_needs_and_as_many_as_asked(
         ((1, 1, 4), []),
     ],
 )
-def test_what_raft_never_does_is_refused_before_it_is_written(
+def test_an_invalid_append_is_rejected_before_it_is_written(
     hard_state: tuple[int, int, int] | None, entries: list[tuple[int, int, int, bytes]]
 ) -> None:
     files, wal = new_log(10**6)
@@ -282,9 +282,7 @@ def test_what_raft_never_does_is_refused_before_it_is_written(
     ("hard_state", "index"),
     [((2, 0, 2), 2), ((2, 0, 8), 9), ((2, 0, 10), 9), ((0, 0, 9), 9), ((1, 2, 9), 9)],
 )
-def test_an_install_that_raft_never_does_is_refused(
-    hard_state: tuple[int, int, int], index: int
-) -> None:
+def test_an_invalid_install_is_rejected(hard_state: tuple[int, int, int], index: int) -> None:
     files, wal = new_log(10**6)
     fill(wal, 3)
     before = files.operation_count
@@ -293,7 +291,7 @@ def test_an_install_that_raft_never_does_is_refused(
     assert files.operation_count == before
 
 
-def test_a_closed_log_refuses_and_closes_once() -> None:
+def test_a_closed_log_rejects_writes_and_closes_only_once() -> None:
     files, wal = new_log()
     wal.close()
     wal.close()
@@ -302,17 +300,17 @@ def test_a_closed_log_refuses_and_closes_once() -> None:
     assert files.names(WAL)
 
 
-def test_a_refused_resume_names_the_segment() -> None:
+def test_a_failed_resume_names_the_segment() -> None:
     files, wal = new_log()
     fill(wal, 1)
     wal.close()
     found = scan(files, WAL, STORE_ID)
-    refuse(files, "fdatasync")
+    fail_operation(files, "fdatasync")
     with pytest.raises(FatalError, match=r"cannot persist /wal/.*: input/output error"):
         Wal.resume(files, WAL, found, LogEnd(1, 1, (1, 1, 0)), Limits(segment_bytes=300))
 
 
-def test_a_whole_frame_that_makes_no_sense_is_not_taken_for_a_tear() -> None:
+def test_an_intact_but_invalid_frame_is_not_taken_for_a_torn_write() -> None:
     files, wal = new_log()
     fill(wal, 1)
     wal.close()

@@ -29,7 +29,7 @@ from tests.store.simulated_files import SimulatedFiles
 
 WAL = f"{DATA}/wal"
 PAGE_BYTES = 64
-#: Where frames end is where the file does.
+#: Without preallocation, the file ends with its last frame.
 KEEP_ALL = Limits(segment_bytes=400, ahead_bytes=0, wals_max=0, snapshots_max=0)
 
 
@@ -53,14 +53,14 @@ def recovered_state(files: SimulatedFiles) -> tuple[State, list[TornTail]]:
     return state, [note for note in recovered.findings if isinstance(note, TornTail)]
 
 
-def test_the_log_has_segments_and_frames_enough_to_mean_something() -> None:
+def test_the_test_log_has_enough_segments_and_frames() -> None:
     member, _ = small_log()
     counts = [len(frame_offsets(member.files.peek(path))) for path in segment_paths(member.files)]
     assert len(counts) >= 3
     assert min(counts) >= 2
 
 
-def test_every_prefix_of_the_last_frame_is_cut_and_said() -> None:
+def test_every_prefix_of_the_last_frame_is_cut_and_reported() -> None:
     member, states = small_log()
     path = segment_paths(member.files)[-1]
     data = member.files.peek(path)
@@ -98,7 +98,7 @@ def test_every_prefix_with_a_lost_page_before_its_end_is_cut() -> None:
     assert tried > 100
 
 
-def test_zeros_after_the_last_frame_are_for_the_next() -> None:
+def test_zeros_after_the_last_frame_are_kept_for_the_next() -> None:
     member, states = small_log()
     path = segment_paths(member.files)[-1]
     data = member.files.peek(path)
@@ -108,7 +108,7 @@ def test_zeros_after_the_last_frame_are_for_the_next() -> None:
 
 
 def log_over_zeros() -> tuple[Member, list[State], str, int, int]:
-    """Return a log whose last frame has zeros behind it, its path, and where that frame is."""
+    """Return a log with zeros after its last frame, its path, and that frame's position."""
     member, states = small_log(9, AHEAD)
     path = segment_paths(member.files)[-1]
     data = member.files.peek(path)
@@ -117,7 +117,7 @@ def log_over_zeros() -> tuple[Member, list[State], str, int, int]:
     return member, states, path, last, end
 
 
-def test_every_tear_of_a_frame_over_zeros_is_cut_and_the_log_goes_on() -> None:
+def test_every_torn_frame_over_zeros_is_cut_and_the_log_continues() -> None:
     member, states, path, last, end = log_over_zeros()
     data = member.files.peek(path)
     pages = range(last // PAGE_BYTES, end // PAGE_BYTES + 1)
@@ -139,7 +139,7 @@ def test_every_tear_of_a_frame_over_zeros_is_cut_and_the_log_goes_on() -> None:
         assert recovered_state(files) == (whole, [])
 
 
-def test_a_byte_in_the_zeros_is_cut_and_said() -> None:
+def test_a_byte_in_the_zeros_is_cut_and_reported() -> None:
     member, states, path, _, end = log_over_zeros()
     data = member.files.peek(path)
     for position in range(end, len(data)):
@@ -192,8 +192,8 @@ def test_a_flipped_byte_before_the_last_frame_stops_the_start(mask: int) -> None
             assert files.peek(path) == bytes(damaged), "nothing was changed"
 
 
-def test_rot_before_a_torn_last_frame_stops_the_start() -> None:
-    """The torn frame's head proves that the one before it had been durable."""
+def test_corruption_before_a_torn_last_frame_stops_the_start() -> None:
+    """The torn frame's header proves that the previous frame was durable."""
     member, _ = small_log()
     path = segment_paths(member.files)[-1]
     data = bytearray(member.files.peek(path))
@@ -204,9 +204,11 @@ def test_rot_before_a_torn_last_frame_stops_the_start() -> None:
         recovered_state(member.files)
 
 
-def test_bytes_of_a_users_value_do_not_pass_for_a_frame() -> None:
-    """A value that holds whole frames of this very segment, as a client could who reads backups
-    of another member, is data: neither its frames nor its heads are where they say.
+def test_a_value_is_not_mistaken_for_a_frame() -> None:
+    """A value that contains valid frames of this very segment is still only data.
+
+    A client could build one from another member's backup, but its frames are not at the offsets
+    that they record.
     """
     member, _ = small_log(1)
     member.start()
@@ -264,7 +266,7 @@ def test_bytes_after_the_end_of_a_segment_that_is_not_the_last_are_removed() -> 
     assert member.files.peek(path) == data
 
 
-def test_a_segment_of_another_store_is_refused() -> None:
+def test_a_segment_of_another_store_is_rejected() -> None:
     member, _ = small_log()
     other = Member(simulated(2), KEEP_ALL)
     other.start()
@@ -275,7 +277,7 @@ def test_a_segment_of_another_store_is_refused() -> None:
         recovered_state(member.files)
 
 
-def test_a_renamed_segment_is_refused() -> None:
+def test_a_renamed_segment_is_rejected() -> None:
     member, _ = small_log()
     first, second = segment_paths(member.files)[:2]
     member.files.poke(first, member.files.peek(second))
@@ -283,7 +285,7 @@ def test_a_renamed_segment_is_refused() -> None:
         recovered_state(member.files)
 
 
-def test_a_strange_file_is_noted_and_left_alone() -> None:
+def test_an_unknown_file_is_reported_and_left_alone() -> None:
     member, states = small_log()
     member.files.close(member.files.create(f"{WAL}/lost+found"))
     data_dir, recovered = open_store(member.files, SMALL)
@@ -295,7 +297,7 @@ def test_a_strange_file_is_noted_and_left_alone() -> None:
     data_dir.close()
 
 
-def test_a_torn_frame_leaves_nothing_for_later_frames_to_trip_over() -> None:
+def test_a_torn_frame_leaves_nothing_that_affects_later_frames() -> None:
     member, _ = small_log(2)
     path = segment_paths(member.files)[-1]
     data = member.files.peek(path)

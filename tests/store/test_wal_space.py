@@ -35,7 +35,7 @@ class Log:
         return self.storage.purge()
 
 
-def test_new_segments_do_not_cost_the_fallback_to_the_previous_snapshot() -> None:
+def test_new_segments_do_not_purge_the_fallback_to_the_previous_snapshot() -> None:
     log = Log(wals_max=5)
     for count in (5, 3):
         log.append(count)

@@ -25,18 +25,18 @@ def python_files(*folders: str) -> list[Path]:
 
 @cache
 def tree_of(path: Path) -> ast.Module:
-    """Return what a Python file says; several tests look at each."""
+    """Return a Python file's syntax tree, cached because several tests read each file."""
     return ast.parse(path.read_bytes())
 
 
 @cache
 def nodes_of(path: Path) -> list[ast.AST]:
-    """Return all parts of it, the outer ones first."""
+    """Return all nodes of a file's syntax tree, outermost first."""
     return [*ast.walk(tree_of(path))]
 
 
 def text_files() -> Iterator[Path]:
-    """Yield every file that people write, code and prose."""
+    """Yield every source and prose file that is not generated."""
     for folder in (*CODE, "deploy", "docs"):
         for path in sorted((ROOT / folder).rglob("*")):
             if path.is_file() and path.suffix in _TEXT_SUFFIXES and "__pycache__" not in path.parts:
@@ -45,11 +45,11 @@ def text_files() -> Iterator[Path]:
 
 
 def prose_files() -> list[Path]:
-    """Return what users read."""
+    """Return the files of the user documentation."""
     top = [ROOT / name for name in ("README.md", "CONTRIBUTING.md", "SECURITY.md")]
     return [*top, *sorted((ROOT / "docs").glob("*.md"))]
 
 
 def name_of(path: Path) -> str:
-    """Return how a failure names a file."""
+    """Return a file's name for failure messages."""
     return str(path.relative_to(ROOT))

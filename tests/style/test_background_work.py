@@ -9,14 +9,14 @@ from collections import Counter
 
 from tests.style.files import name_of, nodes_of, python_files
 
-#: These return a future that keeps an exception to itself, or bypass the supervision.
+#: These return a future that hides its exception, or they bypass the supervision.
 UNSUPERVISED = {
     "create_task", "ensure_future", "Task", "run_coroutine_threadsafe", "run_in_executor",
     "DaemonThreads", "ThreadPoolExecutor", "ProcessPoolExecutor", "start_new_thread",
     "Runner", "new_event_loop", "run_forever", "run_until_complete", "set_exception_handler",
 }  # fmt: skip
 
-#: By file: how many such calls it has, and what becomes of an exception.
+#: By file: the number of such calls, and how an exception is handled.
 OWNED = {
     "server/backup/shipping/worker.py": (2, "the session awaits each job, and reports its failure"),
     "base/loops.py": (1, "the caller awaits it"),
@@ -70,7 +70,7 @@ OWNED = {
 
 
 def called(node: ast.AST) -> str:
-    """Return the last name of what a node calls, or an empty string if it is no call."""
+    """Return the last name of the function that a node calls, or "" if it is not a call."""
     if not isinstance(node, ast.Call):
         return ""
     name = getattr(node.func, "attr", None) or getattr(node.func, "id", "")

@@ -1,9 +1,9 @@
-"""Each suite has its share of the ten minutes that `make check test` may take."""
+"""Each suite has a share of the ten minutes that `make check test` may take."""
 
 from tests.conftest import BUDGETS_S, TEST_BUDGET_S, TESTS
 
 #: Folders of `tests` that are not run by `make test`.
-APART = {"acceptance"}
+NOT_IN_MAKE_TEST = {"acceptance"}
 
 
 def test_every_suite_has_a_budget() -> None:
@@ -11,7 +11,7 @@ def test_every_suite_has_a_budget() -> None:
     assert {*suites, "top"} == set(BUDGETS_S)
 
 
-def test_the_budgets_fit_into_what_all_may_take() -> None:
-    shares = {suite: s for suite, s in BUDGETS_S.items() if suite not in APART}
+def test_the_budgets_fit_into_the_total() -> None:
+    shares = {suite: s for suite, s in BUDGETS_S.items() if suite not in NOT_IN_MAKE_TEST}
     assert sum(shares.values()) <= TEST_BUDGET_S
     assert TEST_BUDGET_S <= 520  # the rest is for `make check` and the start of the workers

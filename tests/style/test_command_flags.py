@@ -152,7 +152,7 @@ def find_untested(program: Program) -> list[str]:
 
 
 def names(text: str, flag: str) -> bool:
-    """Return whether a text has a flag; one of a single letter has a single dash."""
+    """Return whether a text contains a flag. A single-letter flag has one dash."""
     typed = f"-{flag}" if len(flag) == 1 else f"--{flag}"
     return typed in text and re.search(rf"(?<![\w-]){typed}(?![\w-])", text) is not None
 

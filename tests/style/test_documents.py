@@ -1,4 +1,4 @@
-"""What the documents say of flags, targets and paths is true of the project."""
+"""The flags, make targets and paths in the documentation match the project."""
 
 import re
 from functools import reduce
@@ -38,12 +38,12 @@ EXAMPLE = ROOT / "config.example.yml"
 CONFIGURATION = ROOT / "docs" / "configuration.md"
 DIFFERENCES = ROOT / "docs" / "differences.md"
 
-#: Folders of one person's machine: a path below them is of no use to anybody else.
+#: Directories that exist only on one person's machine.
 _PERSONAL = re.compile(r"(?<![\w.:/-])/(?:home|root|work|Users)/\w")
 _LINK = re.compile(r"\]\((?!https?://|#)([^)#]+)")
 _FLAG = re.compile(r"(?<![\w-])--([a-z][a-z0-9-]+)")
 _TARGET = re.compile(r"\bmake ((?:[a-z]+ ?)+)")
-#: Flags that are no settings, and those of clients.
+#: Flags that are not settings, and the flags of clients.
 OTHER_FLAGS = {
     *("config", "datastore-cafile", "datastore-certfile", "datastore-endpoint"),
     *("datastore-keyfile", "etcd-cafile", "etcd-certfile", "etcd-keyfile", "etcd-servers"),
@@ -109,7 +109,7 @@ def test_every_new_name_and_feature_gate_is_documented() -> None:
     assert [name for name in names if f"`{name}`" not in text] == []
 
 
-def test_the_example_file_is_read_as_the_defaults(caplog: pytest.LogCaptureFixture) -> None:
+def test_the_example_file_gives_the_defaults(caplog: pytest.LogCaptureFixture) -> None:
     assert vars(Config(**yaml_file.values_of_file(str(EXAMPLE)))) == vars(Config())
     assert not caplog.messages
 
@@ -121,7 +121,7 @@ def test_the_example_file_shows_every_setting() -> None:
     assert [key for key in shown if key not in maps] == keys
 
 
-def test_the_example_file_says_what_the_documentation_says() -> None:
+def test_the_example_file_agrees_with_the_documentation() -> None:
     text = " ".join(EXAMPLE.read_text().replace("#", " ").split())
     assert [field.flag for field in FIELDS if field.help not in text] == []
 

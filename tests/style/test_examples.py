@@ -1,9 +1,9 @@
-"""What the documents show was printed by a new member, and is printed again.
+"""The documentation's `console` examples print what they show when run against a new member.
 
-Each ```console block holds commands after `$ `, going on after `>`, and what they print.  One
-shell runs those of a page, in an empty directory, with the programs that are installed with etcdpy.
-Ports, ids and times are whatever they are; everything else has to be equal.  What a command in the
-background prints may stand anywhere among the lines of the next ones.
+In a block, a command follows `$ ` and continues after `>`; the other lines are its output. One
+shell runs all commands of a page, in an empty directory, with the programs installed with etcdpy.
+Ports, IDs and times may differ, and everything else must match. The output of a background command
+may appear anywhere in the output of later commands.
 """
 
 import os
@@ -48,7 +48,7 @@ _VARYING = (
     (re.compile(r"(?<=^chief/)[0-9a-f]+$", re.MULTILINE), "LEASE"),
     (re.compile(r"(?<=, )\d+, \d+, \d+(?=, $)", re.MULTILINE), "TERM, INDEX, APPLIED"),
 )
-#: Else they would be said twice.
+#: Otherwise they would be printed twice.
 _NAMED_ENDPOINTS = "env --unset=ETCDCTL_ENDPOINTS etcdctl --endpoints"
 _WATCHERS = ("etcd_debugging_store_watchers", "etcd_debugging_mvcc_watcher_total")
 _PORTS = re.compile(r"\b(?:[1-9]?23(?:79|80)|23790|4001)\b")
@@ -62,7 +62,7 @@ _SLOW = {"discovery.md", "membership.md", "tls.md"}
 pytestmark = pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
 
 
-def normal(text: str) -> str:
+def normalize(text: str) -> str:
     for pattern, replacement in _VARYING:
         text = pattern.sub(replacement, text)
     return text
@@ -80,7 +80,7 @@ class Shell:
             env=environment,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,  # etcdctl says there who is healthy
+            stderr=subprocess.STDOUT,  # etcdctl prints endpoint health to stderr
             start_new_session=True,
         )
 
@@ -110,11 +110,11 @@ class Shell:
         assert end, f"{command} goes on: {found}"
         assert end[1] == b"0", f"{command}{found}"
         if not self._is_same(found.encode(), output):
-            assert normal(found) == normal(output), command
+            assert normalize(found) == normalize(output), command
         self.has_background &= not command.startswith("kill ")
 
     def _is_same(self, data: bytes, output: str) -> bool:
-        found, wanted = (normal(text).splitlines() for text in (data.decode(), output))
+        found, wanted = (normalize(text).splitlines() for text in (data.decode(), output))
         return sorted(found) == sorted(wanted) if self.has_background else found == wanted
 
 
@@ -128,11 +128,11 @@ class Shell:
     ids=name_of,
 )
 def test_a_document_shows_what_a_new_member_prints(path: Path, tmp_path: Path) -> None:
-    # Else passwords take most of the time.
+    # Otherwise hashing passwords takes most of the time.
     with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost", "4", name="default") as member:
         member.start()
         kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
-        kept.pop("PYTHONUNBUFFERED", None)  # lines of two programs would mix
+        kept.pop("PYTHONUNBUFFERED", None)  # the output of two programs would interleave
         kept["PATH"] = f"{Path(sys.executable).parent}:{kept['PATH']}"
         kept["ETCDCTL_ENDPOINTS"] = member.client_url  # as the v2 API has them
         with Shell(tmp_path / "shell", kept) as shell, ExitStack() as stack:
@@ -159,7 +159,7 @@ def test_an_example_that_names_another_machine_is_not_run(address: str, tmp_path
 
 
 def _serve_zone(names: NameServer, page: str, shell: Shell) -> None:
-    """Have the members that a shell starts from now on find the page's records, and no others."""
+    """Make members that the shell starts from now on find only the page's DNS records."""
     for line in "".join(_ZONE.findall(page)).splitlines():
         names.add(*line.split(maxsplit=2))
     shell.check(f'etcdpy() {{ {shlex.join(names.private("etcdpy"))} "$@"; }}\n', "")

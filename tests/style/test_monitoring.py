@@ -1,7 +1,7 @@
-"""Dashboard, alerts and the page on monitoring name metrics and labels that exist, and all of them.
+"""The dashboard, alerts and monitoring page use only real metrics and labels, and omit none.
 
-An expression is not evaluated here, but every name in it that could be a metric is looked up, and
-every label that it uses is one that the metric has, or that Prometheus adds.
+Expressions are not evaluated. Every name that could be a metric is looked up, and every label must
+belong to the metric or be added by Prometheus.
 """
 
 import json
@@ -21,7 +21,7 @@ FAMILIES = {metric.name: metric for metric in METRICS}
 PAGE = ROOT / "docs" / "monitoring.md"
 DASHBOARD = ROOT / "docs" / "monitoring" / "dashboard.json"
 
-#: What Prometheus knows of a target by itself.
+#: What Prometheus adds for each target.
 _TARGET_METRICS = {"up"}
 _TARGET_LABELS = {"job", "instance", "le"}
 _METRIC = re.compile(r"\b(?:etcd|etcdpy|process|os|go|grpc_server)_[a-z0-9_]+|\bup\b")
@@ -41,7 +41,7 @@ def name_of(sample: str) -> str:
 
 
 def labels_of(expression: str) -> set[str]:
-    """Return the labels that the metrics of an expression have, with those of their target."""
+    """Return the labels of an expression's metrics, including the target labels."""
     found = set(_TARGET_LABELS)
     for sample in _METRIC.findall(expression):
         family = FAMILIES.get(name_of(sample))
@@ -67,11 +67,11 @@ def test_an_expression_names_metrics_that_exist(expression: str) -> None:
     assert unknown <= _TARGET_METRICS
     bare = {name for name in names if name in FAMILIES}
     assert not {name for name in bare if FAMILIES[name].kind is Kind.HISTOGRAM}
-    assert not {name for name in names if name_of(name) in FAMILIES and is_for_few(name)}
+    assert not {name for name in names if name_of(name) in FAMILIES and needs_flag(name)}
 
 
-def is_for_few(sample: str) -> bool:
-    """Tell whether a member has to be started with a flag to show a series."""
+def needs_flag(sample: str) -> bool:
+    """Return whether a member exports a series only when started with a flag."""
     return FAMILIES[name_of(sample)].is_extensive
 
 
@@ -83,7 +83,7 @@ def test_an_expression_uses_labels_that_its_metrics_have(expression: str) -> Non
 
 
 @parametrize_batched("expression", EXPRESSIONS)
-def test_a_counter_is_looked_at_as_a_rate(expression: str) -> None:
+def test_a_counter_is_used_as_a_rate(expression: str) -> None:
     for sample in _METRIC.findall(expression):
         family = FAMILIES.get(name_of(sample))
         if family is not None and family.kind is not Kind.GAUGE:
@@ -91,19 +91,19 @@ def test_a_counter_is_looked_at_as_a_rate(expression: str) -> None:
 
 
 @parametrize_batched("expression, legend", targets())
-def test_a_legend_shows_labels_that_are_there(expression: str, legend: str) -> None:
+def test_a_legend_shows_only_existing_labels(expression: str, legend: str) -> None:
     assert set(_SHOWN.findall(legend)) <= labels_of(expression)
 
 
 @pytest.mark.parametrize("rule", alerts(), ids=lambda rule: rule["alert"])
-def test_an_alert_says_what_is_wrong_and_is_explained(rule: dict[str, Any]) -> None:
+def test_an_alert_describes_the_problem_and_is_documented(rule: dict[str, Any]) -> None:
     assert set(rule) <= {"alert", "expr", "for", "labels", "annotations"}
     assert rule["labels"]["severity"] in ("info", "warning", "critical")
     assert set(_SHOWN.findall(rule["annotations"]["summary"])) <= labels_of(rule["expr"])
     assert f"| {rule['alert']} |" in PAGE.read_text()
 
 
-def test_panels_have_ids_and_places_of_their_own() -> None:
+def test_panels_have_unique_ids_and_do_not_overlap() -> None:
     panels = json.loads(DASHBOARD.read_text())["panels"]
     assert len({panel["id"] for panel in panels}) == len(panels)
     cells = [
@@ -129,7 +129,7 @@ def test_the_page_has_rows_for_no_other_metric() -> None:
     assert sorted(rows) == sorted(FAMILIES)
 
 
-def test_every_metric_of_ours_that_all_see_is_on_the_dashboard_or_named_as_a_detail() -> None:
+def test_each_of_our_default_metrics_is_on_the_dashboard_or_listed_as_a_detail() -> None:
     shown = {name_of(name) for expression in EXPRESSIONS for name in _METRIC.findall(expression)}
     details = {
         "etcdpy_raft_log_last_term",

@@ -16,7 +16,7 @@ from tests.style.files import ROOT
 
 
 def command_lines() -> list[list[str]]:
-    """Return what each process in the Procfile is started with."""
+    """Return the command line of each process in the Procfile."""
     found = []
     for line in (ROOT / "Procfile").read_text().splitlines():
         if line.startswith("#"):
@@ -45,28 +45,28 @@ def plan(config: Config) -> NewCluster:
     )
 
 
-def test_its_members_are_one_cluster() -> None:
+def test_the_members_form_one_cluster() -> None:
     plans = [plan(config) for config in configs()]
     assert len({plan.cluster_id for plan in plans}) == 1
     assert sorted(plan.local_id for plan in plans) == [f.id for f in plans[0].initial_members]
     assert len(plans) == 3
 
 
-def test_its_members_do_not_get_in_each_others_way() -> None:
+def test_the_members_do_not_conflict_with_each_other() -> None:
     found = configs()
     urls = [url for config in found for url in config.listen_peer_urls + config.listen_client_urls]
     assert len(set(urls)) == len(urls)
     assert len({config.data_dir for config in found}) == len(found)
 
 
-def test_clients_and_members_are_told_where_they_listen() -> None:
+def test_the_members_advertise_the_urls_that_they_listen_on() -> None:
     for config in configs():
         assert config.listen_peer_urls == config.initial_advertise_peer_urls
         assert config.listen_client_urls == config.advertise_client_urls
 
 
-def test_its_members_have_the_same_keys(tmp_path: Path) -> None:
-    """The ports are others: those of the Procfile may be somebody's."""
+def test_the_members_have_the_same_keys(tmp_path: Path) -> None:
+    """The test uses other ports, because those of the Procfile may be in use."""
     ports: defaultdict[str, int] = defaultdict(free_port)
     with ExitStack() as stack:
         members = []

@@ -1,4 +1,4 @@
-"""The pages on proxies have a row for each of their metrics, and for no other."""
+"""The proxy pages have one row for each proxy metric, and no other rows."""
 
 import re
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""`make test` runs on every Python that it finds, and on the one that is picked."""
+"""`make test` runs on every Python that it finds, or on the one that is selected."""
 
 import os
 import shutil
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.skipif(shutil.which("make") is None, reason="make is no
 
 
 def commands(directory: Path, found: str, *words: str) -> str:
-    """Return what `make test` would do where, of all versions, only `found` can be run."""
+    """Return what `make test` would run if only the `found` versions were installed."""
     for version in VERSIONS:
         python = directory / f"python{version}"
         python.write_text(f"#!/bin/sh\necho {version}\nexit {int(version != found)}\n")
@@ -30,7 +30,7 @@ def commands(directory: Path, found: str, *words: str) -> str:
     shutil.copy(ROOT / "Makefile", project)
     (project / "pyproject.toml").touch()
     (project / "setup.py").touch()
-    # Whoever runs the tests by make has its variables in the environment, too.
+    # When the tests run under make, its variables are in the environment too.
     given = ("MAKE", "PYTHON", "ARGS", "JOBS", "COMPILED")
     inherited = {k: v for k, v in os.environ.items() if not k.startswith(given)}
     return subprocess.run(
@@ -45,23 +45,23 @@ def commands(directory: Path, found: str, *words: str) -> str:
 
 
 def test_the_quick_suites_run_on_every_other_python(tmp_path: Path) -> None:
-    said = commands(tmp_path, OTHER)
-    assert ".venv/bin/python -m pytest" in said
-    assert f"python{OTHER} -m venv .venv-{OTHER}" in said
-    assert f".venv-{OTHER}/bin/python -m pytest" in said
+    output = commands(tmp_path, OTHER)
+    assert ".venv/bin/python -m pytest" in output
+    assert f"python{OTHER} -m venv .venv-{OTHER}" in output
+    assert f".venv-{OTHER}/bin/python -m pytest" in output
 
 
-def test_nothing_happens_where_there_is_only_one(tmp_path: Path) -> None:
-    said = commands(tmp_path, "")
-    assert said.count("-m pytest") == 1
-    assert ".venv-" not in said
+def test_nothing_extra_runs_with_a_single_python(tmp_path: Path) -> None:
+    output = commands(tmp_path, "")
+    assert output.count("-m pytest") == 1
+    assert ".venv-" not in output
 
 
-def test_a_python_that_is_picked_runs_them_all(tmp_path: Path) -> None:
-    said = commands(tmp_path, OTHER, f"PYTHON=python{OTHER}")
-    assert said.count("-m pytest") == 1
-    assert f".venv-{OTHER}/bin/python -m pytest -n" in said
-    assert "not acceptance" in said
+def test_a_selected_python_runs_all_suites(tmp_path: Path) -> None:
+    output = commands(tmp_path, OTHER, f"PYTHON=python{OTHER}")
+    assert output.count("-m pytest") == 1
+    assert f".venv-{OTHER}/bin/python -m pytest -n" in output
+    assert "not acceptance" in output
 
 
 def test_a_member_is_run_from_the_wheel_until_a_source_changes(tmp_path: Path) -> None:
@@ -72,5 +72,5 @@ def test_a_member_is_run_from_the_wheel_until_a_source_changes(tmp_path: Path) -
             file.parent.mkdir(parents=True)
             file.touch()
             os.utime(file, (time_s, time_s))
-        said = commands(tmp_path / name, "", "run")
-        assert (f'/build/wheel-{tag}"; exec ' in said) == (name == "older")
+        output = commands(tmp_path / name, "", "run")
+        assert (f'/build/wheel-{tag}"; exec ' in output) == (name == "older")

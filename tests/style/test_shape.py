@@ -1,6 +1,6 @@
-"""Files and functions stay small enough to be held in the head, and show what they need.
+"""Files and functions stay small and follow a few structural rules.
 
-Who may import whom is held by import-linter, in `make check`.
+import-linter checks the import rules, in `make check`.
 """
 
 import ast
@@ -11,11 +11,11 @@ import pytest
 from etcdpy.base.system.garbage_collector import gc_paused
 from tests.style.files import CODE, ROOT, name_of, nodes_of, python_files, tree_of
 
-#: Past about 400 lines a file has a second reason to exist; a few more are no reason to split it.
+#: Beyond about 400 lines a file usually has a second job. The limit allows a little slack.
 FILE_LINES_MAX = 450
 #: A function fits on a screen.
 FUNCTION_LINES_MAX = 70
-#: Tables of cases make a test file long without making it hard.
+#: Tables of cases make a test file long without making it hard to read.
 TEST_FILE_LINES_MAX = 700
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef
@@ -23,7 +23,7 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 @pytest.fixture(scope="module", autouse=True)
 def without_the_collector() -> Iterator[None]:
-    """It would look at all that is parsed again and again, which takes longer than parsing."""
+    """Disable the garbage collector, whose scans of the syntax trees take longer than parsing."""
     with gc_paused(is_forced=True):
         yield
 
@@ -64,13 +64,13 @@ def test_no_function_is_long() -> None:
     assert not too_long
 
 
-def test_every_module_says_why_it_exists() -> None:
+def test_every_module_has_a_docstring() -> None:
     silent = [name_of(p) for p in python_files("etcdpy") if not ast.get_docstring(tree_of(p))]
     assert not silent
 
 
 def test_a_module_has_no_state() -> None:
-    """A container at the top of a module is a constant, and is named as one."""
+    """A module-level container must be a constant, and named as one."""
     state = [
         f"{name_of(path)}: {ast.unparse(node.targets[0])}"
         for path in python_files("etcdpy")
@@ -84,7 +84,7 @@ def test_a_module_has_no_state() -> None:
 
 
 def test_nothing_swallows_every_error() -> None:
-    """`except Exception` belongs to the three edges (request, connection, task), which log it."""
+    """`except Exception` is only for the request, connection and task boundaries, which log it."""
     for path in python_files("etcdpy"):
         for node in nodes_of(path):
             if isinstance(node, ast.ExceptHandler):
@@ -93,5 +93,5 @@ def test_nothing_swallows_every_error() -> None:
                 names = ast.unparse(node.type)
                 if "BaseException" in names or names == "Exception":
                     body = "\n".join(ast.unparse(statement) for statement in node.body)
-                    is_told = "raise" in body or "log" in body or (node.name or "?") in body
-                    assert is_told, f"silent at {place}"
+                    is_reported = "raise" in body or "log" in body or (node.name or "?") in body
+                    assert is_reported, f"silent at {place}"

@@ -1,4 +1,4 @@
-"""Spans as Go writes and reads them."""
+"""Durations are formatted and parsed as in Go."""
 
 import pytest
 
@@ -44,7 +44,7 @@ def test_durations_are_printed_as_go_prints_them(ns: int, text: str) -> None:
         ("2562047h47m16.854775807s", 2**63 - 1),
     ],
 )
-def test_durations_are_gos(text: str, nanoseconds: int) -> None:
+def test_durations_are_parsed_as_go_parses_them(text: str, nanoseconds: int) -> None:
     assert parse_duration_ns(text) == nanoseconds
 
 
@@ -66,7 +66,7 @@ def test_durations_are_gos(text: str, nanoseconds: int) -> None:
         ("2562048h", "invalid duration {}"),
     ],
 )
-def test_what_is_no_duration_is_said_in_gos_words(text: str, reason: str) -> None:
+def test_an_invalid_duration_gets_the_same_error_as_in_go(text: str, reason: str) -> None:
     with pytest.raises(ValueError, match=r"^time: ") as refused:
         parse_duration_ns(text)
     assert str(refused.value) == f"time: {reason}".format(f'"{text}"')

@@ -1,4 +1,4 @@
-"""What the system refuses is said in Go's words, whoever has raised it."""
+"""Operating system errors are described as in Go, whichever library raised them."""
 
 import errno
 import socket
@@ -19,7 +19,7 @@ from etcdpy.base.go.os_errors import describe_error, reason_of
         (socket.gaierror(socket.EAI_NONAME, "Name not known"), "name not known"),
     ],
 )
-def test_a_reason_is_in_lower_case_and_alone(error: OSError, reason: str) -> None:
+def test_a_reason_is_in_lower_case_and_has_no_other_details(error: OSError, reason: str) -> None:
     assert reason_of(error) == reason
 
 

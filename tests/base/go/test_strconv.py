@@ -1,4 +1,4 @@
-"""Numbers are read as Go's strconv reads them: no more and no less."""
+"""Numbers are parsed exactly as Go's strconv parses them."""
 
 import pytest
 
@@ -30,14 +30,14 @@ def test_a_number_is_read_in_its_base(text: str, base: int, value: int) -> None:
         (0, ["0x", "0x_", "0_x1", "0x0x1", "0o8", "09", "_1", "1_", "1__0"]),
     ],
 )
-def test_what_only_python_takes_is_no_number(base: int, texts: list[str]) -> None:
+def test_python_only_syntax_is_rejected(base: int, texts: list[str]) -> None:
     for text in texts:
         with pytest.raises(StrconvError) as refused:
             parse_int(text, base)
         assert str(refused.value) == f'strconv.ParseInt: parsing "{text}": invalid syntax'
 
 
-def test_numbers_have_bounds() -> None:
+def test_numbers_out_of_range_are_rejected() -> None:
     assert parse_uint("ffffffffffffffff", 16) == 2**64 - 1
     for text, base in (("8000000000000000", 16), ("9223372036854775808", 10), ("9" * 5000, 10)):
         with pytest.raises(StrconvError, match=r"value out of range$"):

@@ -1,4 +1,4 @@
-"""URLs are accepted, refused and written back as etcd 3.4.23 does it: its words were recorded."""
+"""URLs are parsed and formatted as in etcd 3.4.23, with the messages recorded from it."""
 
 import pytest
 
@@ -88,7 +88,7 @@ WRITTEN = {
 
 
 @pytest.mark.parametrize("text", REFUSED)
-def test_a_refusal_says_what_etcd_says(text: str) -> None:
+def test_an_invalid_url_gets_the_same_error_as_in_etcd(text: str) -> None:
     with pytest.raises(UrlError) as refusal:
         parse_url(text)
     assert str(refusal.value) == REFUSED[text].format(text)
@@ -107,7 +107,7 @@ def test_a_list_is_sorted_and_keeps_duplicates() -> None:
     )
 
 
-def test_the_first_bad_url_of_a_list_is_refused() -> None:
+def test_the_first_bad_url_of_a_list_is_reported() -> None:
     with pytest.raises(UrlError, match="one"):
         parse_urls(["http://a:1", "one", "two"])
 
@@ -148,7 +148,7 @@ def test_host_and_port_are_split(text: str, host: str, port: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["a", "::1", "[::1", "[::1]", "[a]b:1", "a[:1", "a:[1"])
-def test_what_is_no_host_and_port_is_refused(text: str) -> None:
+def test_an_invalid_host_and_port_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="address"):
         split_host_port(text)
 

@@ -1,4 +1,4 @@
-"""What is loaded is out of the collector's sight, and what was garbage before is not."""
+"""Loaded data is hidden from the garbage collector, but earlier garbage is still collected."""
 
 import gc
 import sys
@@ -11,7 +11,7 @@ from etcdpy.base.system.garbage_collector import gc_paused, tune_gc
 
 
 class Node:
-    """Something that the collector knows of."""
+    """An object that the garbage collector tracks."""
 
     def __init__(self) -> None:
         self.itself: Node | None = None
@@ -24,7 +24,7 @@ def _claimed_collector(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     gc.enable()
 
 
-def test_what_was_loaded_is_not_looked_at_again() -> None:
+def test_loaded_objects_are_not_scanned_again() -> None:
     with gc_paused():
         assert not gc.isenabled()
         loaded = [Node() for _ in range(1000)]
@@ -33,7 +33,7 @@ def test_what_was_loaded_is_not_looked_at_again() -> None:
     assert not any(id(node) in known for node in loaded)
 
 
-def test_what_was_garbage_before_is_not_kept_for_ever() -> None:
+def test_earlier_garbage_is_still_collected() -> None:
     garbage = Node()
     garbage.itself = garbage
     seen = weakref.ref(garbage)
@@ -42,18 +42,18 @@ def test_what_was_garbage_before_is_not_kept_for_ever() -> None:
         assert seen() is None
 
 
-def test_the_collector_goes_on_after_a_load_that_failed() -> None:
+def test_collection_resumes_after_a_failed_load() -> None:
     with pytest.raises(ValueError, match="damaged"), gc_paused():
         raise ValueError("damaged")
     assert gc.isenabled()
 
 
-def test_a_server_collects_seldom_but_does() -> None:
+def test_a_server_still_collects_occasionally() -> None:
     before = gc.get_threshold()
     try:
         tune_gc()
         assert gc.get_threshold()[0] > before[0] > 0
-        assert gc.get_threshold()[1] < before[1]  # what survives is soon out of the way
+        assert gc.get_threshold()[1] < before[1]  # survivors soon move to the oldest generation
     finally:
         gc.set_threshold(*before)
 
@@ -62,10 +62,10 @@ def test_a_server_collects_seldom_but_does() -> None:
     ("version", "is_incremental"),
     [((3, 13, 9), False), ((3, 14, 0), True), ((3, 14, 4), True), ((3, 14, 5), False)],
 )
-def test_the_incremental_collector_looks_at_little_of_what_is_old(
+def test_the_incremental_collector_scans_few_old_objects(
     version: tuple[int, int, int], is_incremental: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """There the second number divides what is looked at; elsewhere it has to be small."""
+    """It divides its work by the second threshold. Other collectors need a small one."""
     before = gc.get_threshold()
     monkeypatch.setattr(sys, "version_info", version)
     try:

@@ -7,7 +7,7 @@ import pytest
 
 from etcdpy.base.system import memory
 from etcdpy.server.settings.config import Config
-from tests.base.system.cgroup_files import FIRST, SECOND, write
+from tests.base.system.cgroup_files import CGROUP_V1_MOUNTS, CGROUP_V2_MOUNTS, write
 
 MIB, GIB = 1024**2, 1024**3
 #: What cgroup v1 reports for a group without a limit.
@@ -45,7 +45,10 @@ def test_the_limit_is_unknown_if_the_system_reports_none(
 def test_the_lowest_limit_of_cgroup_v2_applies(
     tmp_path: Path, limits: dict[str, object], expected: int
 ) -> None:
-    files = {"proc/self/cgroup": "0::/pod/app\n", "proc/self/mountinfo": SECOND.format(begin="/")}
+    files = {
+        "proc/self/cgroup": "0::/pod/app\n",
+        "proc/self/mountinfo": CGROUP_V2_MOUNTS.format(begin="/"),
+    }
     files |= {f"sys/fs/cgroup/{name}": f"{limit}\n" for name, limit in limits.items()}
     assert memory.find_usable_bytes(write(tmp_path, files)) == expected
 
@@ -53,7 +56,7 @@ def test_the_lowest_limit_of_cgroup_v2_applies(
 def test_the_lowest_limit_of_cgroup_v1_applies(tmp_path: Path) -> None:
     files = {
         "proc/self/cgroup": "5:memory:/pod/app\n4:cpu,cpuacct:/other\n0::/\n",
-        "proc/self/mountinfo": FIRST.format(begin="/"),
+        "proc/self/mountinfo": CGROUP_V1_MOUNTS.format(begin="/"),
         "sys/fs/cgroup/memory/memory.limit_in_bytes": UNLIMITED,
         "sys/fs/cgroup/memory/pod/memory.limit_in_bytes": f"{GIB}\n",
         "sys/fs/cgroup/memory/pod/app/memory.limit_in_bytes": UNLIMITED,

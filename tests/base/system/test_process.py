@@ -1,4 +1,4 @@
-"""What a process goes on with where the system gives less than was asked for."""
+"""Process setup on a restricted system (open files, processors), and repeated stop signals."""
 
 import asyncio
 import platform
@@ -32,10 +32,10 @@ def _lower_limit() -> Iterator[None]:
 
 @pytest.mark.usefixtures("_lower_limit")
 @pytest.mark.parametrize("error", [ValueError("not allowed to raise maximum limit"), OSError(1)])
-def test_a_limit_of_files_that_cannot_be_raised_is_said_once(
+def test_a_file_limit_that_cannot_be_raised_is_logged_once(
     error: Exception, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """So it is with a hard limit above `fs.nr_open`."""
+    """This happens when the hard limit exceeds `fs.nr_open`."""
 
     def refuse(_kind: int, _limits: tuple[int, int]) -> None:
         raise error
@@ -48,7 +48,7 @@ def test_a_limit_of_files_that_cannot_be_raised_is_said_once(
     assert line == f"cannot raise the open file limit, continuing with {soft}: {error}"
 
 
-def test_limits_are_known_where_the_call_is_forbidden() -> None:
+def test_limits_are_read_even_if_the_system_call_is_forbidden() -> None:
     number = PRLIMIT.get(platform.machine())
     if number is None:
         pytest.skip("the call's number is not known here")
@@ -65,7 +65,7 @@ def test_limits_are_known_where_the_call_is_forbidden() -> None:
     assert done.stdout.split() == [str(FILES), str(FILES), str(2**64 - 1)], done.stderr
 
 
-def test_threads_go_by_the_processors_that_are_ours(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_thread_count_follows_the_usable_processors(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(process, "usable_count", lambda: 2)
     gate = threading.Event()
 
@@ -82,7 +82,7 @@ def test_threads_go_by_the_processors_that_are_ours(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("is_first", [False, True])
-def test_a_second_signal_ends_what_a_first_has_asked_to_stop(is_first: bool) -> None:
+def test_a_second_signal_ends_a_process_that_is_already_stopping(is_first: bool) -> None:
     script = (
         "import asyncio, os, signal\nfrom etcdpy.base.system.process import catch_signals\n"
         "async def stop():\n"

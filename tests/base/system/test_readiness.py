@@ -1,4 +1,4 @@
-"""What systemd is told."""
+"""Readiness notifications to systemd."""
 
 import socket
 from contextlib import suppress
@@ -9,9 +9,7 @@ import pytest
 from etcdpy.base.system.readiness import notify_systemd
 
 
-def test_systemd_is_told_where_it_has_asked(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_systemd_is_notified_at_its_socket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for address in (str(tmp_path / "notify"), f"@etcdpy-test-{tmp_path.name}-{id(tmp_path)}"):
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
             systemd.bind("\0" + address[1:] if address[0] == "@" else address)
@@ -21,7 +19,7 @@ def test_systemd_is_told_where_it_has_asked(
             assert systemd.recv(100) == b"READY=1"
 
 
-def test_nobody_is_told_where_nobody_has_asked(
+def test_nothing_is_sent_without_a_notify_socket(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
@@ -29,7 +27,7 @@ def test_nobody_is_told_where_nobody_has_asked(
     assert not caplog.messages
 
 
-def test_a_socket_that_is_not_there_is_said(
+def test_a_missing_socket_is_logged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "nobody"))
@@ -38,7 +36,7 @@ def test_a_socket_that_is_not_there_is_said(
     assert line.startswith("failed to notify systemd for readiness: ")
 
 
-def test_clients_do_not_wait_for_a_systemd_that_is_behind(
+def test_a_slow_systemd_does_not_block_clients(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     address = str(tmp_path / "notify")

@@ -10,9 +10,9 @@ from etcdpy.base.system.signals import EXIT_CODE, IGNORED_SIGNALS, TERMINATING_S
 
 DEADLINE_S = 60.0
 BEGIN = "import os, signal; from etcdpy.base import signals\n{before}\nsignals.begin()\n"
-# What a supervisor may leave to its children.
+# Signal state that a process may inherit from its supervisor.
 BLOCKED = "signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())"
-#: As Python begins at a terminal, even where the tests run under `nohup` or in the background.
+#: Python's state when started from a terminal, even if the tests run under `nohup` or as a job.
 FOREGROUND = (
     "signal.signal(signal.SIGINT, signal.default_int_handler)\n"
     "signal.signal(signal.SIGHUP, signal.SIG_DFL)"
@@ -31,7 +31,7 @@ def run_after_begin(then: str, before: str = "") -> "subprocess.CompletedProcess
     )
 
 
-def test_what_means_nothing_to_etcd_does_not_end_the_process() -> None:
+def test_signals_that_etcd_ignores_do_not_end_the_process() -> None:
     numbers = [getattr(signal, name) for name in IGNORED_SIGNALS]
     numbers += [signal.SIGRTMIN + 1, signal.SIGRTMAX]
     done = run_after_begin(
@@ -42,18 +42,18 @@ def test_what_means_nothing_to_etcd_does_not_end_the_process() -> None:
 
 
 @pytest.mark.parametrize("before", ["", BLOCKED, IGNORED.format(numbers="signal.SIGTERM,")])
-def test_a_request_to_end_is_heard_whatever_the_parent_did(before: str) -> None:
+def test_a_stop_signal_works_whatever_state_was_inherited(before: str) -> None:
     done = run_after_begin("os.kill(os.getpid(), signal.SIGTERM); signal.pause()", before)
     assert done.returncode == -signal.SIGTERM
 
 
 @pytest.mark.parametrize("name", TERMINATING_SIGNALS)
-def test_what_ends_etcd_ends_by_itself_and_says_nothing(name: str) -> None:
+def test_signals_that_end_etcd_end_the_process_silently(name: str) -> None:
     done = run_after_begin(f"os.kill(os.getpid(), signal.{name}); signal.pause()", FOREGROUND)
     assert (done.returncode, done.stderr) == (-getattr(signal, name), "")
 
 
-def test_what_nohup_and_shells_keep_from_it_stays_away() -> None:
+def test_signals_ignored_by_nohup_or_a_shell_stay_ignored() -> None:
     done = run_after_begin(
         "[os.kill(os.getpid(), number) for number in (signal.SIGHUP, signal.SIGINT)]\n"
         "print('alive')",
@@ -62,13 +62,13 @@ def test_what_nohup_and_shells_keep_from_it_stays_away() -> None:
     assert done.stdout == "alive\n"
 
 
-def test_a_quit_shows_where_the_process_is() -> None:
+def test_sigquit_prints_a_stack_trace() -> None:
     done = run_after_begin("def stuck():\n  os.kill(os.getpid(), signal.SIGQUIT)\nstuck()")
     assert done.returncode == EXIT_CODE
     assert " in stuck\n" in done.stderr
 
 
-def test_the_command_begins_with_it_and_imports_the_rest_later() -> None:
+def test_the_command_sets_up_signals_before_its_other_imports() -> None:
     script = (
         "import signal, sys\nfrom etcdpy import __main__ as command\n"
         "class Finder:\n"

@@ -103,7 +103,9 @@ def test_a_rejection_is_a_result_and_the_next_entry_is_applied() -> None:
 
 
 @pytest.mark.parametrize(("member_id", "boot"), [(1, 8), (2, 7)])
-def test_an_entry_of_another_boot_or_member_completes_no_proposal(member_id: int, boot: int) -> None:
+def test_an_entry_of_another_boot_or_member_completes_no_proposal(
+    member_id: int, boot: int
+) -> None:
     def test(loop: asyncio.AbstractEventLoop) -> None:
         foreign: asyncio.Future[Event] = loop.create_future()
         other = Fixture(member_id, boot).register(set_key(b"old"), foreign, 1.0)
@@ -314,10 +316,13 @@ def test_watchers_receive_the_events_of_a_snapshot_as_they_read() -> None:
 def test_watchers_that_may_have_missed_an_event_are_aborted() -> None:
     fixture = Fixture()
     early, late = (
-        AbortableReader(fixture.tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=since))
+        AbortableReader(
+            fixture.tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=since)
+        )
         for since in (0, 1300)
     )
-    fixture.tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=0)  # it no longer has an owner
+    # It no longer has an owner.
+    fixture.tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=0)
     fixture.applier.replace({TREE: tree_of([set_key(b"a")] * 1400)}, applied=1400, level=V2)
     assert (early.is_aborted, early.events) == (True, [])
     assert (late.is_aborted, [event.index for event in late.events]) == (False, [1300])

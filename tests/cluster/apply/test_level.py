@@ -93,7 +93,9 @@ def test_a_new_feature_is_not_proposed_before_its_level_takes_effect() -> None:
         (encode(LevelUpgrade(LATEST + 1, 2)), f"this release supports up to level {LATEST}"),
     ],
 )
-def test_a_level_of_a_later_release_stops_the_member_with_a_clear_error(data: bytes, reason: str) -> None:
+def test_a_level_of_a_later_release_stops_the_member_with_a_clear_error(
+    data: bytes, reason: str
+) -> None:
     fixture = ApplyFixture()
     entry = Entry(2, 1, EntryKind.NORMAL, fixture.applier.wrap(level.NUMBER, data))
     with pytest.raises(FatalError, match=reason):
@@ -102,4 +104,6 @@ def test_a_level_of_a_later_release_stops_the_member_with_a_clear_error(data: by
 
 def test_an_upgrade_may_be_forwarded() -> None:
     fixture = ApplyFixture()
-    entries.check({level.NUMBER: fixture.level}, fixture.applier.wrap(0, encode(LevelUpgrade(V3, 2))))
+    entries.check(
+        {level.NUMBER: fixture.level}, fixture.applier.wrap(0, encode(LevelUpgrade(V3, 2)))
+    )

@@ -98,7 +98,8 @@ def test_a_disconnected_member_delays_the_upgrade_but_not_startup() -> None:
 
 def test_an_upgrade_forwarded_to_another_leader_is_proposed_again() -> None:
     async def test(fixture: Fixture) -> None:
-        fixture.term = 1  # the fixture's entries have term 2, as if another leader had appended them
+        # The fixture's entries have term 2, as if another leader had appended them.
+        fixture.term = 1
         start = asyncio.create_task(fixture.level_upgrader.start())
         await asyncio.sleep(0)
         assert fixture.apply.proposed

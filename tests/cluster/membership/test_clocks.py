@@ -51,13 +51,13 @@ def test_a_clock_offset_is_measured_and_logged_by_the_peers(cluster: Cluster) ->
     cluster.start()
     cluster.identify()
     for member, other, ahead in ((first, second, 1), (second, first, -1)):
-        logged_lines = f"the clock difference against peer {other.id} is too high ["
-        wait_until(partial(has, member, logged_lines), DEADLINE_S, "the difference is said")
+        text = f"the clock difference against peer {other.id} is too high ["
+        wait_until(partial(has_logged, member, text), DEADLINE_S, "the difference is said")
         assert find_difference(member, other) == pytest.approx(ahead * OFFSET_S, abs=5)
 
 
-def has(member: ClusterMember, logged_lines: str) -> bool:
-    return logged_lines in member.log_text()
+def has_logged(member: ClusterMember, text: str) -> bool:
+    return text in member.log_text()
 
 
 class Machine:
@@ -142,7 +142,11 @@ def test_a_key_expires_whatever_the_clock_shows(tmp_path: Path) -> None:
         member.kill()
         member.start()
         assert 990 < member.request("GET", "/v2/keys/b").json()["node"]["ttl"] <= 1000
-        wait_until(partial(has, member, "clock of this machine is off"), DEADLINE_S, "the warning")
+        wait_until(
+            partial(has_logged, member, "clock of this machine is off"), DEADLINE_S, "the warning"
+        )
         member.move_clock(0)
         wait_until(lambda: member.request("GET", "/v2/keys/b").status == 404, DEADLINE_S, "expiry")
-        wait_until(partial(has, member, "was set forward by "), DEADLINE_S, "the jump is said")
+        wait_until(
+            partial(has_logged, member, "was set forward by "), DEADLINE_S, "the jump is said"
+        )

@@ -102,7 +102,9 @@ def test_a_follower_or_a_single_member_transfers_nothing(
     run_virtual(main)
 
 
-def test_without_a_connected_voter_the_leader_does_not_wait(caplog: pytest.LogCaptureFixture) -> None:
+def test_without_a_connected_voter_the_leader_does_not_wait(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     async def main() -> None:
         driver = FakeDriver()
         assert await time_of(driver, Connections({4: 9.0})) == 0.0

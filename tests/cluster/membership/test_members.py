@@ -152,7 +152,9 @@ def test_a_snapshot_that_predates_a_member_does_not_remove_it() -> None:
 @pytest.mark.parametrize(
     ("is_reported_by_peer", "lingers_s"), [(True, LINGER_S), (False, LINGER_ELECTIONS * ELECTION_S)]
 )
-def test_a_removed_member_keeps_running_briefly(is_reported_by_peer: bool, lingers_s: float) -> None:
+def test_a_removed_member_keeps_running_briefly(
+    is_reported_by_peer: bool, lingers_s: float
+) -> None:
     async def test() -> None:
         loop = asyncio.get_running_loop()
         fixture = Fixture(tree_of(*ADDED))

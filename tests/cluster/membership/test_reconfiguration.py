@@ -204,7 +204,10 @@ def test_without_the_check_any_change_is_proposed() -> None:
 def test_new_urls_are_never_checked() -> None:
     async def main() -> None:
         fixture = Fixture({2: DOWN, 3: DOWN}, unstarted=(2, 3))
-        assert await rejection_of(fixture.reconfiguration.update(2, ["http://b:1", "http://a:1"])) == ""
+        assert (
+            await rejection_of(fixture.reconfiguration.update(2, ["http://b:1", "http://a:1"]))
+            == ""
+        )
         moved = next(m for m in members.list_members(fixture.tree) if m.id == 2)
         assert moved.peer_urls == ("http://a:1", "http://b:1")
 
@@ -422,7 +425,9 @@ def test_a_member_that_removes_itself_responds_even_if_it_never_applies_the_chan
         fixture = Fixture({2: HEALTHY, 3: HEALTHY})
         fixture.is_answering = False
         asyncio.get_running_loop().call_later(1, fixture.reconfiguration.confirm_own_removal)
-        removals = (rejection_of(fixture.reconfiguration.remove(member_id)) for member_id in (ME, 2))
+        removals = (
+            rejection_of(fixture.reconfiguration.remove(member_id)) for member_id in (ME, 2)
+        )
         own, other = await asyncio.gather(*removals)
         assert own == ""
         assert other.startswith("began at")

@@ -64,7 +64,9 @@ class Fixture:
         self.version = version
 
 
-def run(test: Callable[[Fixture], Coroutine[None, None, None]], fixture: Callable[[], Fixture] = Fixture) -> None:
+def run(
+    test: Callable[[Fixture], Coroutine[None, None, None]], fixture: Callable[[], Fixture] = Fixture
+) -> None:
     async def main() -> None:
         made = fixture()
         made.monitor.start()
@@ -92,7 +94,9 @@ def test_the_leader_decides_at_once_when_all_are_known(caplog: pytest.LogCapture
     ]
 
 
-def test_a_follower_logs_the_version_that_the_leader_decided(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_follower_logs_the_version_that_the_leader_decided(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     async def test(fixture: Fixture) -> None:
         await asyncio.sleep(30.0)
         fixture.version = "3.4.0"
@@ -166,7 +170,9 @@ def test_a_version_that_another_set_meanwhile_is_not_set_again() -> None:
     run(test)
 
 
-def test_a_restarted_member_logs_the_stored_version_at_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_restarted_member_logs_the_stored_version_at_once(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     async def test(fixture: Fixture) -> None:
         await asyncio.sleep(MONITOR_INTERVAL_S * 2)
 

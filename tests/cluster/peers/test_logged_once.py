@@ -13,7 +13,11 @@ TIMES = 20
 
 def test_a_problem_is_new_once_per_peer_until_it_is_forgotten() -> None:
     logged_once = LoggedOnce()
-    assert [logged_once.is_new("a", "x"), logged_once.is_new("a", "x"), logged_once.is_new("a", "y")] == [1, 0, 1]
+    assert [
+        logged_once.is_new("a", "x"),
+        logged_once.is_new("a", "x"),
+        logged_once.is_new("a", "y"),
+    ] == [1, 0, 1]
     assert logged_once.is_new("b", "x")
     logged_once.forget("a")
     assert (logged_once.has("a"), logged_once.has("b")) == (False, True)

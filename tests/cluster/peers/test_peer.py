@@ -91,7 +91,9 @@ def test_a_peer_that_comes_back_is_connected_again_at_once() -> None:
 
 
 @pytest.mark.interpreted
-def test_an_unexpected_exception_does_not_stop_the_dialling(caplog: pytest.LogCaptureFixture) -> None:
+def test_an_unexpected_exception_does_not_stop_the_dialling(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     async def test() -> None:
         async with cluster(1, 2, is_joined=False) as (one, two):
             dialer = one.transport.dialer

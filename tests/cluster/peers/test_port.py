@@ -203,7 +203,9 @@ def test_a_removed_member_is_notified() -> None:
         ("GET /raft/stream/x", 412, b"incompatible version\n"),
     ],
 )
-def test_the_port_responds_to_other_requests_as_etcd_does(line: str, status: int, body: bytes) -> None:
+def test_the_port_responds_to_other_requests_as_etcd_does(
+    line: str, status: int, body: bytes
+) -> None:
     async def test() -> None:
         async with lone() as node:
             answer = await ask(node, line)
@@ -224,7 +226,9 @@ def test_probing_is_answered(method: str) -> None:
     run(test)
 
 
-def test_requests_of_a_real_etcd_are_rejected_with_the_messages_of_etcd(caplog: pytest.LogCaptureFixture) -> None:
+def test_requests_of_a_real_etcd_are_rejected_with_the_messages_of_etcd(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
     headers = {
         "X-Server-From": "2",
         "X-Server-Version": "3.4.23",

@@ -38,7 +38,8 @@ def test_a_rate_expires_without_new_samples() -> None:
     assert window.rate(1.5).messages > 0
     assert window.rate(1.51) == Rate(0.0, 0.0)
     window.add(9.0, 1)
-    assert window.rate(9.0) == Rate(0.0, 0.0)  # a single sample gives no rate, rather than an infinite one
+    # A single sample gives no rate, rather than an infinite one.
+    assert window.rate(9.0) == Rate(0.0, 0.0)
 
 
 def test_appends_show_rates_only_while_there_are_any() -> None:

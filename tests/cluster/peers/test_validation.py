@@ -70,7 +70,9 @@ def test_a_guest_peer_that_is_too_far_ahead_is_rejected(kind: str) -> None:
     later = said._replace(term=TERM + TERM_AHEAD_MAX)
     assert rejection(later, is_unknown=True) == ""
     later = later._replace(term=later.term + 1)
-    assert rejection(later, is_unknown=True) == f"term {later.term} is too far ahead of local term 3"
+    assert (
+        rejection(later, is_unknown=True) == f"term {later.term} is too far ahead of local term 3"
+    )
     index = LAST + INDEX_AHEAD_MAX + 1
     for far in (said._replace(index=index), said._replace(commit=index)):
         assert (
@@ -83,7 +85,8 @@ def test_a_snapshot_from_a_guest_is_not_too_far_ahead() -> None:
     index = LAST + INDEX_AHEAD_MAX + 1
     far = GOOD[MessageKind.SNAPSHOT]._replace(snapshot=SNAPSHOT._replace(index=index))
     assert (
-        rejection(far, is_unknown=True) == f"SNAPSHOT index {index} is too far ahead of last index 7"
+        rejection(far, is_unknown=True)
+        == f"SNAPSHOT index {index} is too far ahead of last index 7"
     )
 
 
@@ -106,13 +109,15 @@ def test_a_proposal_that_cannot_be_applied_is_rejected(entries: tuple[Entry, ...
     assert rejection(proposal, is_unknown=False) == "an entry cannot be applied: garbage"
     fine = message(MessageKind.PROPOSE, entries=(Entry(0, 0, EntryKind.NORMAL, b"fine"),))
     assert rejection(fine, is_unknown=False) == ""
-    assert rejection(fine, proposal, is_unknown=False) != ""  # the rest of its batch is rejected too
+    # The rest of its batch is rejected too.
+    assert rejection(fine, proposal, is_unknown=False) != ""
 
 
 def test_entries_from_a_guest_peer_are_validated() -> None:
     append = message(MessageKind.APPEND, entries=GARBAGE)
     assert rejection(append, is_unknown=True) == "an entry cannot be applied: garbage"
-    assert rejection(append, is_unknown=False) == ""  # a member has validated it when it was proposed
+    # A member has validated it when it was proposed.
+    assert rejection(append, is_unknown=False) == ""
 
 
 @pytest.mark.parametrize("kind", ["APPEND", "HEARTBEAT", "SNAPSHOT", "TIMEOUT_NOW"])

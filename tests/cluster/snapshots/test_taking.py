@@ -215,7 +215,8 @@ def test_a_snapshot_does_not_end_in_the_middle_of_an_entry() -> None:
 def test_a_stop_does_not_wait_for_an_abandoned_entry() -> None:
     async def test() -> None:
         fixture = Fixture()
-        fixture.driver.is_entry_in_progress = True  # permanently, because the driver is stopped first
+        # Permanently, because the driver is stopped first.
+        fixture.driver.is_entry_in_progress = True
         fixture.snapshotter.note_applied(10)
         await asyncio.sleep(1.5 * PAUSE_S)
         async with asyncio.timeout(10 * PAUSE_S):
@@ -264,7 +265,9 @@ def test_a_snapshot_is_due_earlier_when_the_log_is_large(monkeypatch: pytest.Mon
         fixture.snapshotter.note_applied(2)
         await fixture.wait_for_snapshot()
         assert fixture.storage.snapshot_meta().index == 2
-        monkeypatch.setattr("etcdpy.cluster.snapshots.taking.LOG_BYTES_MAX", fixture.storage.log_bytes)
+        monkeypatch.setattr(
+            "etcdpy.cluster.snapshots.taking.LOG_BYTES_MAX", fixture.storage.log_bytes
+        )
         fixture.snapshotter.note_applied(3)  # the log has not grown since
         assert fixture.snapshotter._task is None
 

@@ -158,7 +158,8 @@ class Client:
         self.loop, self.port, self.services = Loop(), Port(), Services()
         clock = lambda: self.loop.now_s  # noqa: E731
         loop = cast(asyncio.AbstractEventLoop, self.loop)
-        busy_wait = BusyWait(loop, IdleTime(), clock=count().__next__)  # each reading is late enough to end a busy wait
+        # Each reading is late enough to end a busy wait.
+        busy_wait = BusyWait(loop, IdleTime(), clock=count().__next__)
         self.busy_wait = busy_wait
         self.methods = self.services.by_path()
         server = self.grpc = GrpcServer(

@@ -27,7 +27,8 @@ def requests(*, has_deadline: bool, batch: int) -> list[bytes]:
     body = b"\0\0\0\0\x40" + b"v" * 64
     calls = []
     for count in range(COUNT):
-        left_us = 4_999_990 - count * 7919 % 1000  # what remains of five seconds when the request is sent
+        # What remains of five seconds when the request is sent.
+        left_us = 4_999_990 - count * 7919 % 1000
         timeout = [("grpc-timeout", f"{left_us}u")] if has_deadline else []
         stream = (2 * count + 3).to_bytes(4, "big")
         block = encoder.encode(fields + timeout)

@@ -216,7 +216,8 @@ def test_a_deadline_ends_a_call_that_waits(is_whole: bool) -> None:
     client.loop.pass_time(0.3)
     client.turn()
     assert client.status(stream) == (4, "context deadline exceeded")
-    assert client.services.late.cut_count == is_whole  # the handler must be told that the call has ended
+    # The handler must be told that the call has ended.
+    assert client.services.late.cut_count == is_whole
 
 
 def test_a_call_without_any_time_left_fails_at_once() -> None:

@@ -98,7 +98,9 @@ def begin(client: Client, path: str = LATE) -> bytes:
 
 
 Flood = Callable[[Client], bytes]
-FLOODS: dict[str, tuple[Flood, int]] = {  # a frame, built once for each client, and its cost against the limit
+FLOODS: dict[
+    str, tuple[Flood, int]
+] = {  # a frame, built once for each client, and its cost against the limit
     "pings": (lambda client: frame(frames.PING, 0, NO_STREAM, bytes(8)), 1),
     "answers to pings": (lambda client: frame(frames.PING, 1, NO_STREAM, bytes(8)), 1),
     "settings": (lambda client: frames.settings({frames.ENABLE_PUSH: 0}), SETTINGS_COST),

@@ -127,7 +127,9 @@ HEADS: list[tuple[Fields, Answer]] = [
 
 
 @pytest.mark.parametrize(("fields", "answer"), HEADS, ids=repr)
-def test_invalid_headers_are_rejected_as_in_etcd(client: Client, fields: Fields, answer: Answer) -> None:
+def test_invalid_headers_are_rejected_as_in_etcd(
+    client: Client, fields: Fields, answer: Answer
+) -> None:
     stream = ask(client, fields)
     assert (int(client.heads[stream][":status"]), *client.status(stream)) == answer
     assert stream not in client.was_reset
@@ -148,7 +150,10 @@ def test_two_host_headers_are_rejected(client: Client) -> None:
     stream = client.begin(RANGE, ("host", "x"), ("host", "y"))
     client.turn()
     error_text = "num values of :authority: 1, num values of host: 2"
-    assert client.status(stream) == (13, f"{error_text}, both must only have 1 value as per HTTP/2 spec")
+    assert client.status(stream) == (
+        13,
+        f"{error_text}, both must only have 1 value as per HTTP/2 spec",
+    )
 
 
 @pytest.mark.parametrize(

@@ -51,7 +51,9 @@ class Written:
         cases = kinds.cases(usage)
         pairs = {name: case.write(directory) for name, case in cases.items()}
         trusted = kinds.write_trusted(directory / "trusted.pem", cases)
-        for path in directory.iterdir():  # recently modified files are read again for each handshake
+        for (
+            path
+        ) in directory.iterdir():  # recently modified files are read again for each handshake
             os.utime(path, (1, 1))
         return Written(cases, pairs, trusted)
 

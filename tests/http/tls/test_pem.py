@@ -123,7 +123,9 @@ def test_the_error_describes_the_problem_with_a_file(
 
 
 @pytest.mark.parametrize("kind", [PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL])
-def test_the_error_for_an_encrypted_key_explains_how_to_decrypt_it(pair: Pair, kind: PrivateFormat) -> None:
+def test_the_error_for_an_encrypted_key_explains_how_to_decrypt_it(
+    pair: Pair, kind: PrivateFormat
+) -> None:
     pair.key.write_bytes(rewrite_key(pair.key.read_bytes(), kind, b"secret"))
     assert load(pair.cert, pair.key) == (
         "tls: failed to parse private key (server-key.pem: the key is encrypted, and etcdpy"

@@ -65,7 +65,8 @@ class Resumer:
         ):
             assert wrapped.session_reused is False
             wrapped.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-            while part := wrapped.recv(4096):  # read to the end, because an aborted session is not resumed
+            # Read to the end, because an aborted session is not resumed.
+            while part := wrapped.recv(4096):
                 answer += part
                 self.session = wrapped.session
         return answer[:12]

@@ -118,7 +118,7 @@ def test_threads_may_write_sync_and_remove_at_once() -> None:
     assert len(disk.files.names(PATH)) == len(disk.open_paths) == 6
 
 
-def test_a_file_is_removed_when_its_last_hold_ends() -> None:
+def test_a_file_is_removed_when_its_last_hold_is_released() -> None:
     files, directory = new_directory()
     writer = FileWriter(directory)
     writer.write(batch_of(1))

@@ -1,4 +1,4 @@
-"""JSON is taken and refused as etcd 3.4.23 (Go 1.19) does it: its words were recorded."""
+"""JSON is accepted or rejected as in etcd 3.4.23 (Go 1.19), with the messages recorded from it."""
 
 import json
 
@@ -13,7 +13,7 @@ VALUE = "looking for beginning of value"
 NAME = "looking for beginning of object key string"
 HEX = "in \\u hexadecimal character escape"
 
-# What stands between the words "invalid character" and the end; the first part is the byte.
+# The rest of each message after "invalid character", starting with the offending byte.
 BROKEN = {
     b"x": ("x", VALUE),
     b"\xff": ("ÿ", VALUE),
@@ -126,30 +126,30 @@ ENDED = (
 )
 
 
-def refusal_of(data: bytes) -> str:
+def error_of(data: bytes) -> str:
     with pytest.raises(JsonError) as refusal:
         parse(data)
     return str(refusal.value)
 
 
 @pytest.mark.parametrize("data", BROKEN)
-def test_a_refusal_names_the_byte_and_what_it_stands_in(data: bytes) -> None:
+def test_an_error_names_the_byte_and_its_context(data: bytes) -> None:
     char, where = BROKEN[data]
-    assert refusal_of(data) == f"invalid character '{char}' {where}"
+    assert error_of(data) == f"invalid character '{char}' {where}"
 
 
 @pytest.mark.parametrize("data", ENDED)
-def test_a_text_that_breaks_off_where_a_space_may_stand_has_ended(data: bytes) -> None:
-    assert refusal_of(data) == END
+def test_text_truncated_between_tokens_is_an_unexpected_end(data: bytes) -> None:
+    assert error_of(data) == END
 
 
 @pytest.mark.parametrize("opening", [b"[", b'{"a":', b'[{"a":'])
-def test_nesting_has_a_bound(opening: bytes) -> None:
+def test_nesting_is_limited(opening: bytes) -> None:
     levels = opening.count(b"[") + opening.count(b"{")
     deepest = opening * (DEPTH_MAX // levels)
-    assert refusal_of(deepest) == END
+    assert error_of(deepest) == END
     char = opening[:1].decode()
-    assert refusal_of(deepest + opening) == f"invalid character '{char}' exceeded max depth"
+    assert error_of(deepest + opening) == f"invalid character '{char}' exceeded max depth"
 
 
 def test_the_deepest_value_is_read() -> None:
@@ -183,7 +183,7 @@ def test_values_are_read(data: bytes, value: Value) -> None:
     assert parse(data) == value
 
 
-def test_an_object_keeps_every_field_in_its_place() -> None:
+def test_an_object_keeps_every_field_in_order() -> None:
     value = parse(b'{"a" : 1 , "b":{"a":null},"a":[]}')
     assert value == Object(["a", "b", "a"], [Number(b"1"), Object(["a"], [None]), []])
 
@@ -211,7 +211,9 @@ _VALUES = st.recursive(
 
 
 @given(_VALUES, st.booleans(), st.sampled_from([None, 1]))
-def test_what_json_writes_is_read_back(value: object, is_ascii: bool, indent: int | None) -> None:
+def test_the_output_of_the_json_module_is_read_back(
+    value: object, is_ascii: bool, indent: int | None
+) -> None:
     text = json.dumps(value, ensure_ascii=is_ascii, indent=indent)
     assert _plain(parse(text.encode())) == value
 
@@ -225,8 +227,8 @@ def _plain(value: Value) -> object:
 
 
 @given(st.binary(max_size=40))
-def test_what_is_taken_is_json(data: bytes) -> None:
-    """Python takes more: NaN, and a byte order mark."""
+def test_accepted_text_is_valid_json(data: bytes) -> None:
+    """The converse is false: Python also accepts NaN and a byte order mark."""
     try:
         parse(data)
     except JsonError:

@@ -94,7 +94,7 @@ def test_floats_read_back(value: float) -> None:
 
 
 @pytest.mark.parametrize("value", [math.nan, math.inf, -math.inf])
-def test_what_json_does_not_have_is_refused(value: float) -> None:
+def test_values_that_json_lacks_are_rejected(value: float) -> None:
     with pytest.raises(ValueError, match=r"cannot encode .* as JSON"):
         dumps(value)
     with pytest.raises(TypeError):
