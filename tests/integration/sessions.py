@@ -11,10 +11,9 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from etcdpy.base.error_texts import COMPARE_FAILED, KEY_EXISTS, KEY_NOT_FOUND, RAFT_INTERNAL
-from tests.harness.client import Connection, NotSentError
-from tests.harness.client import HttpResponse as HttpAnswer
+from tests.harness.client import Connection, HttpResponse, NotSentError
 from tests.integration.record import LocalRead, Record
-from tests.simulation.history import Ask, HttpResponse, Operation, Seen
+from tests.simulation.history import Answer, Ask, Operation, Seen
 from tests.sizes.draws import NO_PADDING, Padding
 
 QUEUE = b"/q"
@@ -155,7 +154,7 @@ class Session(threading.Thread):
         else:
             self._take(operation, answer)
 
-    def _take(self, operation: Operation, answer: HttpAnswer) -> None:
+    def _take(self, operation: Operation, answer: HttpResponse) -> None:
         if answer.status in self._record.rejections:
             self._record.withdraw(operation)
             self._leave()
@@ -203,7 +202,7 @@ def seen_of(node: dict[str, Any]) -> Seen:
     return Seen(node["value"].encode(), node["modifiedIndex"], node["createdIndex"])
 
 
-def parse(operation: Operation, answer: HttpAnswer) -> HttpResponse | None:
+def parse(operation: Operation, answer: HttpResponse) -> Answer | None:
     """Return what the API says, None where it says that it does not know.
 
     Raises: ValueError, KeyError or TypeError for what it can't say to this.
@@ -211,7 +210,7 @@ def parse(operation: Operation, answer: HttpAnswer) -> HttpResponse | None:
     body = answer.json()
     if answer.status in (200, 201):
         if operation.ask is Ask.GET:
-            return HttpResponse(0, answer.index, node=seen_of(body["node"]))
+            return Answer(0, answer.index, node=seen_of(body["node"]))
         index = int(body["node"]["modifiedIndex"])
         if operation.key.startswith(QUEUE) and body["node"]["key"] != f"/q/{index:020}":
             raise ValueError(body)
@@ -219,13 +218,13 @@ def parse(operation: Operation, answer: HttpAnswer) -> HttpResponse | None:
         node = seen_of(body["node"]) if operation.value is not None else None
         if node is not None and node.value != operation.value:
             raise ValueError(body)
-        return HttpResponse(0, index, node=node, prev=prev)
+        return Answer(0, index, node=node, prev=prev)
     code = int(body["errorCode"])
     if code == RAFT_INTERNAL and answer.status == 500:
         return None
     if REFUSALS.get(code) != answer.status:
         raise ValueError(body)
-    return HttpResponse(code, int(body["index"]))
+    return Answer(code, int(body["index"]))
 
 
 def start_sessions(
