@@ -92,10 +92,10 @@ def test_an_unresponsive_server_times_out(
 
 
 def test_addresses_are_resolved_by_the_system(monkeypatch: pytest.MonkeyPatch) -> None:
-    asked = fake_resolver(monkeypatch, {"a.ex.test": "127.0.0.7"})
+    lookups = fake_resolver(monkeypatch, {"a.ex.test": "127.0.0.7"})
     assert asyncio.run(srv.lookup_host("a.ex.test.")) == ["127.0.0.7"]
     assert asyncio.run(srv.lookup_host("::1")) == ["::1"]
-    assert asked == ["a.ex.test"]
+    assert lookups == ["a.ex.test"]
     with pytest.raises(NameLookupError, match=r"^lookup b\.ex\.test\. on \S+:53: no such host$"):
         asyncio.run(srv.lookup_host("b.ex.test."))
 

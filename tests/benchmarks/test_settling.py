@@ -34,5 +34,9 @@ def test_both_servers_log_their_snapshots(kind: Kind, tmp_path: Path) -> None:
     with Member(kind, tmp_path, "--snapshot-count", "10").start() as member:
         for number in range(20):
             assert member.request("PUT", f"/v2/keys/{number}", {"value": "v"}).status == 201
-        wait_until(lambda: bool(BEGIN.search(member.log_text())), DEADLINE_S, "a snapshot's begin")
-        wait_until(lambda: not is_taking_one(member.log_text()), DEADLINE_S, "a snapshot's end")
+        wait_until(
+            lambda: bool(BEGIN.search(member.log_text())), DEADLINE_S, "the start of a snapshot"
+        )
+        wait_until(
+            lambda: not is_taking_one(member.log_text()), DEADLINE_S, "the end of a snapshot"
+        )

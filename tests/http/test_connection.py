@@ -218,7 +218,7 @@ def test_requests_behind_a_pending_write_are_served_after_a_half_close(
         sock.sendall(put(b"/v2/keys/w", b"value=1", is_last=False) + truncated)
         sock.shutdown(socket.SHUT_WR)
         wait_until(lambda: bool(held), DEADLINE_S, "the write waits")
-        wait_until(lambda: has_received_eof(server), DEADLINE_S, "the end is heard")
+        wait_until(lambda: has_received_eof(server), DEADLINE_S, "the server has received the EOF")
         command, outcome = held[0]
         server.call(partial(TreeBackend.submit, server.backend, command, outcome))
         data = read_all(sock)
@@ -248,7 +248,7 @@ def test_an_invalid_body_during_a_watch_closes_the_connection(
         connection.data_received(b"zz\r\n")
         await asyncio.sleep(1)
         before_bytes = transport.written_bytes
-        assert not transport.is_closed, "the watch goes on"
+        assert not transport.is_closed, "the watch is still open"
         set_key(backend)
         await asyncio.sleep(1)
         assert transport.written_bytes > before_bytes
@@ -392,22 +392,22 @@ def test_each_head_has_its_own_timeout() -> None:
 
 
 @pytest.mark.parametrize(
-    "asked", [request(target=b"/version", is_last=False), WATCH], ids=["version", "watch"]
+    "pending", [request(target=b"/version", is_last=False), WATCH], ids=["version", "watch"]
 )
 def test_a_graceful_close_waits_for_the_pending_response(
-    asked: bytes,
+    pending: bytes,
 ) -> None:
     async def main() -> None:
         backend, transport = TreeBackend(), Transport()
         server, connection = await connect_socketless(backend, transport)
-        connection.data_received(asked)
+        connection.data_received(pending)
         connection.close_gracefully()
         assert not transport.is_closed
         await asyncio.sleep(1)
         before_bytes = transport.written_bytes
         set_key(backend)
         await asyncio.sleep(1)
-        assert transport.written_bytes > (before_bytes if asked == WATCH else 0)
+        assert transport.written_bytes > (before_bytes if pending == WATCH else 0)
         assert transport.is_closed
         await server.stop()
 
@@ -465,8 +465,8 @@ def test_a_failure_to_render_a_response_does_not_reach_the_applier(
             command, outcome = held.pop()
             server.call(partial(TreeBackend.submit, server.backend, command, outcome))
             assert read_all(sock) == b""
-    said = [record.message for record in caplog.get_records("call") if record.exc_info]
-    assert said == ["failed to write a response"] * 2
+    logged = [record.message for record in caplog.get_records("call") if record.exc_info]
+    assert logged == ["failed to write a response"] * 2
     caplog.clear()
 
 

@@ -183,7 +183,7 @@ def test_a_file_that_is_not_a_socket_is_never_replaced(tmp_path: Path) -> None:
 
 
 def test_clients_are_disconnected_at_once_before_the_start_and_served_after_it() -> None:
-    async def ask(port: int) -> bytes:
+    async def read_first_byte(port: int) -> bytes:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         try:
             async with asyncio.timeout(10):
@@ -195,12 +195,12 @@ def test_clients_are_disconnected_at_once_before_the_start_and_served_after_it()
         port = free_port()
         listeners = open_listeners([f"http://127.0.0.1:{port}"])
         with rejecting_connections(listeners):
-            assert await ask(port) == b""
-        asked = asyncio.create_task(ask(port))
+            assert await read_first_byte(port) == b""
+        reading = asyncio.create_task(read_first_byte(port))
         accepted, _ = await asyncio.get_running_loop().sock_accept(listeners[0].socket)
         with accepted:
             accepted.send(b"x")
-            assert await asked == b"x"
+            assert await reading == b"x"
         close_listeners(listeners)
 
     asyncio.run(scenario())

@@ -141,7 +141,7 @@ def test_no_client_is_served_before_the_server_is_ready(services: Services) -> N
             caller = Caller(sock)
             caller.begin(ECHO, b"x")
             Caller(gone).begin(ECHO, b"x")
-            wait_until(lambda: len(http._waiting_for_ready) == 2, DEADLINE_S, "both have come")
+            wait_until(lambda: len(http._waiting_for_ready) == 2, DEADLINE_S, "both have arrived")
             gone.close()
             server.call(http.set_ready)
             assert caller.wait_for(h2.events.StreamEnded)
@@ -160,8 +160,8 @@ def test_connections_of_both_protocols_are_counted(server: ServerThread) -> None
         Caller(first).call(ECHO, b"")
         second.sendall(request(is_last=False))
         read_response(second)
-        wait_until(lambda: http.connection_count == 3, DEADLINE_S, "three are known")
-    wait_until(lambda: http.connection_count == 0, DEADLINE_S, "all are forgotten")
+        wait_until(lambda: http.connection_count == 3, DEADLINE_S, "three connections are counted")
+    wait_until(lambda: http.connection_count == 0, DEADLINE_S, "no connection is counted")
     assert http._acceptor is not None
     assert http._acceptor._open_count == 0
 
@@ -179,7 +179,7 @@ def test_the_kernel_buffers_little_data_ahead_of_an_event(
         caller.wait_for(h2.events.DataReceived)
         (call,) = services.chat.calls
         caller.begin(LARGE, b"20000000")
-        wait_until(lambda: call.sender.is_writing_paused, DEADLINE_S, "the client's way is full")
+        wait_until(lambda: call.sender.is_writing_paused, DEADLINE_S, "writing is paused")
         server.call(lambda: call.send(b"event"))
         passed_bytes = 0
         while True:

@@ -269,7 +269,7 @@ ENDS = st.sampled_from((b"\r\n", b"\r\n", b"\r\n", b"\n"))
 def test_a_password_is_parsed_normally_and_never_cached(
     lines: list[tuple[bytes, bytes]], end: bytes
 ) -> None:
-    block = b"".join(line + its_end for line, its_end in [*lines, (b"", end)])
+    block = b"".join(line + line_end for line, line_end in [*lines, (b"", end)])
     reader = HeadReader(is_muxed=False)
     for _ in range(2):
         found = reader._find_authorized(block)

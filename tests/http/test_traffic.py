@@ -127,13 +127,13 @@ def test_slow_requests_are_logged_once_a_second_with_their_count(
     ]
 
 
-@pytest.mark.parametrize(("level", "is_said"), [(logging.DEBUG, True), (logging.INFO, False)])
+@pytest.mark.parametrize(("level", "is_logged"), [(logging.DEBUG, True), (logging.INFO, False)])
 def test_every_request_is_logged_at_debug_level(
-    server: ServerThread, caplog: pytest.LogCaptureFixture, level: int, is_said: bool
+    server: ServerThread, caplog: pytest.LogCaptureFixture, level: int, is_logged: bool
 ) -> None:
     with caplog.at_level(level, "etcdpy.etcdserver.api.v2http"):
         send_and_count(server, ("GET", "/v2/keys/a?recursive=true", None))
     logged = [text for text in caplog.messages if text.startswith("[GET] ")]
-    assert len(logged) == is_said
+    assert len(logged) == is_logged
     for text in logged:
         assert re.fullmatch(r"\[GET\] /v2/keys/a\?recursive=true remote:127\.0\.0\.1:\d+", text)

@@ -226,5 +226,5 @@ def test_numbers_of_each_length_are_written_and_read_as_by_protobuf() -> None:
         for id_ in (2**bits, 2 ** (bits + 1) - 1, -(2 ** (bits + 1)), random.getrandbits(bits)):
             message = rpc_pb2.LeaseKeepAliveRequest(ID=id_).SerializeToString()
             assert number_field(b"\x08", id_) == message
-            told = (id_, rpc_pb2.LeaseKeepAliveResponse(ID=id_).SerializeToString())
-            assert read_keep_alive(message) == read_keep_alive(message + b"\x12\x01x") == told
+            expected = (id_, rpc_pb2.LeaseKeepAliveResponse(ID=id_).SerializeToString())
+            assert read_keep_alive(message) == read_keep_alive(message + b"\x12\x01x") == expected

@@ -40,7 +40,7 @@ class Padding(NamedTuple):
     threshold_max: int = 0
 
     def apply(self, random: Random, value: bytes) -> bytes:
-        """Return `value`, sometimes padded.  Distinct values stay distinct."""
+        """Return `value`, sometimes padded. Distinct values stay distinct."""
         if not self.share or random.random() >= self.share:
             return value
         return filled(random, draw_bytes(random, self.threshold_max), value + b"-")

@@ -1,7 +1,7 @@
-"""Every size threshold in the source, by module.  The values are read from the source.
+"""Every size threshold in the source, by module. The values are read from the source.
 
 A new constant needs one word here: add its name to its module's line in BYTES or COUNTS, and the
-random tests, the simulator and the fault campaign draw sizes around it.  If the amount of stored
+random tests, the simulator and the fault campaign draw sizes around it. If the amount of stored
 data cannot reach it, add it under a reason in EXEMPT.
 `tests/style/test_thresholds.py` checks the lists.
 """
@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from tests.sizes.scan import value_of
 
-#: Names separated by spaces, by module under `etcdpy`.  A field's default is `Class.field`.
+#: Names separated by spaces, by module under `etcdpy`. A field's default is `Class.field`.
 Table = Mapping[str, str]
 
 #: Reached by the size of a key, a value or a request, or by the total size of several.
@@ -138,7 +138,7 @@ COUNTS: Table = {
     "server.v3.watch.memory": "BACKLOG_COUNT_MAX",
 }
 
-#: Numbers that are not drawn, by the reason.  "*" stands for a whole module or package.
+#: Numbers that are not drawn, by the reason. "*" stands for a whole module or package.
 EXEMPT: Mapping[str, Table] = {
     "It limits the accounting of requests, which stores nothing.": {
         "http.usage.clients": "*",
@@ -200,12 +200,12 @@ EXEMPT: Mapping[str, Table] = {
         "server.v2.keys": "_AMPERSAND _SEMICOLON _PLUS _PERCENT",
         "server.v3.gateway.responses": "_FIELD_HEAD_BYTES_MAX",
     },
-    "It limits how the JSON gateway reads a request or words an error, not what is stored.": {
+    "It limits how the JSON gateway reads a request or formats an error, not what is stored.": {
         "server.v3.gateway.documents": "_EXPLAINED_CHARS_MAX",
         "server.v3.gateway.gateway": "_TIMEOUT_COUNT_MAX",
         "server.v3.gateway.mapping": "_DEPTH_MAX _DIGITS_MAX _SHOWN_CHARS_MAX",
     },
-    "It is the range of a number, or stands for no limit.": {
+    "It is the range of a number, or means unlimited.": {
         "cli.importing.database": "_TERM_MAX",
         "base.go.addresses": "PORT_MAX",
         "base.go.durations": "_DIGITS_MAX",
@@ -327,7 +327,7 @@ EXEMPT: Mapping[str, Table] = {
         "http.tls.verifying": "_READ_BYTES",
         "server.v3.maintenance.corruption": "_RESPONSE_BYTES_MAX",
     },
-    "It bounds a cache, statistics or log output, which hold no keys or values.": {
+    "It limits a cache, statistics or log output, which hold no keys or values.": {
         "server.audit": "*",
         "server.settings.flags.audit": "*",
         "server.v2.audit": "*",
@@ -432,7 +432,7 @@ def entries(table: Table) -> list[tuple[str, str]]:
 
 
 def _values(table: Table) -> tuple[int, ...]:
-    """Return the distinct values, ascending.  A name that is gone fails only the style test."""
+    """Return the distinct values, ascending. A name that is gone fails only the style test."""
     return tuple(sorted({value_of(*entry) for entry in entries(table)} - {None}))
 
 

@@ -102,7 +102,7 @@ def large_at_the_seam(random: Random, size: int) -> Iterator[Write]:
 
 
 Shape = Callable[[Random, Reach], Iterator[Write]]
-#: Those that write keys.  Leases are separate because some tests wait until none is left.
+#: Those that write keys. Leases are separate because some tests wait until none is left.
 KEY_SHAPES: tuple[Shape, ...] = (
     large_value,
     large_value,

@@ -101,12 +101,12 @@ class SimulatedFiles:
 
     def __init__(
         self,
-        chance: random.Random,
+        rng: random.Random,
         *,
         page_bytes: int = 4096,
         on_operation: Callable[[str, str], None] | None = None,
     ) -> None:
-        self.chance = chance
+        self.rng = rng
         self.page_bytes = page_bytes
         self.on_operation = on_operation
         self.operation_count = 0
@@ -161,7 +161,7 @@ class SimulatedFiles:
         if self.free_bytes is not None and growth > self.free_bytes:
             room = max(0, len(data) - (growth - self.free_bytes))
         if is_last:
-            room = self.chance.randint(0, room)
+            room = self.rng.randint(0, room)
         self._put(inode, offset, data[:room])
         if is_last:
             self._begin("write", path)
@@ -264,7 +264,7 @@ class SimulatedFiles:
         return 1 << 40 if self.free_bytes is None else self.free_bytes
 
     def random_bytes(self, count: int) -> bytes:
-        return self.chance.randbytes(count)
+        return self.rng.randbytes(count)
 
     # ---- Faults and inspection
 
@@ -281,10 +281,8 @@ class SimulatedFiles:
         1.0 keeps all, and None picks a random probability.
         """
         if survival is None:
-            survival = self.chance.random()
-        after = SimulatedFiles(
-            self.chance, page_bytes=self.page_bytes, on_operation=self.on_operation
-        )
+            survival = self.rng.random()
+        after = SimulatedFiles(self.rng, page_bytes=self.page_bytes, on_operation=self.on_operation)
         self._survives.clear()
         after.root = self._crash_directory(self.root, survival, {})
         return after
@@ -331,7 +329,7 @@ class SimulatedFiles:
     ) -> Directory:
         entries = dict(directory.durable)
         for names in directory.pending:
-            survives = self.chance.random() < survival
+            survives = self.rng.random() < survival
             if isinstance(names, Half):
                 survives = self._survives.setdefault(names.move, survives or names.move.is_durable)
             if survives:
@@ -351,7 +349,7 @@ class SimulatedFiles:
         after = Inode(inode.cached, bytearray(inode.durable))
         after.resize_durable(self._crash_size(inode, survival))
         for page in sorted(inode.dirty):
-            if self.chance.random() < survival:
+            if self.rng.random() < survival:
                 after.copy_page(page, self.page_bytes)
         after.cached = bytearray(after.durable)
         return after
@@ -361,12 +359,12 @@ class SimulatedFiles:
         old, new = len(inode.durable), len(inode.cached)
         if not inode.dirty or old == new:
             return old
-        if self.chance.random() < survival:
+        if self.rng.random() < survival:
             return new
         first, last = sorted((old, new))
         borders = range((first // self.page_bytes + 1) * self.page_bytes, last, self.page_bytes)
-        if borders and survival and self.chance.random() < 0.5:
-            return self.chance.choice(borders)
+        if borders and survival and self.rng.random() < 0.5:
+            return self.rng.choice(borders)
         return old
 
     # ---- Internals
@@ -407,10 +405,10 @@ class SimulatedFiles:
         Some pages reach the disk. The others stay in memory but are marked clean, so that no later
         sync writes them.
         """
-        if self.chance.random() < 0.5:
+        if self.rng.random() < 0.5:
             inode.resize_durable(len(inode.cached))
         for page in sorted(inode.dirty):
-            if self.chance.random() < 0.5:
+            if self.rng.random() < 0.5:
                 inode.copy_page(page, self.page_bytes)
         inode.dirty.clear()
 

@@ -73,7 +73,7 @@ def test_an_older_snapshot_replaces_a_damaged_one_if_the_log_reaches_back(
         assert f"(kept as {note.path})" in str(note)
     member.stop()
     member.start()
-    assert len(member.findings) == damaged, "said once"
+    assert len(member.findings) == damaged, "reported once"
 
 
 def test_a_damaged_snapshot_without_the_log_before_it_stops_the_start() -> None:

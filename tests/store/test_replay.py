@@ -130,7 +130,7 @@ def test_the_base_moves_down_with_a_rewrite_before_it() -> None:
     assert log.entries == entries(10, 12, term=3)
     low = new_replay(index=10, term=2, floor=7)
     read(low, BATCH, (None, entries(8, 12, term=3)))
-    assert not low.joins(7, 2), "the term there is not known any more"
+    assert not low.joins(7, 2), "the term at that index is no longer known"
 
 
 @given(st.integers(0, 2**32), st.integers(0, 12))

@@ -1,7 +1,7 @@
 """No background work is started where its failure could go unnoticed.
 
 `etcdpy.base.tasks` supervises the tasks that it starts, all threads, and all callbacks of a loop
-that `run_on_loop` runs.  Anything else needs an owner that reads its result, and a row here.
+that `run_on_loop` runs. Anything else needs an owner that reads its result, and a row here.
 """
 
 import ast
@@ -39,7 +39,7 @@ OWNED = {
     "server/embedded/member_loop.py": (3, "the supervision of an embedded member"),
     "server/healing/value_exchange.py": (
         1,
-        "the peer is told that there is no copy, and asks again",
+        "the response says that there is no copy, and the peer retries",
     ),
     "http/server.py": (1, "`_served` logs it and responds with 500"),
     "server/restore/continuous/downloads.py": (

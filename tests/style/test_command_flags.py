@@ -1,7 +1,7 @@
 """No flag of etcdctl, etcdutl, `grpc-proxy start` or `gateway start` is accepted and then ignored.
 
 A flag must be read by the code that its command reaches, and a test of that command must name it.
-A flag that has no meaning here is read too, in order to print a warning.  Both checks look at the
+A flag that has no meaning here is read too, in order to print a warning. Both checks look at the
 source: they find a flag that was forgotten, and the tests that they demand show its effect.
 """
 

@@ -107,7 +107,7 @@ class Shell:
                 break
             data += os.read(self._process.stdout.fileno(), 65536)
         found = _END.sub(b"", data).decode()
-        assert end, f"{command} goes on: {found}"
+        assert end, f"{command} is still running: {found}"
         assert end[1] == b"0", f"{command}{found}"
         if not self._is_same(found.encode(), output):
             assert normalize(found) == normalize(output), command

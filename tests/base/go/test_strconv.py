@@ -15,7 +15,7 @@ from etcdpy.base.go.strconv import StrconvError, parse_int, parse_uint
         ("-010", 0, -8),
         ("0X_1_f", 0, 31),
         ("1_000", 0, 1000),
-        pytest.param("0" * 5000 + "7", 10, 7, id="thousands of noughts"),
+        pytest.param("0" * 5000 + "7", 10, 7, id="thousands of zeros"),
     ],
 )
 def test_a_number_is_read_in_its_base(text: str, base: int, value: int) -> None:

@@ -56,7 +56,7 @@ class Ledger:
         self.since = since
         self.notifies_each_entry = True
         self.notes = notes
-        self.told_count = 0
+        self.notified_count = 0
         self._random = random
         self._in_progress: _InProgress | None = None
 
@@ -86,7 +86,7 @@ class Ledger:
 
     def notify_watchers(self) -> None:
         assert self._in_progress is None
-        self.told_count += 1
+        self.notified_count += 1
 
     def capture(self, _level: int, /) -> "LedgerCapture":
         return LedgerCapture(lambda: self.notes)

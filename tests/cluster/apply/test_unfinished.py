@@ -20,7 +20,7 @@ def test_an_unfinished_entry_is_continued_before_the_next_one() -> None:
         assert fixture.ledger.notes[-1].text == b"quick"  # readers still see the previous state
     assert fixture.turn().index == 3
     assert (slow.result, last.result) == (2, 3)
-    assert fixture.ledger.told_count == 3
+    assert fixture.ledger.notified_count == 3
 
 
 def test_a_proposal_can_time_out_while_its_entry_is_unfinished() -> None:

@@ -25,9 +25,9 @@ YEAR_1990_S = 631_152_000
 
 def test_a_member_reports_its_time_to_older_releases_that_request_it() -> None:
     before_ns = time.time_ns()
-    as_they_read = r'"Now":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z"'
+    time_pattern = r'"Now":"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z"'
     ((second, part),) = re.findall(
-        as_they_read, call_handler(get_probing, TreeBackend()).body.decode()
+        time_pattern, call_handler(get_probing, TreeBackend()).body.decode()
     )
     reported_s = int(datetime.fromisoformat(second + "Z").timestamp())
     assert before_ns <= reported_s * SECOND_NS + int(part.ljust(9, "0")) <= time.time_ns()
@@ -52,7 +52,7 @@ def test_a_clock_offset_is_measured_and_logged_by_the_peers(cluster: Cluster) ->
     cluster.identify()
     for member, other, ahead in ((first, second, 1), (second, first, -1)):
         text = f"the clock difference against peer {other.id} is too high ["
-        wait_until(partial(has_logged, member, text), DEADLINE_S, "the difference is said")
+        wait_until(partial(has_logged, member, text), DEADLINE_S, "the difference is logged")
         assert find_difference(member, other) == pytest.approx(ahead * OFFSET_S, abs=5)
 
 
@@ -148,5 +148,5 @@ def test_a_key_expires_whatever_the_clock_shows(tmp_path: Path) -> None:
         member.move_clock(0)
         wait_until(lambda: member.request("GET", "/v2/keys/b").status == 404, DEADLINE_S, "expiry")
         wait_until(
-            partial(has_logged, member, "was set forward by "), DEADLINE_S, "the jump is said"
+            partial(has_logged, member, "was set forward by "), DEADLINE_S, "the jump is logged"
         )

@@ -326,11 +326,11 @@ def test_a_disconnected_client_does_not_stop_its_change() -> None:
     async def main() -> None:
         fixture = Fixture({2: HEALTHY, 3: HEALTHY})
         fixture.is_answering = False
-        asked = asyncio.ensure_future(fixture.reconfiguration.remove(3))
+        removal = asyncio.ensure_future(fixture.reconfiguration.remove(3))
         await asyncio.sleep(0)
-        asked.cancel()
-        await asyncio.gather(asked, return_exceptions=True)
-        assert asked.cancelled()
+        removal.cancel()
+        await asyncio.gather(removal, return_exceptions=True)
+        assert removal.cancelled()
         fixture.commit(fixture.proposed[0])
         assert fixture.member_ids == [1, 2]
 

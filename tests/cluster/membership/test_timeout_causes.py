@@ -81,7 +81,7 @@ def test_a_lone_leader_is_a_quorum() -> None:
         (-0.5, TIMED_OUT),  # it was already the leader when the request arrived
         (0.5, LEADER_FAILED),
         (1.5, LEADER_FAILED),
-        (2.5, TIMED_OUT),  # the former leader was gone before the request came
+        (2.5, TIMED_OUT),  # the previous leader was gone before the request arrived
     ],
 )
 def test_a_leader_elected_during_a_request_reports_a_leader_failure(

@@ -20,7 +20,7 @@ MESSAGES, PING, PONG, GOODBYE = 1, 2, 3, 4
 FRAME = struct.Struct("<III")
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     status: int
     headers: dict[str, str]
     body: bytes
@@ -30,7 +30,7 @@ class Answer(NamedTuple):
         return str(json.loads(self.body)["message"])
 
 
-class Dialled:
+class RawConnection:
     """A raw connection to a member's peer port, on which a test can send anything."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -43,12 +43,12 @@ class Dialled:
         lines = [f"{line} HTTP/1.1", "Host: x", *(f"{k}: {v}" for k, v in headers.items())]
         self.writer.write("\r\n".join([*lines, "", ""]).encode())
 
-    async def answer(self) -> Answer:
+    async def read_response(self) -> Response:
         head = (await self.reader.readuntil(b"\r\n\r\n")).decode()
         first, *lines = head.strip().split("\r\n")
         headers = {k.lower(): v for k, v in (line.split(": ", 1) for line in lines)}
         body = await self.reader.readexactly(int(headers.get("content-length", 0)))
-        return Answer(int(first.split()[1]), headers, body)
+        return Response(int(first.split()[1]), headers, body)
 
     async def open_stream(self, sender: int, to: int, protocol: int = 2) -> None:
         headers = handshake(sender, to) | {"Connection": "Upgrade", "Upgrade": "etcdpy-peer"}
@@ -56,7 +56,7 @@ class Dialled:
         self.request(
             f"GET /raft/stream/etcdpy/{sender:x}", headers | {"X-Etcdpy-Protocols": spoken}
         )
-        answer = await self.answer()
+        answer = await self.read_response()
         assert answer.status == 101
         assert answer.headers["x-etcdpy-protocol"] == f"{protocol}"
         self.seed = int(answer.headers["x-etcdpy-stream"], 16)
@@ -78,7 +78,7 @@ class Dialled:
         assert crc == self.back
         return kind, payload
 
-    async def ends(self) -> None:
+    async def wait_closed(self) -> None:
         """Wait until the other side has closed."""
         try:
             async with asyncio.timeout(10):
@@ -89,17 +89,17 @@ class Dialled:
 
 
 @asynccontextmanager
-async def dial(node: Node) -> AsyncIterator[Dialled]:
+async def dial(node: Node) -> AsyncIterator[RawConnection]:
     reader, writer = await asyncio.open_connection("127.0.0.1", node.port)
     try:
-        yield Dialled(reader, writer)
+        yield RawConnection(reader, writer)
     finally:
         writer.transport.abort()
         await asyncio.sleep(0)
 
 
 @asynccontextmanager
-async def lone(**changes: Any) -> AsyncIterator[Node]:
+async def lone_member(**changes: Any) -> AsyncIterator[Node]:
     """Yield member 1, which has an unreachable peer 2 and has removed member 0x66."""
     node = Node(1, faster(**changes))
     node.transport.add_peer(2, ["http://127.0.0.1:1"])
@@ -111,7 +111,7 @@ async def lone(**changes: Any) -> AsyncIterator[Node]:
         await node.stop()
 
 
-async def ask(node: Node, line: str, headers: dict[str, str] | None = None) -> Answer:
+async def send_request(node: Node, line: str, headers: dict[str, str] | None = None) -> Response:
     async with dial(node) as dialled:
         dialled.request(line, headers or {})
-        return await dialled.answer()
+        return await dialled.read_response()

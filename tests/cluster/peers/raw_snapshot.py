@@ -8,7 +8,7 @@ import msgpack
 
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotRequest
-from tests.cluster.peers.raw_peer import Answer, Dialled, dial
+from tests.cluster.peers.raw_peer import RawConnection, Response, dial
 from tests.http.peering import SNAPSHOT, Node, handshake
 
 HEAD, ROWS, FOOT = 1, 2, 3
@@ -45,17 +45,17 @@ class Body:
         return self
 
 
-def send(dialled: Dialled, body: bytes, sender: int = 2, missing: int = 0) -> None:
+def send(dialled: RawConnection, body: bytes, sender: int = 2, missing: int = 0) -> None:
     headers = handshake(sender, 1) | {"Content-Length": str(len(body) + missing)}
     dialled.request("POST /raft/snapshot/etcdpy", headers)
     dialled.writer.write(body)
 
 
-async def post(node: Node, body: bytes, sender: int = 2, missing: int = 0) -> Answer:
+async def post(node: Node, body: bytes, sender: int = 2, missing: int = 0) -> Response:
     async with dial(node) as dialled:
         send(dialled, body, sender, missing)
-        return await dialled.answer()
+        return await dialled.read_response()
 
 
-def good() -> Body:
+def valid_body() -> Body:
     return Body().head().block(ROWS, 2, b"ab").foot(2, 1, 2)

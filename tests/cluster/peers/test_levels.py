@@ -22,13 +22,15 @@ TOO_OLD = "the cluster requires feature level 2; level 1 is too old"
 
 
 @pytest.mark.parametrize(
-    ("said", "level"), [({}, 1), ({LEVEL: "2"}, 2), ({LEVEL: "3"}, 3), ({LEVEL: "-7"}, 1)]
+    ("level_header", "level"), [({}, 1), ({LEVEL: "2"}, 2), ({LEVEL: "3"}, 3), ({LEVEL: "-7"}, 1)]
 )
-def test_a_peer_that_sends_no_level_has_the_first_level(said: dict[str, str], level: int) -> None:
-    headers = {**handshake(2, 1, X_Etcdpy_Level=""), **said}
-    heard = read_handshake(headers, Identity(CLUSTER_ID, 1, "3.4.23"), ())
-    assert isinstance(heard, Handshake)
-    assert heard.level == level
+def test_a_peer_that_sends_no_level_has_the_first_level(
+    level_header: dict[str, str], level: int
+) -> None:
+    headers = {**handshake(2, 1, X_Etcdpy_Level=""), **level_header}
+    parsed = read_handshake(headers, Identity(CLUSTER_ID, 1, "3.4.23"), ())
+    assert isinstance(parsed, Handshake)
+    assert parsed.level == level
 
 
 def test_a_release_below_the_current_level_is_rejected() -> None:
@@ -67,7 +69,7 @@ def test_levels_are_exchanged_and_count_only_while_connected() -> None:
             await until(lambda: old.has_dialled(new) and new.has_dialled(old), "connected")
             assert (level_of(new, old), level_of(old, new)) == (1, 2)
             await old.stop()
-            await until(lambda: level_of(new, old) == 0, "it is gone")
+            await until(lambda: level_of(new, old) == 0, "the peer is disconnected")
         finally:
             await stop_all([old, new])
 
@@ -85,7 +87,7 @@ def test_after_an_upgrade_no_connection_to_an_older_release_is_made() -> None:
         try:
             refused, failed = new.transport.counters.rejected, new.transport.counters.failed
             await until(lambda: refused[Cause.VERSION] and failed[Cause.VERSION], "both ways")
-            await until(lambda: old.transport.counters.failed[Cause.VERSION], "it is told")
+            await until(lambda: old.transport.counters.failed[Cause.VERSION], "the rejection")
             assert not new.has(old)
         finally:
             await stop_all([old, new])

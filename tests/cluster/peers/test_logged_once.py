@@ -4,8 +4,8 @@ import pytest
 
 from etcdpy.cluster.peers.logged_once import LOGGED_COUNT_MAX, LoggedOnce
 from etcdpy.cluster.peers.protocol import Cause
-from tests.cluster.peers.raw_peer import PING, ask, dial, lone
-from tests.cluster.peers.raw_snapshot import Body, good, post
+from tests.cluster.peers.raw_peer import PING, dial, lone_member, send_request
+from tests.cluster.peers.raw_snapshot import Body, post, valid_body
 from tests.http.peering import handshake, logged, run, until
 
 TIMES = 20
@@ -36,7 +36,7 @@ def test_a_guest_peer_that_keeps_reconnecting_is_logged_once(
     caplog.set_level("INFO")
 
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             rejected = node.transport.counters.rejected
             for _ in range(TIMES):
                 async with dial(node) as dialled:
@@ -44,7 +44,7 @@ def test_a_guest_peer_that_keeps_reconnecting_is_logged_once(
                     dialled.writer.write(dialled.frame(PING, b"12345678"))
                     await dialled.receive()
                     dialled.writer.write(b"\xff" * 100)
-                    await dialled.ends()
+                    await dialled.wait_closed()
                 await until(lambda: node.find_peer(0xBAD) is None, "forgotten")
             assert rejected[Cause.PROTOCOL_ERROR] == TIMES
 
@@ -64,13 +64,13 @@ def test_rejected_snapshots_are_logged_once_until_one_is_accepted(
     no_tree = Body().head().block(2, 1, b"no tree").foot(1, 1, 7).data
 
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             for _ in range(TIMES):
                 assert (await post(node, no_tree)).status == 400
             assert logged(caplog, "failed to save database snapshot from 2: damaged at row 1") == 1
             assert logged(caplog, "receiving database snapshot from 2") == 1
             assert node.transport.counters.rejected[Cause.PROTOCOL_ERROR] == TIMES
-            assert (await post(node, good().data)).status == 204
+            assert (await post(node, valid_body().data)).status == 204
             assert (await post(node, no_tree)).status == 400
             assert logged(caplog, "failed to save database snapshot from 2") == 2
 
@@ -79,10 +79,12 @@ def test_rejected_snapshots_are_logged_once_until_one_is_accepted(
 
 def test_an_id_is_the_same_however_it_is_written(caplog: pytest.LogCaptureFixture) -> None:
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             for text in ("bad", "BAD", "0bad"):
                 headers = handshake(0xBAD, 3, **{"X-Server-From": text})
-                assert (await ask(node, "GET /raft/stream/etcdpy/bad", headers)).status == 421
+                assert (
+                    await send_request(node, "GET /raft/stream/etcdpy/bad", headers)
+                ).status == 421
 
     run(test)
     assert logged(caplog, "rejected a peer request from bad:") == 1

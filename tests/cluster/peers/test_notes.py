@@ -34,7 +34,7 @@ def test_notes_go_both_ways() -> None:
                 )
             assert one.transport.send_service_message(2, b"a")
             assert two.transport.send_service_message(1, b"b")
-            await until(lambda: len(received) == 2, "both are heard")
+            await until(lambda: len(received) == 2, "both notes have arrived")
             assert sorted(received) == [(1, b"a"), (2, b"b")]
             assert not one.transport.send_service_message(3, b"to nobody")
 
@@ -46,7 +46,7 @@ def test_a_release_without_support_for_notes_is_sent_none() -> None:
         async with pair(1, 2) as (one, two):
             assert not two.transport.send_service_message(1, b"a")
             one.send(heartbeat(1, 2, 7))
-            await until(lambda: two.driver.contexts == [7], "the stream goes on")
+            await until(lambda: two.driver.contexts == [7], "the stream still works")
 
     run(test)
 
@@ -61,7 +61,7 @@ def test_an_invalid_note_ends_its_stream() -> None:
             two.transport.on_service_message = refuse
             assert one.transport.send_service_message(2, b"a")
             await until(
-                lambda: two.transport.counters.rejected[Cause.PROTOCOL_ERROR] == 1, "it is refused"
+                lambda: two.transport.counters.rejected[Cause.PROTOCOL_ERROR] == 1, "the rejection"
             )
             await until(lambda: one.has_dialled(two) and two.has_dialled(one), "connected again")
 
@@ -78,7 +78,7 @@ def test_notes_from_an_unknown_peer_are_ignored() -> None:
             peer.is_unknown = True
             assert one.transport.send_service_message(2, b"a")
             one.send(heartbeat(1, 2, 7))
-            await until(lambda: two.driver.contexts == [7], "what follows is heard")
+            await until(lambda: two.driver.contexts == [7], "the next message has arrived")
             assert received == []
 
     run(test)

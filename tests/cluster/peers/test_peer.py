@@ -39,7 +39,7 @@ def test_a_dead_peer_is_reported_and_does_not_delay_the_others() -> None:
             await until(lambda: 9 in one.driver.unreachable, "reported")
             dead = one.find_peer(9)
             assert dead is not None
-            await until(lambda: dead.queued_count == 0, "nothing waits for it")
+            await until(lambda: dead.queued_count == 0, "the queue is empty")
             assert 2 not in one.driver.unreachable
         finally:
             await stop_all([one, two])
@@ -77,7 +77,7 @@ def test_a_peer_that_comes_back_is_connected_again_at_once() -> None:
             await one.start()
             peer = one.find_peer(2)
             assert peer is not None
-            await until(lambda: peer.counters.dials_failed == 1, "found nobody")
+            await until(lambda: peer.counters.dials_failed == 1, "the dial has failed")
             again = Node(2)
             again.knows(one)
             one.transport.add_peer(2, [again.url])
@@ -142,16 +142,18 @@ def test_a_peer_that_moves_is_dialled_at_its_new_address() -> None:
                 one.send(heartbeat(1, 2, 1))
                 peer = one.find_peer(2)
                 assert peer is not None
-                await until(lambda: peer.counters.streams_opened == 2, "dialled there")
-                await until(lambda: one.has_dialled(moved), "connected there")
+                await until(lambda: peer.counters.streams_opened == 2, "a dial to that URL")
+                await until(lambda: one.has_dialled(moved), "a connection to that URL")
                 one.send(heartbeat(1, 2, 2))
-                await until(lambda: moved.driver.contexts == [2], "it is heard there")
-                await until(lambda: two.driver.contexts == [1], "what was on its way has arrived")
+                await until(lambda: moved.driver.contexts == [2], "the message has arrived")
+                await until(
+                    lambda: two.driver.contexts == [1], "the messages in flight have arrived"
+                )
                 assert len(two.driver.messages) == 2
                 assert one.driver.unreachable == []
                 incoming = two.find_peer(1)
                 assert incoming is not None
-                await until(lambda: incoming.incoming is None, "the former stream has ended")
+                await until(lambda: incoming.incoming is None, "the previous stream has ended")
             finally:
                 await stop_all([two, moved])
 
@@ -164,7 +166,7 @@ def test_a_peer_unreachable_at_its_new_url_is_still_reached_at_the_old_one() -> 
             one.transport.add_peer(2, [closed_port_url()])
             peer = one.find_peer(2)
             assert peer is not None
-            await until(lambda: peer.counters.dials_failed, "not there")
+            await until(lambda: peer.counters.dials_failed, "the dial has failed")
             one.send(heartbeat(1, 2, 1))
             await until(lambda: two.driver.contexts == [1], "arrived")
             assert one.driver.unreachable == []
@@ -275,8 +277,6 @@ def test_delays_are_between_half_and_all_of_the_backoff() -> None:
 
 
 def test_an_ordinary_web_server_is_not_accepted_as_a_peer() -> None:
-    """An unrelated web server is not taken for a member."""
-
     async def test() -> None:
         async def handle(request: web.BaseRequest) -> web.Response:
             return web.Response(status=404, text="nothing here")
@@ -288,7 +288,9 @@ def test_an_ordinary_web_server_is_not_accepted_as_a_peer() -> None:
         one = Node(1)
         one.transport.add_peer(2, [f"http://127.0.0.1:{runner.addresses[0][1]}"])
         await one.start()
-        await until(lambda: one.transport.counters.failed[Cause.NOT_A_MEMBER] >= 2, "known for it")
+        await until(
+            lambda: one.transport.counters.failed[Cause.NOT_A_MEMBER] >= 2, "the failure is counted"
+        )
         await one.stop()
         await runner.cleanup()
 

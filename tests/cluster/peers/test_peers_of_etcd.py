@@ -41,7 +41,7 @@ def test_a_real_etcd_and_a_member_reject_each_other(
             words = (
                 "server version incompatible" if is_same_cluster else "cluster ID mismatch: peer"
             )
-            await until(lambda: words in etcd.log_text(), "it says why")
+            await until(lambda: words in etcd.log_text(), "the reason is logged")
             assert "panic" not in etcd.log_text()
             assert node.driver.messages == []
             assert node.removed_by == []

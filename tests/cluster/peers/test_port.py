@@ -21,9 +21,9 @@ from tests.cluster.peers.raw_peer import (
     MESSAGES,
     PING,
     PONG,
-    ask,
     dial,
-    lone,
+    lone_member,
+    send_request,
 )
 from tests.http.peering import (
     SNAPSHOT,
@@ -46,7 +46,7 @@ class Rejection(NamedTuple):
 
 
 def peer_of(node: Node) -> Peer:
-    """Return the peer state for member 2 in a member created by `lone`."""
+    """Return the peer state for member 2 in a member created by `lone_member`."""
     peer = node.find_peer(2)
     assert peer is not None
     return peer
@@ -77,7 +77,7 @@ def header_case(header: str, value: str, status: int, cause: Cause, message: str
 
 MISMATCH = "request cluster ID mismatch (got {} want c1)"
 WRONG = "request member ID mismatch (got {} want 1)"
-STRANGER = "unknown member 9"
+UNKNOWN_MEMBER = "unknown member 9"
 REJECTIONS = [
     header_case("X-Etcd-Cluster-ID", "abc", 412, Cause.CLUSTER_ID, MISMATCH.format("abc")),
     header_case("X-Etcd-Cluster-ID", "", 412, Cause.CLUSTER_ID, MISMATCH.format("")),
@@ -85,9 +85,9 @@ REJECTIONS = [
     rejection_case(421, Cause.MEMBER_ID, WRONG.format(3), (2, 3)),
     rejection_case(421, Cause.MEMBER_ID, WRONG.format(1), (1, 1)),
     header_case("X-Server-From", "xyz", 404, Cause.UNKNOWN, "invalid from"),
-    rejection_case(404, Cause.UNKNOWN, STRANGER, (9, 1), X_PeerURLs=""),
-    rejection_case(404, Cause.UNKNOWN, STRANGER, (9, 1), X_PeerURLs="gopher://x:1"),
-    rejection_case(404, Cause.UNKNOWN, STRANGER, (9, 1), X_PeerURLs=MANY_URLS),
+    rejection_case(404, Cause.UNKNOWN, UNKNOWN_MEMBER, (9, 1), X_PeerURLs=""),
+    rejection_case(404, Cause.UNKNOWN, UNKNOWN_MEMBER, (9, 1), X_PeerURLs="gopher://x:1"),
+    rejection_case(404, Cause.UNKNOWN, UNKNOWN_MEMBER, (9, 1), X_PeerURLs=MANY_URLS),
     header_case("X-Server-Version", "2.3.8", 426, Cause.VERSION, TOO_LOW.format("2.3.8")),
     header_case("X-Server-Version", "three", 426, Cause.VERSION, TOO_LOW.format("three")),
     header_case(
@@ -109,9 +109,9 @@ REJECTIONS = [
 
 def test_a_guest_that_never_had_a_stream_is_forgotten() -> None:
     async def test() -> None:
-        async with lone() as node:
-            stranger = handshake(9, 1) | {"Content-Length": "0"}
-            answer = await ask(node, "POST /raft/snapshot/etcdpy", stranger)
+        async with lone_member() as node:
+            outsider = handshake(9, 1) | {"Content-Length": "0"}
+            answer = await send_request(node, "POST /raft/snapshot/etcdpy", outsider)
             assert answer.status == 400
             await until(lambda: node.find_peer(9) is None, "it is forgotten")
 
@@ -129,9 +129,9 @@ def test_an_invalid_handshake_is_rejected_with_the_reason(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             for _ in range(3):
-                answer = await ask(node, line, headers | {"Content-Length": "0"})
+                answer = await send_request(node, line, headers | {"Content-Length": "0"})
                 assert (answer.status, answer.message) == (expected.status, expected.message)
                 assert answer.headers["x-etcdpy-protocol"] == "2"
                 assert answer.headers["x-etcd-cluster-id"] == "c1"
@@ -147,16 +147,16 @@ def test_each_cause_is_logged_once_until_the_peer_connects(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             path = "GET /raft/stream/etcdpy/2"
             for _ in range(2):
-                await ask(node, path, handshake(2, 3))
-                await ask(node, path, handshake(2, 1, **{"X-Etcd-Cluster-ID": "d"}))
+                await send_request(node, path, handshake(2, 3))
+                await send_request(node, path, handshake(2, 1, **{"X-Etcd-Cluster-ID": "d"}))
             assert logged(caplog, "request member ID mismatch") == 1
             assert logged(caplog, "request cluster ID mismatch") == 1
             async with dial(node) as dialled:
                 await dialled.open_stream(2, 1)
-            await ask(node, path, handshake(2, 3))
+            await send_request(node, path, handshake(2, 3))
             assert logged(caplog, "request member ID mismatch") == 2
 
     run(test)
@@ -164,13 +164,13 @@ def test_each_cause_is_logged_once_until_the_peer_connects(
 
 def test_the_dialling_side_logs_once_why_it_was_rejected(caplog: pytest.LogCaptureFixture) -> None:
     async def test() -> None:
-        async with lone() as node:
-            stranger = Node(2, cluster_id=0xABC)
-            stranger.knows(node)
-            await stranger.start()
-            failed = stranger.transport.counters.failed
+        async with lone_member() as node:
+            outsider = Node(2, cluster_id=0xABC)
+            outsider.knows(node)
+            await outsider.start()
+            failed = outsider.transport.counters.failed
             await until(lambda: failed[Cause.CLUSTER_ID] >= 3, "refused again and again")
-            await stranger.stop()
+            await outsider.stop()
 
     run(test)
     assert logged(caplog, "request cluster ID mismatch (got abc want c1)") == 2  # one on each side
@@ -178,11 +178,11 @@ def test_the_dialling_side_logs_once_why_it_was_rejected(caplog: pytest.LogCaptu
 
 def test_a_removed_member_is_notified() -> None:
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             removed = Node(0x66)
             removed.knows(node)
             await removed.start()
-            await until(lambda: 1 in removed.removed_by, "heard")
+            await until(lambda: 1 in removed.removed_by, "the message has arrived")
             await removed.stop()
 
     run(test)
@@ -207,8 +207,8 @@ def test_the_port_responds_to_other_requests_as_etcd_does(
     line: str, status: int, body: bytes
 ) -> None:
     async def test() -> None:
-        async with lone() as node:
-            answer = await ask(node, line)
+        async with lone_member() as node:
+            answer = await send_request(node, line)
             assert (answer.status, answer.body) == (status, body)
 
     run(test)
@@ -217,8 +217,8 @@ def test_the_port_responds_to_other_requests_as_etcd_does(
 @pytest.mark.parametrize("method", ["GET", "POST"])
 def test_probing_is_answered(method: str) -> None:
     async def test() -> None:
-        async with lone() as node:
-            answer = await ask(node, f"{method} /raft/probing", {"Content-Length": "0"})
+        async with lone_member() as node:
+            answer = await send_request(node, f"{method} /raft/probing", {"Content-Length": "0"})
             assert answer.status == 200
             assert json.loads(answer.body)["OK"] is True
             assert answer.headers["content-type"] == "text/plain; charset=utf-8"
@@ -238,17 +238,17 @@ def test_requests_of_a_real_etcd_are_rejected_with_the_messages_of_etcd(
     }
 
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             for _ in range(3):
-                answer = await ask(node, "GET /raft/stream/msgappv2/2", headers)
+                answer = await send_request(node, "GET /raft/stream/msgappv2/2", headers)
                 assert (answer.status, answer.body) == (412, b"incompatible version\n")
                 assert answer.headers["x-server-version"] == "3.4.23"
             other = headers | {"X-Etcd-Cluster-ID": "d"}
-            answer = await ask(node, "GET /raft/stream/message/2", other)
+            answer = await send_request(node, "GET /raft/stream/message/2", other)
             assert (answer.status, answer.body) == (412, b"cluster ID mismatch\n")
             assert answer.headers["x-etcd-cluster-id"] == "c1"
             # Even if it was removed, because a 410 would stop it permanently.
-            answer = await ask(node, "GET /raft/stream/message/66", headers)
+            answer = await send_request(node, "GET /raft/stream/message/66", headers)
             assert answer.status == 412
             assert node.transport.counters.rejected == {Cause.REAL_ETCD: 5}
 
@@ -261,10 +261,10 @@ def test_requests_of_a_real_etcd_are_rejected_with_the_messages_of_etcd(
 
 def test_messages_from_a_raw_peer_are_delivered() -> None:
     async def test() -> None:
-        async with lone() as node, dial(node) as dialled:
+        async with lone_member() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             dialled.send(heartbeat(2, 1, 1), append(2, 1))
-            await until(lambda: len(node.driver.messages) == 2, "heard")
+            await until(lambda: len(node.driver.messages) == 2, "the message has arrived")
             dialled.writer.write(dialled.frame(PING, b"12345678"))
             assert await dialled.receive() == (PONG, b"12345678")
 
@@ -273,14 +273,14 @@ def test_messages_from_a_raw_peer_are_delivered() -> None:
 
 def test_frames_may_come_in_any_pieces() -> None:
     async def test() -> None:
-        async with lone() as node, dial(node) as dialled:
+        async with lone_member() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             sent = [append(2, 1, 1, bytes(3000), 3), heartbeat(2, 1, 2), append(2, 1, 9)]
             data = b"".join(dialled.frame(MESSAGES, encode_messages([m])) for m in sent)
             for start in range(0, len(data), 611):
                 dialled.writer.write(data[start : start + 611])
                 await asyncio.sleep(0.001)
-            await until(lambda: node.driver.messages == sent, "heard")
+            await until(lambda: node.driver.messages == sent, "the message has arrived")
 
     run(test)
 
@@ -317,27 +317,27 @@ BROKEN = [
 @pytest.mark.parametrize(("kind", "payload"), BROKEN)
 def test_invalid_input_ends_only_its_stream(kind: int, payload: bytes) -> None:
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             async with dial(node) as dialled:
                 await dialled.open_stream(2, 1)
                 dialled.writer.write(dialled.frame(kind, payload))
                 answer, reason = await dialled.receive()
                 assert answer == GOODBYE
                 assert reason.startswith(b"protocol broken\n")
-                await dialled.ends()
+                await dialled.wait_closed()
             assert node.transport.counters.rejected == {Cause.PROTOCOL_ERROR: 1}
             assert node.driver.messages == []
             async with dial(node) as dialled:
                 await dialled.open_stream(2, 1)
                 dialled.send(heartbeat(2, 1, 1))
-                await until(lambda: node.driver.contexts == [1], "the next stream is heard")
+                await until(lambda: node.driver.contexts == [1], "a message on the next stream")
 
     run(test)
 
 
 def test_a_flipped_bit_is_detected() -> None:
     async def test() -> None:
-        async with lone() as node, dial(node) as dialled:
+        async with lone_member() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             data = bytearray(dialled.frame(MESSAGES, encode_messages([append(2, 1)])))
             data[-1] ^= 1
@@ -350,10 +350,10 @@ def test_a_flipped_bit_is_detected() -> None:
 
 def test_a_replayed_frame_is_detected() -> None:
     async def test() -> None:
-        async with lone() as node, dial(node) as dialled:
+        async with lone_member() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             data = dialled.send(heartbeat(2, 1, 1))
-            await until(lambda: node.driver.contexts == [1], "the first is heard")
+            await until(lambda: node.driver.contexts == [1], "the first message has arrived")
             dialled.writer.write(data)
             assert (await dialled.receive())[0] == GOODBYE
             assert node.driver.contexts == [1]
@@ -363,11 +363,11 @@ def test_a_replayed_frame_is_detected() -> None:
 
 def test_a_replayed_stream_is_detected() -> None:
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             async with dial(node) as dialled:
                 await dialled.open_stream(2, 1)
                 data = dialled.send(heartbeat(2, 1, 1))
-                await until(lambda: node.driver.contexts == [1], "the first is heard")
+                await until(lambda: node.driver.contexts == [1], "the first message has arrived")
             async with dial(node) as dialled:
                 await dialled.open_stream(2, 1)
                 dialled.writer.write(data)
@@ -380,7 +380,7 @@ def test_a_replayed_stream_is_detected() -> None:
 def test_a_huge_frame_is_rejected_by_its_header() -> None:
     async def test() -> None:
         limits = {"batch_bytes_max": 1024, "frame_bytes_max": 1024}
-        async with lone(**limits) as node, dial(node) as dialled:
+        async with lone_member(**limits) as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             dialled.writer.write(FRAME.pack(1025, MESSAGES, 0))
             words = b"protocol broken\na frame of 1025 bytes exceeds the limit of 1024"
@@ -391,11 +391,11 @@ def test_a_huge_frame_is_rejected_by_its_header() -> None:
 
 def test_a_truncated_frame_is_noticed_at_the_end() -> None:
     async def test() -> None:
-        async with lone() as node, dial(node) as dialled:
+        async with lone_member() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             dialled.writer.write(dialled.frame(MESSAGES, encode_messages([append(2, 1)]))[:-1])
             dialled.writer.write_eof()
-            await dialled.ends()
+            await dialled.wait_closed()
             await until(
                 lambda: node.transport.counters.rejected[Cause.PROTOCOL_ERROR] == 1, "counted"
             )
@@ -406,12 +406,12 @@ def test_a_truncated_frame_is_noticed_at_the_end() -> None:
 
 def test_broken_streams_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             for _ in range(4):
                 async with dial(node) as dialled:
                     await dialled.open_stream(2, 1)
                     dialled.writer.write(dialled.frame(MESSAGES, b"\xc1"))
-                    await dialled.ends()
+                    await dialled.wait_closed()
             assert node.transport.counters.rejected[Cause.PROTOCOL_ERROR] == 4
 
     run(test)
@@ -420,9 +420,9 @@ def test_broken_streams_are_logged_once(caplog: pytest.LogCaptureFixture) -> Non
 
 def test_a_half_open_stream_is_closed() -> None:
     async def test() -> None:
-        async with lone(read_timeout_s=0.2) as node, dial(node) as dialled:
+        async with lone_member(read_timeout_s=0.2) as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
-            await dialled.ends()
+            await dialled.wait_closed()
             assert node.transport.counters.rejected[Cause.TIMEOUT] == 1
             assert node.lost == [2]
 
@@ -431,7 +431,7 @@ def test_a_half_open_stream_is_closed() -> None:
 
 def test_a_peer_that_pings_and_never_reads_is_disconnected() -> None:
     async def test() -> None:
-        async with lone() as node, dial(node) as dialled:
+        async with lone_member() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             transport: Any = dialled.writer.transport
             transport.pause_reading()
@@ -448,18 +448,23 @@ def test_a_peer_that_pings_and_never_reads_is_disconnected() -> None:
 
 def test_messages_in_flight_on_the_previous_stream_are_still_delivered() -> None:
     async def test() -> None:
-        async with lone() as node, dial(node) as first, dial(node) as second, dial(node) as third:
+        async with (
+            lone_member() as node,
+            dial(node) as first,
+            dial(node) as second,
+            dial(node) as third,
+        ):
             await first.open_stream(2, 1)
             await second.open_stream(2, 1)
             second.send(heartbeat(2, 1, 1))
-            await until(lambda: node.driver.contexts == [1], "the newer is heard")
+            await until(lambda: node.driver.contexts == [1], "a message on the newer stream")
             first.send(heartbeat(2, 1, 2))
-            await until(lambda: node.driver.contexts == [1, 2], "the older is heard")
+            await until(lambda: node.driver.contexts == [1, 2], "a message on the older stream")
             await third.open_stream(2, 1)
             words = b"stopped\nreplaced by a newer stream"
             assert await first.receive() == (GOODBYE, words)
             second.send(heartbeat(2, 1, 3))
-            await until(lambda: node.driver.contexts == [1, 2, 3], "but of two only the last two")
+            await until(lambda: node.driver.contexts == [1, 2, 3], "the oldest stream is closed")
             assert node.lost == []
 
     run(test)
@@ -467,17 +472,17 @@ def test_messages_in_flight_on_the_previous_stream_are_still_delivered() -> None
 
 def test_the_end_of_an_older_stream_is_not_a_lost_peer() -> None:
     async def test() -> None:
-        async with lone() as node, dial(node) as older, dial(node) as newer:
+        async with lone_member() as node, dial(node) as older, dial(node) as newer:
             await older.open_stream(2, 1)
             await newer.open_stream(2, 1)
             newer.send(heartbeat(2, 1, 1))
-            await until(lambda: node.driver.contexts == [1], "heard")
+            await until(lambda: node.driver.contexts == [1], "the message has arrived")
             older.writer.write_eof()
-            await older.ends()
+            await older.wait_closed()
             assert node.lost == []
             assert node.transport.is_active(2)
             newer.writer.write_eof()
-            await newer.ends()
+            await newer.wait_closed()
             await until(lambda: node.lost == [2], "lost")
 
     run(test)
@@ -486,18 +491,18 @@ def test_the_end_of_an_older_stream_is_not_a_lost_peer() -> None:
 def test_the_acceptor_sends_nothing_before_the_dialler_does() -> None:
     async def test() -> None:
         async with (
-            lone(backoff_min_s=60.0, backoff_max_s=60.0) as node,
+            lone_member(backoff_min_s=60.0, backoff_max_s=60.0) as node,
             dial(node) as dialled,
         ):
             await dialled.open_stream(2, 1)
-            await until(lambda: peer_of(node).counters.dials_failed == 2, "not found, then heard")
+            await until(lambda: peer_of(node).counters.dials_failed == 2, "two failed dials")
             node.send(heartbeat(1, 2, 1))
             assert peer_of(node).counters.dropped_messages == 1
             dialled.writer.write(dialled.frame(PING, b"12345678"))
             assert await dialled.receive() == (PONG, b"12345678")
             node.send(heartbeat(1, 2, 2))
-            said = encode_messages([heartbeat(1, 2, 2)])
-            assert await dialled.receive() == (MESSAGES, said)
+            expected_payload = encode_messages([heartbeat(1, 2, 2)])
+            assert await dialled.receive() == (MESSAGES, expected_payload)
 
     run(test)
 
@@ -505,13 +510,13 @@ def test_the_acceptor_sends_nothing_before_the_dialler_does() -> None:
 def test_an_older_release_gets_only_replies_on_the_stream_that_it_dialled() -> None:
     async def test() -> None:
         async with (
-            lone(backoff_min_s=60.0, backoff_max_s=60.0) as node,
+            lone_member(backoff_min_s=60.0, backoff_max_s=60.0) as node,
             dial(node) as dialled,
         ):
             await dialled.open_stream(2, 1, protocol=1)
             dialled.send(heartbeat(2, 1, 1))
-            await until(lambda: node.driver.contexts == [1], "heard")
-            await until(lambda: peer_of(node).counters.dials_failed == 2, "not found, then heard")
+            await until(lambda: node.driver.contexts == [1], "the message has arrived")
+            await until(lambda: peer_of(node).counters.dials_failed == 2, "two failed dials")
             node.send(heartbeat(1, 2, 2))
             assert peer_of(node).counters.dropped_messages == 1
             assert not node.transport.is_active(2)
@@ -524,10 +529,10 @@ def test_an_older_release_gets_only_replies_on_the_stream_that_it_dialled() -> N
 def test_buffers_for_a_dialler_that_does_not_read_are_limited_until_it_is_disconnected() -> None:
     async def test() -> None:
         limits = {"write_bytes_max": 64 << 10, "queue_bytes_max": 256 << 10}
-        async with lone(**limits) as node, dial(node) as dialled:
+        async with lone_member(**limits) as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             dialled.send(heartbeat(2, 1, 1))
-            await until(lambda: node.driver.contexts == [1], "heard")
+            await until(lambda: node.driver.contexts == [1], "the message has arrived")
             transport: Any = dialled.writer.transport
             transport.pause_reading()
             # The kernel's buffers fill first, then ours, and then the rest is dropped.
@@ -546,20 +551,20 @@ def test_buffers_for_a_dialler_that_does_not_read_are_limited_until_it_is_discon
 
 def test_stop_ends_accepted_streams() -> None:
     async def test() -> None:
-        async with lone() as node, dial(node) as dialled:
+        async with lone_member() as node, dial(node) as dialled:
             await dialled.open_stream(2, 1)
             await node.stop()
             assert await dialled.receive() == (GOODBYE, b"stopped\nthe peer is stopping")
-            await dialled.ends()
+            await dialled.wait_closed()
 
     run(test)
 
 
 def test_a_request_during_shutdown_is_rejected() -> None:
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             await node.transport.stop()
-            answer = await ask(node, "GET /raft/stream/etcdpy/2", handshake(2, 1))
+            answer = await send_request(node, "GET /raft/stream/etcdpy/2", handshake(2, 1))
             assert (answer.status, answer.message) == (503, "this member is stopping")
 
     run(test)

@@ -12,16 +12,16 @@ from etcdpy.cluster.peers.protocol import Cause
 from etcdpy.cluster.peers.snapshot_stream import RateLimiter
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import SnapshotRequest
-from tests.cluster.peers.raw_peer import Dialled, dial, lone
+from tests.cluster.peers.raw_peer import RawConnection, dial, lone_member
 from tests.cluster.peers.raw_snapshot import (
     HEAD,
     MESSAGE,
     REQUEST,
     ROWS,
     Body,
-    good,
     post,
     send,
+    valid_body,
 )
 from tests.http.peering import (
     SNAPSHOT,
@@ -176,7 +176,7 @@ def test_a_damaged_file_is_a_failure_and_leaves_nothing(
             one.transport.send_snapshot(REQUEST)
             await until(lambda: one.driver.reports == [(2, False)], "reported")
             await until(lambda: two.disk.received, "begun")  # the sender does not wait for that
-            await until(lambda: two.disk.received[0].state == "aborted", "given up")
+            await until(lambda: two.disk.received[0].state == "aborted", "the timeout")
             assert two.driver.messages == []
             assert one.disk.open_readers == 0
 
@@ -248,7 +248,7 @@ def test_a_new_request_cancels_the_transfer_in_progress() -> None:
             await until(lambda: two.disk.received and two.disk.received[0].rows, "begun")
             one.disk.rows = [Rows(1, b"z")]
             one.transport.send_snapshot(REQUEST)
-            await until(lambda: two.disk.received[0].state == "aborted", "given up")
+            await until(lambda: two.disk.received[0].state == "aborted", "the timeout")
 
             def has_arrived() -> bool:
                 if one.driver.reports == [(2, False)]:  # the receiver was not done with the first
@@ -276,7 +276,7 @@ def test_removing_a_member_cancels_its_transfer(who: str) -> None:
                 await until(lambda: one.driver.reports == [(2, False)], "reported")
             else:
                 one.transport.remove_peer(2)
-            await until(lambda: two.disk.received[0].state == "aborted", "given up")
+            await until(lambda: two.disk.received[0].state == "aborted", "the timeout")
             await until(lambda: one.disk.open_readers == 0, "closed")
             assert two.driver.messages == []
 
@@ -321,7 +321,7 @@ def test_a_receiver_that_reads_nothing_times_out() -> None:
             one.transport.add_peer(2, [url])
             await one.start()
             one.transport.send_snapshot(REQUEST)
-            await until(lambda: one.driver.reports == [(2, False)], "given up")
+            await until(lambda: one.driver.reports == [(2, False)], "the timeout")
             await until(lambda: one.disk.open_readers == 0, "closed")
             await one.stop()
 
@@ -338,7 +338,7 @@ def test_another_timeout_applies_after_the_last_byte(caplog: pytest.LogCaptureFi
             one.transport.add_peer(2, [url])
             await one.start()
             one.transport.send_snapshot(REQUEST)
-            await until(lambda: one.driver.reports == [(2, False)], "given up")
+            await until(lambda: one.driver.reports == [(2, False)], "the timeout")
             assert one.disk.open_readers == 0
             await one.stop()
 
@@ -354,7 +354,7 @@ def flipped(body: Body) -> Body:
     return body
 
 
-async def begin(node: Node, dialled: Dialled, body: bytes, missing: int) -> None:
+async def begin(node: Node, dialled: RawConnection, body: bytes, missing: int) -> None:
     """Send all but the end of a request, and return once part of it is on disk."""
     send(dialled, body[:-missing], missing=missing)
     await until(lambda: node.disk.received and node.disk.received[0].rows, "begun")
@@ -362,8 +362,8 @@ async def begin(node: Node, dialled: Dialled, body: bytes, missing: int) -> None
 
 def test_a_body_built_block_by_block_is_accepted() -> None:
     async def test() -> None:
-        async with lone() as node:
-            answer = await post(node, good().data)
+        async with lone_member() as node:
+            answer = await post(node, valid_body().data)
             assert answer.status == 204
             assert node.disk.received[0].rows == [Rows(2, b"ab")]
             assert (node.disk.received[0].version, node.disk.received[0].level) == (1, 1)
@@ -407,7 +407,9 @@ BAD = [
         id="foot of version 2",
     ),
     pytest.param(Body().head_of_version(2).foot(), "malformed snapshot footer", id="empty foot"),
-    pytest.param(good().plus(b"x"), "after the snapshot footer", id="something after the foot"),
+    pytest.param(
+        valid_body().plus(b"x"), "after the snapshot footer", id="something after the foot"
+    ),
     pytest.param(
         Body().head().plus(struct.pack("<IIII", ROWS, 1, 2**31, 0)),
         "bytes exceeds the limit",
@@ -425,13 +427,13 @@ def test_rows_that_are_not_a_tree_are_rejected_and_removed() -> None:
     body = Body().head().block(ROWS, 1, b"no tree").foot(1, 1, 7)
 
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             answer = await post(node, body.data)
             assert (answer.status, answer.message) == (400, "damaged at row 1")
             assert [received.state for received in node.disk.received] == ["aborted"]
             assert (node.driver.messages, node.fatal) == ([], [])
             assert node.transport.counters.rejected == {Cause.PROTOCOL_ERROR: 1}
-            assert (await post(node, good().data)).status == 204
+            assert (await post(node, valid_body().data)).status == 204
 
     run(test)
 
@@ -459,7 +461,7 @@ def test_failure_reports_back_off_until_a_transfer_succeeds() -> None:
 
 def test_a_snapshot_is_rejected_without_enough_disk_space() -> None:
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             answer = await post(node, Body().head().block(ROWS, 1, b"too large").data)
             assert (answer.status, answer.message) == (507, "no room")
             assert node.disk.received[0].state == "aborted"
@@ -479,7 +481,7 @@ def test_a_snapshot_from_a_non_leader_is_rejected_before_its_rows(
     sender: int, place: Place, status: int, message: str
 ) -> None:
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             node.driver.status = place
             head = Body().head(sender=sender).data
             answer = await post(node, head, sender, missing=10**9)  # and never sent
@@ -491,12 +493,12 @@ def test_a_snapshot_from_a_non_leader_is_rejected_before_its_rows(
 
 def test_a_snapshot_is_rejected_if_its_sender_has_lost_leadership_meanwhile() -> None:
     async def test() -> None:
-        async with lone() as node, dial(node) as dialled:
-            body = good().data
+        async with lone_member() as node, dial(node) as dialled:
+            body = valid_body().data
             await begin(node, dialled, body, missing=1)
             node.driver.status.term = 4
             dialled.writer.write(body[-1:])
-            answer = await dialled.answer()
+            answer = await dialled.read_response()
             assert (answer.status, node.driver.messages) == (409, [])
 
     run(test)
@@ -505,13 +507,13 @@ def test_a_snapshot_is_rejected_if_its_sender_has_lost_leadership_meanwhile() ->
 @pytest.mark.parametrize(("body", "complaint"), BAD)
 def test_an_invalid_snapshot_leaves_nothing_behind(body: Body, complaint: str) -> None:
     async def test() -> None:
-        async with lone() as node:
+        async with lone_member() as node:
             answer = await post(node, body.data)
             assert answer.status == 400
             assert complaint in answer.message
             assert all(received.state == "aborted" for received in node.disk.received)
             assert node.driver.messages == []
-            answer = await post(node, good().data)
+            answer = await post(node, valid_body().data)
             assert answer.status == 204
 
     run(test)
@@ -519,11 +521,11 @@ def test_an_invalid_snapshot_leaves_nothing_behind(body: Body, complaint: str) -
 
 def test_a_truncated_request_leaves_nothing_behind() -> None:
     async def test() -> None:
-        async with lone() as node, dial(node) as dialled:
-            data = good().data
+        async with lone_member() as node, dial(node) as dialled:
+            data = valid_body().data
             await begin(node, dialled, data, missing=3)
             dialled.writer.write_eof()
-            answer = await dialled.answer()
+            answer = await dialled.read_response()
             assert answer.status == 400
             assert answer.message == "failed to read the snapshot request: unexpected EOF"
             assert [received.state for received in node.disk.received] == ["aborted"]
@@ -533,11 +535,11 @@ def test_a_truncated_request_leaves_nothing_behind() -> None:
 
 def test_a_stalled_sender_times_out() -> None:
     async def test() -> None:
-        async with lone(snapshot_stall_timeout_s=0.2) as node, dial(node) as dialled:
+        async with lone_member(snapshot_stall_timeout_s=0.2) as node, dial(node) as dialled:
             headers = handshake(2, 1) | {"Content-Length": "100000"}
             dialled.request("POST /raft/snapshot/etcdpy", headers)
             dialled.writer.write(Body().head().data)
-            answer = await dialled.answer()
+            answer = await dialled.read_response()
             assert (answer.status, answer.message) == (
                 400,
                 "no snapshot data received for 0.2 s",

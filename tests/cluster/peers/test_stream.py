@@ -218,16 +218,16 @@ def test_a_peer_that_sends_for_a_long_time_is_not_taken_for_a_dead_one(
 
 
 @pytest.mark.parametrize(
-    ("told", "trip_s", "ahead_s"),
+    ("peer_time", "trip_s", "ahead_s"),
     [
         pytest.param(struct.pack("<q", 130 * 10**9), 0.5, 30.25, id="ahead"),
         pytest.param(struct.pack("<q", 70 * 10**9), 0.5, -29.75, id="behind"),
-        pytest.param(struct.pack("<q", 98 * 10**9), 2.0, None, id="held up on its way"),
+        pytest.param(struct.pack("<q", 98 * 10**9), 2.0, None, id="delayed in transit"),
         pytest.param(b"", 0.5, None, id="of an older release"),
     ],
 )
 def test_a_pong_gives_the_clock_offset_of_the_peer(
-    monkeypatch: pytest.MonkeyPatch, told: bytes, trip_s: float, ahead_s: float | None
+    monkeypatch: pytest.MonkeyPatch, peer_time: bytes, trip_s: float, ahead_s: float | None
 ) -> None:
     async def main() -> None:
         monkeypatch.setattr(
@@ -236,7 +236,7 @@ def test_a_pong_gives_the_clock_offset_of_the_peer(
         monkeypatch.setattr("etcdpy.cluster.peers.stream.time.time_ns", lambda: 100 * 10**9)
         stream = OutgoingStream(Backlog(), 1, HANDSHAKE, Owner(read_timeout_s=5.0))
         await asyncio.sleep(trip_s)
-        pong = b"1 time?" + told
+        pong = b"1 time?" + peer_time
         stream.data_received(FrameEncoder(1 ^ 0xFFFFFFFF).encode(FrameKind.PONG, pong) + pong)
         assert stream.is_confirmed
         assert stream.clock_ahead_ns == (ahead_s and pytest.approx(ahead_s * 1e9))
@@ -255,7 +255,7 @@ def test_a_server_that_never_responds_times_out() -> None:
         async with raw_server(never_respond) as url:
             one.transport.add_peer(2, [url])
             await one.start()
-            await until(lambda: one.transport.counters.failed[Cause.TIMEOUT] >= 2, "given up")
+            await until(lambda: one.transport.counters.failed[Cause.TIMEOUT] >= 2, "the timeout")
             await one.stop()
 
     run(test)

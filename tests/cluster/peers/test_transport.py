@@ -113,7 +113,7 @@ def test_a_stopped_peer_is_detected_and_reported_at_once() -> None:
             await until(lambda: one.lost == [2] and three.lost == [2], "missed")
             assert not one.has(two)
             assert one.has(three)
-            await until(lambda: 2 in one.driver.unreachable, "Raft knows")
+            await until(lambda: 2 in one.driver.unreachable, "the driver is notified")
             assert two.lost == []
 
     run(test)
@@ -172,7 +172,9 @@ def test_a_removed_peer_is_notified_and_rejected() -> None:
         async with cluster(1, 2, 3) as (one, two, three):
             one.removed.add(2)
             one.transport.remove_peer(2)
-            await until(lambda: one.find_peer(2) is None and 1 in two.removed_by, "told")
+            await until(
+                lambda: one.find_peer(2) is None and 1 in two.removed_by, "the notification"
+            )
             await until(lambda: one.transport.counters.rejected[Cause.REMOVED], "refused again")
             assert one.has(three)
             assert one.lost == []
@@ -201,7 +203,7 @@ def test_messages_are_exchanged_with_a_member_that_is_not_known_yet() -> None:
             await one.start()
             await two.start()
             one.send(heartbeat(1, 2, 1))
-            await until(lambda: two.driver.contexts == [1], "heard")
+            await until(lambda: two.driver.contexts == [1], "the message has arrived")
             two.send(heartbeat(2, 1, 2))
             await until(lambda: one.driver.contexts == [2], "answered")
             guest = two.find_peer(1)
@@ -224,9 +226,9 @@ def test_a_guest_is_dialled_at_its_advertised_url() -> None:
         try:
             for node in (one, two, moved):
                 await node.start()
-            await until(lambda: two.has_dialled(moved), "dialled there")
+            await until(lambda: two.has_dialled(moved), "a dial to that URL")
             two.send(heartbeat(2, 1, 2))
-            await until(lambda: moved.driver.contexts == [2], "answered there")
+            await until(lambda: moved.driver.contexts == [2], "the reply has arrived")
             # Statistics show only members, not guests.
             assert two.transport.render_followers() == {}
         finally:
@@ -245,10 +247,10 @@ def test_guests_are_limited_and_leave_nothing_behind() -> None:
                 guest.knows(host)
                 await guest.start()
             refused = host.transport.counters.rejected
-            await until(lambda: refused[Cause.UNKNOWN], "one is too many")
+            await until(lambda: refused[Cause.UNKNOWN], "one guest is rejected")
             assert len(host.transport.peers) == 1
             await stop_all(guests)
-            await until(lambda: host.transport.peers == [], "both have left")
+            await until(lambda: host.transport.peers == [], "both guests are gone")
         finally:
             await stop_all([host, *guests])
 

@@ -41,8 +41,8 @@ def test_messages_arrive_in_order_in_both_directions() -> None:
                 one.send(heartbeat(1, 2, i), heartbeat(1, 2, i + 1000))
                 two.send(heartbeat(2, 1, i))
                 await asyncio.sleep(0)
-            await until(lambda: len(two.driver.messages) == 400, "one is heard")
-            await until(lambda: len(one.driver.messages) == 200, "two is heard")
+            await until(lambda: len(two.driver.messages) == 400, "member 1's messages have arrived")
+            await until(lambda: len(one.driver.messages) == 200, "member 2's messages have arrived")
             assert one.driver.contexts == list(range(200))
             assert two.driver.contexts == [i + k for i in range(200) for k in (0, 1000)]
             assert one.driver.unreachable == []
@@ -59,8 +59,8 @@ def test_large_batches_go_both_ways_at_once() -> None:
             for i in range(200):
                 one.send(append(1, 2, i + 1, bytes(100_000)))
                 two.send(append(2, 1, i + 1, bytes(100_000)))
-            await until(lambda: len(two.driver.messages) == 200, "one is heard")
-            await until(lambda: len(one.driver.messages) == 200, "two is heard")
+            await until(lambda: len(two.driver.messages) == 200, "member 1's messages have arrived")
+            await until(lambda: len(one.driver.messages) == 200, "member 2's messages have arrived")
             assert [m.index for m in one.driver.messages] == list(range(200))
             assert [m.index for m in two.driver.messages] == list(range(200))
 
@@ -80,7 +80,7 @@ def test_messages_queued_before_the_stream_exists_are_sent_on_it() -> None:
             await one.start()
             await until(lambda: one.has(two), "connected")
             one.send(heartbeat(1, 2, 2))
-            await until(lambda: two.driver.contexts[-1:] == [2], "heard")
+            await until(lambda: two.driver.contexts[-1:] == [2], "the message has arrived")
         finally:
             await stop_all([one, two])
 
@@ -98,15 +98,15 @@ def test_a_member_uses_its_own_stream_once_it_has_one() -> None:
             outbox = one.find_peer(2).outbox
             await until(lambda: isinstance(outbox.stream, OutgoingStream), "used")
             one.send(heartbeat(1, 2, 1))
-            await until(lambda: two.driver.contexts == [1], "heard")
+            await until(lambda: two.driver.contexts == [1], "the message has arrived")
             outgoing = two.find_peer(1)
             assert outgoing is peer
             assert peer.incoming is not None
             peer.incoming.abort()  # and falls back to the peer's stream when its own is lost
-            await until(lambda: 2 in one.driver.unreachable, "what was on its way is reported")
+            await until(lambda: 2 in one.driver.unreachable, "the lost messages are reported")
             assert one.has(two)
             one.send(heartbeat(1, 2, 2))
-            await until(lambda: two.driver.contexts == [1, 2], "heard again")
+            await until(lambda: two.driver.contexts == [1, 2], "the next message has arrived")
 
     run(test)
 
@@ -119,7 +119,10 @@ def test_both_sides_lose_the_peer_when_the_only_stream_ends() -> None:
             assert peer.incoming is not None
             peer.incoming.abort()
             await until(lambda: one.lost == [2] and two.lost == [1], "missed")
-            await until(lambda: 2 in one.driver.unreachable and 1 in two.driver.unreachable, "told")
+            await until(
+                lambda: 2 in one.driver.unreachable and 1 in two.driver.unreachable,
+                "the notification",
+            )
             await until(lambda: one.has(two) and two.has(one), "connected again")
 
     run(test)
@@ -141,7 +144,7 @@ def test_a_removed_peer_is_notified_on_the_stream_that_it_dialled() -> None:
             one.removed.add(2)
             one.send(heartbeat(1, 2, 1))
             one.transport.remove_peer(2)
-            await until(lambda: 1 in two.removed_by, "told")
+            await until(lambda: 1 in two.removed_by, "the notification")
             assert two.driver.contexts == [1]
 
     run(test)

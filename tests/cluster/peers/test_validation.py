@@ -52,7 +52,7 @@ def test_a_guest_peer_may_send_only_leader_and_candidate_messages(
     kind: MessageKind,
 ) -> None:
     assert rejection(GOOD[kind], is_unknown=False) == ""
-    is_heard = kind.name in {
+    is_admitted = kind.name in {
         "APPEND",
         "HEARTBEAT",
         "PRE_VOTE",
@@ -60,21 +60,21 @@ def test_a_guest_peer_may_send_only_leader_and_candidate_messages(
         "SNAPSHOT",
         "TIMEOUT_NOW",
     }
-    expected = "" if is_heard else f"unexpected {kind.name} from unknown member 2"
+    expected = "" if is_admitted else f"unexpected {kind.name} from unknown member 2"
     assert rejection(GOOD[kind], is_unknown=True) == expected
 
 
 @pytest.mark.parametrize("kind", ["APPEND", "HEARTBEAT", "PRE_VOTE", "VOTE", "SNAPSHOT"])
 def test_a_guest_peer_that_is_too_far_ahead_is_rejected(kind: str) -> None:
-    said = GOOD[MessageKind[kind]]
-    later = said._replace(term=TERM + TERM_AHEAD_MAX)
+    valid = GOOD[MessageKind[kind]]
+    later = valid._replace(term=TERM + TERM_AHEAD_MAX)
     assert rejection(later, is_unknown=True) == ""
     later = later._replace(term=later.term + 1)
     assert (
         rejection(later, is_unknown=True) == f"term {later.term} is too far ahead of local term 3"
     )
     index = LAST + INDEX_AHEAD_MAX + 1
-    for far in (said._replace(index=index), said._replace(commit=index)):
+    for far in (valid._replace(index=index), valid._replace(commit=index)):
         assert (
             rejection(far, is_unknown=True)
             == f"{kind} index {index} is too far ahead of last index 7"
@@ -151,17 +151,22 @@ def test_a_rejected_message_ends_the_stream_and_the_next_stream_works() -> None:
             await two.start()
             one.send(Message(MessageKind.TRANSFER, 2, 1, TERM, 1))
             refused = two.transport.counters.rejected
-            await until(lambda: refused[Cause.PROTOCOL_ERROR] == 1, "a guest's is refused")
-            await until(lambda: one.transport.counters.failed[Cause.PROTOCOL_ERROR] == 1, "told so")
+            await until(
+                lambda: refused[Cause.PROTOCOL_ERROR] == 1, "the guest's message is rejected"
+            )
+            await until(
+                lambda: one.transport.counters.failed[Cause.PROTOCOL_ERROR] == 1,
+                "the error is counted",
+            )
             await until(lambda: one.has_dialled(two), "dialled again")
             one.send(heartbeat(1, 2, 1))
-            await until(lambda: two.driver.contexts == [1], "heard")
+            await until(lambda: two.driver.contexts == [1], "the message has arrived")
             two.knows(one)
             one.send(Message(MessageKind.TRANSFER, 2, 1, TERM, 1))
-            await until(lambda: len(two.driver.messages) == 2, "a member's is not")
+            await until(lambda: len(two.driver.messages) == 2, "the member's message has arrived")
             one.send(append(1, 2), message(MessageKind.PROPOSE, to=2, sender=1, entries=GARBAGE))
             await until(
-                lambda: refused[Cause.PROTOCOL_ERROR] == 2, "garbage is refused of a member too"
+                lambda: refused[Cause.PROTOCOL_ERROR] == 2, "a member's garbage is rejected too"
             )
             assert len(two.driver.messages) == 2
         finally:
@@ -184,10 +189,10 @@ def test_a_removal_notice_from_a_guest_peer_is_ignored(
             await one.start()
             await two.start()
             failed = one.transport.counters.failed
-            await until(lambda: failed[Cause.REMOVED], "told")
+            await until(lambda: failed[Cause.REMOVED], "the notification")
             assert one.removed_by == []
             one.knows(two)
-            await until(lambda: 2 in one.removed_by, "a member is believed")
+            await until(lambda: 2 in one.removed_by, "a member's notice is accepted")
         finally:
             await stop_all([one, two])
 

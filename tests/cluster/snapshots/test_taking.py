@@ -288,7 +288,7 @@ def test_a_snapshot_is_due_when_the_log_cannot_be_read(monkeypatch: pytest.Monke
 
 
 @pytest.mark.parametrize(
-    ("needed_after", "said"),
+    ("needed_after", "message"),
     [
         (9, "compacted raft log at 7"),
         (4, "compacted raft log at 4"),
@@ -299,7 +299,7 @@ def test_the_extent_of_the_compaction_is_logged(
     monkeypatch: pytest.MonkeyPatch,
     caplog: pytest.LogCaptureFixture,
     needed_after: int,
-    said: str,
+    message: str,
 ) -> None:
     monkeypatch.setattr("tests.cluster.snapshots.test_taking.TAIL_COUNT", 3)
     caplog.set_level("INFO", "etcdpy.etcdserver")
@@ -313,7 +313,7 @@ def test_the_extent_of_the_compaction_is_logged(
         await fixture.take_snapshot()
 
     run(test)
-    assert caplog.messages[-1] == said
+    assert caplog.messages[-1] == message
 
 
 @pytest.mark.parametrize("asked_before", [0, 1])

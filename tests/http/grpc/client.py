@@ -158,7 +158,7 @@ class Client:
         self.loop, self.port, self.services = Loop(), Port(), Services()
         clock = lambda: self.loop.now_s  # noqa: E731
         loop = cast(asyncio.AbstractEventLoop, self.loop)
-        # Each reading is late enough to end a busy wait.
+        # This clock advances a second per reading, so each busy wait ends at once.
         busy_wait = BusyWait(loop, IdleTime(), clock=count().__next__)
         self.busy_wait = busy_wait
         self.methods = self.services.by_path()

@@ -27,14 +27,14 @@ class Late(Method):
     def __init__(self) -> None:
         self.calls: list[Call] = []
         self.messages: list[bytes] = []
-        self.cut_count = 0
+        self.cancelled_count = 0
 
     def on_message(self, call: Call, message: bytes) -> None:
         self.calls.append(call)
         self.messages.append(message)
 
     def on_cancel(self, call: Call) -> None:
-        self.cut_count += 1
+        self.cancelled_count += 1
 
 
 class Chat(Late):

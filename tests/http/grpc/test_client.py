@@ -154,7 +154,7 @@ def test_a_call_ends_when_its_server_stops(
 ) -> None:
     with ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(call, [url], LATE_PATH, b"", timeout_s=DEADLINE_S)
-        wait_until(lambda: bool(services.late.calls), DEADLINE_S, "the call has come")
+        wait_until(lambda: bool(services.late.calls), DEADLINE_S, "the call has arrived")
         server.stop()
         assert waiting.result().status.code == 14
 

@@ -42,11 +42,11 @@ class Server:
     def turn(self) -> None:
         """Exchange data in both directions until neither side has any left."""
         while True:
-            asked, answered = self.client.take_output(), self.h2.data_to_send()
-            if not (asked or answered):
+            from_client, from_server = self.client.take_output(), self.h2.data_to_send()
+            if not (from_client or from_server):
                 return
-            self.client.receive(answered)
-            for event in self.h2.receive_data(asked):
+            self.client.receive(from_server)
+            for event in self.h2.receive_data(from_client):
                 self._record(event)
 
     def _record(self, event: h2.events.Event) -> None:
@@ -182,14 +182,14 @@ def test_an_early_response_closes_the_stream_on_both_sides() -> None:
 
 
 def test_random_bytes_from_a_server_end_calls_with_a_status() -> None:
-    chance = random.Random(7)
+    rng = random.Random(7)
     for _ in range(500):
         client = ClientConnection("x", is_tls=False)
         call = client.begin("/a/b")
         for _ in range(20):
-            kind, flags = chance.randrange(11), chance.choice([0, 1, 4, 5, 255])
-            stream = chance.choice([NO_STREAM, FIRST])
-            client.receive(frames.frame(kind, flags, stream, chance.randbytes(chance.randrange(9))))
+            kind, flags = rng.randrange(11), rng.choice([0, 1, 4, 5, 255])
+            stream = rng.choice([NO_STREAM, FIRST])
+            client.receive(frames.frame(kind, flags, stream, rng.randbytes(rng.randrange(9))))
         client.fail_calls("gone")
         assert call.status is not None
 

@@ -128,7 +128,7 @@ def test_a_call_in_progress_completes_during_shutdown() -> None:
         closing(grpc.insecure_channel(f"127.0.0.1:{server.port}")) as channel,
     ):
         future = channel.unary_unary(LATE, bytes, bytes).future(b"x", timeout=DEADLINE_S)
-        wait_until(lambda: bool(services.late.calls), DEADLINE_S, "the call has come")
+        wait_until(lambda: bool(services.late.calls), DEADLINE_S, "the call has arrived")
         late = services.late.calls[0]
         server.call(lambda: server._loop.call_later(0.05, late.reply, b"y"))
         server.stop(DEADLINE_S)
@@ -161,7 +161,7 @@ def test_tls_with_a_client_certificate(tmp_path: Path, pair: Pair) -> None:
             assert len(call(channel, LARGE, b"3000000")) == 3 * MB
         http = server.server
         assert http is not None
-        wait_until(lambda: not http.connection_count, DEADLINE_S, "the client has left")
+        wait_until(lambda: not http.connection_count, DEADLINE_S, "the client has disconnected")
 
 
 @pytest.mark.parametrize(
@@ -190,7 +190,7 @@ def test_http_2_is_preferred_where_a_client_offers_both(
         assert secured.selected_alpn_protocol() == agreed
 
 
-@pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not there")
+@pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
 def test_curl(server: ServerThread, tmp_path: Path) -> None:
     message, url = tmp_path / "message", f"http://127.0.0.1:{server.port}"
     message.write_bytes(b"\0\0\0\0\2hi")
@@ -237,7 +237,7 @@ def test_the_go_client(tmp_path: Path, pair: Pair, has_tls: bool) -> None:
         assert run.stdout == b"k\nvv\n", run.stderr
         http = server.server
         assert http is not None
-        wait_until(lambda: not http.connection_count, DEADLINE_S, "the client has left")
+        wait_until(lambda: not http.connection_count, DEADLINE_S, "the client has disconnected")
 
 
 def find_modules() -> str:

@@ -216,8 +216,8 @@ def test_a_deadline_ends_a_call_that_waits(is_whole: bool) -> None:
     client.loop.pass_time(0.3)
     client.turn()
     assert client.status(stream) == (4, "context deadline exceeded")
-    # The handler must be told that the call has ended.
-    assert client.services.late.cut_count == is_whole
+    # The handler must be notified that the call has ended.
+    assert client.services.late.cancelled_count == is_whole
 
 
 def test_a_call_without_any_time_left_fails_at_once() -> None:
@@ -235,7 +235,7 @@ def test_a_stream_lasts_until_it_is_reset() -> None:
     client.h2.reset_stream(stream, h2.errors.ErrorCodes.CANCEL)
     client.turn()
     client.echo()
-    assert client.services.chat.cut_count == 1
+    assert client.services.chat.cancelled_count == 1
     assert client.server._sender.calls == {}
 
 
@@ -246,7 +246,7 @@ def test_a_disconnect_cancels_the_clients_calls() -> None:
     client.send(client.begin(CHAT), b"x", is_last=False)
     client.turn()
     client.server.connection_lost(None)
-    assert client.services.late.cut_count == client.services.chat.cut_count == 1
+    assert client.services.late.cancelled_count == client.services.chat.cut_count == 1
     client.services.late.calls[0].reply(b"nobody")
     client.loop.turn()
     assert client.port.connections == set()

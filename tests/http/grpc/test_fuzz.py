@@ -57,7 +57,7 @@ class Session:
         self.client = Client(step_bytes=rng.choice([0, 0, 11, 1000]))
         self.client.is_reading = rng.random() < 0.7
         self.open: dict[int, tuple[str, list[bytes]]] = {}
-        self.told: dict[int, tuple[str, list[bytes]]] = {}
+        self.completed: dict[int, tuple[str, list[bytes]]] = {}
 
     def begin(self) -> None:
         path = self.rng.choice(PATHS)
@@ -78,7 +78,7 @@ class Session:
         self.client.send(stream, message, is_last=is_last)
         sent.append(message)
         if is_last:
-            self.told[stream] = self.open.pop(stream)
+            self.completed[stream] = self.open.pop(stream)
 
     def reset(self) -> None:
         if self.open:
@@ -101,13 +101,13 @@ class Session:
         client.h2.update_settings({4: 2**24})
         client.h2.increment_flow_control_window(2**26)
         for stream in list(self.open):
-            self.told[stream] = self.open.pop(stream)
+            self.completed[stream] = self.open.pop(stream)
             client.h2.end_stream(stream)
         client.turn()
         while client.services.late.calls:
             self.answer()
         client.turn()
-        for stream, (path, sent) in self.told.items():
+        for stream, (path, sent) in self.completed.items():
             code = client.status(stream)[0]
             assert code == (0 if sent or path == CHAT else 2)
             if path == LARGE and sent:

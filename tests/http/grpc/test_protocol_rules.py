@@ -67,7 +67,7 @@ def test_a_stream_error_ends_only_that_call() -> None:
     )
     codes = [frames.PROTOCOL_ERROR, frames.FLOW_CONTROL_ERROR, frames.STREAM_CLOSED]
     assert client.was_reset == dict(zip(streams, codes, strict=True))
-    assert client.services.late.cut_count == 3
+    assert client.services.late.cancelled_count == 3
     client.echo()
 
 

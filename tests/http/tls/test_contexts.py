@@ -131,9 +131,9 @@ def test_renegotiation_is_disabled(pair: Pair) -> None:
             client.stdin.write(b"R\n")  # on a line of its own, this makes the client renegotiate
             client.stdin.flush()
             client.wait(DEADLINE_S)  # the client exits when it is rejected
-            said = client.stdout.read()
-    assert b"RENEGOTIATING" in said
-    assert b"no renegotiation" in said
+            output = client.stdout.read()
+    assert b"RENEGOTIATING" in output
+    assert b"no renegotiation" in output
 
 
 def test_the_configured_cipher_suite_is_used(authority: Authority, pair: Pair) -> None:
@@ -148,7 +148,7 @@ def test_the_configured_cipher_suite_is_used(authority: Authority, pair: Pair) -
         assert wrapped.cipher()[0] == "ECDHE-ECDSA-CHACHA20-POLY1305"  # type: ignore[index]
 
 
-def test_only_tls_1_3_suites_disable_older_versions(pair: Pair) -> None:
+def test_a_suite_list_for_tls_1_3_only_disables_older_versions(pair: Pair) -> None:
     context = client_context(None)
     context.maximum_version = ssl.TLSVersion.TLSv1_2
     chosen = ("TLS_AES_128_GCM_SHA256",)

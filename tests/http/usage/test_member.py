@@ -55,12 +55,12 @@ class Running:
         return response
 
     def snapshot(self) -> Snapshot:
-        async def take() -> Snapshot:
+        async def take_snapshot() -> Snapshot:
             self.member._timers.stop()  # the window must not move on a slow machine
             self.member.usage.tick(0)
             return self.member.usage.snapshot()
 
-        return asyncio.run_coroutine_threadsafe(take(), self._loop).result(30)
+        return asyncio.run_coroutine_threadsafe(take_snapshot(), self._loop).result(30)
 
     def counts(self) -> dict[Client, Counts]:
         return {each.client: each.counts for each in self.snapshot().clients}
