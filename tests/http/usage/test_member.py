@@ -22,7 +22,7 @@ from tests.harness.http2 import Http2Client
 from tests.harness.ports import free_port
 from tests.harness.secure import Files
 from tests.http.backend import TreeBackend
-from tests.http.measure import guard
+from tests.http.measure import enable_auth
 from tests.http.usage.metered import connect_v2
 
 ME = Client("address", b"127.0.0.1")
@@ -161,7 +161,7 @@ def test_the_python_client_writes_everything_once_despite_its_limit() -> None:
 def test_a_v2_client_that_leaves_during_its_password_check_leaves_no_watcher() -> None:
     async def leave() -> int:
         backend, usage = TreeBackend(), Usage()
-        guard(backend, b"another header")
+        enable_auth(backend, b"another header")
 
         async def accept(*_: object) -> bool:
             return True
