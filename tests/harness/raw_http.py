@@ -11,10 +11,10 @@ def ask(port: int, data: bytes, *, is_last: bool = True) -> bytes:
         client.sendall(data)
         if is_last:
             client.shutdown(socket.SHUT_WR)
-        answer = b""
+        response = b""
         while part := client.recv(65536):
-            answer += part
-        return answer
+            response += part
+        return response
 
 
 def get(port: int, path: str = "/v2/keys/a", fields: str = "") -> tuple[int, bytes]:
@@ -29,5 +29,5 @@ def put(port: int, body: bytes = b"value=1", path: str = "/v2/keys/a") -> tuple[
         f"PUT {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n"
         f"Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {len(body)}\r\n\r\n"
     )
-    answer, _, got = ask(port, head.encode() + body, is_last=False).partition(b"\r\n\r\n")
-    return int(answer.split(b" ")[1]), got
+    response, _, got = ask(port, head.encode() + body, is_last=False).partition(b"\r\n\r\n")
+    return int(response.split(b" ")[1]), got

@@ -31,7 +31,7 @@ class SecureProxy(Proxy):
     def is_ready(self) -> bool:
         try:
             with Connection(self.client_url, 2.0, self.tls) as connection:
-                answer = connection.request("GET", "/v2/config/local/proxy")
-                return answer.status == 200 and bool(answer.json()["endpoints"])
+                response = connection.request("GET", "/v2/config/local/proxy")
+                return response.status == 200 and bool(response.json()["endpoints"])
         except UNANSWERED:
             return False

@@ -28,17 +28,17 @@ WRITES = (
 
 def history(seed: int) -> Session:
     """Return a session after a random series of writes and compactions."""
-    session, chance = Session(), Chance(seed)
-    for _ in range(chance.random.choice([0, 3, 60])):
-        kind, draw = chance.random.choice(WRITES)
-        request = draw(chance)
+    session, generator = Session(), Chance(seed)
+    for _ in range(generator.random.choice([0, 3, 60])):
+        kind, draw = generator.random.choice(WRITES)
+        request = draw(generator)
         with suppress(V3Error):
             session.write(kind, request.SerializeToString())
         store = session.keys.store
-        chance.revision, chance.compacted = store.revision, store.compacted
-        if chance.is_so(0.2):
+        generator.revision, generator.compacted = store.revision, store.compacted
+        if generator.is_so(0.2):
             session.keys.sweeper.sweep(5)
-    if chance.is_so(0.2):
+    if generator.is_so(0.2):
         session.keys.store.alarms.active = {(NOSPACE, 2**63 + 5), (CORRUPT, 0)}
     return session
 

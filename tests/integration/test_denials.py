@@ -13,7 +13,7 @@ from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member
 from tests.integration.auth_setup import ANONYMOUS, PLAIN, REQUESTS, AuthSetup, http_requests
 from tests.integration.permissions import RPCS, Needs
-from tests.server.audit.rig import Audited
+from tests.server.audit.audited import Audited
 
 PRIVATE = "private-name"
 REASONS = {ANONYMOUS: "unauthenticated", PLAIN: "permission_denied"}

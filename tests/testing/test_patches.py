@@ -10,7 +10,7 @@ from aioresponses import aioresponses
 import etcdpy
 from etcdpy.testing import Etcd
 from tests.harness.green_threads import GREEN
-from tests.server.embedded.rig import run_python
+from tests.server.embedded.helpers import run_python
 from tests.testing.runs import run_pytest
 
 SERVES = """

@@ -5,7 +5,7 @@ import pytest
 from tests.harness.auth_requests import FAST_HASHES, etcdctl, succeed
 from tests.harness.process import Kind, Member
 from tests.harness.saved_v2 import read_saved_v2
-from tests.server.audit.rig import read_lines
+from tests.server.audit.audited import read_lines
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),

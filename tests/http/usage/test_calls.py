@@ -26,7 +26,7 @@ def test_requests_writes_bytes_and_errors_are_counted_by_client_and_prefix() -> 
         "DeleteRange": rpc.DeleteRangeRequest(key=PUT.key),
     }
     streams = [caller.open(f"KV/{name}", request) for name, request in requests.items()]
-    caller.refusal("KV/Range", rpc.RangeRequest(key=PUT.key, revision=99))
+    caller.rejection("KV/Range", rpc.RangeRequest(key=PUT.key, revision=99))
     snapshot = caller.snapshot()
     bytes_in = sum(request.ByteSize() for request in requests.values()) + read.ByteSize() + 2
     bytes_out = sum(len(message) for stream in streams for message in caller.messages(stream))
@@ -59,7 +59,7 @@ def test_the_bytes_of_keep_alives_are_counted_across_intervals() -> None:
     for _ in range(2):
         for _ in range(3):
             stream.send(rpc.LeaseKeepAliveRequest(ID=7))
-            sent_bytes += sum(response.ByteSize() for response in stream.hear())
+            sent_bytes += sum(response.ByteSize() for response in stream.receive())
         counts = caller.snapshot().clients[0].counts
     assert (counts.requests, counts.bytes_out) == (6, sent_bytes)
 
@@ -68,8 +68,8 @@ def test_only_a_valid_token_counts_as_its_user() -> None:
     caller = MeteredCaller()
     token = log_in(caller)
     caller.open("KV/Put", PUT, ("token", token))
-    caller.refusal("KV/Put", PUT, ("token", "x" + token))
-    caller.refusal("KV/Put", PUT)
+    caller.rejection("KV/Put", PUT, ("token", "x" + token))
+    caller.rejection("KV/Put", PUT)
     assert {c.client: c.counts.requests for c in caller.snapshot().clients} == {ROOT: 1, ME: 6}
     change = rpc.AuthUserChangePasswordRequest(name="root", password="new")
     caller.open("Auth/UserChangePassword", change, ("token", token))
@@ -111,7 +111,7 @@ def test_keep_alives_and_health_checks_pass_while_rejections_wait() -> None:
     stream = Stream(caller, "Lease/LeaseKeepAlive", rpc.LeaseKeepAliveResponse)
     for _ in range(3):
         stream.send(rpc.LeaseKeepAliveRequest(ID=7))
-        assert [response.TTL for response in stream.hear()] == [60]
+        assert [response.TTL for response in stream.receive()] == [60]
     caller.call("KV/Range", rpc.RangeRequest(key=b"health"), rpc.RangeResponse)
     caller.call("Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse)
     caller.call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
@@ -127,9 +127,9 @@ def test_a_new_watch_waits_while_established_ones_get_their_events() -> None:
     stream.send(WATCH)
     caller.grpc.metrics[b"/etcdserverpb.KV/Put"].request_meter = None  # as another client's write
     caller.open("KV/Put", PUT, token)
-    assert [(r.created, len(r.events)) for r in stream.hear()] == [(True, 0), (False, 1)]
+    assert [(r.created, len(r.events)) for r in stream.receive()] == [(True, 0), (False, 1)]
     caller.pass_time(1)
-    assert [(r.created, r.watch_id) for r in stream.hear()] == [(True, 1)]
+    assert [(r.created, r.watch_id) for r in stream.receive()] == [(True, 1)]
 
 
 def test_an_exempt_user_is_not_limited_with_its_address() -> None:

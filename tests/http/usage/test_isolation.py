@@ -10,7 +10,7 @@ import pytest
 from etcdpy import Server
 from etcdpy.server.v2.audit import keys
 from tests.harness.process import wait_until
-from tests.server.audit.rig import Audited, basic, read_lines
+from tests.server.audit.audited import Audited, basic, read_lines
 
 
 @pytest.mark.interpreted

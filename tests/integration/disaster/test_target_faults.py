@@ -22,7 +22,7 @@ from tests.harness.process import Kind, wait_until
 from tests.harness.shipping import key_flag, wait_until_shipped
 from tests.harness.soak import SOAK_S, draw_seed, reporting_seed
 from tests.integration.disaster.alerts import Scrape, firing
-from tests.server.backup.shipping.rig import DEADLINE_S, Backup, put, served, tune
+from tests.server.backup.shipping.helpers import DEADLINE_S, Backup, put, served, tune
 from tests.server.restore.continuous.backups import damage
 
 FAULTS = ("flipped", "truncated", "removed", "hidden", "wiped", "clock", "leader")

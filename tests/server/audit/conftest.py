@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.testing import Etcd
-from tests.server.audit.rig import Audited
+from tests.server.audit.audited import Audited
 
 
 @pytest.fixture

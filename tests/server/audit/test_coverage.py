@@ -9,7 +9,7 @@ from etcdpy.server.member.route_tables import CLIENT_ROUTES_WITH_DISCOVERY as RO
 from etcdpy.server.v3.audit.calls import CallAudit
 from etcdpy.server.v3.audit.operations import OPERATIONS, Kind
 from etcdpy.testing import Etcd
-from tests.server.audit.rig import SECRET, Audited, b64
+from tests.server.audit.audited import SECRET, Audited, b64
 
 KEY, VALUE = b64("/k"), b64(SECRET)
 

@@ -16,7 +16,7 @@ from etcdpy.pb.requests import DeleteRangeRequest
 from etcdpy.testing import Etcd, EtcdCluster
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import Launcher, wait_until
-from tests.server.audit.rig import SECRET, Audited, b64, basic, brief, read_lines
+from tests.server.audit.audited import SECRET, Audited, b64, basic, brief, read_lines
 from tests.server.monitoring.report import reports
 from tests.style.files import ROOT
 

@@ -19,7 +19,7 @@ from etcdpy.server.audit.log import BURST_S, QUEUE_BYTES_MAX, AuditLog
 from etcdpy.server.member.audit_log import open_file
 from etcdpy.server.settings.config import Config
 from tests.harness.process import wait_until
-from tests.server.audit.rig import read_lines
+from tests.server.audit.audited import read_lines
 
 PIECES = [b'"', b"\\", b"\n", b"\0", b"\x1b[2J", b"\x7f", b"\xff", b"\xed\xa0\x80", b"a", b"%b"]
 PIECES += [text.encode() for text in ("\x9b", "\u202e", "\u2028", "é", "😀")] + [b"x" * 500]

@@ -59,9 +59,9 @@ def test_plan_names_the_local_member_and_its_cluster() -> None:
 def test_contradicting_settings_are_rejected(
     initial_cluster: dict[str, list[str]], advertised: list[str], message: str
 ) -> None:
-    with pytest.raises(ConfigError) as refusal:
+    with pytest.raises(ConfigError) as rejection:
         asyncio.run(plan_new_cluster("default", initial_cluster, advertised, TOKEN))
-    assert str(refusal.value) == message
+    assert str(rejection.value) == message
 
 
 def test_all_initial_members_plan_the_same_cluster() -> None:

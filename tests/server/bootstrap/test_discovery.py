@@ -91,9 +91,9 @@ def join() -> str:
 
 
 def failure_of(action: Callable[[], object]) -> DiscoveryError:
-    with pytest.raises(DiscoveryError) as refused:
+    with pytest.raises(DiscoveryError) as rejected:
         action()
-    return refused.value
+    return rejected.value
 
 
 def test_members_are_listed_in_order_of_registration(registry: FakeRegistry) -> None:
@@ -127,8 +127,8 @@ def test_retry_delays_double_up_to_a_limit_and_never_reset(
     registry: FakeRegistry, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.INFO)
-    refused = UnavailableError("dial tcp: no")
-    registry.failures = [refused] * 10
+    rejected = UnavailableError("dial tcp: no")
+    registry.failures = [rejected] * 10
     registry.register("f0", OTHER)
     join()
     tries = [m for m in caplog.messages if "retrying" in m]
@@ -161,19 +161,19 @@ def test_a_cleared_index_is_not_fatal(registry: FakeRegistry) -> None:
 
 
 @pytest.mark.parametrize(
-    ("failures", "words"),
+    ("failures", "message"),
     [
         ([RegistryApiError(100, "Key not found", "/t", 3)], "100: Key not found (/t) [3]"),
         ([RegistryError("context deadline exceeded")], "context deadline exceeded"),
     ],
 )
 def test_a_permanent_error_is_not_retried(
-    registry: FakeRegistry, failures: list[Exception], words: str
+    registry: FakeRegistry, failures: list[Exception], message: str
 ) -> None:
     registry.failures = failures
-    refusal = failure_of(join)
-    assert refusal.failure is Failure.OTHER
-    assert str(refusal) == f"failed to join discovery cluster ({words})"
+    rejection = failure_of(join)
+    assert rejection.failure is Failure.OTHER
+    assert str(rejection) == f"failed to join discovery cluster ({message})"
 
 
 @pytest.mark.parametrize(
@@ -210,5 +210,5 @@ def test_the_registrations_of_other_members_are_validated(
 
 @pytest.mark.parametrize("proxy", ["::", "http://"])
 def test_a_discovery_proxy_url_needs_a_host(registry: FakeRegistry, proxy: str) -> None:
-    refusal = failure_of(lambda: asyncio.run(join_cluster(URL, proxy, OWN_ID, OWN)))
-    assert "invalid proxy address" in str(refusal)
+    rejection = failure_of(lambda: asyncio.run(join_cluster(URL, proxy, OWN_ID, OWN)))
+    assert "invalid proxy address" in str(rejection)

@@ -41,10 +41,10 @@ def find(*urls: str, name: str = "", is_member: bool = True) -> Mapping[str, tup
     return asyncio.run(discover_initial_members("ex.test", name, "m", own, is_member=is_member))
 
 
-def refusal(*urls: str) -> str:
-    with pytest.raises(ConfigError) as refused:
+def error_of(*urls: str) -> str:
+    with pytest.raises(ConfigError) as rejected:
         find(*urls)
-    return str(refused.value).removeprefix("error setting up initial cluster: ")
+    return str(rejected.value).removeprefix("error setting up initial cluster: ")
 
 
 def test_the_record_of_the_local_member_gets_its_name(
@@ -89,7 +89,7 @@ def test_a_target_without_an_address_is_left_out(records: dict[str, list[Record]
 def test_only_a_member_needs_its_own_record(records: dict[str, list[Record]]) -> None:
     records[PLAIN] = [Record("o.ex.test.", 1)]
     assert [*find(is_member=False)] == ["0"]
-    assert refusal() == 'cannot find local etcd member "m" in SRV records'
+    assert error_of() == 'cannot find local etcd member "m" in SRV records'
 
 
 def test_the_error_comes_from_the_service_that_has_records(
@@ -97,9 +97,9 @@ def test_the_error_comes_from_the_service_that_has_records(
 ) -> None:
     """The absence of https records is not worth reporting if there are http records."""
     absent = "lookup _etcd-server-ssl._tcp.ex.test on s:53: no such host"
-    assert refusal() == f"error querying DNS SRV records for _etcd-server-ssl {absent}"
+    assert error_of() == f"error querying DNS SRV records for _etcd-server-ssl {absent}"
     records[PLAIN] = [Record("m.ex.test.", 2380)]
-    assert refusal("https://m.ex.test:2380") == (
+    assert error_of("https://m.ex.test:2380") == (
         "error querying DNS SRV records for _etcd-server bootstrap at http://m.ex.test:2380 from"
         " DNS for etcd-server has scheme mismatch with expected peer https://m.ex.test:2380"
     )

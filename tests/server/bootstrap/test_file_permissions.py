@@ -30,17 +30,17 @@ def test_a_directory_should_be_accessible_only_to_its_owner(
 
 
 @pytest.mark.parametrize(
-    ("mode", "is_said"),
+    ("mode", "is_logged"),
     [(0o600, False), (0o640, False), (0o660, False), (0o644, True), (0o602, True)],
 )
 def test_a_key_may_be_read_by_a_group_but_not_by_everybody(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture, mode: int, is_said: bool
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, mode: int, is_logged: bool
 ) -> None:
     key = tmp_path / "key.pem"
     key.write_text("")
     key.chmod(mode)
     warn_if_key_is_public(str(key))
-    assert bool(caplog.messages) == is_said
+    assert bool(caplog.messages) == is_logged
 
 
 def test_a_missing_file_causes_no_warning(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

@@ -37,11 +37,11 @@ def run(test: Callable[[], Awaitable[None]]) -> None:
     asyncio.run(bounded())
 
 
-def refusal_of(question: Awaitable[object]) -> str:
+def error_of(request: Awaitable[object]) -> str:
     async def ask() -> str:
-        with pytest.raises(ConfigError) as refused:
-            await question
-        return str(refused.value)
+        with pytest.raises(ConfigError) as rejected:
+            await request
+        return str(rejected.value)
 
     return asyncio.run(ask())
 
@@ -87,9 +87,9 @@ def test_the_first_usable_response_is_used(caplog: pytest.LogCaptureFixture) -> 
 def test_a_response_that_is_not_a_member_list_is_rejected(body: bytes) -> None:
     async def test() -> None:
         async with FakePeer(body=body) as peer:
-            with pytest.raises(ConfigError) as refused:
+            with pytest.raises(ConfigError) as rejected:
                 await fetch_cluster_to_join([peer.url])
-        assert str(refused.value) == NOTHING_FOUND
+        assert str(rejected.value) == NOTHING_FOUND
 
     run(test)
 
@@ -127,9 +127,9 @@ def test_a_peer_that_knows_no_members_yet_is_skipped() -> None:
     async def test() -> None:
         async with FakePeer() as empty, FakePeer([row(1, "http://a:1")]) as peer:
             assert (await fetch_cluster_to_join([empty.url, peer.url])).members
-            with pytest.raises(ConfigError) as refused:
+            with pytest.raises(ConfigError) as rejected:
                 await fetch_cluster_to_join([empty.url])
-        assert str(refused.value) == (
+        assert str(rejected.value) == (
             "cannot fetch cluster info from peer urls:"
             " failed to get raft cluster member(s) from the given URLs"
         )
@@ -140,9 +140,9 @@ def test_a_peer_that_knows_no_members_yet_is_skipped() -> None:
 def test_a_cluster_of_the_real_etcd_is_not_joined() -> None:
     async def test() -> None:
         async with FakePeer([row(1, "http://a:1")], is_etcdpy=False) as peer:
-            with pytest.raises(ConfigError) as refused:
+            with pytest.raises(ConfigError) as rejected:
                 await fetch_cluster_to_join([peer.url])
-        assert str(refused.value) == (
+        assert str(rejected.value) == (
             f"cannot fetch cluster info from peer urls: {peer.url} belongs to a cluster that"
             " runs etcd, which etcdpy cannot join"
         )
@@ -198,7 +198,7 @@ def test_the_id_is_found_by_peer_urls_regardless_of_names() -> None:
 
 
 def test_a_different_member_count_is_rejected() -> None:
-    assert refusal_of(get_local_id(RUNNING, "b", listed(b="http://127.0.0.1:22500"))) == (
+    assert error_of(get_local_id(RUNNING, "b", listed(b="http://127.0.0.1:22500"))) == (
         "error validating peerURLs {ClusterID:c3c3e1fe6b491ed9 Members:["
         "&{ID:a1 RaftAttributes:{PeerURLs:[http://127.0.0.1:22490] IsLearner:false}"
         " Attributes:{Name:m1 ClientURLs:[http://127.0.0.1:22379]}}"
@@ -210,7 +210,7 @@ def test_a_different_member_count_is_rejected() -> None:
 
 def test_a_member_that_is_not_listed_is_rejected() -> None:
     wrong = listed(x="http://127.0.0.1:22490", b="http://127.0.0.1:1")
-    assert refusal_of(get_local_id(RUNNING, "b", wrong)).endswith(
+    assert error_of(get_local_id(RUNNING, "b", wrong)).endswith(
         "}: PeerURLs: no match found for existing member (b2, [http://127.0.0.1:22500]),"
         ' last resolver error (resolved urls: "http://127.0.0.1:22500" != "http://127.0.0.1:1")'
     )

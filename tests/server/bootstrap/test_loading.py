@@ -278,22 +278,22 @@ def test_a_write_that_may_have_failed_is_not_used_in_place_of_a_purged_one():
         member.restart()
 
 
-def write_randomly(member, chance):
-    chance.revision, chance.compacted = member.keys.store.revision, member.keys.store.compacted
-    draw = chance.random.random()
+def write_randomly(member, rng):
+    rng.revision, rng.compacted = member.keys.store.revision, member.keys.store.compacted
+    draw = rng.random.random()
     if draw < 0.01:
         alarm = AlarmRequest()
         alarm.kind, alarm.is_on = NOSPACE, not member.keys.store.alarms.active
         member.propose(command.ALARM, alarm)
         return
-    kind, make = chance.random.choices(
+    kind, make = rng.random.choices(
         [
-            (command.PUT, chance.put),
-            (command.TXN, chance.txn),
-            (command.DELETE_RANGE, chance.delete_range),
-            (command.LEASE_GRANT, chance.grant),
-            (command.LEASE_REVOKE, chance.revoke),
-            (command.COMPACT, chance.compact),
+            (command.PUT, rng.put),
+            (command.TXN, rng.txn),
+            (command.DELETE_RANGE, rng.delete_range),
+            (command.LEASE_GRANT, rng.grant),
+            (command.LEASE_REVOKE, rng.revoke),
+            (command.COMPACT, rng.compact),
         ],
         [50, 30, 8, 8, 3, 1],
     )[0]
@@ -308,9 +308,9 @@ def test_a_repair_is_never_wrong(monkeypatch, record_property, count):
     monkeypatch.setattr("tests.mvcc.chance.KEYS", [b"a", b"b", b"c", b"d", b"k" + LARGE])
     outcomes = Counter()
     for seed in range(count):
-        member, chance = OldMember(), Chance(seed)
+        member, rng = OldMember(), Chance(seed)
         for _ in range(150):
-            write_randomly(member, chance)
+            write_randomly(member, rng)
         member.snapshot()
         if not member.has_dropped:
             continue

@@ -33,22 +33,22 @@ NODE = b'{"node":{"key":"/a","value":"v","createdIndex":2,"modifiedIndex":3}}'
 class FakeServer:
     """Sends the given responses in order, and then repeats the last one."""
 
-    answers: list[web.Response]
+    responses: list[web.Response]
     asked: list[str] = field(default_factory=list)
     forms: list[str] = field(default_factory=list)
     port: int = 0
 
-    async def answer(self, request: web.BaseRequest) -> web.Response:
+    async def respond(self, request: web.BaseRequest) -> web.Response:
         self.asked.append(f"{request.method} {request.path_qs}")
         self.forms.append((await request.read()).decode())
-        answer = self.answers[0]
-        if len(self.answers) > 1:
-            del self.answers[0]
-        return web.Response(status=answer.status, body=answer.body, headers=answer.headers)
+        response = self.responses[0]
+        if len(self.responses) > 1:
+            del self.responses[0]
+        return web.Response(status=response.status, body=response.body, headers=response.headers)
 
     @asynccontextmanager
     async def run(self) -> AsyncIterator[Registry]:
-        server = web.Server(self.answer)
+        server = web.Server(self.respond)
         listening = await asyncio.get_running_loop().create_server(server, "127.0.0.1", 0)
         self.port = listening.sockets[0].getsockname()[1]
         try:
@@ -59,10 +59,10 @@ class FakeServer:
             await server.shutdown(0.1)
 
 
-def ask(server: FakeServer, question: Callable[[Registry], Awaitable[Node]]) -> Node:
+def ask(server: FakeServer, request: Callable[[Registry], Awaitable[Node]]) -> Node:
     async def run() -> Node:
         async with asyncio.timeout(DEADLINE_S), server.run() as client:
-            return await question(client)
+            return await request(client)
 
     return asyncio.run(run())
 
@@ -71,13 +71,13 @@ def get(client: Registry) -> Awaitable[Node]:
     return client.get("/v2/keys/a b")
 
 
-def answer(status: int = 200, body: bytes = NODE, **headers: str) -> web.Response:
+def make_response(status: int = 200, body: bytes = NODE, **headers: str) -> web.Response:
     named = {name.replace("_", "-"): value for name, value in headers.items()}
     return web.Response(status=status, body=body, headers=named)
 
 
 def test_the_requests_match_etcds() -> None:
-    server = FakeServer([answer(X_Etcd_Index="7")])
+    server = FakeServer([make_response(X_Etcd_Index="7")])
 
     async def all_of_them(client: Registry) -> Node:
         await client.get("/v2/keys/a b")
@@ -94,7 +94,7 @@ def test_the_requests_match_etcds() -> None:
 
 
 def test_a_watch_that_ends_without_an_event_is_repeated() -> None:
-    server = FakeServer([answer(body=b""), answer()])
+    server = FakeServer([make_response(body=b""), make_response()])
     assert ask(server, lambda c: c.wait("/a", 1, is_recursive=False)).value == "v"
     assert len(server.asked) == 2
 
@@ -104,7 +104,7 @@ def test_a_redirect_is_followed() -> None:
 
     async def redirected(client: Registry) -> Node:
         location = f"http://127.0.0.1:{server.port}/there"
-        server.answers = [answer(307, b"", Location=location), answer()]
+        server.responses = [make_response(307, b"", Location=location), make_response()]
         return await client.get("/here")
 
     assert ask(server, redirected).key == "/a"
@@ -112,62 +112,80 @@ def test_a_redirect_is_followed() -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "error", "words"),
+    ("given", "error", "message"),
     [
-        (answer(500), UnavailableError, "client: etcd member {url} has no leader"),
-        (answer(503), UnavailableError, "client: etcd member {url} has no leader"),
+        (make_response(500), UnavailableError, "client: etcd member {url} has no leader"),
+        (make_response(503), UnavailableError, "client: etcd member {url} has no leader"),
         (
-            answer(502),
+            make_response(502),
             UnavailableError,
             "client: etcd member {url} returns server error [Bad Gateway]",
         ),
-        (answer(599), UnavailableError, "client: etcd member {url} returns server error []"),
-        (answer(302), UnavailableError, "client: location header not set"),
-        (answer(302, Location="/x"), UnavailableError, 'unsupported protocol scheme ""'),
+        (make_response(599), UnavailableError, "client: etcd member {url} returns server error []"),
+        (make_response(302), UnavailableError, "client: location header not set"),
+        (make_response(302, Location="/x"), UnavailableError, 'unsupported protocol scheme ""'),
         (
-            answer(404, b'{"errorCode":100,"message":"Key not found","cause":"/a","index":4}'),
+            make_response(
+                404, b'{"errorCode":100,"message":"Key not found","cause":"/a","index":4}'
+            ),
             RegistryError,
             "100: Key not found (/a) [4]",
         ),
-        (answer(404, b"{}"), RegistryError, "0:  () [0]"),
-        (answer(404, b"404 page not found"), InvalidResponseError, "client: response is invalid"),
-        (answer(200, b""), RegistryError, "client: response body is empty"),
-        (answer(200, b"{"), InvalidResponseError, "client: response is invalid"),
-        (answer(200, b"[]"), InvalidResponseError, "client: response is invalid"),
-        (answer(200, b"{}"), InvalidResponseError, "client: response is invalid"),
-        (answer(200, b'{"node":[]}'), InvalidResponseError, "client: response is invalid"),
-        (answer(200, b'{"node":{"value":1}}'), InvalidResponseError, "client: response is invalid"),
-        (answer(200, b'{"node":{"nodes":7}}'), InvalidResponseError, "client: response is invalid"),
+        (make_response(404, b"{}"), RegistryError, "0:  () [0]"),
         (
-            answer(200, b'{"node":{"createdIndex":-1}}'),
+            make_response(404, b"404 page not found"),
             InvalidResponseError,
             "client: response is invalid",
         ),
-        (answer(200, NODE, X_Etcd_Index="x"), InvalidResponseError, "client: response is invalid"),
-        (answer(200, b"[" * 100_000), InvalidResponseError, "client: response is invalid"),
+        (make_response(200, b""), RegistryError, "client: response body is empty"),
+        (make_response(200, b"{"), InvalidResponseError, "client: response is invalid"),
+        (make_response(200, b"[]"), InvalidResponseError, "client: response is invalid"),
+        (make_response(200, b"{}"), InvalidResponseError, "client: response is invalid"),
+        (make_response(200, b'{"node":[]}'), InvalidResponseError, "client: response is invalid"),
+        (
+            make_response(200, b'{"node":{"value":1}}'),
+            InvalidResponseError,
+            "client: response is invalid",
+        ),
+        (
+            make_response(200, b'{"node":{"nodes":7}}'),
+            InvalidResponseError,
+            "client: response is invalid",
+        ),
+        (
+            make_response(200, b'{"node":{"createdIndex":-1}}'),
+            InvalidResponseError,
+            "client: response is invalid",
+        ),
+        (
+            make_response(200, NODE, X_Etcd_Index="x"),
+            InvalidResponseError,
+            "client: response is invalid",
+        ),
+        (make_response(200, b"[" * 100_000), InvalidResponseError, "client: response is invalid"),
     ],
 )
 def test_an_invalid_response_is_reported(
-    given: web.Response, error: type[Exception], words: str
+    given: web.Response, error: type[Exception], message: str
 ) -> None:
     server = FakeServer([given])
-    with pytest.raises(error) as refused:
+    with pytest.raises(error) as rejected:
         ask(server, get)
-    assert type(refused.value) is error or error is RegistryError
-    assert str(refused.value).startswith(words.format(url=f"http://127.0.0.1:{server.port}"))
+    assert type(rejected.value) is error or error is RegistryError
+    assert str(rejected.value).startswith(message.format(url=f"http://127.0.0.1:{server.port}"))
 
 
 def test_an_oversized_response_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(registry, "RESPONSE_BYTES_MAX", 1000)
     with pytest.raises(RegistryError, match="larger than 1000 bytes"):
-        ask(FakeServer([answer(body=b" " * 1001)]), get)
+        ask(FakeServer([make_response(body=b" " * 1001)]), get)
 
 
 def test_a_redirect_loop_ends() -> None:
     server = FakeServer([])
 
     async def around(client: Registry) -> Node:
-        server.answers = [answer(302, Location=f"http://127.0.0.1:{server.port}/x")]
+        server.responses = [make_response(302, Location=f"http://127.0.0.1:{server.port}/x")]
         return await client.get("/x")
 
     with pytest.raises(UnavailableError, match="client: too many redirects"):
@@ -180,9 +198,9 @@ def test_an_unreachable_registry_is_a_retryable_error() -> None:
         async with open_registry(URL("http://127.0.0.1:1"), None) as client:
             await client.get("/x")
 
-    with pytest.raises(UnavailableError) as refused:
+    with pytest.raises(UnavailableError) as rejected:
         asyncio.run(run())
-    assert str(refused.value) == "dial tcp 127.0.0.1:1: connect: connection refused"
+    assert str(rejected.value) == "dial tcp 127.0.0.1:1: connect: connection refused"
 
 
 def test_an_untrusted_certificate_is_reported_as_the_cause(tmp_path: Path) -> None:

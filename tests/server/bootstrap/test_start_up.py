@@ -111,9 +111,9 @@ def test_an_initial_member_that_peers_know_as_started_does_not_bootstrap_again(
     tmp_path: Path,
 ) -> None:
     peer = FakePeer([row(SELF_ID, SELF_URL, name="default", client_url="http://localhost:2379")])
-    with pytest.raises(ConfigError) as refused:
+    with pytest.raises(ConfigError) as rejected:
         Start(tmp_path, peer, initial_cluster=TWO)
-    assert str(refused.value).startswith("member 8e9e05c52164694d has already been bootstrapped;")
+    assert str(rejected.value).startswith("member 8e9e05c52164694d has already been bootstrapped;")
     assert files_in(tmp_path) == ["LOCK"]
 
 
@@ -134,9 +134,9 @@ def test_a_restart_queries_no_peer(tmp_path: Path) -> None:
 # Joining
 
 
-def joined(tmp_path: Path, *, name: str = "", **answers: Any) -> Start:
+def joined(tmp_path: Path, *, name: str = "", **responses: Any) -> Start:
     """Start a member that the cluster of `PEER` has added as 0xabc."""
-    peer = FakePeer([row(7, "PEER", name="o"), row(0xABC, SELF_URL, name=name)], **answers)
+    peer = FakePeer([row(7, "PEER", name="o"), row(0xABC, SELF_URL, name=name)], **responses)
     return Start(tmp_path, peer, initial_cluster=TWO, initial_cluster_state="existing")
 
 
@@ -188,9 +188,9 @@ def test_a_log_from_before_joining_was_supported_is_read(
 
 
 def test_a_member_that_has_lost_its_data_cannot_rejoin_with_its_old_id(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError) as refused:
+    with pytest.raises(ConfigError) as rejected:
         joined(tmp_path, name="default")
-    assert str(refused.value) == (
+    assert str(rejected.value) == (
         "member abc has already been bootstrapped;"
         " if its data is lost, remove it from the cluster and add it again,"
         " or run all members with --auto-repair"
@@ -199,7 +199,7 @@ def test_a_member_that_has_lost_its_data_cannot_rejoin_with_its_old_id(tmp_path:
 
 
 @pytest.mark.parametrize(
-    ("answers", "words"),
+    ("responses", "message"),
     [
         ({"is_etcdpy": False}, "runs etcd, which etcdpy cannot join"),
         ({"cluster_version": "3.6.0"}, "incompatible with current running cluster"),
@@ -208,15 +208,15 @@ def test_a_member_that_has_lost_its_data_cannot_rejoin_with_its_old_id(tmp_path:
     ids=["real etcd", "version", "no members"],
 )
 def test_a_cluster_that_cannot_be_joined_leaves_nothing_on_the_disk(
-    tmp_path: Path, answers: dict[str, Any], words: str
+    tmp_path: Path, responses: dict[str, Any], message: str
 ) -> None:
-    with pytest.raises(ConfigError, match=words):
-        joined(tmp_path, **answers)
+    with pytest.raises(ConfigError, match=message):
+        joined(tmp_path, **responses)
     assert files_in(tmp_path) == ["LOCK"]
 
 
 @pytest.mark.parametrize(
-    ("initial_cluster", "words"),
+    ("initial_cluster", "message"),
     [
         ("other=PEER", 'couldn\'t find local name "default" in the initial cluster'),
         ("default=PEER,other=PEER", "has duplicate url"),
@@ -226,10 +226,10 @@ def test_a_cluster_that_cannot_be_joined_leaves_nothing_on_the_disk(
     ],
 )
 def test_a_joiner_with_other_settings_than_the_cluster_is_rejected(
-    tmp_path: Path, initial_cluster: str, words: str
+    tmp_path: Path, initial_cluster: str, message: str
 ) -> None:
     peer = FakePeer([row(7, "PEER"), row(0xABC, SELF_URL)])
-    with pytest.raises(ConfigError, match=words):
+    with pytest.raises(ConfigError, match=message):
         Start(tmp_path, peer, initial_cluster=initial_cluster, initial_cluster_state="existing")
 
 

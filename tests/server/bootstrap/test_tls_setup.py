@@ -37,26 +37,26 @@ def secure_both(config: Config) -> None:
     build_client_tls(config)
 
 
-def refusal(**values: Any) -> str:
-    with pytest.raises(ConfigError) as refused:
+def error_of(**values: Any) -> str:
+    with pytest.raises(ConfigError) as rejected:
         secure_both(Config(**values))
-    assert refused.value.exit_code == 1
-    return str(refused.value)
+    assert rejected.value.exit_code == 1
+    return str(rejected.value)
 
 
 def test_a_url_that_asks_for_tls_needs_a_certificate() -> None:
-    assert refusal(listen_client_urls=HTTPS) == (
+    assert error_of(listen_client_urls=HTTPS) == (
         "TLS key/cert (--cert-file, --key-file) must be provided for client url"
         " https://127.0.0.1:1 with HTTPS scheme"
     )
-    assert refusal(listen_peer_urls=HTTPS) == (
+    assert error_of(listen_peer_urls=HTTPS) == (
         "cannot listen on TLS for 127.0.0.1:1: KeyFile and CertFile are not presented"
     )
-    assert "unixs://a:1" in refusal(listen_client_urls=("unixs://a:1",))
+    assert "unixs://a:1" in error_of(listen_client_urls=("unixs://a:1",))
 
 
 def test_an_unknown_suite_is_named() -> None:
-    assert refusal(cipher_suites=("foo",)) == 'unexpected TLS cipher suite "foo"'
+    assert error_of(cipher_suites=("foo",)) == 'unexpected TLS cipher suite "foo"'
 
 
 def test_every_suite_is_known_to_openssl_or_left_out() -> None:
@@ -66,8 +66,8 @@ def test_every_suite_is_known_to_openssl_or_left_out() -> None:
 def test_a_certificate_or_key_alone_stops_the_start(pair: Pair) -> None:
     cert = str(pair.cert)
     text = f"KeyFile and CertFile must both be present[key: , cert: {cert}]"
-    assert refusal(listen_client_urls=HTTPS, cert_file=cert) == text
-    assert refusal(listen_peer_urls=HTTP, peer_cert_file=cert) == text
+    assert error_of(listen_client_urls=HTTPS, cert_file=cert) == text
+    assert error_of(listen_peer_urls=HTTP, peer_cert_file=cert) == text
 
 
 def test_client_tls_files_are_not_read_for_plain_urls(pair: Pair) -> None:
@@ -153,7 +153,7 @@ def test_outgoing_peer_connections_can_use_a_separate_certificate(
         url = f"https://127.0.0.1:{server.port}"
         with Connection(url, DEADLINE_S, dialing.context()) as connection:
             assert connection.request("GET", "/version").status == 200
-    half = refusal(**of_pair(pair, "peer_"), peer_client_cert_file="c")
+    half = error_of(**of_pair(pair, "peer_"), peer_client_cert_file="c")
     assert half.startswith("ClientKeyFile and ClientCertFile must both be present or both absent")
 
 

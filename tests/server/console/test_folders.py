@@ -97,8 +97,8 @@ def test_measuring_starts_on_request_and_pauses_in_a_large_folder(etcd: Etcd, pa
 
 
 def test_another_separator_splits_the_tree_and_links_are_readable(etcd: Etcd, page: Page) -> None:
-    odd = "app::a/b::é +&#%\\".encode() + b"\xff"
-    for key in (b"app::a/b::c", b"app::d", b"app:e", odd):
+    unusual = "app::a/b::é +&#%\\".encode() + b"\xff"
+    for key in (b"app::a/b::c", b"app::d", b"app:e", unusual):
         etcd.client.put(key, key.hex())
     keys = KeysPage(page, etcd).open(key=b"app::d")  # in base64
     expect(keys.value).to_have_text(b"app::d".hex())
@@ -109,7 +109,7 @@ def test_another_separator_splits_the_tree_and_links_are_readable(etcd: Etcd, pa
     assert page.url.endswith("#/keys?api=v3&sep=::&k=app::a/b::c")
     keys.row(r"é +&#%\\\xff").click()
     page.reload()
-    expect(keys.value).to_have_text(odd.hex())
+    expect(keys.value).to_have_text(unusual.hex())
     open_folder(keys, "app::")
     keys.click("Measure size")
     expect(page.locator(".keys-sizes tbody th")).to_have_text(["a/b::", "Other keys"])

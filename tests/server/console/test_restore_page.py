@@ -164,9 +164,9 @@ def test_a_deleted_key_returns_from_its_history_until_that_is_compacted(
     assert stored(etcd) == {b"it's": (b"first", 0)}
 
     call(etcd, "kv/compaction", f'{{"revision": {revision_of(etcd)}}}')
-    for prefix, words in ((b"it's", r"$'it\x27s'"), (b"a $b/", shlex.quote("a $b/"))):
+    for prefix, quoted in ((b"it's", r"$'it\x27s'"), (b"a $b/", shlex.quote("a $b/"))):
         open_restore(page, etcd, revision, prefix=prefix)
-        command = f"etcdctl restore {words} --from BACKUP_URL --rev {revision}"
+        command = f"etcdctl restore {quoted} --from BACKUP_URL --rev {revision}"
         expect(page.locator(".restore-advice pre")).to_have_text(command)
     screenshots(page, "compacted")
 

@@ -138,16 +138,19 @@ def test_checks_beyond_the_queue_limit_are_rejected(monkeypatch: pytest.MonkeyPa
         while len(done) < 10:
             await asyncio.sleep(0)
             done = {task for task in tasks if task.done()}
-        refusals = [error for task in done if isinstance(error := task.exception(), EtcdError)]
+        rejections = [error for task in done if isinstance(error := task.exception(), EtcdError)]
         counted.gate.set()
         await asyncio.wait(tasks)
         assert await passwords.check("pw", b"pw")  # there is room again
-        return len(done), refusals
+        return len(done), rejections
 
-    done, refusals = run(check())
-    assert done == len(refusals) == 10
-    for refusal in refusals:
-        assert (refusal.code, refusal.cause) == (RAFT_INTERNAL, b"etcdserver: too many requests")
+    done, rejections = run(check())
+    assert done == len(rejections) == 10
+    for rejection in rejections:
+        assert (rejection.code, rejection.cause) == (
+            RAFT_INTERNAL,
+            b"etcdserver: too many requests",
+        )
 
 
 @pytest.mark.real_hashes

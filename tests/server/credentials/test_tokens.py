@@ -232,24 +232,24 @@ class Results:
 
 
 def test_the_password_service_calls_back_with_its_results(monkeypatch: pytest.MonkeyPatch) -> None:
-    answers = Results()
+    responses = Results()
 
     async def results_seen(count: int) -> None:
-        while len(answers.results_seen) < count:  # noqa: ASYNC110 - what is called back has no event
+        while len(responses.results_seen) < count:  # noqa: ASYNC110 - what is called back has no event
             await asyncio.sleep(0.001)
 
     async def ask() -> None:
         secrets = PasswordService(4)
-        secrets.hash("pw", answers)
+        secrets.hash("pw", responses)
         await results_seen(1)
-        hashed = str(answers.results_seen[0]).encode()
+        hashed = str(responses.results_seen[0]).encode()
         assert hashed.startswith(b"$2a$04$")
         for count, (stored, password) in enumerate(((hashed, "pw"), (hashed, "x"), (b"", "")), 2):
-            secrets.check(stored, password, answers)
+            secrets.check(stored, password, responses)
             await results_seen(count)
         monkeypatch.setattr(passwords, "WAITING_MAX", 0)
-        secrets.hash("pw", answers)
+        secrets.hash("pw", responses)
         await results_seen(5)
 
     asyncio.run(ask())
-    assert answers.results_seen[1:] == [True, False, False, RAFT_INTERNAL]
+    assert responses.results_seen[1:] == [True, False, False, RAFT_INTERNAL]

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy import Server
-from tests.server.embedded.rig import take_census
+from tests.server.embedded.helpers import take_census
 
 
 @pytest.fixture(scope="package", autouse=True)

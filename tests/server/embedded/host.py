@@ -17,7 +17,7 @@ import psutil
 
 import etcdpy
 from etcdpy.server.embedded import control
-from tests.server.embedded.rig import get, member_of, put, request, until
+from tests.server.embedded.helpers import get, member_of, put, request, until
 
 
 def read_state() -> dict[str, object]:

@@ -21,7 +21,7 @@ from etcdpy.base.loops import running_loop
 from etcdpy.base.tasks import spawn
 from etcdpy.http.busy_wait import BusyWait
 from etcdpy.server.monitoring.disk import MeasuredFiles
-from tests.server.embedded.rig import DEADLINE_S, on_loop
+from tests.server.embedded.helpers import DEADLINE_S, on_loop
 
 Run = Callable[[Coroutine[Any, Any, None]], None]
 

@@ -8,7 +8,7 @@ import pytest
 
 from etcdpy import Cluster, ConfigError, Server, ServerError
 from etcdpy.server.embedded import control
-from tests.server.embedded.rig import get, put, request, until, v3
+from tests.server.embedded.helpers import get, put, request, until, v3
 
 
 def find_leader(*servers: Server) -> Server:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy import Server
-from tests.server.embedded.rig import ROOT, get, run_python
+from tests.server.embedded.helpers import ROOT, get, run_python
 
 #: The child stalls before etcdpy's own fork handler, so it keeps all inherited descriptors.
 _SLOW_CHILD = """
@@ -43,7 +43,7 @@ with EtcdCluster(1, tls=True) as cluster:
 _ORPHAN = """
 import os, sys
 import etcdpy
-from tests.server.embedded.rig import put
+from tests.server.embedded.helpers import put
 with etcdpy.Server(data_dir=sys.argv[1]) as server:
     put(server, "a")
     if not os.fork():

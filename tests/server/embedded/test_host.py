@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy import Server
-from tests.server.embedded.rig import put, run_python
+from tests.server.embedded.helpers import put, run_python
 
 
 def test_the_process_is_left_alone_and_exits_without_a_stop(tmp_path: Path) -> None:
@@ -33,7 +33,7 @@ def test_the_process_is_left_alone_and_exits_without_a_stop(tmp_path: Path) -> N
 _AFTER_THE_MAIN_THREAD = """
 import asyncio, threading
 from etcdpy import Server
-from tests.server.embedded.rig import member_of, put, until
+from tests.server.embedded.helpers import member_of, put, until
 
 def serve():
     threading.main_thread().join()

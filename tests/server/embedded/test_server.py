@@ -23,7 +23,16 @@ from etcdpy.server.embedded import control, life_cycle
 from etcdpy.server.monitoring.disk import MeasuredFiles
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
-from tests.server.embedded.rig import DEADLINE_S, ROOT, get, member_of, on_loop, put, request, v3
+from tests.server.embedded.helpers import (
+    DEADLINE_S,
+    ROOT,
+    get,
+    member_of,
+    on_loop,
+    put,
+    request,
+    v3,
+)
 
 
 def test_a_default_server_serves_both_apis_and_syncs_its_writes() -> None:

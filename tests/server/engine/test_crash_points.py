@@ -12,7 +12,7 @@ import pytest
 
 from etcdpy.base.levels import V2, V3_ENGINE
 from etcdpy.server.engine import log_shrinking
-from tests.server.engine.rig import Disk, Rig, in_loop, running
+from tests.server.engine.simulated_member import Disk, SimulatedMember, in_loop, running
 from tests.store.simulated_files import SimulatedFiles
 
 CHANGES = ("create", "write", "truncate", "fdatasync", "fsync_dir", "rename", "unlink", "mkdir")
@@ -28,21 +28,21 @@ class Crash(NamedTuple):
 class Recording:
     """The digest after each command, and the disk before each operation."""
 
-    def __init__(self, rig: Rig, survival: float | None, *, is_kill: bool) -> None:
-        self.digests = [rig.keys.digest()]
+    def __init__(self, member: SimulatedMember, survival: float | None, *, is_kill: bool) -> None:
+        self.digests = [member.keys.digest()]
         self.crashes: list[Crash] = []
-        self._rig, self._survival, self._is_kill = rig, survival, is_kill
-        rig.disk.files.on_operation = self._copy
+        self._member, self._survival, self._is_kill = member, survival, is_kill
+        member.disk.files.on_operation = self._copy
 
     def _copy(self, operation: str, path: str) -> None:
         if operation in CHANGES:
-            disk, count = self._rig.disk, len(self.digests)
+            disk, count = self._member.disk, len(self.digests)
             files = disk.killed() if self._is_kill else disk.files.crash(self._survival)
             self.crashes.append(Crash(f"{operation} {path}", files, count))
 
     async def do(self, command: Awaitable[object]) -> None:
         await command
-        self.digests.append(self._rig.keys.digest())
+        self.digests.append(self._member.keys.digest())
 
     def has(self, operation: str, suffix: str) -> bool:
         names = [crash.name for crash in self.crashes]
@@ -54,46 +54,46 @@ def _shrink_any_log(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(log_shrinking, "WAL_BYTES_MIN", 0)
 
 
-async def write_and_snapshot(rig: Rig, recording: Recording) -> None:
+async def write_and_snapshot(member: SimulatedMember, recording: Recording) -> None:
     for key in (b"a", b"b"):  # the second snapshot appends to the file of the first
-        await recording.do(rig.put(key, 10_000))
-        await rig.snapshot()
+        await recording.do(member.put(key, 10_000))
+        await member.snapshot()
     assert recording.has("write", ".versions")
     assert recording.has("rename", "taken.snapshot.tmp")
 
 
-async def rewrite_and_remove(rig: Rig, recording: Recording) -> None:
-    await recording.do(rig.delete(b"gone"))
-    await recording.do(rig.put(b"a", 100))
-    await recording.do(rig.compact())
-    await rig.release_files()
+async def rewrite_and_remove(member: SimulatedMember, recording: Recording) -> None:
+    await recording.do(member.delete(b"gone"))
+    await recording.do(member.put(b"a", 100))
+    await recording.do(member.compact())
+    await member.release_files()
     assert recording.has("create", ".versions")
     assert recording.has("unlink", ".versions")
-    await rig.until(lambda: recording.has("unlink", ".segment"))
+    await member.until(lambda: recording.has("unlink", ".segment"))
 
 
-async def migrate(rig: Rig, recording: Recording) -> None:
-    await rig.raise_level(V3_ENGINE)
-    await recording.do(rig.put(b"a", 10_000))
-    await rig.until(lambda: set(rig.snapshot_levels()) == {V3_ENGINE})
+async def migrate(member: SimulatedMember, recording: Recording) -> None:
+    await member.raise_level(V3_ENGINE)
+    await recording.do(member.put(b"a", 10_000))
+    await member.until(lambda: set(member.snapshot_levels()) == {V3_ENGINE})
     assert recording.has("rename /data/wal/", "")
     assert recording.has("unlink", ".snapshot")
 
 
 async def check_restart(crash: Crash, digests: list[bytes], *, cuts_power: bool) -> None:
     disk = Disk(crash.files)
-    async with running(disk, V2) as rig:
-        digest = rig.keys.digest()
+    async with running(disk, V2) as member:
+        digest = member.keys.digest()
         count = crash.acknowledged_count
         assert digest in digests[count - 1 : count + 1], crash.name
-        await rig.until(lambda: not rig.runner.writer.job.is_running, ticks=False)
-        assert rig.version_names() <= rig.store_names() | rig.snapshot_names(), crash.name
-        names = rig.storage.snapshots.files.list_names(rig.storage.snapshots.directory)
+        await member.until(lambda: not member.runner.writer.job.is_running, ticks=False)
+        assert member.version_names() <= member.store_names() | member.snapshot_names(), crash.name
+        names = member.storage.snapshots.files.list_names(member.storage.snapshots.directory)
         assert all(name.endswith(".snapshot") for name in names), (crash.name, names)
     assert not disk.open_paths
     if cuts_power:  # the restart must not have relied on anything that was only in the page cache
-        async with running(Disk(disk.files.crash(0.0)), V2) as rig:
-            assert rig.keys.digest() == digest, crash.name
+        async with running(Disk(disk.files.crash(0.0)), V2) as member:
+            assert member.keys.digest() == digest, crash.name
 
 
 @pytest.mark.parametrize("scenario", [write_and_snapshot, rewrite_and_remove, migrate])
@@ -107,15 +107,17 @@ async def check_restart(crash: Crash, digests: list[bytes], *, cuts_power: bool)
 )
 @in_loop
 async def test_a_crash_loses_nothing_and_leaks_no_file(
-    scenario: Callable[[Rig, Recording], Awaitable[None]], is_kill: bool, survival: float | None
+    scenario: Callable[[SimulatedMember, Recording], Awaitable[None]],
+    is_kill: bool,
+    survival: float | None,
 ) -> None:
     disk, level = Disk(), OLD_LEVEL if scenario is migrate else V3_ENGINE
-    async with running(disk, level, max_feature_level=level) as rig:
-        await asyncio.gather(rig.fill(b"gone", 3, 100_000), rig.fill(b"kept", 3, 2_000))
-        await rig.snapshot()
-    async with running(disk, level) as rig:
-        recording = Recording(rig, survival, is_kill=is_kill)
-        await scenario(rig, recording)
+    async with running(disk, level, max_feature_level=level) as member:
+        await asyncio.gather(member.fill(b"gone", 3, 100_000), member.fill(b"kept", 3, 2_000))
+        await member.snapshot()
+    async with running(disk, level) as member:
+        recording = Recording(member, survival, is_kill=is_kill)
+        await scenario(member, recording)
     disk.files.on_operation = None
     while recording.crashes:
         await check_restart(recording.crashes.pop(), recording.digests, cuts_power=is_kill)

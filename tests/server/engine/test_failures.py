@@ -7,7 +7,14 @@ import os
 import pytest
 
 from etcdpy.mvcc.engine.version_file import versions_name
-from tests.server.engine.rig import VERSIONS, Disk, add_sparse_file, discard_gone, in_loop, running
+from tests.server.engine.simulated_member import (
+    VERSIONS,
+    Disk,
+    add_sparse_file,
+    discard_gone,
+    in_loop,
+    running,
+)
 
 
 @pytest.mark.parametrize("part", [".versions", ".index"])
@@ -21,17 +28,17 @@ async def test_a_full_disk_postpones_the_versions_and_the_snapshot(
             raise OSError(errno.ENOSPC, "No space left on device")
 
     disk = Disk()
-    async with running(disk) as rig:
-        await rig.put(b"a", 10_000)
+    async with running(disk) as member:
+        await member.put(b"a", 10_000)
         disk.before = fail
-        await rig.begin_snapshot()
-        await rig.until(lambda: "postponed the snapshot" in caplog.text)
-        await rig.put(b"b", 10_000)
-        disk.before, rig.replica.snapshotter._retry_s = None, 0.0
-        await rig.snapshot()
-        digest = rig.keys.digest()
-    async with running(Disk(disk.files.crash(0.0))) as rig:
-        assert rig.keys.digest() == digest
+        await member.begin_snapshot()
+        await member.until(lambda: "postponed the snapshot" in caplog.text)
+        await member.put(b"b", 10_000)
+        disk.before, member.replica.snapshotter._retry_s = None, 0.0
+        await member.snapshot()
+        digest = member.keys.digest()
+    async with running(Disk(disk.files.crash(0.0))) as member:
+        assert member.keys.digest() == digest
 
 
 @pytest.mark.parametrize(
@@ -47,16 +54,16 @@ async def test_a_failed_write_stops_the_member_and_loses_nothing(
             raise OSError(number, os.strerror(number))
 
     disk = Disk()
-    async with running(disk) as rig:
-        await rig.put(b"a", 10_000)
-        digest, disk.before = rig.keys.digest(), fail
-        await rig.begin_snapshot()
-        await rig.until(lambda: rig.failures)
-    assert VERSIONS in str(rig.failures[0])
+    async with running(disk) as member:
+        await member.put(b"a", 10_000)
+        digest, disk.before = member.keys.digest(), fail
+        await member.begin_snapshot()
+        await member.until(lambda: member.failures)
+    assert VERSIONS in str(member.failures[0])
     assert disk.list_names("/data/member/snapshots") == []
     assert not disk.open_paths
-    async with running(Disk(disk.files)) as rig:
-        assert rig.keys.digest() == digest
+    async with running(Disk(disk.files)) as member:
+        assert member.keys.digest() == digest
 
 
 @pytest.mark.parametrize(
@@ -66,39 +73,39 @@ async def test_a_failed_write_stops_the_member_and_loses_nothing(
 @in_loop
 async def test_a_stop_waits_for_the_job_in_progress(operation: str, part: str) -> None:
     disk = Disk()
-    async with running(disk) as rig:
-        await add_sparse_file(rig, b"a")
-        await discard_gone(rig)
-        digest, gate = rig.keys.digest(), disk.block(operation, part)
-        await rig.until(lambda: gate.is_reached)
+    async with running(disk) as member:
+        await add_sparse_file(member, b"a")
+        await discard_gone(member)
+        digest, gate = member.keys.digest(), disk.block(operation, part)
+        await member.until(lambda: gate.is_reached)
         asyncio.get_running_loop().call_later(0.01, gate.open)
-    assert not rig.failures
+    assert not member.failures
     assert not disk.open_paths
     assert asyncio.all_tasks() == {asyncio.current_task()}
     assert all(name.endswith(".snapshot") for name in disk.list_names("/data/member/snapshots"))
-    async with running(Disk(disk.files)) as rig:
-        assert rig.keys.digest() == digest
+    async with running(Disk(disk.files)) as member:
+        assert member.keys.digest() == digest
 
 
 @pytest.mark.parametrize("is_snapshot_damaged", [True, False])
 @in_loop
 async def test_a_restart_falls_back_to_the_previous_snapshot(is_snapshot_damaged: bool) -> None:
     disk = Disk()
-    async with running(disk) as rig:
-        await add_sparse_file(rig, b"a")
-        previous, before = rig.storage.snapshot_meta(), rig.version_names()
-        await discard_gone(rig)
-        rig.runner.rewriter.check()
-        await rig.until(lambda: rig.runner.rewriter.rewritten_bytes, ticks=False)
-        await rig.snapshot()
-        digest, path = rig.keys.digest(), rig.storage.snapshots.listing().snapshots[0].path
+    async with running(disk) as member:
+        await add_sparse_file(member, b"a")
+        previous, before = member.storage.snapshot_meta(), member.version_names()
+        await discard_gone(member)
+        member.runner.rewriter.check()
+        await member.until(lambda: member.runner.rewriter.rewritten_bytes, ticks=False)
+        await member.snapshot()
+        digest, path = member.keys.digest(), member.storage.snapshots.listing().snapshots[0].path
         if not is_snapshot_damaged:
-            path = f"{VERSIONS}/{versions_name(rig.keys.store.engine.files[0].number)}"
-    async with running(disk) as rig:  # a restart keeps the files of both snapshots
-        assert before < rig.version_names()
+            path = f"{VERSIONS}/{versions_name(member.keys.store.engine.files[0].number)}"
+    async with running(disk) as member:  # a restart keeps the files of both snapshots
+        assert before < member.version_names()
     disk.files.poke(path, b"damaged")
-    async with running(disk) as rig:
-        assert (rig.storage.snapshot_meta(), rig.keys.digest()) == (previous, digest)
-        await rig.snapshot()
-    async with running(disk) as rig:
-        assert rig.keys.digest() == digest
+    async with running(disk) as member:
+        assert (member.storage.snapshot_meta(), member.keys.digest()) == (previous, digest)
+        await member.snapshot()
+    async with running(disk) as member:
+        assert member.keys.digest() == digest

@@ -14,13 +14,13 @@ from etcdpy.mvcc.engine.version_file import versions_name
 from etcdpy.server.engine import reader as reader_module
 from etcdpy.server.engine.reader import THREADS_MAX, BackgroundReader
 from etcdpy.store.engine.directory import VersionDirectory
-from tests.server.engine.rig import DEADLINE_S, Disk
+from tests.server.engine.simulated_member import DEADLINE_S, Disk
 
 NAME = versions_name(1)
 VERSION = bytes(range(100))
 
 
-class Rig:
+class SingleFileReader:
     """A reader of one file with one version, which is not in the page cache."""
 
     def __init__(self) -> None:
@@ -51,79 +51,83 @@ class Rig:
 
 
 @pytest.fixture
-def rig() -> Iterator[Rig]:
-    before, made = set(threading.enumerate()), Rig()
+def single() -> Iterator[SingleFileReader]:
+    before, made = set(threading.enumerate()), SingleFileReader()
     yield made
     made.reader.close()
     assert set(threading.enumerate()) <= before
 
 
-def test_cached_data_needs_no_thread(rig: Rig) -> None:
-    rig.disk.is_cache_cold = False
-    assert rig.file.read_at(rig.reader, 0) == VERSION
-    assert not rig.reader.has_threads
+def test_cached_data_needs_no_thread(single: SingleFileReader) -> None:
+    single.disk.is_cache_cold = False
+    assert single.file.read_at(single.reader, 0) == VERSION
+    assert not single.reader.has_threads
 
 
-def test_a_stalled_disk_occupies_a_limited_number_of_threads(rig: Rig) -> None:
-    before, gate = set(threading.enumerate()), rig.disk.block("read", NAME)
+def test_a_stalled_disk_occupies_a_limited_number_of_threads(single: SingleFileReader) -> None:
+    before, gate = set(threading.enumerate()), single.disk.block("read", NAME)
     for offset in range(3 * THREADS_MAX):
-        rig.miss(offset)
-        rig.reader.wait()
+        single.miss(offset)
+        single.reader.wait()
     assert len(set(threading.enumerate()) - before) == THREADS_MAX
-    assert rig.reader.is_waiting
+    assert single.reader.is_waiting
     gate.open()
-    assert rig.retry(lambda: rig.read(7)) == VERSION[7:17]
+    assert single.retry(lambda: single.read(7)) == VERSION[7:17]
 
 
 def test_unclaimed_results_count_towards_the_limit_until_they_are_dropped(
-    rig: Rig, monkeypatch: pytest.MonkeyPatch
+    single: SingleFileReader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(reader_module, "FETCHED_BYTES_MAX", 10)
     monkeypatch.setattr(reader_module, "UNCLAIMED_S", 0.0)
     operations: list[str] = []
-    rig.disk.before = lambda operation, _: operations.append(operation)
-    rig.miss(0)
+    single.disk.before = lambda operation, _: operations.append(operation)
+    single.miss(0)
     for _ in range(5):
-        rig.miss(1)
+        single.miss(1)
         time.sleep(0.001)
 
     def read_after_dropping() -> bytes:
         try:
-            return rig.read(1)
+            return single.read(1)
         except CacheMissError:
-            if (NAME, CHECKSUM_BYTES, 10, False) in rig.reader._fetches:
-                rig.reader.drop_unclaimed()
+            if (NAME, CHECKSUM_BYTES, 10, False) in single.reader._fetches:
+                single.reader.drop_unclaimed()
             raise
 
     assert len(operations) <= 1
-    assert rig.retry(read_after_dropping) == VERSION[1:11]
+    assert single.retry(read_after_dropping) == VERSION[1:11]
 
 
-def test_a_file_is_not_removed_while_a_thread_reads_it(rig: Rig) -> None:
-    gate = rig.disk.block("read", NAME)
-    rig.miss(0)
-    rig.file.hold = None
-    removed = rig.directory.remove_unused()
+def test_a_file_is_not_removed_while_a_thread_reads_it(single: SingleFileReader) -> None:
+    gate = single.disk.block("read", NAME)
+    single.miss(0)
+    single.file.hold = None
+    removed = single.directory.remove_unused()
     gate.open()
     assert removed == []
-    assert rig.retry(lambda: rig.read(0)) == VERSION[:10]
-    assert rig.directory.remove_unused()
+    assert single.retry(lambda: single.read(0)) == VERSION[:10]
+    assert single.directory.remove_unused()
 
 
-def test_a_failed_read_stops_the_member(rig: Rig) -> None:
+def test_a_failed_read_stops_the_member(single: SingleFileReader) -> None:
     def fail(*_: str) -> None:
         raise OSError(errno.EIO, "Input/output error")
 
-    rig.disk.before, rig.disk.is_cache_cold = fail, False
+    single.disk.before, single.disk.is_cache_cold = fail, False
     with pytest.raises(FatalError, match=NAME) as raised:
-        rig.retry(lambda: rig.read(0))
-    assert rig.failures == [raised.value]
+        single.retry(lambda: single.read(0))
+    assert single.failures == [raised.value]
 
 
 @pytest.mark.parametrize("is_truncated", [True, False])
-def test_damage_stops_the_member_if_nothing_may_recover_it(rig: Rig, is_truncated: bool) -> None:
+def test_damage_stops_the_member_if_nothing_may_recover_it(
+    single: SingleFileReader, is_truncated: bool
+) -> None:
     path = f"/versions/{NAME}"
-    rig.disk.files.poke(path, rig.disk.files.peek(path)[:-1] + (b"" if is_truncated else b"x"))
+    single.disk.files.poke(
+        path, single.disk.files.peek(path)[:-1] + (b"" if is_truncated else b"x")
+    )
     with pytest.raises(FatalError, match=f"{path} is damaged: the record at offset 0") as raised:
-        rig.retry(lambda: rig.file.read_at(rig.reader, 0))
-    assert rig.failures == [raised.value]
+        single.retry(lambda: single.file.read_at(single.reader, 0))
+    assert single.failures == [raised.value]

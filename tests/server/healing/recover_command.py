@@ -13,11 +13,11 @@ from tests.harness.process import wait_until
 PASSING = ("if it has only just failed", "the cluster has changed")
 
 
-def run_here(_member, *words, typed=""):
+def run_here(_member, *arguments, typed=""):
     """Like `run` for `recover`, but without the cost of a process."""
     output, stdin = io.StringIO(), io.TextIOWrapper(io.BytesIO(typed.encode()))
     with redirect_stdout(output), redirect_stderr(output), patch("sys.stdin", stdin):
-        return command.run(COMMAND, words, lambda _flags: None), output.getvalue()
+        return command.run(COMMAND, arguments, lambda _flags: None), output.getvalue()
 
 
 def recover(member, *flags, typed="", runner=run_here):

@@ -70,9 +70,9 @@ def find_hash(member: ClusterMember, revision: int) -> tuple[int, int] | None:
     """Return the compacted revision and the hash, or None if the member has none now."""
     request = rpc.HashKVRequest(revision=revision).SerializeToString()
     with BlockingClient([member.client_url]) as client:
-        answer = client.call("/etcdserverpb.Maintenance/HashKV", request, timeout_s=10.0)
-    response = rpc.HashKVResponse.FromString(answer.message)
-    return (response.compact_revision, response.hash) if answer.status.is_ok else None
+        reply = client.call("/etcdserverpb.Maintenance/HashKV", request, timeout_s=10.0)
+    response = rpc.HashKVResponse.FromString(reply.message)
+    return (response.compact_revision, response.hash) if reply.status.is_ok else None
 
 
 def compare_hashes(cluster: HealingCluster, nemesis: HealingNemesis, clients: Clients) -> None:

@@ -53,28 +53,28 @@ TOKEN = b"0123456789abcdef"
 LIMIT = "etcdpy.server.healing.waiting_server.CONNECTIONS_MAX"
 
 
-def mutate(value, chance):
+def mutate(value, rng):
     """Return JSON data with one part replaced or removed."""
-    if not (isinstance(value, (dict, list)) and value) or chance.random() < 0.1:
-        return chance.choice(ODD_VALUES)
+    if not (isinstance(value, (dict, list)) and value) or rng.random() < 0.1:
+        return rng.choice(ODD_VALUES)
     changed = value.copy()
-    key = chance.choice([*value] if isinstance(value, dict) else range(len(value)))
-    if chance.random() < 0.1:
+    key = rng.choice([*value] if isinstance(value, dict) else range(len(value)))
+    if rng.random() < 0.1:
         del changed[key]
     else:
-        changed[key] = mutate(value[key], chance)
+        changed[key] = mutate(value[key], rng)
     return changed
 
 
 @pytest.mark.parametrize("message", [REQUEST, *RESPONSES], ids=["request", "ok", "joiner", "wait"])
 def test_a_mutated_message_is_rejected_or_can_be_forwarded(message):
-    kind, body, chance = type(message), message.encode(), random.Random(0)
+    kind, body, rng = type(message), message.encode(), random.Random(0)
     assert kind.decode(body) == message
     bodies = [b"[" * 100_000, b"9" * 5_000, *(body[:end] for end in range(0, len(body), 7))]
     for _ in range(400):
-        bodies.append(json.dumps(mutate(json.loads(body), chance)).encode())
-        at = chance.randrange(len(body))
-        bodies.append(body[:at] + chance.randbytes(1) + body[at + 1 :])
+        bodies.append(json.dumps(mutate(json.loads(body), rng)).encode())
+        at = rng.randrange(len(body))
+        bodies.append(body[:at] + rng.randbytes(1) + body[at + 1 :])
     accepted = []
     for changed in bodies:
         with suppress(PeerError):

@@ -38,10 +38,10 @@ CONSTANTS = {
 }
 
 
-def run(member, *words, typed=""):
+def run(member, *arguments, typed=""):
     """Run a command as `kubectl exec` would, with none of the member's flags."""
     done = subprocess.run(
-        [*Kind.ETCDPY.command(), *words],
+        [*Kind.ETCDPY.command(), *arguments],
         env=member.environment(),
         input=typed,
         stdout=subprocess.PIPE,
@@ -54,10 +54,10 @@ def run(member, *words, typed=""):
 
 
 def wait_until_status_names_the_command(member):
-    words = ["cluster", "status", "--dial-timeout=500ms", "--command-timeout=500ms"]
+    arguments = ["cluster", "status", "--dial-timeout=500ms", "--command-timeout=500ms"]
 
     def is_named():
-        _, out, err = etcdctl(words, {"ETCDCTL_ENDPOINTS": member.client_url}, b"", "/")
+        _, out, err = etcdctl(arguments, {"ETCDCTL_ENDPOINTS": member.client_url}, b"", "/")
         return b"run 'etcdpy recover' on a survivor" in out + err
 
     wait_until(is_named, DEADLINE_S, "the status names the command")

@@ -263,8 +263,8 @@ def test_a_member_that_is_restored_alone_waits(cluster, tmp_path):
     write_keys(a, ["/key/later"])
     wipe(b)
     flags = b.arguments()[len(b.kind.command()) :]
-    words = ("snapshot", "restore", str(tmp_path / "db"), *flags)
-    assert run_to_end(Kind.ETCDPY, tmp_path / "restore", *words)[0] == 0
+    arguments = ("snapshot", "restore", str(tmp_path / "db"), *flags)
+    assert run_to_end(Kind.ETCDPY, tmp_path / "restore", *arguments)[0] == 0
     b.launch()
     b.wait_for_log("store ID mismatch")
     wait_for_reason(b, "waits for a quorum")

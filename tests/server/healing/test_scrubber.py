@@ -13,7 +13,15 @@ from etcdpy.server.engine.scrubbing import STEP_BYTES
 from etcdpy.server.healing import scrubber
 from etcdpy.store.damage import RepairKind
 from tests.server.engine.damage import KEY, LARGE, damage_value, flip, locate
-from tests.server.engine.rig import DATA, VERSIONS, Disk, Rig, discard_gone, in_loop, running
+from tests.server.engine.simulated_member import (
+    DATA,
+    VERSIONS,
+    Disk,
+    SimulatedMember,
+    discard_gone,
+    in_loop,
+    running,
+)
 
 POSITION = f"{DATA}/member/scrub.json"
 
@@ -26,18 +34,18 @@ def _without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcdpy.server.engine.retention.RELEASE_INTERVAL_S", 0)
 
 
-async def scrub(rig: Rig) -> None:
-    rig.replica.scrubber.tick()
-    await rig.until(lambda: rig.replica.scrubber.stats.completed_s)
+async def scrub(member: SimulatedMember) -> None:
+    member.replica.scrubber.tick()
+    await member.until(lambda: member.replica.scrubber.stats.completed_s)
 
 
-async def fill(rig: Rig) -> None:
-    await rig.put(KEY, len(LARGE))
-    await rig.put(b"gone", 1000)
-    await rig.snapshot()
-    await discard_gone(rig)
-    await rig.snapshot()
-    await rig.put(b"last", 1000)
+async def fill(member: SimulatedMember) -> None:
+    await member.put(KEY, len(LARGE))
+    await member.put(b"gone", 1000)
+    await member.snapshot()
+    await discard_gone(member)
+    await member.snapshot()
+    await member.put(b"last", 1000)
 
 
 def note_reads(disk: Disk, then: Callable[[str], None] = lambda _: None) -> list[str]:
@@ -53,31 +61,34 @@ def note_reads(disk: Disk, then: Callable[[str], None] = lambda _: None) -> list
     return paths
 
 
-def _path(rig: Rig, name: Callable[[int], str]) -> str:
-    return f"{VERSIONS}/{name(rig.keys.store.engine.files[0].number)}"
+def _path(member: SimulatedMember, name: Callable[[int], str]) -> str:
+    return f"{VERSIONS}/{name(member.keys.store.engine.files[0].number)}"
 
 
-def _snapshot(rig: Rig, age: int) -> str:
-    return rig.storage.snapshots.listing().snapshots[age].path
+def _snapshot(member: SimulatedMember, age: int) -> str:
+    return member.storage.snapshots.listing().snapshots[age].path
 
 
-def _segment(rig: Rig) -> tuple[str, int]:
-    segment, end = rig.storage.durable_segments()[-1]
+def _segment(member: SimulatedMember) -> tuple[str, int]:
+    segment, end = member.storage.durable_segments()[-1]
     return segment.path, end - 1
 
 
 #: The kind of repair, and the path and offset of the damage. Without an offset, the file is lost.
-DAMAGE: dict[str, tuple[RepairKind, Callable[[Rig], tuple[str, int | None]]]] = {
-    "value": (RepairKind.VERSION, lambda rig: (locate(rig)[0], 1000)),
-    "compacted value": (RepairKind.VERSION, lambda rig: (locate(rig)[0], locate(rig, 1)[1] + 99)),
-    "lost values": (RepairKind.VERSION, lambda rig: (_path(rig, versions_name), None)),
-    "index": (RepairKind.INDEX, lambda rig: (_path(rig, index_name), 50)),
-    "lost index": (RepairKind.INDEX, lambda rig: (_path(rig, index_name), None)),
-    "newest snapshot": (RepairKind.SNAPSHOT, lambda rig: (_snapshot(rig, 0), 100)),
-    "previous snapshot": (RepairKind.SNAPSHOT, lambda rig: (_snapshot(rig, 1), 10)),
-    "segment header": (RepairKind.WAL, lambda rig: (_segment(rig)[0], 30)),
+DAMAGE: dict[str, tuple[RepairKind, Callable[[SimulatedMember], tuple[str, int | None]]]] = {
+    "value": (RepairKind.VERSION, lambda member: (locate(member)[0], 1000)),
+    "compacted value": (
+        RepairKind.VERSION,
+        lambda member: (locate(member)[0], locate(member, 1)[1] + 99),
+    ),
+    "lost values": (RepairKind.VERSION, lambda member: (_path(member, versions_name), None)),
+    "index": (RepairKind.INDEX, lambda member: (_path(member, index_name), 50)),
+    "lost index": (RepairKind.INDEX, lambda member: (_path(member, index_name), None)),
+    "newest snapshot": (RepairKind.SNAPSHOT, lambda member: (_snapshot(member, 0), 100)),
+    "previous snapshot": (RepairKind.SNAPSHOT, lambda member: (_snapshot(member, 1), 10)),
+    "segment header": (RepairKind.WAL, lambda member: (_segment(member)[0], 30)),
     "last frame": (RepairKind.WAL, _segment),
-    "lost segment": (RepairKind.WAL, lambda rig: (_segment(rig)[0], None)),
+    "lost segment": (RepairKind.WAL, lambda member: (_segment(member)[0], None)),
 }
 
 
@@ -85,39 +96,41 @@ DAMAGE: dict[str, tuple[RepairKind, Callable[[Rig], tuple[str, int | None]]]] = 
 @in_loop
 async def test_after_a_pass_a_restart_finds_no_damage(damage: str) -> None:
     disk, (kind, find) = Disk(), DAMAGE[damage]
-    async with running(disk) as rig:
-        await fill(rig)
-        digest, (path, offset) = rig.keys.digest(), find(rig)
+    async with running(disk) as member:
+        await fill(member)
+        digest, (path, offset) = member.keys.digest(), find(member)
         if offset is None:
             disk.files.remove(path)
         else:
             flip(disk, path, offset)
-        await scrub(rig)
-        await rig.until(lambda: not (rig.runner.is_shrinking_log or rig.is_taking_snapshot))
-        assert rig.start.data_dir.repairs == {kind: 1}
+        await scrub(member)
+        await member.until(
+            lambda: not (member.runner.is_shrinking_log or member.is_taking_snapshot)
+        )
+        assert member.start.data_dir.repairs == {kind: 1}
         action = Action.REPAIR_VALUE if damage == "value" else Action.REPAIR_FILE
-        assert rig.replica.journal.counts == {action: 1}
+        assert member.replica.journal.counts == {action: 1}
     disk.files.remove(POSITION)
-    async with running(disk) as rig:
-        await scrub(rig)
-        assert (rig.keys.digest(), rig.start.data_dir.repairs) == (digest, {})
-        assert rig.replica.scrubber.stats.failure_count == 0
+    async with running(disk) as member:
+        await scrub(member)
+        assert (member.keys.digest(), member.start.data_dir.repairs) == (digest, {})
+        assert member.replica.scrubber.stats.failure_count == 0
 
 
 @in_loop
 async def test_damage_that_the_page_cache_hides_is_repaired(monkeypatch, caplog) -> None:
     disk = Disk()
-    async with running(disk) as rig:
-        await fill(rig)
-        path, read = locate(rig)[0], disk.files.read
+    async with running(disk) as member:
+        await fill(member)
+        path, read = locate(member)[0], disk.files.read
 
         def read_disk(handle: int, offset: int, length: int) -> bytes:
             data = read(handle, offset, length)
             return data.replace(LARGE, bytes(len(LARGE))) if path in disk.open_paths else data
 
         monkeypatch.setattr(disk.files, "read_uncached", read_disk, raising=False)
-        monkeypatch.setattr(rig.storage, "durable_segments", list)
-        await scrub(rig)
+        monkeypatch.setattr(member.storage, "durable_segments", list)
+        await scrub(member)
         assert "restored it from memory" in caplog.text
 
 
@@ -128,13 +141,16 @@ async def test_unrepairable_damage_is_reported_and_the_pass_continues(monkeypatc
             raise OSError(errno.EMFILE, "Too many open files")
 
     monkeypatch.setattr("etcdpy.store.storage.Storage.segment_paths", lambda _: [])
-    async with running(Disk(), value_cache_bytes=0) as rig:
-        await fill(rig)
-        damage_value(rig)
-        paths, snapshots = note_reads(rig.disk, fail), rig.storage.snapshots.listing().snapshots
-        await scrub(rig)
-        assert rig.replica.scrubber.stats.failure_count == len(snapshots)
-        assert (len(rig.runner.directory.unreadable), rig.start.data_dir.repairs) == (1, {})
+    async with running(Disk(), value_cache_bytes=0) as member:
+        await fill(member)
+        damage_value(member)
+        paths, snapshots = (
+            note_reads(member.disk, fail),
+            member.storage.snapshots.listing().snapshots,
+        )
+        await scrub(member)
+        assert member.replica.scrubber.stats.failure_count == len(snapshots)
+        assert (len(member.runner.directory.unreadable), member.start.data_dir.repairs) == (1, {})
         assert paths[-1].endswith(".segment")
 
 
@@ -150,27 +166,30 @@ async def test_large_frames_are_read_at_the_rate_limit_and_bypass_the_cache(monk
     monkeypatch.setattr(scrubber.Scrubber, "_pause", pause)
     monkeypatch.setattr(scrubber, "PAUSE_PER_MIB_S", 1)
     disk = Disk()
-    async with running(disk) as rig:
+    async with running(disk) as member:
         for key in (b"first", b"second"):
-            await rig.put(key, STEP_BYTES + 1)
-        await rig.snapshot()
-    async with running(disk) as rig:
-        await scrub(rig)
-        stats, total_s = rig.replica.scrubber.stats, sum(s for s in pauses_s if s < scrubber.IDLE_S)
+            await member.put(key, STEP_BYTES + 1)
+        await member.snapshot()
+    async with running(disk) as member:
+        await scrub(member)
+        stats, total_s = (
+            member.replica.scrubber.stats,
+            sum(s for s in pauses_s if s < scrubber.IDLE_S),
+        )
         assert stats.read_bytes > 4 * STEP_BYTES
         assert total_s == pytest.approx(stats.read_bytes / 2**20)
-        assert (rig.keys.store.engine.cache.size_bytes, rig.start.data_dir.repairs) == (0, {})
+        assert (member.keys.store.engine.cache.size_bytes, member.start.data_dir.repairs) == (0, {})
 
 
 @in_loop
 async def test_restarts_neither_starve_nor_repeat_a_pass() -> None:
     disk = Disk()
-    async with running(disk) as rig:
+    async with running(disk) as member:
         for key in (b"first", b"second", b"third"):
-            await rig.put(key, 1000)
-            await rig.snapshot()
-            rig.keys.store.engine.files[-1].is_sealed = True
-        await rig.snapshot()
+            await member.put(key, 1000)
+            await member.snapshot()
+            member.keys.store.engine.files[-1].is_sealed = True
+        await member.snapshot()
     finished: list[str] = []
     completed_s = 0
 
@@ -179,11 +198,11 @@ async def test_restarts_neither_starve_nor_repeat_a_pass() -> None:
             raise scrubber._StoppedError
 
     while not completed_s:  # each run is stopped in its second file
-        async with running(disk) as rig:
-            paths, stats = note_reads(disk, stop_at_second), rig.replica.scrubber.stats
-            rig.replica.scrubber.tick()
-            job = rig.replica.scrubber._job
-            await rig.until(lambda job=job, stats=stats: stats.completed_s or not job.is_running)
+        async with running(disk) as member:
+            paths, stats = note_reads(disk, stop_at_second), member.replica.scrubber.stats
+            member.replica.scrubber.tick()
+            job = member.replica.scrubber._job
+            await member.until(lambda job=job, stats=stats: stats.completed_s or not job.is_running)
             finished.append(next(path for path in paths if not path.endswith(".index")))
             completed_s = stats.completed_s
     assert len(set(finished)) == len(finished)
@@ -216,15 +235,15 @@ async def test_a_pass_is_due_after_a_week_or_without_a_valid_record(
         await original(self, duration_s)
 
     disk = Disk()
-    async with running(disk) as rig:
-        await scrub(rig)
+    async with running(disk) as member:
+        await scrub(member)
     record = json.loads(disk.files.peek(POSITION)) | change
     record["completed_s"] = int(time.time() - record.pop("age_s", 0))
     disk.files.poke(POSITION, json.dumps(record).encode())
     original = scrubber.Scrubber._pause
     monkeypatch.setattr(scrubber.Scrubber, "_pause", pause)
-    async with running(disk) as rig:
-        rig.replica.scrubber.tick()
-        await rig.until(lambda: scrubber.IDLE_S in pauses_s)
-        stats = rig.replica.scrubber.stats
+    async with running(disk) as member:
+        member.replica.scrubber.tick()
+        await member.until(lambda: scrubber.IDLE_S in pauses_s)
+        stats = member.replica.scrubber.stats
         assert (stats.read_bytes > 0, stats.completed_s > 0) == (is_due, True)

@@ -20,7 +20,14 @@ from etcdpy.pb.requests import read_put
 from etcdpy.server.engine.reader import THREADS_MAX
 from etcdpy.server.healing.value_exchange import SERVED_MAX, Kind
 from tests.server.engine.damage import KEY, LARGE, compare, damage_value, flip, get, locate
-from tests.server.engine.rig import Disk, Rig, add_sparse_file, discard_gone, in_loop, running
+from tests.server.engine.simulated_member import (
+    Disk,
+    SimulatedMember,
+    add_sparse_file,
+    discard_gone,
+    in_loop,
+    running,
+)
 
 HEADER = struct.Struct(">5sBQq")
 ABSENT = 0
@@ -30,8 +37,8 @@ KEEPING_PUT = rpc.PutRequest(key=KEY, ignore_value=True).SerializeToString()
 class Peers:
     """Stands in for the transport's streams. `replies` says what each peer does with a query."""
 
-    def __init__(self, rig: Rig, version: bytes) -> None:
-        self.rig = rig
+    def __init__(self, member: SimulatedMember, version: bytes) -> None:
+        self.member = member
         self.version = version  # the intact one
         self.levels = {2: SELF_HEALING, 3: SELF_HEALING}
         self.replies: dict[int, tuple[Kind, bytes]] = {}
@@ -45,7 +52,7 @@ class Peers:
 
     def deliver(self, sender: int, kind: Kind, number: int, revision: int, data: bytes) -> None:
         message = HEADER.pack(b"value", kind, number, revision) + data
-        self.rig.replica.transport.on_service_message(sender, message)
+        self.member.replica.transport.on_service_message(sender, message)
 
     def send(self, to: int, message: bytes) -> bool:
         _, kind, number, revision = HEADER.unpack_from(message)
@@ -60,65 +67,65 @@ class Peers:
 
     async def query(self, key: bytes, revision: int) -> tuple[Kind, bytes]:
         self.deliver(2, Kind.QUERY, 1, revision, key)
-        await self.rig.until(lambda: self.received)
+        await self.member.until(lambda: self.received)
         return self.received.pop()
 
     async def until(self, condition: Any) -> None:
-        await self.rig.until(lambda: self.rig.replica.tick() or condition())
+        await self.member.until(lambda: self.member.replica.tick() or condition())
 
 
 @asynccontextmanager
 async def with_peers() -> AsyncIterator[Peers]:
     """Yield the peers of a member that has the value of `KEY` only in its first version file."""
-    async with running(Disk(), value_cache_bytes=0) as rig:
-        await rig.put(KEY, len(LARGE))
-        peers = Peers(rig, rig.keys.store.find(KEY, 2))
-        await rig.snapshot()
+    async with running(Disk(), value_cache_bytes=0) as member:
+        await member.put(KEY, len(LARGE))
+        peers = Peers(member, member.keys.store.find(KEY, 2))
+        await member.snapshot()
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr("etcdpy.store.storage.Storage.segment_paths", lambda _: [])
             patch.setattr("etcdpy.server.healing.value_exchange.REPLY_TIMEOUT_S", 60)
             patch.setattr("etcdpy.server.healing.value_exchange.RETRY_S_MAX", 0.01)
             patch.setattr(PeerTransport, "peers", property(lambda _: peers.listed()))
-            patch.setattr(rig.replica.transport, "send_service_message", peers.send)
+            patch.setattr(member.replica.transport, "send_service_message", peers.send)
             yield peers
 
 
 @in_loop
 async def test_a_copy_must_match_the_checksum_or_another_copy(caplog) -> None:
     async with with_peers() as peers:
-        rig, right = peers.rig, (Kind.FOUND, peers.version)
-        path, offset, _ = locate(rig)
-        intact = rig.disk.files.peek(path)
-        damage_value(rig)
+        member, right = peers.member, (Kind.FOUND, peers.version)
+        path, offset, _ = locate(member)
+        intact = member.disk.files.peek(path)
+        damage_value(member)
         peers.replies = {2: (Kind.FOUND, peers.version[:-1] + b"x"), 3: (Kind.FOUND, b"\xff" * 9)}
         with pytest.raises(UnreadableVersionError):
-            await get(rig)
+            await get(member)
         assert "(2 has a copy that cannot be verified, 3 has" in caplog.text
         peers.replies[3] = right
-        await peers.until(lambda: not rig.runner.directory.unreadable)
-        assert (rig.disk.files.crash(0.0).peek(path), await get(rig)) == (intact, LARGE)
+        await peers.until(lambda: not member.runner.directory.unreadable)
+        assert (member.disk.files.crash(0.0).peek(path), await get(member)) == (intact, LARGE)
 
-        damage_value(rig)
-        flip(rig.disk, path, offset, 0xFF)
+        damage_value(member)
+        flip(member.disk, path, offset, 0xFF)
         with pytest.raises(UnreadableVersionError):
-            await get(rig)
+            await get(member)
         peers.replies[2] = right
-        await peers.until(lambda: rig.disk.files.peek(path) == intact)
+        await peers.until(lambda: member.disk.files.peek(path) == intact)
 
-        flip(rig.disk, path, offset, 0xFF)  # the stored value is the second copy
+        flip(member.disk, path, offset, 0xFF)  # the stored value is the second copy
         peers.replies[3] = (Kind.LACKING, b"")
-        await peers.until(lambda: not rig.runner.directory.unreadable)
-        assert await get(rig) == LARGE
+        await peers.until(lambda: not member.runner.directory.unreadable)
+        assert await get(member) == LARGE
 
 
-def _watched_put(rig: Rig) -> "asyncio.Future[Any]":
-    rig.keys.hub.watch(Watcher(KeyInterval(KEY), 0, WITH_PREV_KV), rig.keys.store)
-    return rig.put(KEY, 10)
+def _watched_put(member: SimulatedMember) -> "asyncio.Future[Any]":
+    member.keys.hub.watch(Watcher(KeyInterval(KEY), 0, WITH_PREV_KV), member.keys.store)
+    return member.put(KEY, 10)
 
 
 WRITES = {
-    "comparison": lambda rig: compare(rig, "GREATER", b""),
-    "ignore_value": lambda rig: rig.propose(commands.PUT, read_put(KEEPING_PUT)),
+    "comparison": lambda member: compare(member, "GREATER", b""),
+    "ignore_value": lambda member: member.propose(commands.PUT, read_put(KEEPING_PUT)),
     "watcher": _watched_put,
 }
 
@@ -127,14 +134,14 @@ WRITES = {
 @in_loop
 async def test_apply_waits_for_an_absent_or_lagging_peer(write: str, caplog) -> None:
     async with with_peers() as peers:
-        rig, driver = peers.rig, peers.rig.replica.driver
-        damage_value(rig)
+        member, driver = peers.member, peers.member.replica.driver
+        damage_value(member)
         peers.levels[2], peers.replies = ABSENT, {3: (Kind.LATER, b"")}
-        outcome = WRITES[write](rig)
-        await rig.until(lambda: driver.advance(10) or driver.status.is_apply_stuck)
+        outcome = WRITES[write](member)
+        await member.until(lambda: driver.advance(10) or driver.status.is_apply_stuck)
         assert "waiting for a peer's copy (2 is unreachable, 3 is not ready)" in caplog.text
         with pytest.raises(UnreadableVersionError):  # a client does not wait
-            await get(rig) if write != "watcher" else rig.keys.store.find(KEY, 2)
+            await get(member) if write != "watcher" else member.keys.store.find(KEY, 2)
         peers.replies[3] = (Kind.FOUND, peers.version)
         await peers.until(outcome.done)
         assert (outcome.result().revision, driver.status.is_apply_stuck) == (3, False)
@@ -146,22 +153,22 @@ async def test_apply_stops_the_member_if_no_peer_can_help(level: int, monkeypatc
     if level == ABSENT:
         monkeypatch.setattr("etcdpy.server.engine.repair.PATIENCE_S", 0)
     async with with_peers() as peers:
-        damage_value(peers.rig)
+        damage_value(peers.member)
         peers.levels[2], peers.replies = level, {3: (Kind.LACKING, b"")}
-        outcome = compare(peers.rig, "GREATER", b"")
-        await peers.rig.until(lambda: peers.rig.failures)
+        outcome = compare(peers.member, "GREATER", b"")
+        await peers.member.until(lambda: peers.member.failures)
         outcome.cancel()
-        assert ("cannot apply entry" in str(peers.rig.failures[0]), peers.asked) == (True, [3])
+        assert ("cannot apply entry" in str(peers.member.failures[0]), peers.asked) == (True, [3])
 
 
 @in_loop
 async def test_a_decided_comparison_does_not_count_as_stuck() -> None:
     async with with_peers() as peers:
-        rig, driver = peers.rig, peers.rig.replica.driver
-        damage_value(rig)
+        member, driver = peers.member, peers.member.replica.driver
+        damage_value(member)
         peers.levels = {2: ABSENT}
         for _ in range(2):  # the second time, the damage is already known
-            assert (await compare(rig, "EQUAL", LARGE)).succeeded
+            assert (await compare(member, "EQUAL", LARGE)).succeeded
         for _ in range(50):
             driver.advance(10)
             await asyncio.sleep(0)
@@ -171,46 +178,46 @@ async def test_a_decided_comparison_does_not_count_as_stuck() -> None:
 @in_loop
 async def test_a_rewrite_resumes_after_a_late_repair(caplog) -> None:
     async with with_peers() as peers:
-        rig = peers.rig
-        await add_sparse_file(rig, b"first")
-        damage_value(rig)
+        member = peers.member
+        await add_sparse_file(member, b"first")
+        damage_value(member)
         peers.levels = {2: ABSENT}
-        await discard_gone(rig)
-        await rig.until(lambda: "is not released yet" in caplog.text)
+        await discard_gone(member)
+        await member.until(lambda: "is not released yet" in caplog.text)
         peers.levels, peers.replies = {2: SELF_HEALING}, {2: (Kind.FOUND, peers.version)}
-        await peers.until(lambda: rig.runner.rewriter.rewritten_bytes)
-        assert await get(rig) == LARGE
+        await peers.until(lambda: member.runner.rewriter.rewritten_bytes)
+        assert await get(member) == LARGE
 
 
 @in_loop
 async def test_a_member_serves_only_the_intact_version_of_that_revision() -> None:
     async with with_peers() as peers:
-        rig, lacking, compacted = peers.rig, (Kind.LACKING, b""), (Kind.COMPACTED, b"")
-        await rig.put(b"queued", 1000)
-        await rig.compact()
+        member, lacking, compacted = peers.member, (Kind.LACKING, b""), (Kind.COMPACTED, b"")
+        await member.put(b"queued", 1000)
+        await member.compact()
         assert await peers.query(KEY, 2) == (Kind.FOUND, peers.version)
-        assert await peers.query(b"queued", 3) == (Kind.FOUND, rig.keys.store.find(b"queued", 3))
+        assert await peers.query(b"queued", 3) == (Kind.FOUND, member.keys.store.find(b"queued", 3))
         assert await peers.query(KEY, 4) == (Kind.LATER, b"")
         for key, revision in ((KEY, 3), (KEY, -1), (b"missing", 2), (b"", 0)):
             assert await peers.query(key, revision) == compacted
-        damage_value(rig)
+        damage_value(member)
         assert (await peers.query(KEY, 2), peers.asked) == (lacking, [])
-        await rig.put(KEY, 1000)
-        await rig.compact()
+        await member.put(KEY, 1000)
+        await member.compact()
         assert await peers.query(KEY, 2) == compacted
 
 
 @in_loop
 async def test_a_member_serves_a_peer_while_all_its_readers_wait_for_that_peer() -> None:
     async with with_peers() as peers:
-        rig = peers.rig
-        await rig.fill(b"more", THREADS_MAX + 1, 1000)
-        await rig.snapshot()
+        member = peers.member
+        await member.fill(b"more", THREADS_MAX + 1, 1000)
+        await member.snapshot()
         for position in range(1, THREADS_MAX + 2):
-            path, offset, size = locate(rig, position)
-            flip(rig.disk, path, offset + size - 1)
-        reads = [asyncio.ensure_future(get(rig, b"more%03d" % at)) for at in range(THREADS_MAX)]
-        await rig.until(lambda: peers.asked)
+            path, offset, size = locate(member, position)
+            flip(member.disk, path, offset + size - 1)
+        reads = [asyncio.ensure_future(get(member, b"more%03d" % at)) for at in range(THREADS_MAX)]
+        await member.until(lambda: peers.asked)
         assert await peers.query(KEY, 2) == (Kind.FOUND, peers.version)
         assert await peers.query(b"more%03d" % THREADS_MAX, 3 + THREADS_MAX) == (Kind.LACKING, b"")
         for read in reads:
@@ -221,13 +228,13 @@ async def test_a_member_serves_a_peer_while_all_its_readers_wait_for_that_peer()
 @in_loop
 async def test_queries_are_limited_and_malformed_messages_rejected() -> None:
     async with with_peers() as peers:
-        gate = peers.rig.disk.block("read", ".versions")
+        gate = peers.member.disk.block("read", ".versions")
         for _ in range(SERVED_MAX + 1):
             peers.deliver(2, Kind.QUERY, 1, 2, KEY)
         assert peers.received == [(Kind.LATER, b"")]
         gate.open()
-        await peers.rig.until(lambda: len(peers.received) > SERVED_MAX)
+        await peers.member.until(lambda: len(peers.received) > SERVED_MAX)
         for message in (b"value", HEADER.pack(b"value", 9, 0, 0)):
             with pytest.raises(PeerError):
-                peers.rig.replica.transport.on_service_message(2, message)
+                peers.member.replica.transport.on_service_message(2, message)
         peers.deliver(2, Kind.FOUND, 0, 2, b"not asked for")

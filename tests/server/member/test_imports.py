@@ -63,8 +63,8 @@ def slow_ones(modules: list[str]) -> list[str]:
 
 def modules_after(code: str) -> list[str]:
     program = f"import sys\n{code}\nprint(*sys.modules)"
-    words = [sys.executable, "-c", program]
-    return subprocess.check_output(words, cwd=ROOT, text=True, timeout=DEADLINE_S).split()
+    arguments = [sys.executable, "-c", program]
+    return subprocess.check_output(arguments, cwd=ROOT, text=True, timeout=DEADLINE_S).split()
 
 
 @pytest.fixture(scope="module")

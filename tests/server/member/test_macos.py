@@ -15,14 +15,14 @@ DEADLINE_S = 60
 def test_a_member_serves_etcdctl_and_keeps_its_data(tmp_path: Path) -> None:
     variables = macos.environment(tmp_path / "site")
 
-    def etcdctl(*words: str) -> str:
+    def etcdctl(*arguments: str) -> str:
         command = [
             sys.executable,
             "-m",
             "etcdpy.cli.etcdctl",
             "--endpoints",
             member.client_url,
-            *words,
+            *arguments,
         ]
         return subprocess.check_output(
             command, cwd=ROOT, env=variables, text=True, timeout=DEADLINE_S

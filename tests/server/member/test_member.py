@@ -142,10 +142,10 @@ def test_a_request_that_is_not_committed_in_time_is_rejected(
             monkeypatch.setattr(member.replica.driver, "read_index", lambda reader: None)
             member.replica.proposer._timeout_s = 0.05
             member.replica.linearizer._timeout_s = 0.05
-            with pytest.raises(EtcdError) as refusal:
+            with pytest.raises(EtcdError) as rejection:
                 await member.v2.propose(put(member, "a"))
-            assert refusal.value.code == RAFT_INTERNAL
-            assert refusal.value.cause == b"etcdserver: request timed out"
+            assert rejection.value.code == RAFT_INTERNAL
+            assert rejection.value.cause == b"etcdserver: request timed out"
             with pytest.raises(EtcdError, match="request timed out"):
                 await member.v2.linearized()
 

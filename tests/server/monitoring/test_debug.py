@@ -47,7 +47,7 @@ def test_a_level_is_accepted_by_name_letter_or_digit(body: bytes, level: str) ->
 
 
 @pytest.mark.parametrize(
-    ("body", "words"),
+    ("body", "message"),
     [
         (b'{"Level":"foo"}', b"Invalid log level foo"),
         (b'{"Level":"WARN"}', b"Invalid log level WARN"),
@@ -62,11 +62,11 @@ def test_a_level_is_accepted_by_name_letter_or_digit(body: bytes, level: str) ->
         (b'{"Level":5}', b"Invalid json body"),
     ],
 )
-def test_an_invalid_level_is_rejected_and_changes_nothing(body: bytes, words: bytes) -> None:
+def test_an_invalid_level_is_rejected_and_changes_nothing(body: bytes, message: bytes) -> None:
     backend = TreeBackend()
     response = put(backend, body)
     assert (response.status, response.headers) == (400, JSON)
-    assert response.body == b'{"message":"%b"}' % words
+    assert response.body == b'{"message":"%b"}' % message
     assert backend.monitor.level == "INFO"
 
 

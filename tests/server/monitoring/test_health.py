@@ -111,13 +111,13 @@ def test_checks_that_cannot_be_excluded_are_logged(caplog: pytest.LogCaptureFixt
 def test_the_checks_have_paths_of_their_own(routes: type(CLIENT_ROUTES)) -> None:
     for path in (b"/livez", b"/livez/serializable_read", b"/readyz/linearizable_read"):
         assert isinstance(routes.resolve("GET", path), Match)
-        refused = routes.resolve("HEAD", path)
-        assert isinstance(refused, Response)
-        assert refused.status == 405
+        rejected = routes.resolve("HEAD", path)
+        assert isinstance(rejected, Response)
+        assert rejected.status == 405
     for path in (b"/livez/data_corruption", b"/livez/", b"/readyz/ping"):
-        refused = routes.resolve("GET", path)
-        assert isinstance(refused, Response)
-        assert refused.status == 404
+        rejected = routes.resolve("GET", path)
+        assert isinstance(rejected, Response)
+        assert rejected.status == 404
 
 
 def test_a_real_member_reports_each_problem(

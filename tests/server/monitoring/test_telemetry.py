@@ -36,7 +36,7 @@ NEEDS_MORE = {
 def types_of(text: bytes) -> dict[str, str]:
     """Return the type of each family of a text."""
     lines = [line.split() for line in text.decode().splitlines()]
-    return {words[2]: words[3] for words in lines if words[:2] == ["#", "TYPE"]}
+    return {fields[2]: fields[3] for fields in lines if fields[:2] == ["#", "TYPE"]}
 
 
 def test_a_single_member_exports_every_metric_that_needs_no_peer(tmp_path: Path) -> None:

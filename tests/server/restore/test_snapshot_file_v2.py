@@ -25,18 +25,18 @@ INFO = V2Info(saved_ns=10**18, applied_index=0, revision=1, is_omitted=False)
 KINDS = [CommandKind.SET] * 4 + [CommandKind.CREATE, CommandKind.UPDATE, CommandKind.DELETE]
 
 
-def change(tree: Tree, chance: random.Random, count: int) -> Tree:
+def change(tree: Tree, rng: random.Random, count: int) -> Tree:
     for _ in range(count):
-        names = chance.choices([b"a", b"b", b"_c", b"\xff"], k=chance.randint(1, 4))
-        is_dir = chance.random() < 0.3
+        names = rng.choices([b"a", b"b", b"_c", b"\xff"], k=rng.randint(1, 4))
+        is_dir = rng.random() < 0.3
         command = Command(
-            chance.choice(KINDS),
+            rng.choice(KINDS),
             0,
-            b"/".join([chance.choice([b"/1", b"/1", b"/2", b"/3"]), *names]),
-            b"" if is_dir else chance.randbytes(chance.choice([0, 9, 900, PIECE_BYTES + 1])),
+            b"/".join([rng.choice([b"/1", b"/1", b"/2", b"/3"]), *names]),
+            b"" if is_dir else rng.randbytes(rng.choice([0, 9, 900, PIECE_BYTES + 1])),
             is_dir=is_dir,
             is_recursive=True,
-            expiration_ns=chance.choice([None, 10**18 + chance.randrange(99)]),
+            expiration_ns=rng.choice([None, 10**18 + rng.randrange(99)]),
         )
         with suppress(EtcdError):
             apply(tree, command)
@@ -74,13 +74,13 @@ def between(parts: ItemBatches, action: Callable[[], object]) -> Iterator[object
 def test_the_bucket_has_the_tree_as_it_was_when_the_backup_started(
     seed: int, tmp_path: Path
 ) -> None:
-    chance = random.Random(seed)
-    tree = change(Tree(), chance, 120)
+    rng = random.Random(seed)
+    tree = change(Tree(), rng, 120)
     members.add_member(tree, members.Member(1, ("http://a:1",)), 0)
     expected, bucket = contents(tree), V2Bucket(INFO, FrozenRows(tree))
 
     def write_more() -> None:
-        change(tree, chance, 3)
+        change(tree, rng, 3)
 
     data = file_of(
         {BUCKET: lambda: between(bucket.items(), write_more)},
@@ -108,22 +108,22 @@ def test_a_directory_with_all_its_users_deleted_is_not_data() -> None:
 @pytest.mark.interpreted
 def test_a_backup_fails_once_the_old_values_are_discarded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(old_values, "OLD_BYTES_MAX", 1000)
-    chance = random.Random(0)
-    tree = change(Tree(), chance, 120)
+    rng = random.Random(0)
+    tree = change(Tree(), rng, 120)
     parts = V2Bucket(INFO, FrozenRows(tree)).items()
     with pytest.raises(RpcError, match="too many v2 keys changed"):
-        list(between(parts, lambda: change(tree, chance, 20)))
+        list(between(parts, lambda: change(tree, rng, 20)))
 
 
 def test_any_damage_to_an_entry_is_reported_with_its_place(tmp_path: Path) -> None:
-    chance = random.Random(1)
-    items = items_of(change(Tree(), chance, 25))
+    rng = random.Random(1)
+    items = items_of(change(Tree(), rng, 25))
     for _ in range(150):
-        damaged, at = items[:], chance.randrange(len(items))
+        damaged, at = items[:], rng.randrange(len(items))
         key, value = damaged.pop(at)
-        if chance.random() < 0.8:
-            offset = chance.randrange(min(len(value), chance.choice([60, PIECE_BYTES])))
-            byte = bytes([value[offset] ^ chance.randrange(1, 256)])
+        if rng.random() < 0.8:
+            offset = rng.randrange(min(len(value), rng.choice([60, PIECE_BYTES])))
+            byte = bytes([value[offset] ^ rng.randrange(1, 256)])
             damaged.insert(at, (key, value[:offset] + byte + value[offset + 1 :]))
         with pytest.raises(ValueError, match=r"bucket etcdpy_v2, key (info|rows/\w+|sum)\)"):
             read(tmp_path / "backup.db", write({BUCKET: damaged}))

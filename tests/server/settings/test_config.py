@@ -17,10 +17,10 @@ TWO_WAYS = (
 )
 
 
-def refusal(**values: Any) -> str:
-    with pytest.raises(ConfigError) as refused:
+def error_of(**values: Any) -> str:
+    with pytest.raises(ConfigError) as rejected:
         Config(**values)
-    return str(refused.value)
+    return str(rejected.value)
 
 
 def test_the_defaults_are_etcds_single_member_cluster() -> None:
@@ -65,9 +65,9 @@ def test_an_explicit_initial_cluster_stays() -> None:
 
 def test_a_bad_initial_cluster_is_rejected_only_when_it_is_needed() -> None:
     config = Config(initial_cluster="default=foo")
-    with pytest.raises(ConfigError) as refused:
+    with pytest.raises(ConfigError) as rejected:
         config.initial_cluster_urls()
-    assert str(refused.value) == (
+    assert str(rejected.value) == (
         "error setting up initial cluster: URL scheme must be http, https, unix, or unixs: foo"
     )
 
@@ -124,7 +124,7 @@ def test_snapshot_count_of_zero_is_the_default() -> None:
 def test_contradictions_are_rejected_with_etcds_message(
     values: dict[str, Any], message: str
 ) -> None:
-    assert refusal(**values) == message
+    assert error_of(**values) == message
 
 
 @pytest.mark.parametrize("field", ["discovery", "discovery_srv", "discovery_srv_name"])
@@ -141,8 +141,8 @@ def test_values_at_the_limits_are_allowed() -> None:
 
 def test_times_are_checked_after_urls_and_before_the_missing_advertise_url() -> None:
     both = {"heartbeat_interval_ms": 0, "advertise_client_urls": ()}
-    assert refusal(**both).startswith("--heartbeat-interval")
-    assert refusal(**both, listen_peer_urls=("http://x:1",)).startswith("expected IP")
+    assert error_of(**both).startswith("--heartbeat-interval")
+    assert error_of(**both, listen_peer_urls=("http://x:1",)).startswith("expected IP")
 
 
 def test_every_setting_has_a_unique_flag_and_a_help_sentence() -> None:

@@ -76,12 +76,12 @@ def test_an_unsupported_flag_is_accepted_with_one_warning(
     flag: str, text: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert read(f"--{flag}={text}") == {}
-    (said,) = caplog.messages
-    assert said.startswith(f'"--{flag}" has no effect: ')
+    (logged,) = caplog.messages
+    assert logged.startswith(f'"--{flag}" has no effect: ')
 
 
 @pytest.mark.parametrize(
-    ("words", "reason"),
+    ("message", "reason"),
     [
         (["--v2-deprecation=x"], 'invalid value "x" for flag -v2-deprecation: invalid value "x"'),
         (
@@ -94,10 +94,10 @@ def test_an_unsupported_flag_is_accepted_with_one_warning(
         ),
     ],
 )
-def test_invalid_values_are_rejected_with_etcds_message(words: list[str], reason: str) -> None:
-    with pytest.raises(ConfigError) as refused:
-        read(*words)
-    assert str(refused.value) == reason
+def test_invalid_values_are_rejected_with_etcds_message(message: list[str], reason: str) -> None:
+    with pytest.raises(ConfigError) as rejected:
+        read(*message)
+    assert str(rejected.value) == reason
 
 
 @pytest.mark.parametrize(
@@ -128,9 +128,9 @@ def test_invalid_values_are_rejected_with_etcds_message(words: list[str], reason
 def test_contradictions_are_rejected_with_etcds_message(
     values: dict[str, object], reason: str
 ) -> None:
-    with pytest.raises(ConfigError) as refused:
+    with pytest.raises(ConfigError) as rejected:
         Config(**values)
-    assert str(refused.value) == reason
+    assert str(rejected.value) == reason
 
 
 @pytest.mark.parametrize(
@@ -159,9 +159,9 @@ OLD = {
 def test_a_flag_of_etcd_2_is_rejected_and_its_replacement_named(
     flag: str, advice: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    with pytest.raises(sources.UsageError) as refused:
+    with pytest.raises(sources.UsageError) as rejected:
         read(f"-{flag}", "x")
-    first, second = str(refused.value).splitlines()
+    first, second = str(rejected.value).splitlines()
     assert first == f"flag provided but not defined: -{flag}"
     assert second == f"-{flag}: etcd 3 removed this flag: {advice}"
     env = f"ETCD_{flag.upper().replace('-', '_')}"

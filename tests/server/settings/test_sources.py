@@ -19,10 +19,10 @@ def read(*arguments: str, **environ: str) -> dict[str, object]:
 
 
 def usage_error(*arguments: str) -> str:
-    with pytest.raises(sources.UsageError) as refused:
+    with pytest.raises(sources.UsageError) as rejected:
         sources.read_command_line(arguments)
-    assert refused.value.exit_code == 2
-    return str(refused.value)
+    assert rejected.value.exit_code == 2
+    return str(rejected.value)
 
 
 def test_a_flag_takes_one_or_two_dashes_and_an_equals_sign_or_a_space() -> None:
@@ -46,7 +46,7 @@ def test_a_value_may_look_like_a_flag() -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "extra"),
+    ("arguments", "extra"),
     [
         (["--name=a", "x", "--bogus"], ["x", "--bogus"]),
         (["--", "--bogus"], ["--bogus"]),
@@ -55,9 +55,9 @@ def test_a_value_may_look_like_a_flag() -> None:
     ],
 )
 def test_parsing_stops_at_the_first_argument_that_is_not_a_flag(
-    words: list[str], extra: list[str]
+    arguments: list[str], extra: list[str]
 ) -> None:
-    assert sources.read_command_line(words).extra == extra
+    assert sources.read_command_line(arguments).extra == extra
 
 
 @pytest.mark.parametrize(
@@ -129,9 +129,9 @@ def test_the_environment_sets_what_the_command_line_does_not(
 
 @pytest.mark.parametrize("value", ["b", ""])
 def test_a_setting_in_both_a_flag_and_a_variable_is_a_conflict(value: str) -> None:
-    with pytest.raises(sources.EnvironmentConflictError) as refused:
+    with pytest.raises(sources.EnvironmentConflictError) as rejected:
         read("--name=a", ETCD_NAME=value)
-    assert str(refused.value) == (
+    assert str(rejected.value) == (
         'conflicting environment variable "ETCD_NAME" is shadowed by corresponding'
         " command-line flag (either unset environment variable or disable flag)"
     )
@@ -150,13 +150,13 @@ def test_a_setting_in_both_a_flag_and_a_variable_is_a_conflict(value: str) -> No
 def test_of_several_bad_variables_the_last_is_reported(
     environ: dict[str, str], message: str
 ) -> None:
-    with pytest.raises(ConfigError) as refused:
+    with pytest.raises(ConfigError) as rejected:
         read(**environ)
-    assert str(refused.value) == message
+    assert str(rejected.value) == message
 
 
 @pytest.mark.parametrize(
-    ("words", "is_waived"),
+    ("arguments", "is_waived"),
     [
         ([], False),
         (["--discovery=http://r:1/x"], True),
@@ -165,9 +165,9 @@ def test_of_several_bad_variables_the_last_is_reported(
     ],
 )
 def test_a_member_that_may_become_a_proxy_needs_no_advertise_url(
-    words: list[str], is_waived: bool
+    arguments: list[str], is_waived: bool
 ) -> None:
-    line = sources.read_command_line(["--listen-client-urls=http://127.0.0.1:1", *words])
+    line = sources.read_command_line(["--listen-client-urls=http://127.0.0.1:1", *arguments])
     assert ("advertise_client_urls" not in sources.values_of_command_line(line)) == is_waived
 
 
@@ -186,8 +186,8 @@ def test_quotes_and_spaces_that_docker_leaves_around_a_variable_are_stripped(
     text: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert read(ETCD_MAX_WALS=text, ETCD_NAME='a "b"') == {"max_wals": 7, "name": 'a "b"'}
-    (said,) = caplog.messages
-    assert said == f"removed the quotes or spaces around ETCD_MAX_WALS={text}; using 7"
+    (logged,) = caplog.messages
+    assert logged == f"removed the quotes or spaces around ETCD_MAX_WALS={text}; using 7"
 
 
 def test_a_directory_that_has_quotes_in_its_name_stays_in_use(

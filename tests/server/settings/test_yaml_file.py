@@ -21,11 +21,11 @@ def from_file(tmp_path: Path, text: str | bytes) -> dict[str, object]:
     return values_of_file(str(path))
 
 
-def refusal(tmp_path: Path, text: str | bytes) -> str:
+def error_of(tmp_path: Path, text: str | bytes) -> str:
     """Return the error message for a file, without the directory in its path."""
-    with pytest.raises(ConfigError) as refused:
+    with pytest.raises(ConfigError) as rejected:
         from_file(tmp_path, text)
-    return str(refused.value).removeprefix(f"{tmp_path}/")
+    return str(rejected.value).removeprefix(f"{tmp_path}/")
 
 
 def test_a_file_gives_typed_values(tmp_path: Path) -> None:
@@ -118,7 +118,7 @@ def test_quoted_text_is_kept_verbatim(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "cause", "etcds"),
+    ("text", "line", "cause", "etcd_message"),
     [
         (
             "name: a\nsnapshot-count: many\n",
@@ -246,40 +246,40 @@ def test_quoted_text_is_kept_verbatim(tmp_path: Path) -> None:
     ],
 )
 def test_an_error_names_file_line_and_cause_followed_by_etcds_message(
-    tmp_path: Path, text: str | bytes, line: int, cause: str, etcds: str
+    tmp_path: Path, text: str | bytes, line: int, cause: str, etcd_message: str
 ) -> None:
-    assert refusal(tmp_path, text) == f"etcd.yml, line {line}: {cause} ({etcds})"
+    assert error_of(tmp_path, text) == f"etcd.yml, line {line}: {cause} ({etcd_message})"
 
 
 @pytest.mark.parametrize("text", ["{{ settings }}", "socket-options: {{ options }}", "[a]: b"])
 def test_a_key_that_is_not_a_string_is_rejected(tmp_path: Path, text: str) -> None:
-    assert refusal(tmp_path, text).startswith("etcd.yml, line 1: a key is not a string")
+    assert error_of(tmp_path, text).startswith("etcd.yml, line 1: a key is not a string")
 
 
 def test_a_list_is_a_list_regardless_of_its_tag(tmp_path: Path) -> None:
-    assert "name must be a string, not a list" in refusal(tmp_path, "name: !!str [a]")
+    assert "name must be a string, not a list" in error_of(tmp_path, "name: !!str [a]")
 
 
 def test_a_truncated_utf_16_file_is_rejected(tmp_path: Path) -> None:
     cause = "the file has a UTF-16 byte order mark but is not valid UTF-16"
-    words = f"etcd.yml: {cause} ({YAML}incomplete UTF-16 character)"
-    assert refusal(tmp_path, b"\xff\xfe\n") == words
+    message = f"etcd.yml: {cause} ({YAML}incomplete UTF-16 character)"
+    assert error_of(tmp_path, b"\xff\xfe\n") == message
 
 
 @pytest.mark.parametrize("text", ["name: !!python/object/apply:os.getcwd []", "name: !x a"])
 def test_a_tag_that_would_run_code_is_rejected(tmp_path: Path, text: str) -> None:
-    assert f"({YAML}could not determine a constructor" in refusal(tmp_path, text)
+    assert f"({YAML}could not determine a constructor" in error_of(tmp_path, text)
 
 
 def test_a_missing_file_is_named(tmp_path: Path) -> None:
     path = tmp_path / "none.yml"
-    with pytest.raises(ConfigError) as refused:
+    with pytest.raises(ConfigError) as rejected:
         values_of_file(str(path))
-    assert str(refused.value) == f"open {path}: no such file or directory"
+    assert str(rejected.value) == f"open {path}: no such file or directory"
 
 
 @pytest.mark.parametrize(
-    ("text", "cause", "etcds"),
+    ("text", "cause", "etcd_message"),
     [
         (
             "listen-peer-urls: foo",
@@ -304,12 +304,12 @@ def test_a_missing_file_is_named(tmp_path: Path) -> None:
     ],
 )
 def test_errors_that_etcd_prints_outside_its_log_are_not_logged(
-    tmp_path: Path, text: str, cause: str, etcds: str
+    tmp_path: Path, text: str, cause: str, etcd_message: str
 ) -> None:
     with pytest.raises(UnloggedConfigError):
         from_file(tmp_path, text)
-    words = f"etcd.yml, line 1: {cause} (unexpected error setting up {etcds})"
-    assert refusal(tmp_path, text) == words
+    message = f"etcd.yml, line 1: {cause} (unexpected error setting up {etcd_message})"
+    assert error_of(tmp_path, text) == message
 
 
 # Omitted and ignored settings
@@ -342,7 +342,7 @@ def test_lists_in_a_file_are_comma_separated_strings(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "logged"),
     [
         (
             "backend-batch-limit: 1",
@@ -364,12 +364,12 @@ def test_lists_in_a_file_are_comma_separated_strings(tmp_path: Path) -> None:
     ],
 )
 def test_an_ignored_key_is_logged_with_a_suggestion(
-    tmp_path: Path, text: str, said: str, caplog: pytest.LogCaptureFixture
+    tmp_path: Path, text: str, logged: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     assert from_file(tmp_path, text) in ({}, {"name": "b"})
     (message,) = caplog.messages
-    assert message.endswith(said)
+    assert message.endswith(logged)
 
 
 def test_a_value_without_effect_is_checked(tmp_path: Path) -> None:
-    assert refusal(tmp_path, "backend-batch-limit: x").endswith("backend-batch-limit of type int)")
+    assert error_of(tmp_path, "backend-batch-limit: x").endswith("backend-batch-limit of type int)")

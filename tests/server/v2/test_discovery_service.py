@@ -61,7 +61,7 @@ def test_a_discovery_token_expires() -> None:
 
 
 @pytest.mark.parametrize(
-    ("size", "words"),
+    ("size", "message"),
     [
         (b"x", b'strconv.Atoi: parsing "x": invalid syntax\n'),
         (b"3.0", b'strconv.Atoi: parsing "3.0": invalid syntax\n'),
@@ -72,12 +72,12 @@ def test_a_discovery_token_expires() -> None:
         (b"%d" % (SIZE_MAX + 1), b"size 257: a cluster has from 1 to 256 members\n"),
     ],
 )
-def test_an_impossible_cluster_size_is_rejected(size: bytes, words: bytes) -> None:
+def test_an_impossible_cluster_size_is_rejected(size: bytes, message: bytes) -> None:
     """etcd's discovery service accepts any number, even one that etcd cannot use or crashes on."""
     backend = TreeBackend()
     before = backend.tree.index
     response = ask(backend, b"size=" + size)
-    assert (response.status, response.body) == (400, words)
+    assert (response.status, response.body) == (400, message)
     assert backend.tree.index == before
 
 
@@ -119,8 +119,8 @@ def test_with_auth_a_url_requires_permission_to_write_its_keys(
 def test_the_route_exists_only_when_enabled() -> None:
     for routes, status in ((CLIENT_ROUTES, 404), (CLIENT_ROUTES_WITH_DISCOVERY, 200)):
         with ServerThread(routes=routes) as server:
-            answer = exchange(server.port, request(b"GET", b"/new?size=2"))
-            assert answer.status == status
+            response = exchange(server.port, request(b"GET", b"/new?size=2"))
+            assert response.status == status
             if status == 200:
-                assert answer.body.startswith(b"http://")
+                assert response.body.startswith(b"http://")
                 assert exchange(server.port, request(b"POST", b"/new")).status == 405

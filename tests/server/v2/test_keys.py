@@ -163,9 +163,9 @@ def test_headers_of_success_and_error() -> None:
     common = b"Content-Type: application/json\r\nX-Etcd-Cluster-Id: c8730d66636ff14\r\n"
     success = renderer.head_lines(9, RAFT)
     assert success == common + b"X-Etcd-Index: 9\r\nX-Raft-Index: 5\r\nX-Raft-Term: 2\r\n"
-    refused = renderer.respond_error(EtcdError(101, b"[a != b]", 7))
-    assert refused.status == 412
-    assert refused.headers == common + b"X-Etcd-Index: 7\r\n"
+    rejected = renderer.respond_error(EtcdError(101, b"[a != b]", 7))
+    assert rejected.status == 412
+    assert rejected.headers == common + b"X-Etcd-Index: 7\r\n"
 
 
 @given(

@@ -19,19 +19,19 @@ PATH = b"/v2/members"
 OWN = PATH + b"/abc"
 
 
-def refusal_of(request: Request) -> tuple[int, bytes]:
-    with pytest.raises(RequestError) as refusal:
+def error_of(request: Request) -> tuple[int, bytes]:
+    with pytest.raises(RequestError) as rejection:
         with_exchange(read_change, request)
-    return refusal.value.status, refusal.value.message
+    return rejection.value.status, rejection.value.message
 
 
 def is_body_read(request: Request) -> bool:
-    async def look(exchange: Exchange) -> bool:
+    async def handle(exchange: Exchange) -> bool:
         with suppress(RequestError):
             await read_change(exchange)
         return exchange.open_body().is_consumed
 
-    return with_exchange(look, request)
+    return with_exchange(handle, request)
 
 
 def post(body: bytes, content_type: bytes = JSON) -> Request:
@@ -81,13 +81,13 @@ def test_an_id_is_any_hexadecimal_number_of_64_bits(
 )
 def test_an_invalid_id_is_reported_as_an_unknown_member(method: str, text: bytes) -> None:
     request = Request(method, PATH + b"/" + text, content_type=b"any", body=b"?")
-    assert refusal_of(request) == (404, b"No such member: " + text)
+    assert error_of(request) == (404, b"No such member: " + text)
 
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE"])
 @pytest.mark.parametrize("path", [PATH, PATH + b"/"])
 def test_a_change_without_an_id_is_rejected(method: str, path: bytes) -> None:
-    assert refusal_of(Request(method, path)) == (405, b"Method Not Allowed\n")
+    assert error_of(Request(method, path)) == (405, b"Method Not Allowed\n")
 
 
 # The media type
@@ -130,16 +130,16 @@ def test_another_content_type_is_rejected_without_reading_the_body(
 ) -> None:
     request = Request(method, path, content_type=content_type, body=b"?", body_error=b"broken")
     assert not is_body_read(request)
-    words = b"Bad Content-Type " + shown + b", accept application/json"
-    assert refusal_of(request) == (415, words)
+    message = b"Bad Content-Type " + shown + b", accept application/json"
+    assert error_of(request) == (415, message)
 
 
 def test_the_id_is_checked_before_the_type_and_the_type_before_the_body() -> None:
     assert not is_body_read(Request("PUT", PATH + b"/zz", content_type=JSON, body=BODY))
-    assert refusal_of(Request("PUT", PATH + b"/zz"))[0] == 404
-    assert refusal_of(Request("PUT", OWN))[0] == 415
+    assert error_of(Request("PUT", PATH + b"/zz"))[0] == 404
+    assert error_of(Request("PUT", OWN))[0] == 415
     broken = Request("PUT", OWN, content_type=JSON, body=BODY, body_error=b"unexpected EOF")
-    assert refusal_of(broken) == (400, b"unexpected EOF")
+    assert error_of(broken) == (400, b"unexpected EOF")
 
 
 def test_a_removal_needs_no_body() -> None:
@@ -180,12 +180,12 @@ ELEMENT = "Go struct field .peerURLs of type string"
     ],
 )
 def test_the_first_value_of_a_wrong_type_is_reported(body: bytes, kind: str, target: str) -> None:
-    words = f"json: cannot unmarshal {kind} into {target}"
-    assert refusal_of(post(body)) == (400, words.encode())
+    message = f"json: cannot unmarshal {kind} into {target}"
+    assert error_of(post(body)) == (400, message.encode())
 
 
 @pytest.mark.parametrize(
-    ("body", "words"),
+    ("body", "message"),
     [
         (b"", "unexpected end of JSON input"),
         (b'{"peerURLs":[1', "unexpected end of JSON input"),
@@ -193,8 +193,8 @@ def test_the_first_value_of_a_wrong_type_is_reported(body: bytes, kind: str, tar
         (b"peerURLs=http://a:1", "invalid character 'p' looking for beginning of value"),
     ],
 )
-def test_invalid_json_is_rejected(body: bytes, words: str) -> None:
-    assert refusal_of(post(body)) == (400, words.encode())
+def test_invalid_json_is_rejected(body: bytes, message: str) -> None:
+    assert error_of(post(body)) == (400, message.encode())
 
 
 @pytest.mark.parametrize(
@@ -214,11 +214,11 @@ def test_invalid_json_is_rejected(body: bytes, words: str) -> None:
     ],
 )
 def test_a_body_without_urls_is_rejected(body: bytes) -> None:
-    assert refusal_of(post(body)) == (400, b"no valid URLs given")
+    assert error_of(post(body)) == (400, b"no valid URLs given")
 
 
 @pytest.mark.parametrize(
-    ("urls", "words"),
+    ("urls", "message"),
     [
         ([None], "URL scheme must be http, https, unix, or unixs: "),
         (["foo", "http://a"], "URL scheme must be http, https, unix, or unixs: foo"),
@@ -233,9 +233,9 @@ def test_a_body_without_urls_is_rejected(body: bytes) -> None:
         (["\u00a0foo\u2003"], "URL scheme must be http, https, unix, or unixs: foo"),
     ],
 )
-def test_the_first_bad_url_is_rejected(urls: list[str | None], words: str) -> None:
+def test_the_first_bad_url_is_rejected(urls: list[str | None], message: str) -> None:
     body = json.dumps({"peerURLs": urls}).encode()
-    assert refusal_of(post(body)) == (400, words.encode())
+    assert error_of(post(body)) == (400, message.encode())
 
 
 @pytest.mark.parametrize(
@@ -273,4 +273,4 @@ def test_a_null_keeps_the_element_of_an_earlier_duplicate_field(
 @pytest.mark.parametrize("later", [b"null", b"[]"])
 def test_an_empty_duplicate_field_discards_the_earlier_elements(later: bytes) -> None:
     body = b'{"peerURLs":["http://a:1"],"peerURLs":%b,"peerURLs":[null]}' % later
-    assert refusal_of(post(body)) == (400, b"URL scheme must be http, https, unix, or unixs: ")
+    assert error_of(post(body)) == (400, b"URL scheme must be http, https, unix, or unixs: ")

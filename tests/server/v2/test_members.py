@@ -147,8 +147,8 @@ def test_a_removal_is_permanent(backend: TreeBackend, spelling: Any) -> None:
     assert response == Response(204, ID_LINE, is_length_hidden=True)
     assert backend.members() == [Member(MEMBER_ID, (PEER_URL,), "default", (CLIENT_URL,))]
     again = call_handler(serve_members, backend, path, "DELETE")
-    words = f'{{"message":"Member permanently removed: {member_id}"}}'.encode()
-    assert (again.status, again.body) == (410, words)
+    message = f'{{"message":"Member permanently removed: {member_id}"}}'.encode()
+    assert (again.status, again.body) == (410, message)
     update = change(backend, "PUT", path, "http://b:1")
     assert (update.status, update.body) == (500, b'{"message":"Internal Server Error"}')
 
@@ -175,7 +175,7 @@ def test_a_url_of_another_member_is_a_conflict(backend: TreeBackend) -> None:
 UNHEALTHY = "etcdserver: unhealthy cluster"
 NOT_STARTED = "etcdserver: re-configuration failed due to not enough started members"
 TIMED_OUT = "etcdserver: request timed out"
-ANSWERS = {
+RESPONSES = {
     ("POST", MembershipFailure.ID_EXISTS.value): (409, "membership: ID exists"),
     ("POST", MembershipFailure.PEER_URL_EXISTS.value): (409, "membership: peerURL exists"),
     ("PUT", MembershipFailure.PEER_URL_EXISTS.value): (409, "membership: peerURL exists"),
@@ -204,14 +204,14 @@ def test_a_rejection_by_the_cluster_gets_its_status_or_is_logged(
         monkeypatch.setattr(backend, name, refuse)
     with caplog.at_level(logging.ERROR, "etcdpy"):
         response = change(backend, method, b"/v2/members/5f", "http://b:1")
-    status, words = ANSWERS.get((method, cause), (500, "Internal Server Error"))
-    assert (response.status, json.loads(response.body)) == (status, {"message": words})
-    answer = (
+    status, message = RESPONSES.get((method, cause), (500, "Internal Server Error"))
+    assert (response.status, json.loads(response.body)) == (status, {"message": message})
+    reply = (
         cause if cause in (UNHEALTHY, NOT_STARTED) else f"got unexpected response error ({cause})"
     )
     lines = [
         ("etcdpy.etcdserver.api.v2http", f"error {GERUNDS[method]} member 5f ({cause})"),
-        ("etcdpy.etcdserver.api.etcdhttp", answer),
+        ("etcdpy.etcdserver.api.etcdhttp", reply),
     ]
     logged = [(record.name, record.getMessage()) for record in caplog.records]
     assert logged == (lines if status == 500 else [])
@@ -275,7 +275,7 @@ def body_of(size: int) -> bytes:
 
 @pytest.mark.parametrize("method", [b"POST", b"PUT"])
 @pytest.mark.parametrize(
-    ("size", "words"),
+    ("size", "message"),
     [
         (ADMIN_BODY_BYTES_MAX, b"no valid URLs given"),
         (ADMIN_BODY_BYTES_MAX + 1, b"http: request body too large"),
@@ -283,11 +283,11 @@ def body_of(size: int) -> bytes:
     ],
 )
 def test_the_body_size_is_limited(
-    server: ServerThread, method: bytes, size: int, words: bytes
+    server: ServerThread, method: bytes, size: int, message: bytes
 ) -> None:
     data = request(method, b"/v2/members/5f", JSON_HEAD, body_of(size))
     reply = exchange(server.port, data)
-    assert (reply.status, reply.body) == (400, b'{"message":"%b"}' % words)
+    assert (reply.status, reply.body) == (400, b'{"message":"%b"}' % message)
 
 
 def test_a_body_in_chunks_is_read(server: ServerThread) -> None:
@@ -305,7 +305,7 @@ def test_a_truncated_body_gets_a_response(server: ServerThread) -> None:
 
 
 @pytest.mark.parametrize(
-    ("method", "target", "head", "is_told"),
+    ("method", "target", "head", "gets_continue"),
     [
         (b"POST", b"/v2/members", JSON_HEAD, True),
         (b"PUT", b"/v2/members/5f", JSON_HEAD, True),
@@ -316,11 +316,11 @@ def test_a_truncated_body_gets_a_response(server: ServerThread) -> None:
     ],
 )
 def test_only_a_request_whose_body_is_needed_gets_100_continue(
-    server: ServerThread, method: bytes, target: bytes, head: bytes, is_told: bool
+    server: ServerThread, method: bytes, target: bytes, head: bytes, gets_continue: bool
 ) -> None:
     data = request(method, target, head + b"Expect: 100-continue\r\n", body_of(20))
     reply = exchange(server.port, data)
-    assert reply.data.startswith(b"HTTP/1.1 100 Continue\r\n\r\n") is is_told
+    assert reply.data.startswith(b"HTTP/1.1 100 Continue\r\n\r\n") is gets_continue
 
 
 def test_a_response_without_a_body_has_no_body_headers(server: ServerThread) -> None:

@@ -24,7 +24,7 @@ class Owner:
         self.indexes += [event.index for event in self._watcher.take()]
 
 
-class Crowd:
+class WatcherGroup:
     """Watchers of one key, with their owners."""
 
     def __init__(self, count: int, *, is_stream: bool) -> None:
@@ -51,20 +51,20 @@ def zero_length_slices(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_few_watchers_are_notified_at_once() -> None:
-    crowd = Crowd(
+    group = WatcherGroup(
         INLINE_WAKE_MAX, is_stream=False
     )  # without an event loop, nothing can be deferred
-    assert crowd.notified(crowd.write()) == INLINE_WAKE_MAX
+    assert group.notified(group.write()) == INLINE_WAKE_MAX
 
 
 def test_other_tasks_run_between_the_slices_of_many_watchers() -> None:
     async def run() -> None:
-        crowd = Crowd(MANY, is_stream=False)
-        index = crowd.write()
-        seen = [crowd.notified(index)]
+        group = WatcherGroup(MANY, is_stream=False)
+        index = group.write()
+        seen = [group.notified(index)]
         while seen[-1] < MANY:
             await asyncio.sleep(0)
-            seen.append(crowd.notified(index))
+            seen.append(group.notified(index))
         assert seen[0] == 0
         assert len(seen) > 10
 
@@ -73,23 +73,23 @@ def test_other_tasks_run_between_the_slices_of_many_watchers() -> None:
 
 def test_no_watcher_gets_an_event_before_all_have_the_previous_one() -> None:
     async def run() -> None:
-        crowd = Crowd(MANY, is_stream=True)
+        group = WatcherGroup(MANY, is_stream=True)
         indexes = [
-            crowd.write() for _ in range(PENDING_MAX * 3)
+            group.write() for _ in range(PENDING_MAX * 3)
         ]  # without yielding to the event loop
-        assert crowd.notified(indexes[-2]) == MANY
+        assert group.notified(indexes[-2]) == MANY
         for _ in range(MANY):
             await asyncio.sleep(0)
-        assert all(owner.indexes == indexes for owner in crowd.owners)
+        assert all(owner.indexes == indexes for owner in group.owners)
 
     asyncio.run(run())
 
 
 def test_a_watcher_that_loses_its_owner_meanwhile_is_skipped() -> None:
     async def run() -> None:
-        crowd = Crowd(MANY, is_stream=False)
-        index = crowd.write()
-        gone, *others = crowd.owners
+        group = WatcherGroup(MANY, is_stream=False)
+        index = group.write()
+        gone, *others = group.owners
         gone._watcher.owner = None
         for _ in range(MANY):
             await asyncio.sleep(0)

@@ -23,7 +23,7 @@ def given_in(asked: Params) -> dict[str, object]:
     return {name: value for name, value in found.items() if value != getattr(Params(), name)}
 
 
-def refusal(query: bytes, body: bytes | None = None, method: str = "PUT") -> tuple[int, bytes]:
+def error_of(query: bytes, body: bytes | None = None, method: str = "PUT") -> tuple[int, bytes]:
     with pytest.raises(EtcdError) as caught:
         parse(query, body, method)
     assert caught.value.index == 0
@@ -53,7 +53,7 @@ ORDERED = (
 
 @pytest.mark.parametrize(("query", "code", "cause"), ORDERED)
 def test_each_bad_value_has_its_code_and_cause(query: bytes, code: int, cause: bytes) -> None:
-    assert refusal(query) == (code, cause)
+    assert error_of(query) == (code, cause)
 
 
 def name_of(query: bytes) -> bytes:
@@ -71,19 +71,19 @@ def name_of(query: bytes) -> bytes:
 def test_the_first_error_in_validation_order_is_reported(
     first: tuple[bytes, int, bytes], second: tuple[bytes, int, bytes]
 ) -> None:
-    assert refusal(second[0] + b"&" + first[0]) == first[1:]
+    assert error_of(second[0] + b"&" + first[0]) == first[1:]
 
 
 def test_a_form_error_precedes_all_parameter_errors() -> None:
-    assert refusal(b"prevIndex=x&y=%zz")[0] == 210
-    assert refusal(b"prevIndex=x", b"y=%zz")[0] == 210
+    assert error_of(b"prevIndex=x&y=%zz")[0] == 210
+    assert error_of(b"prevIndex=x", b"y=%zz")[0] == 210
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "PUT", "POST", "DELETE"])
 def test_every_parameter_is_checked_for_every_verb(method: str) -> None:
     for query, code, cause in ORDERED:
         if not (method == "GET" and query == b"wait=true"):
-            assert refusal(query, method=method) == (code, cause)
+            assert error_of(query, method=method) == (code, cause)
 
 
 @pytest.mark.parametrize("text", [b"1", b"t", b"T", b"TRUE", b"true", b"True"])
@@ -100,8 +100,8 @@ def test_the_spellings_of_false(text: bytes) -> None:
 
 @pytest.mark.parametrize("text", [b"", b"yes", b"tRUE", b"%20true", b"2", b"-1", b"TruE"])
 def test_no_other_word_is_a_boolean(text: bytes) -> None:
-    assert refusal(b"recursive=" + text)[0] == 209
-    assert refusal(b"prevExist=" + text)[0] == 209
+    assert error_of(b"recursive=" + text)[0] == 209
+    assert error_of(b"prevExist=" + text)[0] == 209
 
 
 @pytest.mark.parametrize(
@@ -133,13 +133,13 @@ def test_numbers_are_unsigned_64_bit(text: bytes, number: int) -> None:
     ],
 )
 def test_no_other_text_is_a_number(text: bytes) -> None:
-    assert refusal(b"prevIndex=" + text)[0] == 203
-    assert refusal(b"ttl=" + text)[0] == 202
+    assert error_of(b"prevIndex=" + text)[0] == 203
+    assert error_of(b"ttl=" + text)[0] == 202
 
 
 def test_empty_numbers_are_invalid_but_an_empty_ttl_means_no_ttl() -> None:
-    assert refusal(b"prevIndex=")[0] == 203
-    assert refusal(b"waitIndex")[0] == 203
+    assert error_of(b"prevIndex=")[0] == 203
+    assert error_of(b"waitIndex")[0] == 203
     assert parse(b"ttl=").ttl_s is None
 
 

@@ -17,11 +17,11 @@ class LeaderlessBackend(TreeBackend):
 
     def __init__(self) -> None:
         super().__init__()
-        self.refusals = 2
+        self.failures_left = 2
 
     def propose(self, command: Command) -> "asyncio.Future[Event]":
-        if self.refusals:
-            self.refusals -= 1
+        if self.failures_left:
+            self.failures_left -= 1
             raise EtcdError(RAFT_INTERNAL, b"etcdserver: request timed out")
         return super().propose(command)
 

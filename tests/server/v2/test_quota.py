@@ -27,7 +27,7 @@ def filled(keys: int, value: bytes = b"") -> Tree:
     return tree
 
 
-def is_refused(quota: Quota, asked: Command) -> bool:
+def is_rejected(quota: Quota, asked: Command) -> bool:
     try:
         quota.admit(asked)
     except EtcdError as refusal:
@@ -57,36 +57,36 @@ HARMLESS = [
 
 @pytest.mark.parametrize("asked", GROWING, ids=repr)
 def test_writes_that_may_grow_the_store_are_rejected(asked: Command) -> None:
-    assert is_refused(Quota(filled(10), 10, 0), asked)
-    assert not is_refused(Quota(filled(9), 10, 0), asked)
-    assert not is_refused(Quota(filled(10), 0, 0), asked)
+    assert is_rejected(Quota(filled(10), 10, 0), asked)
+    assert not is_rejected(Quota(filled(9), 10, 0), asked)
+    assert not is_rejected(Quota(filled(10), 0, 0), asked)
 
 
 @pytest.mark.parametrize("asked", HARMLESS, ids=repr)
 def test_writes_that_add_nothing_and_internal_writes_are_accepted(asked: Command) -> None:
-    assert not is_refused(Quota(filled(10), 10, 1), asked)
+    assert not is_rejected(Quota(filled(10), 10, 1), asked)
 
 
 def test_the_byte_quota_applies_without_a_key_quota() -> None:
     tree = filled(10, b"1234567")
-    assert is_refused(Quota(tree, 0, 100), command(SET, b"/1/new"))
-    assert not is_refused(Quota(tree, 0, 101), command(SET, b"/1/new"))
+    assert is_rejected(Quota(tree, 0, 100), command(SET, b"/1/new"))
+    assert not is_rejected(Quota(tree, 0, 101), command(SET, b"/1/new"))
 
 
 def test_a_rejection_reports_the_usage_and_the_quota() -> None:
     tree = filled(10, b"x")
-    with pytest.raises(EtcdError, match=r"10 keys of 10, 40 bytes of 1000") as refused:
+    with pytest.raises(EtcdError, match=r"10 keys of 10, 40 bytes of 1000") as rejected:
         Quota(tree, 10, 1000).admit(command(SET, b"/1/new"))
-    assert refused.value.index == tree.index
+    assert rejected.value.index == tree.index
 
 
 def test_rejections_are_counted_by_the_exceeded_quota() -> None:
     quota = Quota(filled(10, b"x"), 10, 1000)
     for _ in range(3):
-        assert is_refused(quota, command(SET, b"/1/new"))
+        assert is_rejected(quota, command(SET, b"/1/new"))
     assert quota.rejected == {Limit.QUOTA_KEYS: 3}
     quota = Quota(filled(10, b"x"), 10, 10)
-    assert is_refused(quota, command(SET, b"/1/new"))
+    assert is_rejected(quota, command(SET, b"/1/new"))
     assert quota.rejected == {Limit.QUOTA_KEYS: 1, Limit.QUOTA_BYTES: 1}
 
 
@@ -97,10 +97,10 @@ def test_writes_resume_slightly_below_the_quota_and_each_change_is_logged_once(
     tree = filled(100)
     quota = Quota(tree, 100, 0)
     for number in range(5):
-        assert is_refused(quota, command(SET, b"/1/new"))
+        assert is_rejected(quota, command(SET, b"/1/new"))
         apply(tree, command(DELETE, b"/1/%03d" % number))
     quota.check()
-    assert not is_refused(quota, command(SET, b"/1/new"))
+    assert not is_rejected(quota, command(SET, b"/1/new"))
     assert caplog.messages == [
         "quota exceeded, clients can only read and delete: 100 keys of 100",
         "usage is back within the quota, clients can write: 95 keys of 100",

@@ -9,7 +9,7 @@ from etcdpy.server.member.route_tables import CLIENT_ROUTES, CLIENT_ROUTES_WITHO
 from etcdpy.server.v2.routes import ExchangeRoute, Match, Routes
 
 
-def answer(method: str, raw: bytes, routes: Routes = CLIENT_ROUTES) -> Response:
+def response_to(method: str, raw: bytes, routes: Routes = CLIENT_ROUTES) -> Response:
     found = routes.resolve(method, raw)
     assert isinstance(found, Response)
     return found
@@ -46,7 +46,7 @@ def test_keys_are_found(raw: bytes) -> None:
 )
 @pytest.mark.parametrize("method", ["GET", "PUT", "FOO"])
 def test_other_paths_are_not_found(method: str, raw: bytes) -> None:
-    assert answer(method, raw) is wire.NOT_FOUND
+    assert response_to(method, raw) is wire.NOT_FOUND
 
 
 @pytest.mark.parametrize(
@@ -77,21 +77,21 @@ def test_a_wrong_method_gets_the_list_of_allowed_ones(raw: bytes, allowed: bytes
 
 def test_options_is_answered_everywhere_before_anything_else() -> None:
     for raw in (b"/v2/keys/a", b"/nowhere", b"/v2/keys//a"):
-        assert answer("OPTIONS", raw) == Response(200)
-    assert answer("OPTIONS", b"*").is_bare
-    assert answer("options", b"/v2/keys/a").status == 405
-    assert answer("OPTIONS", b"/nowhere", PEER_ROUTES) is wire.NOT_FOUND
+        assert response_to("OPTIONS", raw) == Response(200)
+    assert response_to("OPTIONS", b"*").is_bare
+    assert response_to("options", b"/v2/keys/a").status == 405
+    assert response_to("OPTIONS", b"/nowhere", PEER_ROUTES) is wire.NOT_FOUND
 
 
 def test_unclean_paths_are_redirected_wherever_they_lead() -> None:
-    found = answer("GET", b"/v2/keys//a?x=%20")
+    found = response_to("GET", b"/v2/keys//a?x=%20")
     assert found.status == 301
     assert b"Location: /v2/keys/a?x=%20\r\n" in found.headers
     assert found.body == b'<a href="/v2/keys/a?x=%20">Moved Permanently</a>.\n\n'
-    assert answer("PUT", b"//x") == Response(301, b"Location: /x\r\n")
-    head = answer("HEAD", b"//x")
+    assert response_to("PUT", b"//x") == Response(301, b"Location: /x\r\n")
+    head = response_to("HEAD", b"//x")
     assert (head.body, head.is_length_hidden) == (b"", True)
-    assert answer("CONNECT", b"/v2/keys//a").status == 405
+    assert response_to("CONNECT", b"/v2/keys//a").status == 405
 
 
 def test_malformed_targets_raise_an_error_for_the_caller() -> None:
@@ -99,11 +99,11 @@ def test_malformed_targets_raise_an_error_for_the_caller() -> None:
         CLIENT_ROUTES.resolve("GET", b"/%zz")
     with pytest.raises(TargetError):
         CLIENT_ROUTES.resolve("OPTIONS", b"/%zz")
-    assert answer("GET", b"*") == Response(400, is_closing=True)
+    assert response_to("GET", b"*") == Response(400, is_closing=True)
 
 
 def test_without_v2_its_paths_do_not_exist() -> None:
     for raw in (b"/v2/keys/a", b"/v2/members", b"/v2/stats/self", b"/v2/machines"):
-        assert answer("GET", raw, CLIENT_ROUTES_WITHOUT_V2) is wire.NOT_FOUND
+        assert response_to("GET", raw, CLIENT_ROUTES_WITHOUT_V2) is wire.NOT_FOUND
     assert isinstance(CLIENT_ROUTES_WITHOUT_V2.resolve("GET", b"/version"), Match)
     assert isinstance(CLIENT_ROUTES_WITHOUT_V2.resolve("GET", b"/health"), Match)

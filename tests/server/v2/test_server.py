@@ -132,8 +132,8 @@ def test_the_peer_port_has_its_own_routes_and_no_cors() -> None:
         assert b"X-Etcd-Cluster-Id: c8730d66636ff140\r\n" in members.data
         assert b"Access-Control" not in members.data
         assert exchange(server.port, request(target=b"/version")).status == 200
-        refused = exchange(server.port, request(b"PUT", b"/members"))
-        assert refused.status == 405
-        assert b"Allow: GET\r\n" in refused.data
+        rejected = exchange(server.port, request(b"PUT", b"/members"))
+        assert rejected.status == 405
+        assert b"Allow: GET\r\n" in rejected.data
         for target in (b"/", b"/health", b"/metrics", b"/v2/keys/", b"/v2/members", b"/members/"):
             assert exchange(server.port, request(target=target)).status == 404

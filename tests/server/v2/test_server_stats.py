@@ -36,22 +36,22 @@ def test_the_fields_come_in_the_apis_order() -> None:
 
 
 def test_leader_uptime_counts_from_when_the_leader_was_first_seen() -> None:
-    told = stats()
-    told.led_by(OTHER, STARTED_NS + SECOND_NS)
-    told.led_by(OTHER, STARTED_NS + 5 * SECOND_NS)
+    tracker = stats()
+    tracker.led_by(OTHER, STARTED_NS + SECOND_NS)
+    tracker.led_by(OTHER, STARTED_NS + 5 * SECOND_NS)
     leader = {"leader": "b", "uptime": "9s", "startTime": "2027-01-15T08:00:01Z"}
-    assert shown(told, 10)["leaderInfo"] == leader
-    told.led_by(THIRD, STARTED_NS + 10 * SECOND_NS)
+    assert shown(tracker, 10)["leaderInfo"] == leader
+    tracker.led_by(THIRD, STARTED_NS + 10 * SECOND_NS)
     leader = {"leader": "c", "uptime": "1s", "startTime": "2027-01-15T08:00:10Z"}
-    assert shown(told, 11)["leaderInfo"] == leader
+    assert shown(tracker, 11)["leaderInfo"] == leader
 
 
 def test_the_state_follows_leadership_changes() -> None:
-    told = stats()
+    tracker = stats()
     states = []
     for leader_id in (ME, OTHER, ME):
-        told.led_by(leader_id, STARTED_NS)
-        states.append(shown(told, 1)["state"])
+        tracker.led_by(leader_id, STARTED_NS)
+        states.append(shown(tracker, 1)["state"])
     assert states == ["StateLeader", "StateFollower", "StateLeader"]
 
 

@@ -1,6 +1,6 @@
 """A minimal backend for the v3 services: a single member without a log, network or disk.
 
-While `is_held` is set, commands wait for `apply` and reads for `make_current`, so that a test
+While `is_held` is set, commands wait for `apply` and reads for `complete_reads`, so that a test
 controls what happens between a request and its response.
 """
 
@@ -82,7 +82,7 @@ class SmallBackend:
         self.cluster_version = CLUSTER_VERSION
         self.reported = ReportedVersion()
         self.size = DbSize(self.kv_machine)
-        self.refusal: EtcdError | None = None
+        self.rejection: EtcdError | None = None
         self.is_held = False  # commands and reads wait
         self.proposed: list[tuple[Command, Outcome]] = []
         self.reading: list[Outcome] = []
@@ -92,8 +92,8 @@ class SmallBackend:
         self.take_note: Callable[[int, bytes], None] = lambda _member, _note: None
 
     def propose(self, command: Command, waiter: Outcome) -> None:
-        if self.refusal is not None:
-            raise self.refusal
+        if self.rejection is not None:
+            raise self.rejection
         self.proposed.append((command, waiter))
         if not self.is_held:
             self.apply()
@@ -129,13 +129,13 @@ class SmallBackend:
         self.take_note = take
 
     def linearize(self, waiter: Outcome) -> None:
-        if self.refusal is not None:
-            raise self.refusal
+        if self.rejection is not None:
+            raise self.rejection
         self.reading.append(waiter)
         if not self.is_held:
-            self.make_current()
+            self.complete_reads()
 
-    def make_current(self) -> None:
+    def complete_reads(self) -> None:
         """Complete the pending linearizable reads."""
         reading, self.reading = self.reading, []
         for waiter in reading:

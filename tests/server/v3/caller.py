@@ -52,7 +52,7 @@ class Caller(Client):
         data = request if isinstance(request, bytes) else request.SerializeToString()
         return self.ask(f"/etcdserverpb.{method}", data, *fields)
 
-    def answer(self, kind: type[M], stream: int) -> M:
+    def response_of(self, kind: type[M], stream: int) -> M:
         """Return the response of a call that has succeeded."""
         assert self.status(stream) == (0, "")
         (data,) = self.messages(stream)
@@ -60,9 +60,9 @@ class Caller(Client):
 
     def call(self, method: str, request: Message, kind: type[M], *fields: tuple[str, str]) -> M:
         """Make a call and return its response."""
-        return self.answer(kind, self.open(method, request, *fields))
+        return self.response_of(kind, self.open(method, request, *fields))
 
-    def refusal(
+    def rejection(
         self, method: str, request: Message | bytes, *fields: tuple[str, str]
     ) -> tuple[int, str]:
         """Make a call that must fail, and return its status."""

@@ -26,7 +26,7 @@ class Stream(Generic[M]):
         self.caller.send(self.number, data, is_last=is_last)
         self.caller.turn()
 
-    def hear(self) -> list[M]:
+    def receive(self) -> list[M]:
         """Return the responses that have arrived since the last call of this method."""
         self.caller.turn()
         messages = self.caller.messages(self.number)
@@ -44,7 +44,7 @@ class Stream(Generic[M]):
         self.caller.h2.reset_stream(self.number)
         self.caller.turn()
 
-    def take(self, size_bytes: int) -> None:
+    def open_window(self, size_bytes: int) -> None:
         """Open the flow-control window by `size_bytes`, for a client that is not reading."""
         self.caller.h2.increment_flow_control_window(size_bytes, self.number)
         self.caller.h2.increment_flow_control_window(size_bytes)

@@ -18,8 +18,8 @@ def test_the_member_list_is_local_or_linearizable() -> None:
     assert list(member.peerURLs) == ["http://127.0.0.1:2380"]
     assert list(member.clientURLs) == ["http://127.0.0.1:2379"]
     assert waiting not in caller.ended
-    backend.make_current()
+    backend.complete_reads()
     caller.turn()
-    assert caller.answer(rpc.MemberListResponse, waiting) == found
+    assert caller.response_of(rpc.MemberListResponse, waiting) == found
     broken = (13, "grpc: error unmarshalling request: unexpected EOF")
-    assert caller.refusal("Cluster/MemberList", b"\x0a\x05") == broken
+    assert caller.rejection("Cluster/MemberList", b"\x0a\x05") == broken

@@ -82,10 +82,10 @@ def test_a_failed_compaction_is_retried_after_a_tenth_of_the_period(
 ) -> None:
     backend, caller = writing(Retention(period_ns=10 * S))
     caller.pass_time(9.5)
-    backend.refusal = EtcdError(121, b"etcdserver: too many requests")
+    backend.rejection = EtcdError(121, b"etcdserver: too many requests")
     with caplog.at_level(logging.INFO, "etcdpy.compactor"):
         caller.pass_time(1)
-        backend.refusal = None
+        backend.rejection = None
         caller.pass_time(1)
     assert backend.kv_machine.store.compacted == 1
     assert [record.getMessage() for record in caplog.records] == [

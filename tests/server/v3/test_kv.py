@@ -44,11 +44,11 @@ def reading(*requests: rpc.RangeRequest) -> rpc.TxnRequest:
 
 def test_a_put_can_be_read_back() -> None:
     caller = Caller(SmallBackend())
-    answer = caller.call("KV/Put", put(b"foo", b"bar"), rpc.PutResponse)
-    header = answer.header
+    response = caller.call("KV/Put", put(b"foo", b"bar"), rpc.PutResponse)
+    header = response.header
     assert (header.cluster_id, header.member_id, header.raft_term) == (CLUSTER_ID, MEMBER_ID, 2)
     assert header.revision == 2
-    assert not answer.HasField("prev_kv")
+    assert not response.HasField("prev_kv")
     found = caller.call("KV/Range", FOO, rpc.RangeResponse)
     assert (found.count, found.more, found.header) == (1, False, header)
     assert [(kv.key, kv.value, kv.mod_revision) for kv in found.kvs] == [(b"foo", b"bar", 2)]
@@ -99,13 +99,13 @@ def test_a_linearizable_read_waits_and_sees_the_writes_before_its_read_index() -
     assert caller.ended >= set(at_once)
     writing = caller.open("KV/Put", put(b"foo"))
     backend.apply()
-    backend.make_current()
+    backend.complete_reads()
     caller.turn()
-    assert caller.answer(rpc.PutResponse, writing).header.revision == 2
-    assert caller.answer(rpc.RangeResponse, waiting[0]).count == 1
-    responses = caller.answer(rpc.TxnResponse, waiting[1]).responses
+    assert caller.response_of(rpc.PutResponse, writing).header.revision == 2
+    assert caller.response_of(rpc.RangeResponse, waiting[0]).count == 1
+    responses = caller.response_of(rpc.TxnResponse, waiting[1]).responses
     assert [response.response_range.count for response in responses] == [1, 1]
-    assert caller.answer(rpc.TxnResponse, comparing).succeeded
+    assert caller.response_of(rpc.TxnResponse, comparing).succeeded
 
 
 def test_a_read_only_transaction_is_not_proposed() -> None:
@@ -134,7 +134,7 @@ def test_a_large_response_is_produced_as_the_client_reads_it() -> None:
     caller.h2.increment_flow_control_window(1_000_000, stream)
     caller.h2.increment_flow_control_window(1_000_000)
     caller.turn()
-    found = caller.answer(rpc.RangeResponse, stream)
+    found = caller.response_of(rpc.RangeResponse, stream)
     assert found.ByteSize() > 5 * PIECE_BYTES
     assert [kv.key for kv in found.kvs] == [b"%03d" % number for number in range(200)]
     assert list(gone.prev_kvs) == list(found.kvs)
@@ -146,9 +146,9 @@ def test_other_clients_are_served_during_a_read_of_all_keys() -> None:
     for number in range(10 * KEYS_PER_SLICE):
         backend.kv_machine.store.put(b"%05d" % number, b"", 0)
     backend.kv_machine.store.commit()
-    looks = count()
+    polls = count()
     caller = Caller(
-        backend, lambda: next(looks) * ITERATION_BUDGET_S
+        backend, lambda: next(polls) * ITERATION_BUDGET_S
     )  # each slice takes a whole event loop iteration
     streams = [caller.begin("/etcdserverpb.KV/Range") for _ in range(3)]
     for stream in streams:
@@ -162,8 +162,8 @@ def test_other_clients_are_served_during_a_read_of_all_keys() -> None:
     assert not caller.ended
     caller.turn()
     for stream in streams:
-        answer = caller.answer(rpc.RangeResponse, stream)
-        assert answer.count == 10 * KEYS_PER_SLICE + (answer.header.revision > 2)
+        response = caller.response_of(rpc.RangeResponse, stream)
+        assert response.count == 10 * KEYS_PER_SLICE + (response.header.revision > 2)
 
 
 def test_a_read_stops_when_its_client_disconnects() -> None:
@@ -189,8 +189,8 @@ def test_a_physical_compaction_responds_once_the_history_is_removed() -> None:
     assert caller.call("KV/Compact", request, rpc.CompactionResponse).header.revision == 4
     assert backend.kv_machine.sweeper.is_done
     compacted = (11, "etcdserver: mvcc: required revision has been compacted")
-    assert caller.refusal("KV/Compact", request) == compacted
-    assert caller.refusal("KV/Range", rpc.RangeRequest(key=b"foo", revision=3)) == compacted
+    assert caller.rejection("KV/Compact", request) == compacted
+    assert caller.rejection("KV/Range", rpc.RangeRequest(key=b"foo", revision=3)) == compacted
 
 
 @pytest.mark.parametrize(("method", "request_"), [*WRITES, ("KV/Range", FOO)])
@@ -199,13 +199,13 @@ def test_a_member_that_cannot_serve_rejects_every_call(method: str, request_: Me
     caller = Caller(backend)
     backend.raft.leader_id = 0
     caller.call(method, request_, rpc.PutResponse)  # every response begins with a header
-    assert caller.refusal(method, request_, HAS_LEADER) == (14, "etcdserver: no leader")
+    assert caller.rejection(method, request_, HAS_LEADER) == (14, "etcdserver: no leader")
     backend.is_learner = True
-    refusal = (14, "etcdserver: rpc not supported for learner")
-    assert caller.refusal(method, request_, HAS_LEADER) == refusal
+    rejection = (14, "etcdserver: rpc not supported for learner")
+    assert caller.rejection(method, request_, HAS_LEADER) == rejection
     backend.supports_v3 = False
-    assert caller.refusal(method, request_, HAS_LEADER) == (14, "etcdserver: not capable")
-    assert caller.refusal(method, b"\xff")[0] == 13  # but a malformed message is reported first
+    assert caller.rejection(method, request_, HAS_LEADER) == (14, "etcdserver: not capable")
+    assert caller.rejection(method, b"\xff")[0] == 13  # but a malformed message is reported first
 
 
 def test_a_learner_serves_serializable_reads() -> None:
@@ -222,29 +222,29 @@ def test_invalid_requests_are_rejected_before_they_are_proposed() -> None:
         (rpc.PutRequest, "Put"),
         (rpc.DeleteRangeRequest, "DeleteRange"),
     ):
-        assert caller.refusal(f"KV/{method}", kind()) == no_key
+        assert caller.rejection(f"KV/{method}", kind()) == no_key
     long = reading(FOO, FOO, FOO, FOO)
     too_many = (3, "etcdserver: too many operations in txn request")
-    assert caller.refusal("KV/Txn", long) == too_many
+    assert caller.rejection("KV/Txn", long) == too_many
     deep = b""
     for _ in range(200):
         deep = length_delimited(b"\x12", length_delimited(b"\x22", deep))
-    assert caller.refusal("KV/Txn", deep) == too_many
+    assert caller.rejection("KV/Txn", deep) == too_many
     too_large = (3, "etcdserver: request is too large")
-    assert caller.refusal("KV/Put", put(b"foo", b"x" * 980)) == too_large
+    assert caller.rejection("KV/Put", put(b"foo", b"x" * 980)) == too_large
     caller.call("KV/Put", put(b"foo", b"x" * 970), rpc.PutResponse)
     wrong = "grpc: error unmarshalling request: proto: wrong wireType = 0 for field Key"
-    assert caller.refusal("KV/Range", b"\x08\x01") == (13, wrong)
+    assert caller.rejection("KV/Range", b"\x08\x01") == (13, wrong)
 
 
 @pytest.mark.parametrize(("method", "request_"), [*WRITES, ("KV/Range", FOO)])
 def test_backend_errors_become_grpc_statuses(method: str, request_: Message) -> None:
     backend = SmallBackend()
     caller = Caller(backend)
-    backend.refusal = EtcdError(TOO_MANY_REQUESTS, b"etcdserver: too many requests")
-    assert caller.refusal(method, request_) == (8, "etcdserver: too many requests")
-    backend.refusal = EtcdError(RAFT_INTERNAL, b"etcdserver: server stopped")
-    assert caller.refusal(method, request_) == (14, "etcdserver: server stopped")
+    backend.rejection = EtcdError(TOO_MANY_REQUESTS, b"etcdserver: too many requests")
+    assert caller.rejection(method, request_) == (8, "etcdserver: too many requests")
+    backend.rejection = EtcdError(RAFT_INTERNAL, b"etcdserver: server stopped")
+    assert caller.rejection(method, request_) == (14, "etcdserver: server stopped")
 
 
 @pytest.mark.parametrize(
@@ -294,7 +294,7 @@ def test_an_internal_error_ends_only_its_call(
     ((_, waiter),) = backend.proposed
     waiter.set_result(None)
     backend.kv_machine.store = None  # type: ignore[assignment]
-    backend.make_current()
+    backend.complete_reads()
     caller.turn()
     assert caller.status(writing) == caller.status(reading_) == (13, "internal error")
     assert "unexpected error in the handler" in caplog.text

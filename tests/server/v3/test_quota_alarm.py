@@ -157,13 +157,13 @@ def test_a_member_waits_for_a_leader_and_retries_a_failed_proposal(
     member: QuotaMember, caplog: pytest.LogCaptureFixture
 ) -> None:
     member.compact()
-    member.backend.raft.leader_id, member.backend.refusal = 0, EtcdError(STOPPED)
+    member.backend.raft.leader_id, member.backend.rejection = 0, EtcdError(STOPPED)
     assert member.alarms_after(100) == [OWN]
     assert "failed to clear" not in caplog.text
     member.backend.raft.leader_id = 7
     assert member.alarms_after(1) == [OWN]
     assert "failed to clear the NOSPACE alarm" in caplog.text
-    member.backend.refusal = None
+    member.backend.rejection = None
     assert member.alarms_after(1) == []
 
 

@@ -192,7 +192,7 @@ def test_a_slice_reads_a_bounded_number_of_keys_also_when_it_only_counts() -> No
 def test_rejected_requests(fields, status) -> None:
     backend = SmallBackend()
     compact(backend.kv_machine.store, fill(backend.kv_machine.store, 1, b""))
-    assert Caller(backend).refusal(METHOD, rpc.RangeRequest(**ALL | fields)) == status
+    assert Caller(backend).rejection(METHOD, rpc.RangeRequest(**ALL | fields)) == status
 
 
 def test_only_a_serializable_stream_starts_without_a_quorum() -> None:
@@ -203,7 +203,7 @@ def test_only_a_serializable_stream_starts_without_a_quorum() -> None:
     local = caller.open(METHOD, rpc.RangeRequest(**ALL, serializable=True))
     assert (merged(caller, local).count, waiting in caller.ended) == (0, False)
     fill(backend.kv_machine.store, 2, b"")
-    backend.make_current()
+    backend.complete_reads()
     caller.turn()
     assert merged(caller, waiting).count == 2
 
@@ -211,5 +211,5 @@ def test_only_a_serializable_stream_starts_without_a_quorum() -> None:
 def test_a_learner_rejects_even_a_serializable_stream() -> None:
     backend = SmallBackend()
     backend.is_learner = True
-    status = Caller(backend).refusal(METHOD, rpc.RangeRequest(**ALL, serializable=True))
+    status = Caller(backend).rejection(METHOD, rpc.RangeRequest(**ALL, serializable=True))
     assert status == (14, "etcdserver: rpc not supported for learner")

@@ -19,22 +19,22 @@ from tests.server.v3.backend import SmallBackend
 def test_compacted_history_is_removed_in_slices() -> None:
     keys, loop = KVStateMachine(), Loop()
     sweeper = CompactionRunner(keys, loop.call_later)
-    told: list[int] = []
-    sweeper.when_done(lambda: told.append(0))
+    notified: list[int] = []
+    sweeper.when_done(lambda: notified.append(0))
     sweeper.on_applied()
-    assert told == [0]
+    assert notified == [0]
     assert not loop.later
     for _ in range(2 * CHANGES_PER_SLICE):
         keys.store.put(b"foo", b"", 0)
         keys.store.commit()
     compact(keys.store, keys.store.revision)
     sweeper.on_applied()
-    sweeper.when_done(lambda: told.append(1))
+    sweeper.when_done(lambda: notified.append(1))
     assert len(loop.later) == 1
     loop.pass_time(PAUSE_S)
-    assert told == [0]
+    assert notified == [0]
     loop.pass_time(2 * PAUSE_S)
-    assert told == [0, 1]
+    assert notified == [0, 1]
     assert not loop.later
 
 

@@ -14,7 +14,7 @@ from etcdpy.store.engine import directory as directory_module
 from etcdpy.store.engine.directory import DamagedFileError, VersionDirectory
 from etcdpy.store.engine.writing import FileWriter
 from etcdpy.store.files import ROOM_BYTES_MIN
-from tests.server.engine.rig import Disk
+from tests.server.engine.simulated_member import Disk
 from tests.store.simulated_files import SimulatedFiles
 
 PATH = "/versions"

@@ -14,7 +14,7 @@ from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl
 from tests.cli.etcdctl.here import run
 from tests.cli.etcdctl.v2.ours import OurCtl
 from tests.harness.process import Kind, Member, wait_until
-from tests.server.backup.shipping.rig import QUICK
+from tests.server.backup.shipping.helpers import QUICK
 
 pytestmark = LEAVES_SOCKETS
 

@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.server.backup.shipping.rig import Backup
+from tests.server.backup.shipping.helpers import Backup
 
 
 @pytest.fixture

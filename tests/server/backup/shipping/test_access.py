@@ -11,7 +11,7 @@ from etcdpy.server.backup.envelope import read_key_file
 from etcdpy.server.backup.target import BackupError
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
-from tests.server.backup.shipping.rig import (
+from tests.server.backup.shipping.helpers import (
     DEADLINE_S,
     Backup,
     metric,

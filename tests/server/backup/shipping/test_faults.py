@@ -13,7 +13,7 @@ from etcdpy.server.backup.directory import DirectoryTarget
 from etcdpy.server.backup.shipping import checkpoints, session, shipper
 from tests.harness.metrics import metrics
 from tests.harness.process import Launcher, wait_until
-from tests.server.backup.shipping.rig import (
+from tests.server.backup.shipping.helpers import (
     DEADLINE_S,
     Backup,
     metric,

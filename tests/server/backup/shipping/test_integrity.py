@@ -14,7 +14,7 @@ from tests.harness.clock import write_offset
 from tests.harness.process import Kind, Launcher, Member, run_to_end, wait_until
 from tests.harness.releases import FORMAT_5, unpack_release
 from tests.harness.shipping import key_flag
-from tests.server.backup.shipping.rig import (
+from tests.server.backup.shipping.helpers import (
     DEADLINE_S,
     Backup,
     metric,

@@ -11,7 +11,7 @@ from etcdpy.exceptions import ConfigError
 from etcdpy.server.backup.shipping import session
 from etcdpy.server.restore.continuous.verification import verify_backup
 from tests.harness.process import Kind, Launcher, run_to_end, wait_until
-from tests.server.backup.shipping.rig import (
+from tests.server.backup.shipping.helpers import (
     DEADLINE_S,
     Backup,
     metric,

@@ -151,6 +151,12 @@ def test_a_slow_target_is_logged_twice_a_minute(caplog: pytest.LogCaptureFixture
 
 
 def test_only_a_url_with_credentials_is_masked() -> None:
-    words = ["--backup-url=s3://a:b@c", "--backup-url", "s3://c?key=d", "--backup-url", "s3://c"]
+    arguments = [
+        "--backup-url=s3://a:b@c",
+        "--backup-url",
+        "s3://c?key=d",
+        "--backup-url",
+        "s3://c",
+    ]
     masked = ["--backup-url=********", "--backup-url", "********", "--backup-url", "s3://c"]
-    assert redact_command_line(words) == masked
+    assert redact_command_line(arguments) == masked

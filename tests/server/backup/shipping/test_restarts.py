@@ -1,7 +1,7 @@
 """A restart keeps the entries that a snapshot covers but the backup lacks."""
 
 from tests.harness.process import Launcher
-from tests.server.backup.shipping.rig import Backup, metric, put, served, start, wait_shipped
+from tests.server.backup.shipping.helpers import Backup, metric, put, served, start, wait_shipped
 
 pytest_plugins = ("tests.harness.plugin",)
 

@@ -10,7 +10,15 @@ from etcdpy.server.restore.continuous.verification import verify_backup
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Launcher, Member
 from tests.harness.releases import FORMAT_4, unpack_release
-from tests.server.backup.shipping.rig import Backup, metric, put, served, start, tune, wait_shipped
+from tests.server.backup.shipping.helpers import (
+    Backup,
+    metric,
+    put,
+    served,
+    start,
+    tune,
+    wait_shipped,
+)
 
 pytest_plugins = ("tests.harness.plugin",)
 

@@ -62,12 +62,12 @@ def test_members_fetch_their_samples_with_mutual_tls(tmp_path):
     flags = (*files.flags(), *files.flags("peer-"))
     with SecureCluster(Kind.ETCDPY, tmp_path, 2, *flags, tls=files.context()) as cluster:
         cluster.start()
-        words = ["top", "-w", "json", f"--endpoints={cluster.members[0].client_url}"]
-        words += [f"--cacert={files.authority.path}"]
-        words += [f"--cert={files.client.cert}", f"--key={files.client.key}"]
+        arguments = ["top", "-w", "json", f"--endpoints={cluster.members[0].client_url}"]
+        arguments += [f"--cacert={files.authority.path}"]
+        arguments += [f"--cert={files.client.cert}", f"--key={files.client.key}"]
 
         def is_healthy():
-            report = json.loads(run(words, {}, b"", "/")[1])
+            report = json.loads(run(arguments, {}, b"", "/")[1])
             return [member["is_healthy"] for member in report["members"]] == [True, True]
 
         wait_until(is_healthy, DEADLINE_S, "both members are healthy")

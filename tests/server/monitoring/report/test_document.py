@@ -161,19 +161,19 @@ def test_the_sample_of_a_release_without_self_healing_is_accepted():
 
 
 def test_a_damaged_sample_is_rejected_or_yields_a_valid_report():
-    chance, data, accepted_count = random.Random(35), encode_sample(FULL), 0
+    rng, data, accepted_count = random.Random(35), encode_sample(FULL), 0
     values = [None, True, -1, 0, 2**64 - 1, 0.0, 1e308, float("nan"), "x", b"x" * 300, [], [[]], {}]
     for _ in range(3000):
-        if chance.random() < 0.5:
-            at = chance.randrange(len(data))
-            damaged = data[:at] + chance.randbytes(1) + data[at + chance.randrange(3) :]
+        if rng.random() < 0.5:
+            at = rng.randrange(len(data))
+            damaged = data[:at] + rng.randbytes(1) + data[at + rng.randrange(3) :]
         else:
             node = root = msgpack.unpackb(data, strict_map_key=False)
-            while isinstance(child := node[at := chance.randrange(len(node))], list) and child:
-                if chance.random() < 0.2:
+            while isinstance(child := node[at := rng.randrange(len(node))], list) and child:
+                if rng.random() < 0.2:
                     break
                 node = child
-            node[at] = chance.choice(values)
+            node[at] = rng.choice(values)
             damaged = msgpack.packb(root)
         try:
             decoded = decode_sample(damaged)

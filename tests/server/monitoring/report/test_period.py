@@ -141,7 +141,7 @@ def test_members_without_records_are_named_and_distort_no_rate():
 
 
 @pytest.mark.parametrize(
-    ("words", "error"),
+    ("message", "error"),
     [
         (["--until=1m"], "--until needs --since"),
         (["--since=soon"], "--since is neither an age"),
@@ -151,8 +151,8 @@ def test_members_without_records_are_named_and_distort_no_rate():
         (["--since=1m"], "older release"),
     ],
 )
-def test_a_period_that_cannot_be_shown_is_an_error(words, error):
+def test_a_period_that_cannot_be_shown_is_an_error(message, error):
     with serving(make_report()) as server:
-        code, out, err = top(server.address, *words)
+        code, out, err = top(server.address, *message)
     assert (bool(code), out) == (True, "")
     assert error in err

@@ -27,8 +27,8 @@ def check_rows(url, make_requests, expected, **credentials):
     return report
 
 
-def top(url, *words):
-    code, out, err = run(["top", "-w", "json", *words], {"ETCDCTL_ENDPOINTS": url}, b"", "/")
+def top(url, *arguments):
+    code, out, err = run(["top", "-w", "json", *arguments], {"ETCDCTL_ENDPOINTS": url}, b"", "/")
     return json.loads(out)["v2_user"] if code == 0 else err.decode()
 
 

@@ -81,37 +81,37 @@ class Proxied:
         self.port = InProcessServer(self.methods, GrpcLimits(), loop)
         self.client = self.port.connect()
 
-    async def ask(self, method: str, request: Message, kind: type[A], *metadata: Field) -> A:
+    async def call(self, method: str, request: Message, kind: type[A], *metadata: Field) -> A:
         """Call `Service/Method` and return the response."""
         message = request.SerializeToString()
-        answer = await self.client.call(f"/etcdserverpb.{method}", message, metadata=metadata)
-        assert answer.status.is_ok, answer.status
-        return kind.FromString(answer.message)
+        response = await self.client.call(f"/etcdserverpb.{method}", message, metadata=metadata)
+        assert response.status.is_ok, response.status
+        return kind.FromString(response.message)
 
-    async def guard(self, *names: str) -> dict[str, Field]:
+    async def enable_auth(self, *names: str) -> dict[str, Field]:
         """Enable authentication, and return each user's token. Only `root` has permissions."""
         for name in names:
             user = rpc_pb2.AuthUserAddRequest(name=name, password="p")
-            await self.ask("Auth/UserAdd", user, rpc_pb2.AuthUserAddResponse)
+            await self.call("Auth/UserAdd", user, rpc_pb2.AuthUserAddResponse)
         role = rpc_pb2.AuthRoleAddRequest(name="root")
-        await self.ask("Auth/RoleAdd", role, rpc_pb2.AuthRoleAddResponse)
+        await self.call("Auth/RoleAdd", role, rpc_pb2.AuthRoleAddResponse)
         grant = rpc_pb2.AuthUserGrantRoleRequest(user="root", role="root")
-        await self.ask("Auth/UserGrantRole", grant, rpc_pb2.AuthUserGrantRoleResponse)
+        await self.call("Auth/UserGrantRole", grant, rpc_pb2.AuthUserGrantRoleResponse)
         on = rpc_pb2.AuthEnableRequest()
-        await self.ask("Auth/AuthEnable", on, rpc_pb2.AuthEnableResponse)
+        await self.call("Auth/AuthEnable", on, rpc_pb2.AuthEnableResponse)
         tokens = {}
         for name in names:
             login = rpc_pb2.AuthenticateRequest(name=name, password="p")
-            answer = await self.ask("Auth/Authenticate", login, rpc_pb2.AuthenticateResponse)
-            tokens[name] = b"token", answer.token.encode()
+            response = await self.call("Auth/Authenticate", login, rpc_pb2.AuthenticateResponse)
+            tokens[name] = b"token", response.token.encode()
         return tokens
 
     async def put(self, key: bytes, value: bytes = b"", lease: int = 0) -> int:
         """Set a key; return the revision."""
         request = rpc_pb2.PutRequest(key=key, value=value, lease=lease)
-        return (await self.ask("KV/Put", request, rpc_pb2.PutResponse)).header.revision
+        return (await self.call("KV/Put", request, rpc_pb2.PutResponse)).header.revision
 
-    async def put_behind(self, key: bytes, value: bytes = b"") -> None:
+    async def put_directly(self, key: bytes, value: bytes = b"") -> None:
         """Set a key directly on the member, bypassing the proxy."""
         message = rpc_pb2.PutRequest(key=key, value=value).SerializeToString()
         assert (await self.member.call("/etcdserverpb.KV/Put", message)).status.is_ok
@@ -119,8 +119,8 @@ class Proxied:
     async def get(self, key: bytes, end: bytes = b"", **options: int) -> list[tuple[bytes, bytes]]:
         """Return keys with their values."""
         request = rpc_pb2.RangeRequest(key=key, range_end=end, **options)
-        answer = await self.ask("KV/Range", request, rpc_pb2.RangeResponse)
-        return [(pair.key, pair.value) for pair in answer.kvs]
+        response = await self.call("KV/Range", request, rpc_pb2.RangeResponse)
+        return [(pair.key, pair.value) for pair in response.kvs]
 
 
 class Watching:
@@ -133,12 +133,12 @@ class Watching:
         """Create a watch and return the response."""
         create = rpc_pb2.WatchCreateRequest(key=key, range_end=end, **options)  # type: ignore[arg-type]
         self.send(create_request=create)
-        return await self.hear()
+        return await self.receive()
 
     def send(self, **request: object) -> None:
         self.stream.send(rpc_pb2.WatchRequest(**request).SerializeToString())  # type: ignore[arg-type]
 
-    async def hear(self) -> rpc_pb2.WatchResponse:
+    async def receive(self) -> rpc_pb2.WatchResponse:
         """Return the next response."""
         async with asyncio.timeout(DEADLINE_S):
             message = await self.stream.receive()
@@ -149,11 +149,11 @@ class Watching:
         """Return the next events, as `KEY=VALUE`, or `-KEY` for a deletion."""
         found: list[str] = []
         while len(found) < count:
-            found += map(shown, (await self.hear()).events)
+            found += map(format_event, (await self.receive()).events)
         return found
 
 
-def shown(event: kv_pb2.Event) -> str:
+def format_event(event: kv_pb2.Event) -> str:
     """Format an event as `KEY=VALUE` or `-KEY`."""
     key = event.kv.key.decode()
     return f"-{key}" if event.type == kv_pb2.Event.DELETE else f"{key}={event.kv.value.decode()}"

@@ -15,8 +15,8 @@ from tests.server.proxy.grpc.proxied import Proxied, run, until
 async def addresses(proxied: Proxied) -> list[str]:
     """Return the addresses in the member list that a client receives."""
     request = rpc_pb2.MemberListRequest()
-    answer = await proxied.ask("Cluster/MemberList", request, rpc_pb2.MemberListResponse)
-    return [url for member in answer.members for url in member.clientURLs]
+    response = await proxied.call("Cluster/MemberList", request, rpc_pb2.MemberListResponse)
+    return [url for member in response.members for url in member.clientURLs]
 
 
 def test_alone_a_proxy_is_the_only_member() -> None:
@@ -35,8 +35,12 @@ def test_proxies_with_the_same_prefix_are_listed_while_they_run() -> None:
         while len(await addresses(proxied)) < 2:
             pass
         (_, value), _ = await proxied.get(b"proxies/", b"proxies0")
-        said = json.loads(value)
-        assert (said["Op"], said["Addr"], *json.loads(said["Metadata"])) == (0, "proxy:1", "name")
+        registered = json.loads(value)
+        assert (registered["Op"], registered["Addr"], *json.loads(registered["Metadata"])) == (
+            0,
+            "proxy:1",
+            "name",
+        )
         await proxied.put(b"proxies/strange", b"no such thing")
         assert await addresses(proxied) == ["proxy:1", "proxy:2"]
         registration[1].cancel()
@@ -59,7 +63,7 @@ def test_a_proxy_whose_lease_is_gone_registers_again(monkeypatch: pytest.MonkeyP
             while not (leases := await leases_of(proxied)):
                 pass
             request = rpc_pb2.LeaseRevokeRequest(ID=leases[0])
-            await proxied.ask("Lease/LeaseRevoke", request, rpc_pb2.LeaseRevokeResponse)
+            await proxied.call("Lease/LeaseRevoke", request, rpc_pb2.LeaseRevokeResponse)
         while not await proxied.get(b"proxies/proxy:1"):
             pass
         registration.cancel()
@@ -87,5 +91,5 @@ def test_a_proxy_whose_member_is_silent_registers_again(monkeypatch: pytest.Monk
 
 async def leases_of(proxied: Proxied) -> list[int]:
     request = rpc_pb2.LeaseLeasesRequest()
-    answer = await proxied.ask("Lease/LeaseLeases", request, rpc_pb2.LeaseLeasesResponse)
-    return [lease.ID for lease in answer.leases]
+    response = await proxied.call("Lease/LeaseLeases", request, rpc_pb2.LeaseLeasesResponse)
+    return [lease.ID for lease in response.leases]

@@ -34,13 +34,13 @@ async def write(client: Client, value: int, timeout_s: float) -> bool:
 
 async def listen(stream: Stream, last: bytes) -> list[tuple[int, bytes]]:
     """Return the revision and value of each event, up to the last one."""
-    heard: list[tuple[int, bytes]] = []
-    while not heard or heard[-1][1] != last:
+    received: list[tuple[int, bytes]] = []
+    while not received or received[-1][1] != last:
         message = await stream.receive()
         assert message is not None, stream.status
         for event in rpc_pb2.WatchResponse.FromString(message).events:
-            heard.append((event.kv.mod_revision, event.kv.value))
-    return heard
+            received.append((event.kv.mod_revision, event.kv.value))
+    return received
 
 
 def test_watches_continue_without_a_gap_when_their_member_is_killed(tmp_path: Path) -> None:
@@ -67,7 +67,7 @@ def test_watches_continue_without_a_gap_when_their_member_is_killed(tmp_path: Pa
                         assert value >= WRITES_COUNT // 2
                     acknowledged.append(b"%d" % value)
                 first, *others = await asyncio.gather(*listening)
-                assert all(heard == first for heard in others)
+                assert all(received == first for received in others)
                 revisions = [revision for revision, _ in first]
                 assert revisions == list(range(revisions[0], revisions[0] + len(revisions)))
                 assert list(dict.fromkeys(value for _, value in first)) == acknowledged

@@ -38,8 +38,8 @@ SUITE, OPENSSL_SUITE = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "ECDHE-ECDSA-A
 SETTINGS, PING, MAX_CONCURRENT_STREAMS = 4, 6, 3
 
 
-def declared_settings(words: str) -> Settings:
-    return Settings(**parse_flags(words.split(), grpc_proxy_command.FLAGS))
+def declared_settings(arguments: str) -> Settings:
+    return Settings(**parse_flags(arguments.split(), grpc_proxy_command.FLAGS))
 
 
 def launched(proxy: GrpcProxy) -> GrpcProxy:
@@ -244,10 +244,10 @@ def test_srv_records_without_tls_need_insecure_discovery(monkeypatch: pytest.Mon
         return [Record("m1.ex.test.", 1)]
 
     monkeypatch.setattr(srv, "lookup_srv", lookup_srv)
-    words = "--discovery-srv ex.test --discovery-srv-name blue --endpoints given.test:1"
+    arguments = "--discovery-srv ex.test --discovery-srv-name blue --endpoints given.test:1"
     for flag, found in (("", "given.test:1"), ("--insecure-discovery", "http://m1.ex.test:1")):
         assert [
-            *asyncio.run(grpc_proxy.resolve_endpoints(declared_settings(f"{words} {flag}")))
+            *asyncio.run(grpc_proxy.resolve_endpoints(declared_settings(f"{arguments} {flag}")))
         ] == [found]
 
 

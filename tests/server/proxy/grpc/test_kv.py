@@ -16,7 +16,7 @@ def test_a_read_is_cached_until_its_keys_are_written_through_the_proxy() -> None
         proxied = Proxied()
         await proxied.put(b"a", b"1")
         assert await proxied.get(b"a") == [(b"a", b"1")]  # this also fills the cache
-        await proxied.put_behind(b"a", b"2")
+        await proxied.put_directly(b"a", b"2")
         await proxied.put(b"b")
         before = proxied.member.asked["Range"]
         assert await proxied.get(b"a", serializable=True) == [(b"a", b"1")]
@@ -39,10 +39,10 @@ def test_a_transaction_invalidates_every_key_that_it_may_change(branch: str) -> 
         request = rpc_pb2.TxnRequest(**{branch: [inner]})
         if branch == "failure":
             request.compare.add(key=b"a", version=9, target=rpc_pb2.Compare.VERSION)
-        await proxied.ask("KV/Txn", request, rpc_pb2.TxnResponse)
+        await proxied.call("KV/Txn", request, rpc_pb2.TxnResponse)
         assert len(await proxied.get(b"a", b"c", serializable=True)) == 2
         delete = rpc_pb2.DeleteRangeRequest(key=b"\0", range_end=b"\0")
-        await proxied.ask("KV/DeleteRange", delete, rpc_pb2.DeleteRangeResponse)
+        await proxied.call("KV/DeleteRange", delete, rpc_pb2.DeleteRangeResponse)
         assert await proxied.get(b"a", b"c", serializable=True) == []
 
     run(test)
@@ -56,7 +56,7 @@ def test_a_watch_event_invalidates_the_cached_key() -> None:
         watching = Watching(proxied.client)
         await watching.begin(b"a", b"b")
         assert await proxied.get(b"a", serializable=True) == []
-        await proxied.put_behind(b"a", b"1")
+        await proxied.put_directly(b"a", b"1")
         assert await watching.events(1) == ["a=1"]
         assert await proxied.get(b"a", serializable=True) == [(b"a", b"1")]
 
@@ -67,11 +67,11 @@ def test_a_lease_revocation_empties_the_cache() -> None:
     async def test() -> None:
         proxied = Proxied()
         grant = rpc_pb2.LeaseGrantRequest(TTL=60, ID=7)
-        await proxied.ask("Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
+        await proxied.call("Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
         await proxied.put(b"a", lease=7)
         assert len(await proxied.get(b"a", serializable=True)) == 1
         revoke = rpc_pb2.LeaseRevokeRequest(ID=7)
-        await proxied.ask("Lease/LeaseRevoke", revoke, rpc_pb2.LeaseRevokeResponse)
+        await proxied.call("Lease/LeaseRevoke", revoke, rpc_pb2.LeaseRevokeResponse)
         assert await proxied.get(b"a", serializable=True) == []
 
     run(test)
@@ -81,20 +81,20 @@ def request_of(name: bytes) -> CacheKey:
     return None, name
 
 
-def keep(answers: RangeCache, name: bytes, answer: bytes = b"1234") -> None:
-    answers.store(answers.add_pending(request_of(name), KeyInterval(name)), answer, 0)
+def keep(responses: RangeCache, name: bytes, response: bytes = b"1234") -> None:
+    responses.store(responses.add_pending(request_of(name), KeyInterval(name)), response, 0)
 
 
 @pytest.mark.parametrize("written", [KeyInterval(b"a"), KeyInterval(b"Z", b"b")])
 def test_a_response_in_flight_during_a_write_is_not_cached(written: KeyInterval) -> None:
-    answers = RangeCache()
+    responses = RangeCache()
     intervals = [KeyInterval(b"a"), KeyInterval(b"a", b"c"), KeyInterval(b"b")]
-    awaited = [answers.add_pending((None, bytes((n,))), each) for n, each in enumerate(intervals)]
-    answers.invalidate(written)
+    awaited = [responses.add_pending((None, bytes((n,))), each) for n, each in enumerate(intervals)]
+    responses.invalidate(written)
     for entry in awaited:
-        answers.store(entry, b"answer", 0)
-        answers.discard_pending(entry)
-    found = [answers.find(entry.cache_key, 0) for entry in awaited]
+        responses.store(entry, b"answer", 0)
+        responses.discard_pending(entry)
+    found = [responses.find(entry.cache_key, 0) for entry in awaited]
     assert found == [None, None, b"answer"]
 
 
@@ -102,18 +102,18 @@ def test_the_cache_is_limited_and_evicts_the_oldest_responses(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(cache, "BYTES_MAX", 10)
-    answers = RangeCache()
-    keep(answers, b"a")
-    keep(answers, b"b")
-    assert answers.find(request_of(b"a"), 0) == b"1234"
-    keep(answers, b"c")
-    found = [answers.find(request_of(name), 0) for name in (b"a", b"b", b"c")]
+    responses = RangeCache()
+    keep(responses, b"a")
+    keep(responses, b"b")
+    assert responses.find(request_of(b"a"), 0) == b"1234"
+    keep(responses, b"c")
+    found = [responses.find(request_of(name), 0) for name in (b"a", b"b", b"c")]
     assert found == [b"1234", None, b"1234"]
-    answers.invalidate(KeyInterval(b"a", b"z"))
-    assert len(answers) == 0
+    responses.invalidate(KeyInterval(b"a", b"z"))
+    assert len(responses) == 0
     for name in (b"long a", b"long b"):  # requests use memory too
-        keep(answers, name)
-    assert len(answers) == 1
+        keep(responses, name)
+    assert len(responses) == 1
 
 
 def test_a_compaction_evicts_responses_for_older_revisions() -> None:
@@ -123,11 +123,11 @@ def test_a_compaction_evicts_responses_for_older_revisions() -> None:
             await proxied.put(b"a", value)
         assert await proxied.get(b"a", revision=2, serializable=True) == [(b"a", b"1")]
         request = rpc_pb2.CompactionRequest(revision=3)
-        await proxied.ask("KV/Compact", request, rpc_pb2.CompactionResponse)
+        await proxied.call("KV/Compact", request, rpc_pb2.CompactionResponse)
         message = rpc_pb2.RangeRequest(key=b"a", revision=2, serializable=True)
         path = "/etcdserverpb.KV/Range"
-        refused = await proxied.client.call(path, message.SerializeToString())
-        assert "required revision has been compacted" in refused.status.text
+        rejected = await proxied.client.call(path, message.SerializeToString())
+        assert "required revision has been compacted" in rejected.status.text
 
     run(test)
 
@@ -141,7 +141,7 @@ def test_callers_do_not_see_each_others_responses() -> None:
         request = rpc_pb2.RangeRequest(key=b"a", serializable=True)
         token = (b"token", b"x.1")
         await asyncio.gather(
-            *(proxied.ask("KV/Range", request, rpc_pb2.RangeResponse, token) for _ in range(2))
+            *(proxied.call("KV/Range", request, rpc_pb2.RangeResponse, token) for _ in range(2))
         )
         assert proxied.member.asked["Range"] == before + 2
 

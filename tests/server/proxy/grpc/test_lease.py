@@ -13,7 +13,7 @@ def test_a_hundred_clients_that_renew_a_lease_at_once_cost_two_renewals() -> Non
     async def test() -> None:
         proxied = Proxied()
         grant = rpc_pb2.LeaseGrantRequest(TTL=60, ID=7)
-        await proxied.ask("Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
+        await proxied.call("Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
         streams = [proxied.client.open(KEEP_ALIVE) for _ in range(100)]
         for stream in streams:
             stream.send(renewal_of(7))
@@ -32,16 +32,16 @@ def test_responses_keep_the_order_of_the_requests_and_precede_the_end_of_the_str
         proxied = Proxied()
         for lease in (7, 8):
             grant = rpc_pb2.LeaseGrantRequest(TTL=60, ID=lease)
-            await proxied.ask("Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
+            await proxied.call("Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
         stream = proxied.client.open(KEEP_ALIVE)
         for lease in (8, 7, 8, 9):
             stream.send(renewal_of(lease))
         stream.finish()
-        heard = []
+        received = []
         while (message := await stream.receive()) is not None:
-            answer = rpc_pb2.LeaseKeepAliveResponse.FromString(message)
-            heard.append((answer.ID, answer.TTL))
-        assert heard == [(8, 60), (7, 60), (8, 60), (9, 0)]
+            response = rpc_pb2.LeaseKeepAliveResponse.FromString(message)
+            received.append((response.ID, response.TTL))
+        assert received == [(8, 60), (7, 60), (8, 60), (9, 0)]
         assert stream.status is not None
         assert stream.status.is_ok
 
@@ -52,7 +52,7 @@ def test_a_renewal_survives_the_loss_of_its_member() -> None:
     async def test() -> None:
         proxied = Proxied()
         grant = rpc_pb2.LeaseGrantRequest(TTL=60, ID=7)
-        await proxied.ask("Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
+        await proxied.call("Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
         stream = proxied.client.open(KEEP_ALIVE)
         for _ in range(3):
             stream.send(renewal_of(7))
@@ -72,7 +72,7 @@ def test_the_proxy_leaves_a_silent_member_before_leases_expire(
     async def test() -> None:
         proxied = Proxied()
         grant = rpc_pb2.LeaseGrantRequest(TTL=60, ID=7)
-        await proxied.ask("Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
+        await proxied.call("Lease/LeaseGrant", grant, rpc_pb2.LeaseGrantResponse)
         open_call = proxied.member.open
 
         async def open_healthy(path: str, **_: object) -> Stream:

@@ -85,19 +85,19 @@ def ask(endpoints: list[str], *paths: str, **options: int) -> list[CallResult]:
 
 
 def test_one_member_is_kept_for_as_long_as_it_serves(servers: list[FakeMember]) -> None:
-    answers = ask([server.address for server in servers], GET, PUT, GET, PUT)
-    assert [answer.message for answer in answers] == [b"one"] * 4
+    responses = ask([server.address for server in servers], GET, PUT, GET, PUT)
+    assert [response.message for response in responses] == [b"one"] * 4
 
 
 def test_a_read_is_repeated_elsewhere_and_a_write_is_not(servers: list[FakeMember]) -> None:
     first, second = (server.method for server in servers)
     first.is_unavailable = True
     endpoints = [server.address for server in servers]
-    answers = ask(endpoints, GET, PUT)
-    assert [answer.message for answer in answers] == [b"two", b"two"]
+    responses = ask(endpoints, GET, PUT)
+    assert [response.message for response in responses] == [b"two", b"two"]
     assert first.asked_count == 1
-    refused, done = ask(endpoints, PUT, PUT)
-    assert (refused.status.code, refused.status.text) == (14, "etcdserver: request timed out")
+    rejected, done = ask(endpoints, PUT, PUT)
+    assert (rejected.status.code, rejected.status.text) == (14, "etcdserver: request timed out")
     assert done.message == b"two"  # the next call goes to another member
     assert (first.asked_count, second.asked_count) == (2, 3)
 
@@ -108,8 +108,8 @@ def test_a_write_goes_elsewhere_if_its_member_could_not_be_reached(
     with closing(socket.socket()) as reserved:
         reserved.bind(("127.0.0.1", 0))
         gone = f"127.0.0.1:{reserved.getsockname()[1]}"
-        (answer,) = ask([gone, servers[0].address], PUT)
-    assert answer.message == b"one"
+        (response,) = ask([gone, servers[0].address], PUT)
+    assert response.message == b"one"
 
 
 def test_a_call_fails_if_no_member_is_reachable_within_the_retry_window(
@@ -118,9 +118,9 @@ def test_a_call_fails_if_no_member_is_reachable_within_the_retry_window(
     monkeypatch.setattr(module, "RETRY_WINDOW_S", 0.1)
     with closing(socket.socket()) as reserved:
         reserved.bind(("127.0.0.1", 0))
-        (answer,) = ask([f"127.0.0.1:{reserved.getsockname()[1]}"], PUT)
-    assert answer.status.code == Code.UNAVAILABLE
-    assert "connection refused" in answer.status.text
+        (response,) = ask([f"127.0.0.1:{reserved.getsockname()[1]}"], PUT)
+    assert response.status.code == Code.UNAVAILABLE
+    assert "connection refused" in response.status.text
 
 
 def test_a_silent_member_is_left_after_a_call_times_out(
@@ -140,11 +140,11 @@ def test_a_silent_member_is_left_after_a_call_times_out(
 
 def test_message_size_is_limited_in_both_directions(servers: list[FakeMember]) -> None:
     endpoints = [servers[0].address]
-    (answer,) = ask(endpoints, PUT, sent_bytes_max=6)
+    (response,) = ask(endpoints, PUT, sent_bytes_max=6)
     expected = "trying to send message larger than max (7 vs. 6)"
-    assert (answer.status.code, answer.status.text) == (Code.RESOURCE_EXHAUSTED, expected)
-    (answer,) = ask(endpoints, PUT, received_bytes_max=2)
-    assert answer.status.code == Code.RESOURCE_EXHAUSTED
+    assert (response.status.code, response.status.text) == (Code.RESOURCE_EXHAUSTED, expected)
+    (response,) = ask(endpoints, PUT, received_bytes_max=2)
+    assert response.status.code == Code.RESOURCE_EXHAUSTED
 
 
 def test_endpoints_can_be_replaced(servers: list[FakeMember]) -> None:

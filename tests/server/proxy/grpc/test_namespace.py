@@ -11,19 +11,21 @@ from tests.server.proxy.grpc.proxied import Proxied, Watching, run
 def test_only_the_member_sees_the_prefix_in_reads_writes_and_leases() -> None:
     async def test() -> None:
         proxied = Proxied(b"p/")
-        await proxied.put_behind(b"a")
-        await proxied.put_behind(b"p0")  # the first key after the prefix
+        await proxied.put_directly(b"a")
+        await proxied.put_directly(b"p0")  # the first key after the prefix
         lease = rpc_pb2.LeaseGrantRequest(TTL=60, ID=7)
-        await proxied.ask("Lease/LeaseGrant", lease, rpc_pb2.LeaseGrantResponse)
+        await proxied.call("Lease/LeaseGrant", lease, rpc_pb2.LeaseGrantResponse)
         await proxied.put(b"a", b"1", lease=7)
         await proxied.put(b"b", b"2")
         assert await proxied.get(b"\0", b"\0") == [(b"a", b"1"), (b"b", b"2")]
         assert await proxied.get(b"a", b"b") == [(b"a", b"1")]
-        question = rpc_pb2.LeaseTimeToLiveRequest(ID=7, keys=True)
-        told = await proxied.ask("Lease/LeaseTimeToLive", question, rpc_pb2.LeaseTimeToLiveResponse)
-        assert list(told.keys) == [b"a"]
+        request = rpc_pb2.LeaseTimeToLiveRequest(ID=7, keys=True)
+        received = await proxied.call(
+            "Lease/LeaseTimeToLive", request, rpc_pb2.LeaseTimeToLiveResponse
+        )
+        assert list(received.keys) == [b"a"]
         delete = rpc_pb2.DeleteRangeRequest(key=b"a", range_end=b"\0", prev_kv=True)
-        gone = await proxied.ask("KV/DeleteRange", delete, rpc_pb2.DeleteRangeResponse)
+        gone = await proxied.call("KV/DeleteRange", delete, rpc_pb2.DeleteRangeResponse)
         assert [pair.key for pair in gone.prev_kvs] == [b"a", b"b"]
         assert len(proxied.member.backend.kv_machine.store.live) == 2
 
@@ -39,10 +41,10 @@ def test_transactions_are_prefixed_at_every_depth() -> None:
         inner = rpc_pb2.RequestOp(request_txn=rpc_pb2.TxnRequest(success=[put, get]))
         request = rpc_pb2.TxnRequest(success=[inner])
         request.compare.add(key=b"a", target=rpc_pb2.Compare.VALUE, value=b"1")
-        answer = await proxied.ask("KV/Txn", request, rpc_pb2.TxnResponse)
-        assert answer.succeeded
-        shown = answer.responses[0].response_txn.responses[1].response_range.kvs
-        assert [pair.key for pair in shown] == [b"a", b"b"]
+        response = await proxied.call("KV/Txn", request, rpc_pb2.TxnResponse)
+        assert response.succeeded
+        format_event = response.responses[0].response_txn.responses[1].response_range.kvs
+        assert [pair.key for pair in format_event] == [b"a", b"b"]
 
     run(test)
 
@@ -52,11 +54,11 @@ def test_watches_receive_only_keys_in_the_namespace_without_the_prefix() -> None
         proxied = Proxied(b"p/")
         watching = Watching(proxied.client)
         await watching.begin(b"", b"\0", prev_kv=True)
-        await proxied.put_behind(b"a", b"other")
+        await proxied.put_directly(b"a", b"other")
         await proxied.put(b"a", b"1")
         await proxied.put(b"a", b"2")
         assert await watching.events(1) == ["a=1"]
-        (event,) = (await watching.hear()).events
+        (event,) = (await watching.receive()).events
         assert (event.kv.key, event.prev_kv.key, event.prev_kv.value) == (b"a", b"a", b"1")
 
     run(test)
@@ -67,8 +69,8 @@ def test_locks_are_in_the_namespace_too() -> None:
         proxied = Proxied(b"p/")
         proxied.methods |= lock_methods(proxied.port)
         request = lock_pb2.LockRequest(name=b"l").SerializeToString()
-        answer = await proxied.client.call("/v3lockpb.Lock/Lock", request)
-        assert lock_pb2.LockResponse.FromString(answer.message).key.startswith(b"l/")
+        response = await proxied.client.call("/v3lockpb.Lock/Lock", request)
+        assert lock_pb2.LockResponse.FromString(response.message).key.startswith(b"l/")
         everything = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0").SerializeToString()
         found = await proxied.member.call("/etcdserverpb.KV/Range", everything)
         (pair,) = rpc_pb2.RangeResponse.FromString(found.message).kvs
@@ -81,8 +83,8 @@ def test_an_empty_key_is_rejected_as_a_member_would() -> None:
     async def test() -> None:
         proxied = Proxied(b"p/")
         for method in ("Put", "Range", "DeleteRange"):
-            refused = await proxied.client.call(f"/etcdserverpb.KV/{method}", b"")
-            assert refused.status.text == "etcdserver: key is not provided"
+            rejected = await proxied.client.call(f"/etcdserverpb.KV/{method}", b"")
+            assert rejected.status.text == "etcdserver: key is not provided"
 
     run(test)
 

@@ -31,15 +31,15 @@ def revisions_of(members: LaggingMembers, reads_count: int) -> list[int]:
     """Return the revision of each read, or -1 if it failed. Each starts at the next member."""
 
     async def run() -> list[int]:
-        ordered, shown = OrderedCluster(members), []  # type: ignore[arg-type]
+        ordered, format_event = OrderedCluster(members), []  # type: ignore[arg-type]
         for _ in range(reads_count):
-            answer = await ordered.call(GET, b"")
-            is_ok = answer.status.is_ok
-            assert is_ok or answer.status.code == Code.UNAVAILABLE
-            header = rpc_pb2.RangeResponse.FromString(answer.message).header
-            shown.append(header.revision if is_ok else -1)
+            response = await ordered.call(GET, b"")
+            is_ok = response.status.is_ok
+            assert is_ok or response.status.code == Code.UNAVAILABLE
+            header = rpc_pb2.RangeResponse.FromString(response.message).header
+            format_event.append(header.revision if is_ok else -1)
             members.fail_over_current()
-        return shown
+        return format_event
 
     return asyncio.run(run())
 
@@ -64,11 +64,11 @@ def test_the_read_fails_if_all_members_lag() -> None:
 def test_a_read_that_writes_overtake_is_not_stale() -> None:
     class Busy(LaggingMembers):
         async def call(self, path: str, message: bytes, **_: Any) -> CallResult:
-            answer = await super().call(path, message)
+            response = await super().call(path, message)
             if path == GET:
                 self._revisions[0] += 1
                 await ordered.call("/etcdserverpb.KV/Put", b"")
-            return answer
+            return response
 
     ordered = OrderedCluster(Busy(7))  # type: ignore[arg-type]
     assert asyncio.run(ordered.call(GET, b"")).status.is_ok

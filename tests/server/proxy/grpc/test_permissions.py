@@ -23,9 +23,9 @@ async def prepare() -> tuple[Proxied, Field, Field]:
     proxied = Proxied()
     for lease in (7, 8, 9):
         grant = rpc.LeaseGrantRequest(TTL=60, ID=lease)
-        await proxied.ask("Lease/LeaseGrant", grant, rpc.LeaseGrantResponse)
+        await proxied.call("Lease/LeaseGrant", grant, rpc.LeaseGrantResponse)
     await proxied.put(b"secret", lease=7)
-    tokens = await proxied.guard("root", "user")
+    tokens = await proxied.enable_auth("root", "user")
     return proxied, tokens["root"], tokens["user"]
 
 
@@ -41,16 +41,16 @@ async def outcome(stream: Stream) -> tuple[list[int], str]:
     """Return the leases that were renewed, and the stream's error."""
     leases = []
     while (message := await stream.receive()) is not None:
-        answer = rpc.LeaseKeepAliveResponse.FromString(message)
-        assert answer.TTL == 60
-        leases.append(answer.ID)
+        response = rpc.LeaseKeepAliveResponse.FromString(message)
+        assert response.TTL == 60
+        leases.append(response.ID)
     assert stream.status is not None
     return leases, stream.status.text
 
 
 async def read_error(proxied: Proxied, *metadata: Field) -> str:
-    answer = await proxied.client.call("/etcdserverpb.KV/Range", CACHEABLE, metadata=metadata)
-    return answer.status.text
+    response = await proxied.client.call("/etcdserverpb.KV/Range", CACHEABLE, metadata=metadata)
+    return response.status.text
 
 
 def test_concurrent_renewals_of_one_lease_are_authorized_by_their_own_tokens() -> None:
@@ -113,7 +113,7 @@ def test_enabling_authentication_through_the_proxy_empties_its_cache() -> None:
     async def test() -> None:
         proxied = Proxied()
         assert await read_error(proxied) == ""
-        await proxied.guard("root")
+        await proxied.enable_auth("root")
         assert await read_error(proxied) == ANONYMOUS
 
     run(test)
@@ -139,9 +139,9 @@ def test_a_shared_watch_is_joined_only_with_the_permission_to_read() -> None:
         assert not (await Watching(proxied.client, root).begin(b"secret")).canceled
         await until(lambda: proxied.shared.watches.opened_count == 1)
         for metadata, error in (((user,), DENIED), ((), ANONYMOUS)):
-            answer = await Watching(proxied.client, *metadata).begin(b"secret")
-            assert answer.canceled
-            assert answer.cancel_reason.endswith(error)
+            response = await Watching(proxied.client, *metadata).begin(b"secret")
+            assert response.canceled
+            assert response.cancel_reason.endswith(error)
         assert proxied.shared.watches.watchers_count == 1
 
     run(test)

@@ -29,10 +29,10 @@ def proxy(
             yield one.start()
 
 
-def watch(proxy: GrpcProxy, *words: str) -> subprocess.Popen[str]:
+def watch(proxy: GrpcProxy, *arguments: str) -> subprocess.Popen[str]:
     """Start `etcdctl watch`."""
     assert ETCDCTL is not None
-    command: Sequence[str] = [ETCDCTL, "--endpoints", proxy.address, "watch", *words]
+    command: Sequence[str] = [ETCDCTL, "--endpoints", proxy.address, "watch", *arguments]
     return subprocess.Popen(
         tied_to_parent(command), env={"ETCDCTL_API": "3"}, stdout=subprocess.PIPE, text=True
     )
@@ -79,8 +79,8 @@ def test_the_member_list_names_the_proxy_and_health_and_metrics_cover_both(
     (member,) = json.loads(ctl(proxy, "member", "list", "-w", "json"))["members"]
     assert member["clientURLs"] == [proxy.address]
     for path in ("/health", "/proxy/health"):
-        answer = proxy.request("GET", path)
-        assert answer.json() == {"health": "true", "reason": ""}
+        response = proxy.request("GET", path)
+        assert response.json() == {"health": "true", "reason": ""}
     assert b"etcd_server_has_leader 1" in proxy.request("GET", "/metrics").body
     assert proxy.request("GET", "/version").status == 404
     assert proxy.request("POST", "/health").status == 405
@@ -93,7 +93,7 @@ def test_a_proxy_without_members_is_unhealthy_and_exits_on_sigterm(tmp_path: Pat
     with GrpcProxy(Kind.ETCDPY, tmp_path, [Member(Kind.ETCDPY, tmp_path / "none")]) as proxy:
         proxy.launch()
         proxy.wait_for_log("started gRPC proxy")
-        answer = proxy.request("GET", "/health")
-        assert (answer.status, answer.json()["health"]) == (503, "false")
+        response = proxy.request("GET", "/health")
+        assert (response.status, response.json()["health"]) == (503, "false")
         assert proxy.request("GET", "/metrics").status == 500
         assert proxy.stop() == -signal.SIGTERM

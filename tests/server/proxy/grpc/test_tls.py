@@ -25,15 +25,15 @@ def test_certificates_are_presented_and_required(tmp_path: Path) -> None:
             assert ctl(*clients, "put", "a", "1") == "OK\n"
             assert ctl(*clients, "get", "a") == "a\n1\n"
             assert b"etcd_server_has_leader 1" in proxy.request("GET", "/metrics").body
-            refused = ctl("--cacert", authority, "--command-timeout=1s", "get", "a", code=2)
-            assert "the server requires a trusted client certificate" in refused
+            rejected = ctl("--cacert", authority, "--command-timeout=1s", "get", "a", code=2)
+            assert "the server requires a trusted client certificate" in rejected
 
 
 def test_a_certificate_that_names_a_user_is_not_presented_to_members(tmp_path: Path) -> None:
     """Clients without a token would get that user's permissions."""
     files = Files.make(tmp_path / "files")
-    words = ("--cert", str(files.client.cert), "--key", str(files.client.key))
+    arguments = ("--cert", str(files.client.cert), "--key", str(files.client.key))
     listen = ("--listen-addr", "127.0.0.1:0")
-    code, lines = run_to_end(Kind.ETCDPY, tmp_path, "grpc-proxy", "start", *listen, *words)
+    code, lines = run_to_end(Kind.ETCDPY, tmp_path, "grpc-proxy", "start", *listen, *arguments)
     assert code == 1
     assert lines[-1] == f"cert has non empty Common Name (client): {files.client.cert}"

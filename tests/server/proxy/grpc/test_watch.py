@@ -66,14 +66,14 @@ def test_filters_and_prev_kv_are_per_client() -> None:
         await deletions.begin(b"a", filters=[kinds.NOPUT], prev_kv=True)
         await proxied.put(b"a", b"2")
         request = rpc_pb2.DeleteRangeRequest(key=b"a")
-        await proxied.ask("KV/DeleteRange", request, rpc_pb2.DeleteRangeResponse)
+        await proxied.call("KV/DeleteRange", request, rpc_pb2.DeleteRangeResponse)
         await proxied.put(b"a", b"3")
-        heard = [(await plain.hear()).events[0] for _ in range(3)]
-        assert not any(event.HasField("prev_kv") for event in heard)
-        heard = [(await with_prev_kv.hear()).events[0] for _ in range(3)]
-        assert [event.prev_kv.value for event in heard] == [b"1", b"2", b""]
+        received = [(await plain.receive()).events[0] for _ in range(3)]
+        assert not any(event.HasField("prev_kv") for event in received)
+        received = [(await with_prev_kv.receive()).events[0] for _ in range(3)]
+        assert [event.prev_kv.value for event in received] == [b"1", b"2", b""]
         assert await puts.events(2) == ["a=2", "a=3"]
-        (deletion,) = (await deletions.hear()).events
+        (deletion,) = (await deletions.receive()).events
         assert deletion.prev_kv.value == b"2"
         assert proxied.member.asked["Watch"] == 1
 
@@ -105,7 +105,7 @@ def test_losing_the_member_neither_drops_nor_repeats_an_event() -> None:
         for each in watching:
             await each.begin(b"a", b"b")
         for number in range(20):
-            await proxied.put_behind(b"a%d" % number)
+            await proxied.put_directly(b"a%d" % number)
             if number % 5 == 3:
                 proxied.member.lose()
                 await asyncio.sleep(0.001 * number)
@@ -122,10 +122,10 @@ def test_a_compaction_cancels_the_watches_that_would_miss_events() -> None:
         for _ in range(5):
             await proxied.put(b"a")
         compaction = rpc_pb2.CompactionRequest(revision=4)
-        await proxied.ask("KV/Compact", compaction, rpc_pb2.CompactionResponse)
+        await proxied.call("KV/Compact", compaction, rpc_pb2.CompactionResponse)
         watching = Watching(proxied.client)
         assert (await watching.begin(b"a", start_revision=2)).created
-        end = await watching.hear()
+        end = await watching.receive()
         assert (end.canceled, end.compact_revision, end.watch_id) == (True, 4, 0)
         assert (await watching.begin(b"a", start_revision=4)).watch_id == 1
         assert len(await watching.events(3)) == 3
@@ -137,22 +137,30 @@ def test_progress_is_sent_on_request_and_when_the_member_reports_it() -> None:
     async def test() -> None:
         proxied = Proxied()
         proxied.member.backend.times = TimeSettings(progress_s=0.05)
-        asking, waiting = Watching(proxied.client), Watching(proxied.client)
-        await asking.begin(b"a")
-        await asking.begin(b"c")
+        requesting, waiting = Watching(proxied.client), Watching(proxied.client)
+        await requesting.begin(b"a")
+        await requesting.begin(b"c")
         await waiting.begin(b"a", progress_notify=True)
         revision = 0
         for _ in range(3):
             revision = await proxied.put(b"b")
-        asking.send(progress_request=PROGRESS)
-        told = await asking.hear()
-        assert (told.watch_id, told.header.revision, len(told.events)) == (-1, revision, 0)
-        told = await waiting.hear()
+        requesting.send(progress_request=PROGRESS)
+        received = await requesting.receive()
+        assert (received.watch_id, received.header.revision, len(received.events)) == (
+            -1,
+            revision,
+            0,
+        )
+        received = await waiting.receive()
         while (
-            told.header.revision < revision
+            received.header.revision < revision
         ):  # the member also reported progress between the writes
-            told = await waiting.hear()
-        assert (told.watch_id, told.header.revision, len(told.events)) == (0, revision, 0)
+            received = await waiting.receive()
+        assert (received.watch_id, received.header.revision, len(received.events)) == (
+            0,
+            revision,
+            0,
+        )
 
     run(test)
 
@@ -165,10 +173,10 @@ def test_progress_is_sent_once_even_if_a_watch_ends_meanwhile() -> None:
         await watching.begin(b"b")
         watching.send(progress_request=PROGRESS)
         watching.send(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=1))
-        told = [await watching.hear() for _ in range(2)]
-        assert sorted((one.watch_id, one.canceled) for one in told) == [(-1, False), (1, True)]
+        received = [await watching.receive() for _ in range(2)]
+        assert sorted((one.watch_id, one.canceled) for one in received) == [(-1, False), (1, True)]
         watching.send(progress_request=PROGRESS)
-        assert (await watching.hear()).watch_id == -1
+        assert (await watching.receive()).watch_id == -1
         await proxied.put(b"a")
         assert await watching.events(1) == ["a="]
 
@@ -181,12 +189,12 @@ def test_ids_cancellation_and_rejections_match_a_members() -> None:
         watching = Watching(proxied.client)
         assert (await watching.begin(b"a")).watch_id == 0
         assert (await watching.begin(b"b", watch_id=7)).watch_id == 7
-        refused = await watching.begin(b"c", watch_id=7)
-        assert (refused.watch_id, refused.created, refused.canceled) == (-1, True, True)
-        assert "duplicate watch ID" in refused.cancel_reason
+        rejected = await watching.begin(b"c", watch_id=7)
+        assert (rejected.watch_id, rejected.created, rejected.canceled) == (-1, True, True)
+        assert "duplicate watch ID" in rejected.cancel_reason
         assert "range is empty" in (await watching.begin(b"c", b"b")).cancel_reason
         watching.send(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=7))
-        ended = await watching.hear()
+        ended = await watching.receive()
         assert (ended.watch_id, ended.canceled) == (7, True)
         await proxied.put(b"b")
         await proxied.put(b"a", b"1")
@@ -205,7 +213,7 @@ def test_a_slow_client_leaves_the_shared_watch_and_catches_up_later() -> None:
         value = bytes(200_000)
         count = (2 * STREAM_WINDOW + 2 * WAITING_BYTES_MAX) // len(value)
         for _ in range(count):
-            await proxied.put_behind(b"a", value)
+            await proxied.put_directly(b"a", value)
         await quick.events(count)
         assert proxied.shared.watches.watchers_count == 1
         assert len(await slow.events(count)) == count
@@ -225,7 +233,7 @@ def test_slow_clients_share_a_memory_limit_and_miss_nothing(
         proxied.member.backend.limits = RequestLimits(write_bytes=1 << 20)
         values = [f"{number}" + "v" * 200_000 for number in range(30)]
         for value in values:
-            await proxied.put_behind(b"a", value.encode())
+            await proxied.put_directly(b"a", value.encode())
         clients = [Watching(proxied.port.connect()) for _ in range(3)]
         for client in clients:
             await client.begin(b"a", start_revision=2)
@@ -245,10 +253,10 @@ def test_requests_beyond_the_limit_wait(monkeypatch: pytest.MonkeyPatch) -> None
         stream = Proxied().client.open("/etcdserverpb.Watch/Watch")
         for _ in range(10):
             stream.send(rpc_pb2.WatchRequest(create_request={"key": b"a"}).SerializeToString())
-        answers = [
+        responses = [
             rpc_pb2.WatchResponse.FromString(await stream.receive() or b"") for _ in range(10)
         ]
-        assert [answer.watch_id for answer in answers] == list(range(10))
+        assert [response.watch_id for response in responses] == list(range(10))
 
     run(test)
 
@@ -256,12 +264,12 @@ def test_requests_beyond_the_limit_wait(monkeypatch: pytest.MonkeyPatch) -> None
 def test_a_watch_needs_the_permission_of_its_own_client() -> None:
     async def test() -> None:
         proxied = Proxied()
-        proofs = await proxied.guard("root", "ann")
-        assert not (await Watching(proxied.client, proofs["root"]).begin(b"a")).canceled
-        refused = await Watching(proxied.client, proofs["ann"]).begin(b"a")
-        assert "permission denied" in refused.cancel_reason
-        refused = await Watching(proxied.client).begin(b"a")
-        assert "user name is empty" in refused.cancel_reason
+        tokens = await proxied.enable_auth("root", "ann")
+        assert not (await Watching(proxied.client, tokens["root"]).begin(b"a")).canceled
+        rejected = await Watching(proxied.client, tokens["ann"]).begin(b"a")
+        assert "permission denied" in rejected.cancel_reason
+        rejected = await Watching(proxied.client).begin(b"a")
+        assert "user name is empty" in rejected.cancel_reason
         assert proxied.member.asked["Watch"] == 1
 
     run(test)
@@ -272,8 +280,8 @@ def test_clients_whose_token_has_expired_reconnect_with_a_new_one() -> None:
 
     async def test() -> None:
         proxied = Proxied()
-        proofs = await proxied.guard("root")
-        watching = [Watching(proxied.port.connect(), proofs["root"]) for _ in range(2)]
+        tokens = await proxied.enable_auth("root")
+        watching = [Watching(proxied.port.connect(), tokens["root"]) for _ in range(2)]
         for each in watching:
             await each.begin(b"a")
         backend = proxied.member.backend
@@ -325,12 +333,12 @@ def test_progress_does_not_overtake_an_event_that_is_being_delivered(
         await last.begin(b"b")
         for each in (last, crowd):
             each.send(progress_request=PROGRESS)
-        await crowd.hear()
+        await crowd.receive()
         revision = await proxied.put(b"a")
         await crowd.events(1)
         last.send(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=1))
-        told = await last.hear()
-        assert (told.watch_id, told.header.revision) == (-1, revision - 1)
+        received = await last.receive()
+        assert (received.watch_id, received.header.revision) == (-1, revision - 1)
         assert await last.events(1) == ["a="]
 
     run(test)
@@ -340,8 +348,8 @@ def test_a_watch_from_a_negative_revision_does_not_affect_other_watches() -> Non
     async def test() -> None:
         proxied = Proxied()
         revision = await proxied.put(b"a", b"1")
-        odd, past = Watching(proxied.client), Watching(proxied.client)
-        assert (await odd.begin(b"a", start_revision=-1)).canceled
+        unusual, past = Watching(proxied.client), Watching(proxied.client)
+        assert (await unusual.begin(b"a", start_revision=-1)).canceled
         await past.begin(b"a", start_revision=revision)
         await proxied.put(b"a", b"2")
         assert await past.events(2) == ["a=1", "a=2"]
@@ -359,7 +367,7 @@ def test_progress_is_reported_on_an_idle_cluster() -> None:
         await watching.begin(b"a")
         for _ in range(2):
             watching.send(progress_request={})
-            assert (await watching.hear()).header.revision == revision
+            assert (await watching.receive()).header.revision == revision
             proxied.member.lose()
 
     run(test)
@@ -373,9 +381,9 @@ def test_a_write_just_before_the_shared_watch_opens_is_not_lost() -> None:
         await until(lambda: proxied.shared.watches.opened_count == 1)
         proxied.member.is_gone = True
         proxied.member.lose()
-        await proxied.put_behind(b"a", b"1")
+        await proxied.put_directly(b"a", b"1")
         proxied.member.is_gone = False
-        await proxied.put_behind(b"a", b"2")
+        await proxied.put_directly(b"a", b"2")
         assert await watching.events(2) == ["a=1", "a=2"]
 
     run(test)
@@ -420,7 +428,7 @@ def test_the_watches_of_a_stream_are_closed_in_slices() -> None:
         for _ in range(600):
             watching.send(create_request={"key": b"a"})
         for _ in range(600):
-            await watching.hear()
+            await watching.receive()
         watching.stream.cancel()
         while before := watches.watchers_count:
             await asyncio.sleep(0)

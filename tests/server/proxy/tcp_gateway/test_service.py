@@ -61,9 +61,9 @@ class Running:
         reader, writer = await self.connect()
         writer.write(data)
         writer.write_eof()
-        answer = await reader.read()
+        response = await reader.read()
         writer.close()
-        return answer
+        return response
 
 
 @asynccontextmanager
@@ -103,8 +103,8 @@ def test_members_are_used_round_robin_and_receive_all_data() -> None:
         big = b"-" + random.Random(1).randbytes(3_000_000)
         one, other = member(echoing(b"a")), member(echoing(b"b"))
         async with one as a, other as b, gateway_to(a, b) as gateway:
-            answers = [await gateway.talk(big) for _ in range(4)]
-        assert answers == [name + big for name in (b"a", b"b", b"a", b"b")]
+            responses = [await gateway.talk(big) for _ in range(4)]
+        assert responses == [name + big for name in (b"a", b"b", b"a", b"b")]
 
     run(test)
 

@@ -46,10 +46,10 @@ def test_a_surplus_member_becomes_a_proxy_permanently(tmp_path: Path, kind: Kind
             late.start()
             wait_until(late.endpoints_are_known, DEADLINE_S, "the member is known again")
             assert "discovery token ignored since the proxy" in late.log_text()
-        with Latecomer(Kind.ETCDPY, tmp_path / "2", url, "--discovery-fallback=exit") as refused:
+        with Latecomer(Kind.ETCDPY, tmp_path / "2", url, "--discovery-fallback=exit") as rejected:
             member.request("PUT", f"{meeting}/_config/size", {"value": "1"})
             member.request("PUT", f"{meeting}/{own['id']}", pair)
-            refused.options += ("--advertise-client-urls", refused.client_url)
-            refused.launch()
-            assert refused.wait_exit() == 1
-            assert "discovery: cluster is full" in refused.log_text()
+            rejected.options += ("--advertise-client-urls", rejected.client_url)
+            rejected.launch()
+            assert rejected.wait_exit() == 1
+            assert "discovery: cluster is full" in rejected.log_text()

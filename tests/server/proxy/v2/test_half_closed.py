@@ -20,9 +20,9 @@ FORGOTTEN = b"GET /v2/keys/a?wait=true&waitIndex=x HTTP/1.1\r\nHost: x\r\n\r\n"
 BROKEN = b"GET /v2/keys/a HTTP/1.1\r\nHo"
 
 
-def answers(data: bytes) -> list[list[bytes]]:
+def parse_responses(data: bytes) -> list[list[bytes]]:
     """Return the responses on one connection, normalized as for the comparison with etcd."""
-    return [shown(b"HTTP/1." + answer) for answer in data.split(b"HTTP/1.")[1:]]
+    return [shown(b"HTTP/1." + response) for response in data.split(b"HTTP/1.")[1:]]
 
 
 @pytest.mark.parametrize("is_coalescing", [False, True])
@@ -37,7 +37,9 @@ def test_the_response_matches_a_members(requests: bytes, is_coalescing: bool) ->
         ProxyThread([url_of(member.port)], proxy_coalesce=is_coalescing, cors=()) as proxy,
     ):
         put(member.port)
-        assert answers(ask(proxy.port, requests)) == answers(ask(member.port, requests))
+        assert parse_responses(ask(proxy.port, requests)) == parse_responses(
+            ask(member.port, requests)
+        )
         assert proxy.errors == []
 
 
@@ -78,5 +80,5 @@ def test_a_watch_whose_head_arrives_late_gets_the_event_that_arrives_with_it() -
         def is_begun() -> bool:
             return proxy.call(lambda: proxy.members.stats.handled["GET", 200] == 1)
 
-        answer = ask(proxy.port, FUTURE)
-        assert answer.endswith(b"\r\n\r\n5\r\nevent\r\n5\r\nends\n\r\n0\r\n\r\n")
+        response = ask(proxy.port, FUTURE)
+        assert response.endswith(b"\r\n\r\n5\r\nevent\r\n5\r\nends\n\r\n0\r\n\r\n")

@@ -24,14 +24,14 @@ class Cluster:
     """Returns a preset member list, and records the URLs that were queried."""
 
     def __init__(self) -> None:
-        self.answer: ClusterUrls | None = NEW
+        self.response: ClusterUrls | None = NEW
         self.asked: list[tuple[str, ...]] = []
 
     async def __call__(self, urls: Sequence[str]) -> ClusterUrls:
         self.asked.append(tuple(urls))
-        if self.answer is None:
+        if self.response is None:
             raise UnknownClusterError("could not retrieve cluster information from the given URLs")
-        return self.answer
+        return self.response
 
 
 def make(cluster: Cluster, directory: Path) -> tuple[Refresher, Members]:
@@ -73,14 +73,14 @@ def test_if_no_member_responds_there_are_no_endpoints_and_the_file_stays(
         cluster = Cluster()
         refresher, members = make(cluster, tmp_path)
         await refresher.refresh()
-        cluster.answer = None
+        cluster.response = None
         await refresher.refresh()
         assert members.available() == []
         assert StoredCluster(tmp_path).read() == NEW.peer_urls
         assert caplog.messages[-1] == (
             "proxy: could not retrieve cluster information from the given URLs"
         )
-        cluster.answer = NEW
+        cluster.response = NEW
         await refresher.refresh()
         assert len(members.available()) == 1
 

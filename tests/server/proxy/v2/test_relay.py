@@ -29,14 +29,14 @@ NOBODY = b'{"message":"httpproxy: zero endpoints currently available"}'
 class Recorder:
     """A member's script that records each request head and responds to it."""
 
-    def __init__(self, answer: bytes = OK) -> None:
+    def __init__(self, response: bytes = OK) -> None:
         self.heads: list[bytes] = []
-        self._answer = answer
+        self._response = response
 
     def __call__(self, connection: socket.socket) -> None:
         while True:
             self.heads.append(read_head(connection))
-            connection.sendall(self._answer)
+            connection.sendall(self._response)
 
 
 def test_hop_by_hop_request_headers_are_dropped_and_the_rest_forwarded() -> None:
@@ -64,11 +64,11 @@ def test_a_request_without_a_host_names_the_member() -> None:
 
 
 def test_response_headers_are_sorted_and_hop_by_hop_ones_dropped() -> None:
-    answer = (
+    response = (
         b"HTTP/1.1 404 Nothing Here\r\nzeta: 1\r\nAlpha: 2\r\nalpha: 3\r\nConnection: x-hop\r\n"
         b"Keep-Alive: 3\r\nDate: then\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n"
     )
-    with ScriptedMember(Recorder(answer)) as member, ProxyThread([member.url], cors=()) as proxy:
+    with ScriptedMember(Recorder(response)) as member, ProxyThread([member.url], cors=()) as proxy:
         got = ask(proxy.port, b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")
     assert got == (
         b"HTTP/1.1 404 Not Found\r\nAlpha: 2\r\nAlpha: 3\r\nDate: then\r\nZeta: 1\r\n"
@@ -81,16 +81,16 @@ def test_requests_share_a_connection_and_are_answered_in_order() -> None:
         for _ in range(3):
             assert put(proxy.port)[0] in (200, 201)
         request = b"GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n"
-        answers = ask(proxy.port, request * 2000)
-        assert answers.count(b"HTTP/1.1 200 OK") == 2000
+        responses = ask(proxy.port, request * 2000)
+        assert responses.count(b"HTTP/1.1 200 OK") == 2000
         assert proxy.members.upstream.open_count == 1
         assert proxy.errors == []
 
 
 def test_many_pipelined_requests_that_the_proxy_answers_itself() -> None:
     with ProxyThread([]) as proxy:
-        answers = ask(proxy.port, b"OPTIONS /a HTTP/1.1\r\nHost: x\r\n\r\n" * 3000)
-        assert answers.count(b"HTTP/1.1 200 OK") == 3000
+        responses = ask(proxy.port, b"OPTIONS /a HTTP/1.1\r\nHost: x\r\n\r\n" * 3000)
+        assert responses.count(b"HTTP/1.1 200 OK") == 3000
         assert proxy.errors == []
 
 
@@ -144,12 +144,12 @@ def test_a_read_that_a_member_did_not_answer_is_retried_on_another() -> None:
 
 
 def test_a_pooled_connection_that_the_member_closed_does_not_mark_it_as_failed() -> None:
-    def answer_one_then_die(connection: socket.socket) -> None:
+    def respond_once_then_die(connection: socket.socket) -> None:
         read_head(connection)
         connection.sendall(OK)
         read_head(connection)
 
-    with ScriptedMember(answer_one_then_die) as member, ProxyThread([member.url]) as proxy:
+    with ScriptedMember(respond_once_then_die) as member, ProxyThread([member.url]) as proxy:
         for _ in range(4):
             assert get(proxy.port) == (200, b"ok")
         assert len(proxy.members.available()) == 1
@@ -161,10 +161,10 @@ def test_a_truncated_response_aborts_the_client_connection_too() -> None:
         connection.sendall(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n")
 
     with ScriptedMember(break_off) as member, ProxyThread([member.url]) as proxy:
-        answer = b""
+        response = b""
         with contextlib.suppress(ConnectionResetError):
-            answer = ask(proxy.port, b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", is_last=False)
-        assert not answer.endswith(b"0\r\n\r\n")
+            response = ask(proxy.port, b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", is_last=False)
+        assert not response.endswith(b"0\r\n\r\n")
 
 
 def test_a_client_that_leaves_ends_its_request_at_the_member() -> None:
@@ -219,35 +219,35 @@ def test_a_truncated_large_chunked_body_is_not_forwarded_as_complete() -> None:
             b"Content-Type: application/x-www-form-urlencoded\r\n\r\n"
         )
         body = b"value=" + b"x" * (2 << 20)
-        answer = ask(proxy.port, head + b"%x\r\n%b\r\n" % (len(body), body))
-        assert b" 50" in answer.partition(b"\r\n")[0]
+        response = ask(proxy.port, head + b"%x\r\n%b\r\n" % (len(body), body))
+        assert b" 50" in response.partition(b"\r\n")[0]
         assert get(proxy.port)[0] == 404
 
 
 @pytest.mark.parametrize(
-    ("rest", "words"),
+    ("rest", "message"),
     [
         (b"Content-Length: 10\r\n\r\nabc", b"unexpected EOF"),
         (b"Transfer-Encoding: chunked\r\n\r\nzz\r\n", b"invalid byte in chunk length"),
     ],
 )
-def test_an_unreadable_body_gets_etcds_error_message(rest: bytes, words: bytes) -> None:
+def test_an_unreadable_body_gets_etcds_error_message(rest: bytes, message: bytes) -> None:
     with ProxyThread([]) as proxy:
-        answer = ask(proxy.port, b"PUT /v2/keys/u HTTP/1.1\r\nHost: a\r\n" + rest)
-    assert answer.startswith(b"HTTP/1.1 500 Internal Server Error\r\n")
-    assert b'{"message":"httpproxy: failed to read request body: %b"}' % words in answer
+        response = ask(proxy.port, b"PUT /v2/keys/u HTTP/1.1\r\nHost: a\r\n" + rest)
+    assert response.startswith(b"HTTP/1.1 500 Internal Server Error\r\n")
+    assert b'{"message":"httpproxy: failed to read request body: %b"}' % message in response
 
 
 def test_a_connection_with_an_unfinished_request_body_is_not_reused() -> None:
     """A member that responds early would read the next request as the rest of the body."""
 
-    def answer_at_once(connection: socket.socket) -> None:
+    def respond_at_once(connection: socket.socket) -> None:
         read_head(connection)
         connection.sendall(OK)
         while connection.recv(65536):
             pass
 
-    with ScriptedMember(answer_at_once) as member, ProxyThread([member.url]) as proxy:
+    with ScriptedMember(respond_at_once) as member, ProxyThread([member.url]) as proxy:
         head = b"PUT /v2/keys/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
         chunk = b"%x\r\n%b\r\n" % (1 << 20, b"x" * (1 << 20))
         with socket.create_connection(("127.0.0.1", proxy.port), DEADLINE_S) as client:
@@ -282,8 +282,8 @@ def test_a_readonly_proxy_forwards_only_get() -> None:
     with ServerThread() as server, ProxyThread([url_of(server.port)], proxy="readonly") as proxy:
         assert get(proxy.port)[0] == 404
         for method in (b"PUT", b"POST", b"DELETE", b"HEAD", b"OPTIONS", b"FOO"):
-            answer = ask(proxy.port, method + b" /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n")
-            head, _, body = answer.partition(b"\r\n\r\n")
+            response = ask(proxy.port, method + b" /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n")
+            head, _, body = response.partition(b"\r\n\r\n")
             assert head.startswith(b"HTTP/1.1 501 Not Implemented\r\nDate: ")
             assert b"Access-Control" not in head
             assert body == b""

@@ -171,7 +171,7 @@ class Sharing(RuleBasedStateMachine):
         self.clients: list[Client] = []
 
     @rule(steps=st.integers(1, 5))
-    def happen(self, steps: int) -> None:
+    def add_event(self, steps: int) -> None:
         self.index += steps
         self.events.append(self.index)
         self.newest.add(self.index, body(self.index))

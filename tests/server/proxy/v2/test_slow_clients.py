@@ -31,13 +31,13 @@ def response_with(body: bytes, fields: bytes = b"") -> bytes:
 class FixedResponse:
     """A member's script that sends the same response to each request."""
 
-    def __init__(self, answer: bytes) -> None:
-        self._answer = answer
+    def __init__(self, response: bytes) -> None:
+        self._response = response
 
     def __call__(self, connection: socket.socket) -> None:
         while True:
             read_head(connection)
-            connection.sendall(self._answer)
+            connection.sendall(self._response)
 
 
 @contextmanager
@@ -170,9 +170,9 @@ def test_the_last_response_reaches_a_client_however_slow_it_is(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(connection, "LINGER_S", 0.001)
-    answer = response_with(b"x" * 4 * READ_BYTES)
+    response = response_with(b"x" * 4 * READ_BYTES)
     with (
-        ScriptedMember(FixedResponse(answer)) as member,
+        ScriptedMember(FixedResponse(response)) as member,
         ProxyThread([member.url]) as proxy,
         narrow(proxy) as slow,
     ):

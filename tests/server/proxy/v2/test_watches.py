@@ -99,10 +99,10 @@ def test_a_watch_without_an_index_starts_at_the_members_index() -> None:
     with serving() as (server, proxy), ExitStack() as stack:
         begun(watch(stack, proxy.port, "&stream=true"))
         for number in range(30):
-            status, answer = put(server.port, b"value=%d" % number)
+            status, response = put(server.port, b"value=%d" % number)
             assert status in (200, 201)
             wire = watch(stack, proxy.port, "&stream=true")
-            assert int(begun(wire).headers["X-Etcd-Index"]) == index_of(answer)
+            assert int(begun(wire).headers["X-Etcd-Index"]) == index_of(response)
         put(server.port, b"value=last")
         assert index_of(wire.read_chunk()) == 3 + 31
 
@@ -139,14 +139,14 @@ def test_an_index_that_the_member_has_cleared_gets_the_members_error() -> None:
                 direct.send("PUT", "/v2/keys/b", {}, f"value={number}", is_last=False)
                 head = direct.read_head()
                 direct.read_body("PUT", head)
-        answers = []
+        responses = []
         for port in (server.port, proxy.port):
             wire = watch(stack, port, "&waitIndex=5")
             head = wire.read_head()
             body = wire.read_body("GET", head)
-            answers.append((head.status, body, head.headers["X-Etcd-Index"]))
-        assert answers[0] == answers[1]
-        assert answers[0][0] == 400
+            responses.append((head.status, body, head.headers["X-Etcd-Index"]))
+        assert responses[0] == responses[1]
+        assert responses[0][0] == 400
 
 
 def test_different_credentials_never_share() -> None:

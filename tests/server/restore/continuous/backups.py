@@ -111,16 +111,18 @@ class Source:
 
     def write(self, count: int) -> None:
         """Apply random commands of both APIs."""
-        chance = self._chance
+        generator = self._chance
         for _ in range(count):
-            if self._replayer.level.current == V2 or chance.is_so(0.2):
-                path, value = b"/1/%d" % chance.random.randrange(4), b"%d" % len(self.entries)
+            if self._replayer.level.current == V2 or generator.is_so(0.2):
+                path, value = b"/1/%d" % generator.random.randrange(4), b"%d" % len(self.entries)
                 change = tree_command.Command(tree_command.CommandKind.SET, 0, path, value)
                 self.apply(tree_machine.NUMBER, tree_command.encode(change))
             else:
-                kind, draw = chance.random.choice([one for one in WRITES if one[0] != command.TXN])
-                chance.revision, chance.compacted = self.store.revision, self.store.compacted
-                self.apply_v3(kind, draw(chance))
+                kind, draw = generator.random.choice(
+                    [one for one in WRITES if one[0] != command.TXN]
+                )
+                generator.revision, generator.compacted = self.store.revision, self.store.compacted
+                self.apply_v3(kind, draw(generator))
 
     def ship(self, first: int = 0, last: int = 0, *, late_ms: int = 0) -> Path:
         """Store a segment, by default of all entries that are new."""

@@ -8,7 +8,7 @@ from pathlib import Path
 from etcdpy import Client, Server
 from tests.harness.process import wait_until
 from tests.harness.shipping import wait_until_shipped
-from tests.server.audit.rig import Audited, b64
+from tests.server.audit.audited import Audited, b64
 
 ARCHIVES = sorted(Path(__file__).with_name("data").glob("*.tar.xz"))
 #: Each stage writes its own keys, lease and users. The first is in the checkpoint.

@@ -42,7 +42,7 @@ def test_it_agrees_with_the_bump_of_a_snapshot_restore(seed: int, tmp_path: Path
     sent = [transfer.read(shipment) for batch in batches for shipment in pack_batch(batch)]
     assert sum(len(batch.serials) for batch in sent) == len(store.live)
 
-    chance = Chance(seed)
+    generator = Chance(seed)
     for level in (LATEST, V3_ALARMS, LATEST):
         disk.restart(ours.keys, level)
         store = ours.keys.store
@@ -50,9 +50,9 @@ def test_it_agrees_with_the_bump_of_a_snapshot_restore(seed: int, tmp_path: Path
         assert hash_of(ours, store.revision) == hash_of(theirs, store.revision)
         store.alarms, theirs.keys.store.alarms = Alarms(), Alarms()
         for _ in range(10):
-            chance.revision, chance.compacted = store.revision, store.compacted
-            kind, draw = chance.random.choice(WRITES)
-            request = draw(chance).SerializeToString()
+            generator.revision, generator.compacted = store.revision, store.compacted
+            kind, draw = generator.random.choice(WRITES)
+            request = draw(generator).SerializeToString()
             for session in (ours, theirs):
                 with suppress(V3Error):
                     session.write(kind, request)

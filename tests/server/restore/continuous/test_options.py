@@ -25,13 +25,13 @@ from tests.server.restore.continuous.backups import (
 def test_a_dry_run_predicts_the_restore_and_creates_nothing(tmp_path: Path) -> None:
     usual_source(tmp_path / "backup")
     (tmp_path / "tmp").mkdir()
-    words = "restore", "backup", "--data-dir", "new", "--to-time", "Mar 1 2026 01:00:41 CET"
+    arguments = "restore", "backup", "--data-dir", "new", "--to-time", "Mar 1 2026 01:00:41 CET"
     variables = {"TZ": "CET-1", "TMPDIR": str(tmp_path / "tmp")}
-    code, planned, errors = etcdpy(tmp_path, *words, "--dry-run", **variables)
+    code, planned, errors = etcdpy(tmp_path, *arguments, "--dry-run", **variables)
     assert code == 0, errors
     assert "2026-03-01 01:00:41 +0100 (CET): 2026-03-01T00:00:41Z\n" in planned
     assert (sorted(os.listdir(tmp_path)), os.listdir(tmp_path / "tmp")) == (["backup", "tmp"], [])
-    code, done, _ = etcdpy(tmp_path, *words, **variables)
+    code, done, _ = etcdpy(tmp_path, *arguments, **variables)
     assert code == 0
     for part in ("v3 keys:", f"--timeline {FIRST} --to-index 41"):
         (line,) = (line for line in planned.splitlines() if part in line)
@@ -46,8 +46,8 @@ def test_a_dry_run_names_what_would_fail(
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
 
     def dry_run(*flags: str) -> tuple[int, str]:
-        words = ["restore", str(url), "--dry-run", *flags]
-        code = command.run(COMMAND, words, lambda _: Config(data_dir=str(tmp_path)))
+        arguments = ["restore", str(url), "--dry-run", *flags]
+        code = command.run(COMMAND, arguments, lambda _: Config(data_dir=str(tmp_path)))
         return code, "".join(capsys.readouterr())
 
     code, text = dry_run()

@@ -15,7 +15,7 @@ from etcdpy.cli.restore.continuous_command import COMMAND
 from etcdpy.server.backup.envelope import VERSION
 from etcdpy.server.restore import new_member
 from tests.cli.verify.checking import verify
-from tests.server.audit.rig import Audited, b64, basic
+from tests.server.audit.audited import Audited, b64, basic
 from tests.server.restore.continuous.stored import (
     ARCHIVES,
     LARGE_VALUE,
@@ -39,10 +39,10 @@ def test_a_stored_backup_is_restored_whole(archive: Path, tmp_path: Path) -> Non
     assert len(list(url.glob("*/log/*"))) >= 2
     checked = verify(url, key)
     assert checked.code == 0, checked.err
-    words = ["restore", str(url), key, f"--data-dir={tmp_path / 'new'}"]
+    arguments = ["restore", str(url), key, f"--data-dir={tmp_path / 'new'}"]
     # The garbage collector and the loggers belong to pytest.
     with mock.patch.object(new_member, "claim_gc"), mock.patch.object(main.log_outputs, "setup"):
-        assert command.run(COMMAND, words, partial(main._load, environ={})) == 0
+        assert command.run(COMMAND, arguments, partial(main._load, environ={})) == 0
     with Server(data_dir=tmp_path / "new") as server:
         for stage in STAGES:
             check_v3(server.client_url, stage)

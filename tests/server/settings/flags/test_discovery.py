@@ -74,6 +74,13 @@ def test_a_nested_section_that_is_not_a_map_is_rejected_with_its_line(tmp_path):
 
 
 def test_the_command_line_is_shown_without_passwords():
-    words = ["etcd", "-discovery-password", "p", "--discovery-user=u:p", "--name=a=b", "--debug"]
+    arguments = [
+        "etcd",
+        "-discovery-password",
+        "p",
+        "--discovery-user=u:p",
+        "--name=a=b",
+        "--debug",
+    ]
     hidden = ["etcd", "-discovery-password", "********", "--discovery-user=********"]
-    assert redact_command_line(words) == [*hidden, "--name=a=b", "--debug"]
+    assert redact_command_line(arguments) == [*hidden, "--name=a=b", "--debug"]

@@ -32,9 +32,9 @@ def test_days_and_megabytes_are_understood() -> None:
     ],
 )
 def test_an_invalid_rotation_config_is_rejected(text: str, reason: str) -> None:
-    with pytest.raises(ConfigError) as refused:
+    with pytest.raises(ConfigError) as rejected:
         parse_rotation(text)
-    assert str(refused.value).startswith(reason)
+    assert str(rejected.value).startswith(reason)
 
 
 @pytest.mark.parametrize(

@@ -120,16 +120,16 @@ def checks(monkeypatch: pytest.MonkeyPatch) -> Checks:
     return Checks(monkeypatch)
 
 
-def run_in(use: "Coroutine[Any, Any, None]", setup: AuthSetup) -> None:
+def run_in(use: "Coroutine[Any, Any, None]", auth: AuthSetup) -> None:
     async def run() -> None:
-        await setup.make()
+        await auth.make()
         await use
 
     asyncio.run(run())
 
 
 @pytest.fixture
-def setup() -> AuthSetup:
+def auth() -> AuthSetup:
     return AuthSetup()
 
 
@@ -180,29 +180,29 @@ CASES = [
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_a_caller_has_the_permissions_of_its_roles(setup: AuthSetup, case: Case) -> None:
+def test_a_caller_has_the_permissions_of_its_roles(auth: AuthSetup, case: Case) -> None:
     async def use() -> None:
         for _ in range(2):  # first checked, then cached
-            found = await setup.may(
+            found = await auth.may(
                 case.caller, case.key, is_write=case.is_write, is_recursive=case.is_recursive
             )
             assert found is case.is_allowed
 
-    run_in(use(), setup)
+    run_in(use(), auth)
 
 
-def test_a_key_that_looks_like_a_user_record_is_not_a_user(setup: AuthSetup) -> None:
+def test_a_key_that_looks_like_a_user_record_is_not_a_user(auth: AuthSetup) -> None:
     """In etcd, a client that may write this key can then authenticate as root."""
 
     async def use() -> None:
-        users = setup.backend.tree.find_node(b"/2/users/root")
+        users = auth.backend.tree.find_node(b"/2/users/root")
         assert users is not None
-        writes.set_(setup.backend.tree, b"/1/attack", value=users.value, now_ns=1)
+        writes.set_(auth.backend.tree, b"/1/attack", value=users.value, now_ns=1)
         for name in ("../../1/attack", "/1/attack", "..", "../1/attack"):
-            assert not await setup.may(basic(f"{name}:pw"), b"/bob/x")
-            assert not await setup.is_root(basic(f"{name}:pw"))
+            assert not await auth.may(basic(f"{name}:pw"), b"/bob/x")
+            assert not await auth.is_root(basic(f"{name}:pw"))
 
-    run_in(use(), setup)
+    run_in(use(), auth)
 
 
 @pytest.mark.parametrize(
@@ -219,53 +219,56 @@ def test_a_key_that_looks_like_a_user_record_is_not_a_user(setup: AuthSetup) -> 
     ],
 )
 def test_only_a_holder_of_the_root_role_administers(
-    setup: AuthSetup, caller: Caller, expected: bool
+    auth: AuthSetup, caller: Caller, expected: bool
 ) -> None:
     async def use() -> None:
-        await setup.changes.create_user(User("admin", "pw", ("root",)))
-        await setup.changes.update_user(User("root", revoke=("root",)))  # has no effect
-        assert await setup.is_root(caller) is expected
-        await setup.changes.disable()
-        assert await setup.is_root(caller)
+        await auth.changes.create_user(User("admin", "pw", ("root",)))
+        await auth.changes.update_user(User("root", revoke=("root",)))  # has no effect
+        assert await auth.is_root(caller) is expected
+        await auth.changes.disable()
+        assert await auth.is_root(caller)
 
-    run_in(use(), setup)
+    run_in(use(), auth)
 
 
-def test_a_rejection_is_a_message_without_the_cluster_id(setup: AuthSetup) -> None:
+def test_a_rejection_is_a_message_without_the_cluster_id(auth: AuthSetup) -> None:
     async def use() -> None:
-        refusal = await setup.authorizer.authorize_admin_route(ANONYMOUS, b"/x")
-        assert refusal is not None
-        assert (refusal.status, refusal.body) == (401, b'{"message":"Insufficient credentials"}')
-        assert refusal.headers == b"Content-Type: application/json\r\n"
+        rejection = await auth.authorizer.authorize_admin_route(ANONYMOUS, b"/x")
+        assert rejection is not None
+        assert (rejection.status, rejection.body) == (
+            401,
+            b'{"message":"Insufficient credentials"}',
+        )
+        assert rejection.headers == b"Content-Type: application/json\r\n"
 
-    run_in(use(), setup)
+    run_in(use(), auth)
 
 
 # The credentials cache
 
 
-def test_good_credentials_are_checked_once(setup: AuthSetup, checks: Checks) -> None:
+def test_good_credentials_are_checked_once(auth: AuthSetup, checks: Checks) -> None:
     async def use() -> None:
         for _ in range(10):
-            assert await setup.may(BOB, b"/bob/x")
+            assert await auth.may(BOB, b"/bob/x")
         assert checks.count == 1
-        assert not await setup.may(BOB, b"/pub")
-        assert await setup.may(Caller(BOB.authorization.replace(b"Basic", b"basic")), b"/bob/x")
+        assert not await auth.may(BOB, b"/pub")
+        assert await auth.may(Caller(BOB.authorization.replace(b"Basic", b"basic")), b"/bob/x")
         assert checks.count == 2
 
-    run_in(use(), setup)
+    run_in(use(), auth)
 
 
-def test_bad_credentials_are_checked_each_time(setup: AuthSetup, checks: Checks) -> None:
+def test_bad_credentials_are_checked_each_time(auth: AuthSetup, checks: Checks) -> None:
     async def use() -> None:
         for login in ("bob:px", "nobody:pw", "../users/bob:pw"):
             before = checks.count
             for _ in range(3):
-                assert not await setup.may(basic(login), b"/bob/x")
+                assert not await auth.may(basic(login), b"/bob/x")
             assert checks.count == before + 3, "an unknown user must take as long as a known one"
-        assert len(setup.authorizer.credential_cache) == 0
+        assert len(auth.authorizer.credential_cache) == 0
 
-    run_in(use(), setup)
+    run_in(use(), auth)
 
 
 CHANGES = {
@@ -277,65 +280,65 @@ CHANGES = {
 
 @pytest.mark.parametrize("change", CHANGES)
 def test_any_change_of_the_user_is_seen_at_once(
-    setup: AuthSetup, checks: Checks, change: str
+    auth: AuthSetup, checks: Checks, change: str
 ) -> None:
     async def use() -> None:
-        assert await setup.may(BOB, b"/bob/x")
-        await CHANGES[change](setup.changes)
-        assert await setup.may(BOB, b"/bob/x") is (change == "roles")
+        assert await auth.may(BOB, b"/bob/x")
+        await CHANGES[change](auth.changes)
+        assert await auth.may(BOB, b"/bob/x") is (change == "roles")
         assert checks.count == 2
-        assert len(setup.authorizer.credential_cache) == (1 if change == "roles" else 0)
+        assert len(auth.authorizer.credential_cache) == (1 if change == "roles" else 0)
 
-    run_in(use(), setup)
+    run_in(use(), auth)
 
 
-def test_a_recreated_user_does_not_inherit_cached_credentials(setup: AuthSetup) -> None:
+def test_a_recreated_user_does_not_inherit_cached_credentials(auth: AuthSetup) -> None:
     async def use() -> None:
-        assert await setup.may(BOB, b"/bob/x")
-        await setup.changes.delete_user("bob")
-        await setup.changes.create_user(User("bob", "other", ("bobs",)))
-        assert not await setup.may(BOB, b"/bob/x")
-        assert await setup.may(basic("bob:other"), b"/bob/x")
+        assert await auth.may(BOB, b"/bob/x")
+        await auth.changes.delete_user("bob")
+        await auth.changes.create_user(User("bob", "other", ("bobs",)))
+        assert not await auth.may(BOB, b"/bob/x")
+        assert await auth.may(basic("bob:other"), b"/bob/x")
 
-    run_in(use(), setup)
+    run_in(use(), auth)
 
 
 def test_role_permissions_and_the_enabled_flag_are_never_cached(
-    setup: AuthSetup, checks: Checks
+    auth: AuthSetup, checks: Checks
 ) -> None:
     async def use() -> None:
-        assert await setup.may(BOB, b"/bob/x")
-        await setup.changes.update_role(Role("bobs", revoke=Permissions(("/bob/*",), None)))
-        assert not await setup.may(BOB, b"/bob/x")
-        assert await setup.may(BOB, b"/bob/x", is_write=True)
-        await setup.changes.delete_role("bobs")
-        assert not await setup.may(BOB, b"/bob/x", is_write=True)
-        await setup.changes.disable()
-        assert not setup.authorizer.store.is_enabled()
-        await setup.changes.enable()
-        assert setup.authorizer.store.is_enabled()
+        assert await auth.may(BOB, b"/bob/x")
+        await auth.changes.update_role(Role("bobs", revoke=Permissions(("/bob/*",), None)))
+        assert not await auth.may(BOB, b"/bob/x")
+        assert await auth.may(BOB, b"/bob/x", is_write=True)
+        await auth.changes.delete_role("bobs")
+        assert not await auth.may(BOB, b"/bob/x", is_write=True)
+        await auth.changes.disable()
+        assert not auth.authorizer.store.is_enabled()
+        await auth.changes.enable()
+        assert auth.authorizer.store.is_enabled()
         assert checks.count == 1
 
-    run_in(use(), setup)
+    run_in(use(), auth)
 
 
-def test_no_password_stays_in_memory(setup: AuthSetup) -> None:
+def test_no_password_stays_in_memory(auth: AuthSetup) -> None:
     async def use() -> None:
         secret = "correct horse battery staple"
-        await setup.changes.update_user(User("bob", secret))
+        await auth.changes.update_user(User("bob", secret))
         caller = basic(f"bob:{secret}")
-        assert await setup.may(caller, b"/bob/x")
-        remembered = repr(setup.authorizer.credential_cache._users).encode()
-        assert len(setup.authorizer.credential_cache) == 1
+        assert await auth.may(caller, b"/bob/x")
+        remembered = repr(auth.authorizer.credential_cache._users).encode()
+        assert len(auth.authorizer.credential_cache) == 1
         for text in (secret.encode(), caller.authorization, caller.authorization[6:]):
             assert text not in remembered
-        assert not setup.authorizer.passwords._checks
+        assert not auth.authorizer.passwords._checks
 
-    run_in(use(), setup)
+    run_in(use(), auth)
 
 
 def test_the_cache_is_limited_and_keeps_the_most_recently_used(
-    setup: AuthSetup, monkeypatch: pytest.MonkeyPatch
+    auth: AuthSetup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(auth_access, "CACHED_CREDENTIALS_MAX", 2)
 
@@ -346,31 +349,31 @@ def test_the_cache_is_limited_and_keeps_the_most_recently_used(
             BOB,
             basic("root:pw")._replace(authorization=b"basic cm9vdDpwdw=="),
         ):
-            assert await setup.may(caller, b"/bob/x")
-        assert len(setup.authorizer.credential_cache) == 2
-        assert setup.authorizer.credential_cache.find(BOB.authorization) is not None
-        assert setup.authorizer.credential_cache.find(ROOT.authorization) is None
+            assert await auth.may(caller, b"/bob/x")
+        assert len(auth.authorizer.credential_cache) == 2
+        assert auth.authorizer.credential_cache.find(BOB.authorization) is not None
+        assert auth.authorizer.credential_cache.find(ROOT.authorization) is None
 
-    run_in(use(), setup)
+    run_in(use(), auth)
 
 
 def test_too_many_password_checks_cause_a_distinct_error(
-    setup: AuthSetup, monkeypatch: pytest.MonkeyPatch
+    auth: AuthSetup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(auth_passwords, "WAITING_MAX", 0)
 
     async def use() -> None:
         with pytest.raises(EtcdError) as caught:
-            await setup.may(BOB, b"/bob/x")
+            await auth.may(BOB, b"/bob/x")
         assert caught.value.code == RAFT_INTERNAL
-        refusal = await setup.authorizer.authorize_admin_route(BOB, b"/x")
-        assert refusal is not None
-        assert (refusal.status, refusal.body) == (500, b'{"message":"Internal Server Error"}')
-        assert await setup.may(ANONYMOUS, b"/pub")
+        rejection = await auth.authorizer.authorize_admin_route(BOB, b"/x")
+        assert rejection is not None
+        assert (rejection.status, rejection.body) == (500, b'{"message":"Internal Server Error"}')
+        assert await auth.may(ANONYMOUS, b"/pub")
 
     async def run() -> None:
         monkeypatch.setattr(auth_passwords, "WAITING_MAX", 1)
-        await setup.make()
+        await auth.make()
         monkeypatch.setattr(auth_passwords, "WAITING_MAX", 0)
         await use()
 
@@ -391,15 +394,15 @@ def test_too_many_password_checks_cause_a_distinct_error(
     ],
 )
 def test_a_rejection_is_logged_with_etcds_message(
-    setup: AuthSetup, caplog: pytest.LogCaptureFixture, caller: Caller, line: str
+    auth: AuthSetup, caplog: pytest.LogCaptureFixture, caller: Caller, line: str
 ) -> None:
     async def use() -> None:
         caplog.clear()
-        assert not await setup.may(caller, b"/other")
+        assert not await auth.may(caller, b"/other")
         assert "".join(caplog.messages) == line
         assert all(record.levelno == logging.WARNING for record in caplog.records)
 
-    run_in(use(), setup)
+    run_in(use(), auth)
 
 
 @pytest.mark.parametrize(
@@ -410,11 +413,11 @@ def test_a_rejection_is_logged_with_etcds_message(
     ],
 )
 def test_a_rejected_admin_request_is_logged_with_etcds_message(
-    setup: AuthSetup, caplog: pytest.LogCaptureFixture, caller: Caller, line: str
+    auth: AuthSetup, caplog: pytest.LogCaptureFixture, caller: Caller, line: str
 ) -> None:
     async def use() -> None:
         caplog.clear()
-        assert not await setup.is_root(caller)
+        assert not await auth.is_root(caller)
         assert "".join(caplog.messages) == line
 
-    run_in(use(), setup)
+    run_in(use(), auth)

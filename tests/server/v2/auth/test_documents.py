@@ -100,8 +100,8 @@ def test_the_encoding_matches_what_etcd_stores() -> None:
     role = Role("r", Permissions(("/<",), ()))
     stored = b'{"role":"r","permissions":{"kv":{"read":["/\\u003c"],"write":[]}}}'
     assert auth_json.render_role(role) == stored
-    odd = Role("r", grant=Permissions())
-    assert auth_json.render_role(odd) == (
+    unusual = Role("r", grant=Permissions())
+    assert auth_json.render_role(unusual) == (
         b'{"role":"r","permissions":{"kv":{"read":null,"write":null}},'
         b'"grant":{"kv":{"read":null,"write":null}}}'
     )

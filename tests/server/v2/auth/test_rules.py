@@ -136,7 +136,7 @@ USER_CHANGES = [
     (User("bob", password="x", grant=("c",)), "new", User("bob", "new", ("a", "b", "c"))),
 ]
 NOT_UPDATED = "User not updated. Use grant/revoke/password to update the user."
-USER_REFUSALS = [
+USER_ERRORS = [
     (User("bob"), 400, NOT_UPDATED),
     (User("bob", grant=("c",), revoke=("c",)), 400, NOT_UPDATED),
     (User("bob", grant=("a",)), 409, "Granting duplicate role a for user bob"),
@@ -152,11 +152,11 @@ def test_a_user_is_changed(asked: User, hashed: str, expected: User) -> None:
     assert merge_user(User("bob", "old", ("a", "b")), asked, hashed) == expected
 
 
-@pytest.mark.parametrize(("asked", "status", "words"), USER_REFUSALS)
-def test_a_change_of_a_user_is_rejected(asked: User, status: int, words: str) -> None:
+@pytest.mark.parametrize(("asked", "status", "message"), USER_ERRORS)
+def test_a_change_of_a_user_is_rejected(asked: User, status: int, message: str) -> None:
     with pytest.raises(AuthError) as caught:
         merge_user(User("bob", "old", ("a", "b")), asked, "")
-    assert (caught.value.status, caught.value.message) == (status, words)
+    assert (caught.value.status, caught.value.message) == (status, message)
 
 
 def test_an_empty_update_succeeds_once_if_roles_were_never_set() -> None:
@@ -178,7 +178,7 @@ ROLE_CHANGES = [
         role((), ("/w",)),
     ),
 ]
-ROLE_REFUSALS = [
+ROLE_ERRORS = [
     (granting(("/a",)), 409, "Granting duplicate read permission /a"),
     (granting(("/b", "/b")), 409, "Granting duplicate read permission /b"),
     (granting((), ("/w",)), 409, "Granting duplicate write permission /w"),
@@ -191,11 +191,11 @@ def test_a_role_is_changed(asked: Role, expected: Role) -> None:
     assert merge_role(role(("/a",), ("/w",)), asked) == expected
 
 
-@pytest.mark.parametrize(("asked", "status", "words"), ROLE_REFUSALS)
-def test_a_change_of_a_role_is_rejected(asked: Role, status: int, words: str) -> None:
+@pytest.mark.parametrize(("asked", "status", "message"), ROLE_ERRORS)
+def test_a_change_of_a_role_is_rejected(asked: Role, status: int, message: str) -> None:
     with pytest.raises(AuthError) as caught:
         merge_role(role(("/a",), ("/w",)), asked)
-    assert (caught.value.status, caught.value.message) == (status, words)
+    assert (caught.value.status, caught.value.message) == (status, message)
 
 
 def test_an_empty_revocation_succeeds_once_if_permissions_were_never_set() -> None:

@@ -115,7 +115,7 @@ def test_enabling_creates_the_guest_role_unless_it_exists(
 
 def test_a_rejected_change_proposes_nothing(backend: Recorder, changes: AuthChanges) -> None:
     async def use() -> None:
-        for change, words in (
+        for change, message in (
             (changes.enable(), "No root user available, please create one"),
             (changes.disable(), "already disabled"),
             (changes.create_user(User("bob")), "Cannot create user bob with an empty password"),
@@ -126,7 +126,7 @@ def test_a_rejected_change_proposes_nothing(backend: Recorder, changes: AuthChan
         ):
             with pytest.raises(AuthError) as caught:
                 await change
-            assert caught.value.message == words
+            assert caught.value.message == message
         assert backend.paths() == []
 
     asyncio.run(use())

@@ -13,10 +13,10 @@ def log_in(caller: Caller) -> str:
     grant = rpc.AuthUserGrantRoleRequest(user="root", role="root")
     caller.call("Auth/UserGrantRole", grant, rpc.AuthUserGrantRoleResponse)
     caller.call("Auth/AuthEnable", rpc.AuthEnableRequest(), rpc.AuthEnableResponse)
-    answer = caller.call(
+    response = caller.call(
         "Auth/Authenticate", rpc.AuthenticateRequest(**AUTH), rpc.AuthenticateResponse
     )
-    return answer.token
+    return response.token
 
 
 class Lagging:
@@ -35,5 +35,5 @@ class Lagging:
         self.backend.raft.applied += 1
         self.backend.tokens = self._tokens
         self.backend.is_held = False
-        self.backend.make_current()
+        self.backend.complete_reads()
         self.caller.turn()

@@ -66,7 +66,7 @@ def test_renewals_before_a_rejected_one_succeed_and_later_ones_are_dropped() -> 
     member.renew(stream, 1, 2, 1)
     assert stream not in member.caller.ended
     member.backend.is_held = False
-    member.backend.make_current()
+    member.backend.complete_reads()
     member.caller.turn()
     assert (member.renewed(stream), member.caller.status(stream)) == ([1], DENIED)
 
@@ -90,7 +90,7 @@ def test_each_renewal_is_authorized_again(method, change) -> None:
 def test_rejected_renewals_do_not_keep_a_lease_from_expiring() -> None:
     member = AuthMember()
     for _ in range(7):
-        assert member.caller.refusal(KEEP_ALIVE, rpc.LeaseKeepAliveRequest(ID=2)) == ANONYMOUS
+        assert member.caller.rejection(KEEP_ALIVE, rpc.LeaseKeepAliveRequest(ID=2)) == ANONYMOUS
         member.do(KEEP_ALIVE, rpc.LeaseKeepAliveRequest(ID=1), member.user)
         member.caller.pass_time(10)
     assert [lease.id for lease in member.backend.kv_machine.store.leases] == [1]
@@ -103,8 +103,8 @@ def test_root_renews_with_a_signed_token_from_before_the_last_change() -> None:
     member.do("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="b"), member.root)
     renewal = rpc.LeaseKeepAliveRequest(ID=1)
     member.do(KEEP_ALIVE, renewal, member.root)
-    refusal = member.caller.refusal(KEEP_ALIVE, renewal, member.user)
-    assert refusal == (3, "etcdserver: revision of auth store is old")
+    rejection = member.caller.rejection(KEEP_ALIVE, renewal, member.user)
+    assert rejection == (3, "etcdserver: revision of auth store is old")
 
 
 @pytest.mark.parametrize(
@@ -133,8 +133,8 @@ def test_a_certificate_without_a_common_name_is_not_a_user() -> None:
     """A gRPC proxy presents such a certificate for all its anonymous clients."""
     backend = AuthMember().backend
     caller = Caller(backend, arrival=ConnectionInfo(certificate_names=("",)))
-    assert caller.refusal("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=60)) == ANONYMOUS
-    assert caller.refusal("KV/Compact", rpc.CompactionRequest(revision=1)) == ANONYMOUS
+    assert caller.rejection("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=60)) == ANONYMOUS
+    assert caller.rejection("KV/Compact", rpc.CompactionRequest(revision=1)) == ANONYMOUS
 
 
 def test_log_entries_without_a_user_apply_as_they_always_did() -> None:
@@ -163,8 +163,8 @@ def test_only_a_permitted_write_raises_nospace_and_nested_puts_count() -> None:
         put = {"request_put": {"key": key, "value": b"x" * 15_000}}
         return rpc.TxnRequest(success=[{"request_txn": {"failure": [put]}}])
 
-    assert caller.refusal("KV/Txn", nested(b"a")) == ANONYMOUS
-    assert caller.refusal("KV/Txn", nested(b"z"), member.user) == DENIED
+    assert caller.rejection("KV/Txn", nested(b"a")) == ANONYMOUS
+    assert caller.rejection("KV/Txn", nested(b"z"), member.user) == DENIED
     assert not backend.kv_machine.store.alarms.active
-    assert caller.refusal("KV/Txn", nested(b"a"), member.user) == NO_SPACE
+    assert caller.rejection("KV/Txn", nested(b"a"), member.user) == NO_SPACE
     assert backend.kv_machine.store.alarms.find() == [(NOSPACE, backend.member_id)]

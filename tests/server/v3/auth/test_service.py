@@ -21,7 +21,7 @@ def test_a_request_waits_for_a_login_on_another_member() -> None:
     stream = member.caller.open("KV/Put", rpc.PutRequest(key=b"a"), member.field)
     assert stream not in member.caller.ended
     member.catch_up()
-    assert member.caller.answer(rpc.PutResponse, stream).header.revision == 2
+    assert member.caller.response_of(rpc.PutResponse, stream).header.revision == 2
 
 
 def test_an_unknown_token_is_rejected_after_at_most_one_wait() -> None:
@@ -29,15 +29,15 @@ def test_an_unknown_token_is_rejected_after_at_most_one_wait() -> None:
     stream = member.caller.open("KV/Put", rpc.PutRequest(key=b"a"), ("token", "x.999"))
     member.catch_up()
     assert member.caller.status(stream) == INVALID
-    refusal = member.caller.refusal("KV/Put", rpc.PutRequest(key=b"a"), ("token", "x.1"))
-    assert refusal == INVALID
+    rejection = member.caller.rejection("KV/Put", rpc.PutRequest(key=b"a"), ("token", "x.1"))
+    assert rejection == INVALID
 
 
 def test_auth_calls_are_rejected_until_all_members_support_users() -> None:
     backend = SmallBackend()
     backend.supports_v3_users = False
-    refusal = Caller(backend).refusal("Auth/UserList", rpc.AuthUserListRequest())
-    assert refusal == (14, "etcdserver: not capable")
+    rejection = Caller(backend).rejection("Auth/UserList", rpc.AuthUserListRequest())
+    assert rejection == (14, "etcdserver: not capable")
 
 
 def test_a_login_fails_if_the_password_changes_during_the_check() -> None:
@@ -46,7 +46,7 @@ def test_a_login_fails_if_the_password_changes_during_the_check() -> None:
     token = log_in(caller)
     backend.is_held = True
     stream = caller.open("Auth/Authenticate", rpc.AuthenticateRequest(**AUTH))
-    backend.make_current()
+    backend.complete_reads()
     (login,) = backend.proposed
     backend.proposed, backend.is_held = [], False
     change = rpc.AuthUserChangePasswordRequest(name="root", password="new")
@@ -64,11 +64,11 @@ def test_watches_wait_for_a_login_in_order() -> None:
     watch = Stream(member.caller, "Watch/Watch", rpc.WatchResponse, member.field)
     for key in (b"a", b"b"):
         watch.send(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=key)))
-    assert not watch.hear()
+    assert not watch.receive()
     member.catch_up()
-    answers = watch.hear()
-    assert [each.watch_id for each in answers] == [0, 1]
-    assert all(each.created and not each.canceled for each in answers)
+    responses = watch.receive()
+    assert [each.watch_id for each in responses] == [0, 1]
+    assert all(each.created and not each.canceled for each in responses)
 
 
 @pytest.mark.parametrize(
@@ -94,7 +94,7 @@ def test_a_certificate_authenticates_the_user_that_it_names(
     ):
         assert caller.status(caller.open(method, request)) == (expected or (0, ""))
         # A token takes precedence over the certificate.
-        assert caller.refusal(method, request, ("token", "x.1")) == INVALID
+        assert caller.rejection(method, request, ("token", "x.1")) == INVALID
 
 
 def test_no_token_is_signed_for_a_password_changed_while_it_is_checked(
@@ -120,7 +120,7 @@ def test_a_new_password_may_be_sent_hashed() -> None:
     field = ("token", log_in(caller))
     change = rpc.AuthUserChangePasswordRequest(name="root", hashedPassword="$no base64")
     text = "auth: authentication failed, password was given for no password user"
-    assert caller.refusal(method, change, field) == (2, text)
+    assert caller.rejection(method, change, field) == (2, text)
     change.hashedPassword = b64encode(b"hash of new").decode()
     caller.call(method, change, rpc.AuthUserChangePasswordResponse, field)
     login = rpc.AuthenticateRequest(name="root", password="new")

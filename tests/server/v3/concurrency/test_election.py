@@ -33,8 +33,8 @@ def test_an_observer_misses_no_event_that_arrives_with_the_first_candidate() -> 
     call = Mock(waiting_bytes=0)
     with pytest.raises(EOFError):
         asyncio.run(_observe(caller, call, b""))
-    told = [election_pb2.LeaderResponse.FromString(*each.args) for each in call.send.mock_calls]
-    assert [each.kv.mod_revision for each in told] == [2, 3]
+    received = [election_pb2.LeaderResponse.FromString(*each.args) for each in call.send.mock_calls]
+    assert [each.kv.mod_revision for each in received] == [2, 3]
 
 
 class BusyLeader(LateLeader):
@@ -63,8 +63,8 @@ def test_a_slow_observer_uses_little_memory_and_loses_nothing() -> None:
             await asyncio.sleep(0)
         assert 2 < caller.revision < 50
         for revision in range(2, 101):
-            told = election_pb2.LeaderResponse.FromString(await stream.receive())
-            assert told.kv.mod_revision == revision
+            received = election_pb2.LeaderResponse.FromString(await stream.receive())
+            assert received.kv.mod_revision == revision
         client.close()
 
     asyncio.run(test())

@@ -58,16 +58,16 @@ def test_a_stream_may_have_several_messages() -> None:
     ],
 )
 def test_an_invalid_message_is_rejected_with_the_cause(body: bytes, cause: str) -> None:
-    with pytest.raises(BadBodyError) as refused:
+    with pytest.raises(BadBodyError) as rejected:
         read_messages(rpc_pb2.RangeRequest, body, is_stream=False)
-    assert cause in str(refused.value)
+    assert cause in str(rejected.value)
 
 
 def test_responses_omit_defaults_and_write_large_numbers_as_strings() -> None:
     pair = kv_pb2.KeyValue(key=b"\xff\x00", create_revision=2**53 + 1)
-    answer = rpc_pb2.RangeResponse(kvs=[pair], count=1)
+    response = rpc_pb2.RangeResponse(kvs=[pair], count=1)
     expected = {"kvs": [{"key": "/wA=", "create_revision": "9007199254740993"}], "count": "1"}
-    assert json.loads(write_message(answer)) == expected
+    assert json.loads(write_message(response)) == expected
     assert write_result(rpc_pb2.RangeResponse(more=True)) == b'{"result":{"more":true}}\n'
 
 

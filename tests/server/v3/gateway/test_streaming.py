@@ -44,8 +44,8 @@ class EmptyClient:
     """A client whose body is empty."""
 
     def __init__(self) -> None:
-        self.heard: list[bytes | Status] = []
-        self.send = self.send_part = self.reject = self.end = self.heard.append
+        self.received: list[bytes | Status] = []
+        self.send = self.send_part = self.reject = self.end = self.received.append
 
     async def receive(self) -> None:
         return None
@@ -54,7 +54,7 @@ class EmptyClient:
         pass
 
 
-def received_by(name: str, answer: bytes) -> list[bytes | Status]:
+def received_by(name: str, response: bytes) -> list[bytes | Status]:
     """Return what a client with an empty body receives from a method that responds once."""
     target, client = METHODS[name], EmptyClient()
 
@@ -62,7 +62,7 @@ def received_by(name: str, answer: bytes) -> list[bytes | Status]:
         is_stream = name == "lease/keepalive"
 
         def on_message(self, call: Call, message: bytes) -> None:
-            call.reply(answer)
+            call.reply(response)
 
     async def run() -> None:
         port = InProcessServer(
@@ -71,7 +71,7 @@ def received_by(name: str, answer: bytes) -> list[bytes | Status]:
         await relay(client, port.connect().open_raw(target.path), target, asyncio.Lock())
 
     asyncio.run(run())
-    return client.heard
+    return client.received
 
 
 def test_an_empty_body_is_the_empty_message_for_a_unary_method() -> None:

@@ -87,9 +87,9 @@ def test_the_leader_answers_a_query_sent_to_a_follower() -> None:
     pair = Pair()
     pair.grant(7, 50)
     pair.pass_time(9.9)
-    asking, renewing = pair.two.ask(is_renewal=False), pair.two.ask()
+    requesting, renewing = pair.two.ask(is_renewal=False), pair.two.ask()
     pair.turn()
-    assert (asking.left, renewing.left) == (TimeLeft(40, 50), TimeLeft(50, 50))
+    assert (requesting.left, renewing.left) == (TimeLeft(40, 50), TimeLeft(50, 50))
     assert pair.note_count == 2  # both queries share one message in each direction
     pair.grant(8, 50)
     pair.one.kv_machine.store.leases.remove(7)
@@ -105,7 +105,7 @@ def test_the_leader_responds_only_after_confirming_its_leadership() -> None:
     reply = pair.two.ask()
     pair.turn()
     assert reply.left is None
-    pair.one.make_current()
+    pair.one.complete_reads()
     pair.turn()
     assert reply.left == TimeLeft(50, 50)
 
@@ -125,11 +125,11 @@ def test_a_deposed_leader_rejects_the_query_and_the_next_leader_is_asked() -> No
 def test_a_query_is_retried_if_the_leader_cannot_confirm_its_leadership() -> None:
     pair = Pair()
     pair.grant(7, 50)
-    pair.one.refusal = EtcdError(300, b"etcdserver: request timed out")
+    pair.one.rejection = EtcdError(300, b"etcdserver: request timed out")
     replies = [pair.one.ask(), pair.two.ask()]
     pair.turn()
     assert [reply.left for reply in replies] == [None, None]
-    pair.one.refusal = None
+    pair.one.rejection = None
     pair.pass_time(0.2)
     assert [reply.left for reply in replies] == [TimeLeft(50, 50)] * 2
 
@@ -143,25 +143,25 @@ def test_a_lost_query_is_resent_and_answered_once() -> None:
     pair.is_cut = False
     pair.one.is_held = True
     pair.pass_time(3)  # twice more
-    pair.one.make_current()
+    pair.one.complete_reads()
     pair.pass_time(1)
     assert reply.left == TimeLeft(50, 50)
 
 
 @pytest.mark.parametrize(
-    ("leader_id", "words"), [(0, "etcdserver: no leader"), (1, "etcdserver: request timed out")]
+    ("leader_id", "message"), [(0, "etcdserver: no leader"), (1, "etcdserver: request timed out")]
 )
-def test_an_unanswered_query_times_out(leader_id: int, words: str) -> None:
+def test_an_unanswered_query_times_out(leader_id: int, message: str) -> None:
     pair = Pair()
     pair.elect(leader_id)
     pair.is_cut = True
-    reply, given_up = pair.two.ask(), pair.two.ask()
+    reply, timed_out = pair.two.ask(), pair.two.ask()
     pair.pass_time(1)
-    given_up.is_over = True
+    timed_out.is_over = True
     pair.pass_time(5.5)
     assert reply.error == ""
     pair.pass_time(1)
-    assert (reply.error, given_up.error) == (words, "")
+    assert (reply.error, timed_out.error) == (message, "")
 
 
 @pytest.mark.parametrize("note", [b"x", bytes(25), bytes(24)])
@@ -193,7 +193,7 @@ def test_a_lease_does_not_expire_while_its_renewal_waits_for_a_stalled_disk(memb
         pair.pass_time(0.5)
         pair.one.lessor.poll()
     assert not pair.one.proposed
-    pair.one.make_current()
+    pair.one.complete_reads()
     pair.turn()
     assert reply.left == TimeLeft(3, 3)
     pair.pass_time(3.1)

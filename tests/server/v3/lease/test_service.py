@@ -30,8 +30,8 @@ class LeaseClient(Caller):
         return self.call("Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse)
 
     def ids(self) -> list[int]:
-        answer = self.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse)
-        return [each.ID for each in answer.leases]
+        response = self.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse)
+        return [each.ID for each in response.leases]
 
 
 class KeepAliveStream(Stream[rpc.LeaseKeepAliveResponse]):
@@ -45,7 +45,7 @@ class KeepAliveStream(Stream[rpc.LeaseKeepAliveResponse]):
             self.send(rpc.LeaseKeepAliveRequest(ID=id_))
 
     def renewed(self) -> list[tuple[int, int]]:
-        return [(each.ID, each.TTL) for each in self.hear()]
+        return [(each.ID, each.TTL) for each in self.receive()]
 
 
 def attach(backend: SmallBackend, id_: int, *keys: bytes) -> None:
@@ -65,12 +65,12 @@ def test_a_grant_returns_the_id_and_the_ttl() -> None:
     drawn = caller.grant(0, 60)
     assert drawn.ID > 0
     assert sorted(caller.ids()) == sorted([1, 2, -7, drawn.ID])
-    for id_, ttl_s, refusal in (
+    for id_, ttl_s, rejection in (
         (1, 10, (9, "etcdserver: lease already exists")),
         (1, 9_000_000_001, (11, "etcdserver: too large lease TTL")),
     ):
         request = rpc.LeaseGrantRequest(ID=id_, TTL=ttl_s)
-        assert caller.refusal("Lease/LeaseGrant", request) == refusal
+        assert caller.rejection("Lease/LeaseGrant", request) == rejection
     backend.times = backend.times._replace(election_s=5.0)
     assert caller.grant(3, 1).TTL == 8
 
@@ -109,7 +109,7 @@ def test_a_revocation_deletes_the_keys() -> None:
     assert revoked.header.revision == 4
     assert not backend.kv_machine.store.live
     gone = (5, "etcdserver: requested lease not found")
-    assert caller.refusal("Lease/LeaseRevoke", request) == gone
+    assert caller.rejection("Lease/LeaseRevoke", request) == gone
 
 
 def test_all_renewals_are_answered_in_order() -> None:
@@ -121,7 +121,7 @@ def test_all_renewals_are_answered_in_order() -> None:
     stream.renew(1, 99, 1)
     stream.send(rpc.LeaseKeepAliveRequest(), is_last=True)
     assert stream.renewed() == []
-    backend.make_current()
+    backend.complete_reads()
     assert stream.renewed() == [(1, 50), (99, 0), (1, 50), (0, 0)]
     assert stream.status == (0, "")
 
@@ -157,8 +157,8 @@ def test_an_expired_lease_is_not_renewed() -> None:
     caller.pass_time(0.2)
     stream = KeepAliveStream(caller)
     stream.renew(1, 2)
-    backend.make_current()
-    backend.make_current()  # a renewal that must wait for the log is retried separately
+    backend.complete_reads()
+    backend.complete_reads()  # a renewal that must wait for the log is retried separately
     caller.pass_time(1.0)
     assert stream.renewed() == []
     assert len(backend.proposed) == 1
@@ -308,16 +308,16 @@ def test_a_renewal_waits_until_the_log_has_cleared_the_checkpoint() -> None:
     stream = KeepAliveStream(caller)
     backend.is_held = True
     stream.renew(1)
-    backend.make_current()
-    backend.make_current()  # a renewal that must wait for the log is retried separately
+    backend.complete_reads()
+    backend.complete_reads()  # a renewal that must wait for the log is retried separately
     assert stream.renewed() == []
     (proposal,) = backend.proposed
     backend.proposed.clear()
     proposal[1].set_exception(EtcdError(300, b"etcdserver: request timed out"))
-    backend.refusal = EtcdError(121, b"etcdserver: too many requests")
+    backend.rejection = EtcdError(121, b"etcdserver: too many requests")
     caller.pass_time(0.2)
     assert stream.renewed() == []
-    backend.refusal, backend.is_held = None, False
+    backend.rejection, backend.is_held = None, False
     caller.pass_time(0.2)
     assert stream.renewed() == [(1, 1000)]
     assert caller.left(1).TTL == 999
@@ -332,8 +332,8 @@ def test_a_checkpoint_made_during_a_renewal_is_cleared_too() -> None:
     stream = KeepAliveStream(caller)
     backend.is_held = True
     stream.renew(1)
-    backend.make_current()
-    backend.make_current()  # a renewal that must wait for the log is retried separately
+    backend.complete_reads()
+    backend.complete_reads()  # a renewal that must wait for the log is retried separately
     caller.pass_time(3)  # another checkpoint is logged after the renewal
     assert len(backend.proposed) == 2
     backend.is_held = False
@@ -376,7 +376,7 @@ def test_a_renewal_that_waits_for_a_revocation_is_retried_with_the_next_leader(
     caller.pass_time(2.6)
     stream = KeepAliveStream(caller)
     stream.renew(1)
-    backend.make_current()
+    backend.complete_reads()
     change(backend)
     backend.proposed.clear()
     backend.is_held = False
@@ -395,11 +395,11 @@ def test_a_request_times_out_without_a_leader() -> None:
     lose_leadership(backend)
     stream = KeepAliveStream(caller)
     stream.renew(1)
-    asking = caller.open("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=1))
+    requesting = caller.open("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=1))
     caller.pass_time(6.8)
-    assert not caller.ended & {asking, stream.number}
+    assert not caller.ended & {requesting, stream.number}
     caller.pass_time(0.4)
-    assert caller.status(asking) == stream.status == (14, "etcdserver: no leader")
+    assert caller.status(requesting) == stream.status == (14, "etcdserver: no leader")
 
 
 @pytest.mark.interpreted
@@ -412,8 +412,8 @@ def test_renewals_beyond_the_limit_wait_and_are_answered(monkeypatch: pytest.Mon
     stream.renew(1, 2, 3, 4)
     assert caller.server._sender.unread_bytes > 0
     backend.is_held = False
-    backend.make_current()
-    assert [answer.ID for answer in stream.hear()] == [1, 2, 3, 4]
+    backend.complete_reads()
+    assert [response.ID for response in stream.receive()] == [1, 2, 3, 4]
 
 
 def test_a_malformed_message_ends_the_stream() -> None:

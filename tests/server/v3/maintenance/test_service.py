@@ -32,11 +32,11 @@ def test_listing_alarms_is_a_linearizable_read() -> None:
     backend.is_held = True
     stream = caller.open("Maintenance/Alarm", rpc.AlarmRequest())
     assert stream not in caller.ended  # clients use this call to check for a quorum
-    backend.make_current()
+    backend.complete_reads()
     caller.turn()
-    answer = caller.answer(rpc.AlarmResponse, stream)
-    assert answer.header.revision == 1
-    assert not answer.alarms
+    response = caller.response_of(rpc.AlarmResponse, stream)
+    assert response.header.revision == 1
+    assert not response.alarms
 
 
 NO_SPACE = 8, "etcdserver: mvcc: database space exceeded"
@@ -55,7 +55,7 @@ def test_a_write_beyond_the_quota_raises_an_alarm_and_is_rejected() -> None:
     backend.apply()
     caller.turn()
     assert caller.status(stream) == NO_SPACE
-    assert caller.refusal("KV/Put", large) == caller.refusal("KV/Put", small) == NO_SPACE
+    assert caller.rejection("KV/Put", large) == caller.rejection("KV/Put", small) == NO_SPACE
     status = caller.call("Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
     assert list(status.errors) == [f"memberID:{MEMBER_ID} alarm:NOSPACE "]
 
@@ -67,7 +67,7 @@ def test_no_alarm_is_raised_until_all_members_support_alarms() -> None:
     caller = Caller(backend)
     assert caller.call("KV/Put", rpc.PutRequest(key=b"a"), rpc.PutResponse)
     request = rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, alarm=rpc.NOSPACE)
-    assert caller.refusal("Maintenance/Alarm", request) == (14, "etcdserver: not capable")
+    assert caller.rejection("Maintenance/Alarm", request) == (14, "etcdserver: not capable")
 
 
 def test_the_size_falls_after_a_compaction_without_a_defragmentation() -> None:
@@ -106,7 +106,7 @@ def test_a_defragmentation_waits_for_readers_of_compacted_history() -> None:
     assert backend.kv_machine.metrics.defragmenting_count == 1
     store.unpin(2)
     caller.pass_time(1.0)
-    caller.answer(rpc.DefragmentResponse, waiting)
+    caller.response_of(rpc.DefragmentResponse, waiting)
     assert backend.size.in_use == 20_480
 
 
@@ -117,8 +117,8 @@ def test_hash_kv_matches_etcds() -> None:
 
     def hashed(revision: int = 0) -> tuple[int, int, int]:
         request = rpc.HashKVRequest(revision=revision)
-        answer = caller.call("Maintenance/HashKV", request, rpc.HashKVResponse)
-        return answer.header.revision, answer.hash, answer.compact_revision
+        response = caller.call("Maintenance/HashKV", request, rpc.HashKVResponse)
+        return response.header.revision, response.hash, response.compact_revision
 
     assert hashed() == (1, 1084519789, -1)
     for key, value in ((b"a", b"1"), (b"a", b"2"), (b"b", b"")):
@@ -136,8 +136,8 @@ def test_hash_kv_matches_etcds() -> None:
         (6, "is a future revision"),
     ):
         request = rpc.HashKVRequest(revision=revision)
-        refusal = (11, f"etcdserver: mvcc: required revision {cause}")
-        assert caller.refusal("Maintenance/HashKV", request) == refusal
+        rejection = (11, f"etcdserver: mvcc: required revision {cause}")
+        assert caller.rejection("Maintenance/HashKV", request) == rejection
     caller.call("KV/Compact", rpc.CompactionRequest(revision=5), rpc.CompactionResponse)
     assert hashed() == (5, 1483641527, 5)
     assert not backend.kv_machine.store._pins
@@ -153,11 +153,11 @@ NO_DOWNGRADE = (
 @pytest.mark.parametrize("action", ["VALIDATE", "ENABLE"])
 def test_a_downgrade_is_rejected_with_an_explanation(action: Any) -> None:
     request = rpc.DowngradeRequest(action=action, version="3.6")
-    assert Caller(SmallBackend()).refusal("Maintenance/Downgrade", request) == NO_DOWNGRADE
+    assert Caller(SmallBackend()).rejection("Maintenance/Downgrade", request) == NO_DOWNGRADE
 
 
 @pytest.mark.parametrize(
-    ("action", "version", "refusal"),
+    ("action", "version", "rejection"),
     [
         ("VALIDATE", "3.4", None),
         ("VALIDATE", "3.4.0", None),
@@ -169,14 +169,14 @@ def test_a_downgrade_is_rejected_with_an_explanation(action: Any) -> None:
     ],
 )
 def test_a_downgrade_to_the_previous_release_can_be_validated(
-    action: Any, version: str, refusal: tuple[int, str] | None
+    action: Any, version: str, rejection: tuple[int, str] | None
 ) -> None:
     backend = SmallBackend()
     backend.reported = ReportedVersion("3.5.30")
     caller = Caller(backend)
     request = rpc.DowngradeRequest(action=action, version=version)
-    if refusal is None:
-        answer = caller.call("Maintenance/Downgrade", request, rpc.DowngradeResponse)
-        assert answer.version == CLUSTER_VERSION
+    if rejection is None:
+        response = caller.call("Maintenance/Downgrade", request, rpc.DowngradeResponse)
+        assert response.version == CLUSTER_VERSION
     else:
-        assert caller.refusal("Maintenance/Downgrade", request) == refusal
+        assert caller.rejection("Maintenance/Downgrade", request) == rejection

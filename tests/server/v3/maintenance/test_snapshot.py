@@ -27,7 +27,7 @@ def forget(keys: KVStateMachine) -> None:
     keys.sweeper.sweep(1_000_000)
 
 
-def answer(
+def disturbed_call(
     method: str, turns: int, disturb: Callable[[KVStateMachine], None]
 ) -> tuple[list[bytes], bool]:
     """Disturb a call after `turns` slices. Return its response and whether it was still running."""
@@ -53,10 +53,10 @@ def answer(
 def test_a_maintenance_call_reports_the_state_at_its_start(
     method: str, disturb: Callable[[KVStateMachine], None]
 ) -> None:
-    expected, is_running = answer(method, 0, lambda _: None)
+    expected, is_running = disturbed_call(method, 0, lambda _: None)
     turns = 0
     while is_running:
-        found, is_running = answer(method, turns, disturb)
+        found, is_running = disturbed_call(method, turns, disturb)
         assert found == expected, turns
         turns += 1 + turns // 2
     assert turns > 3

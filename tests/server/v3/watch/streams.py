@@ -22,12 +22,14 @@ class Watching(Stream[rpc.WatchResponse]):
     def drop(self, id_: int) -> None:
         self.send(rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=id_)))
 
-    def ask_progress(self) -> None:
+    def request_progress(self) -> None:
         self.send(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
 
-    def told(self) -> list[tuple[int, list[int]]]:
+    def receive_revisions(self) -> list[tuple[int, list[int]]]:
         """Return the watch ID and the event revisions of each new response."""
-        return [(each.watch_id, [e.kv.mod_revision for e in each.events]) for each in self.hear()]
+        return [
+            (each.watch_id, [e.kv.mod_revision for e in each.events]) for each in self.receive()
+        ]
 
 
 def put(backend: SmallBackend, *keys: bytes, value: bytes = b"") -> None:

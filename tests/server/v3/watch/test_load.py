@@ -22,7 +22,7 @@ def revisions_by_id(stream: Watching) -> dict[int, list[int]]:
     found = defaultdict(list)
     stream.caller.turn()
     stream.caller.pass_time(1.0)  # starts the watches that were batched
-    for id_, revisions in stream.told():
+    for id_, revisions in stream.receive_revisions():
         found[id_] += revisions
     return found
 
@@ -90,7 +90,7 @@ def test_watches_that_resume_one_by_one_share_a_pass(work: Counter[str]) -> None
         stream.create(start_revision=2)
         caller.pass_time(0.002)
     stream.drop(199)
-    stream.ask_progress()  # no response: it would claim events that were not sent
+    stream.request_progress()  # no response: it would claim events that were not sent
     received = revisions_by_id(stream)
     assert received == {**{id_: list(range(2, 102)) for id_ in range(199)}, 199: []}
     assert work["read"] <= 6 * 100
@@ -104,7 +104,7 @@ def test_a_burst_that_never_ends_delays_no_watch_for_long() -> None:
     for _ in range(60):
         stream.create(start_revision=2)
         stream.caller.pass_time(0.01)
-    assert (1, [2]) in stream.told()
+    assert (1, [2]) in stream.receive_revisions()
 
 
 @pytest.mark.interpreted
@@ -128,10 +128,10 @@ def test_a_slow_client_misses_nothing_whatever_is_kept_or_dropped(
         for key in random.choices(keys, k=random.randrange(4)):
             put(backend, key, value=b"v" * random.choice([1, 2_000]))
             written[key].append(backend.kv_machine.store.revision)
-        stream.take(random.choice([1, 3_000, 50_000]))
+        stream.open_window(random.choice([1, 3_000, 50_000]))
         if step in cancelled:
             stream.drop(step)
-    stream.take(100_000_000)
+    stream.open_window(100_000_000)
     received = revisions_by_id(stream)
     for id_, key in enumerate(keys):
         end = len(received[id_]) if id_ in cancelled else None
@@ -186,7 +186,7 @@ def test_a_read_error_ends_only_the_streams_that_need_the_history(
     caller = Caller(backend)
     live, failing = Watching(caller), Watching(caller)
     live.create()
-    live.hear()
+    live.receive()
 
     def fail(*_: object) -> bytes:
         raise OSError(errno.EIO, "Input/output error")
@@ -196,11 +196,11 @@ def test_a_read_error_ends_only_the_streams_that_need_the_history(
         failing.create(start_revision=2)
     cause = "input/output error"
     assert failing.status == (Code.UNAVAILABLE, f"etcdserver: failed to read the history: {cause}")
-    assert failing.told() == [(0, [])]
+    assert failing.receive_revisions() == [(0, [])]
     assert cause in caplog.text.lower()
     assert backend.kv_machine.store.readers_count == 0  # or compaction would free nothing any more
     put(backend, b"a")
-    assert live.told() == [(0, [102])]
+    assert live.receive_revisions() == [(0, [102])]
     again = Watching(caller)
     again.create(start_revision=2)
     assert revisions_by_id(again) == {0: list(range(2, 103))}

@@ -42,7 +42,7 @@ def watch_history(caller: Caller) -> Watching:
 
 def read_all(stream: Watching) -> list[int]:
     stream.caller.h2.increment_flow_control_window(10 * BATCH_BYTES, stream.number)
-    return [revision for _, revisions in stream.told() for revision in revisions]
+    return [revision for _, revisions in stream.receive_revisions() for revision in revisions]
 
 
 @SCOPES
@@ -75,7 +75,7 @@ def test_a_stalled_stream_is_reset_only_when_others_need_its_memory(
     waiting = watch_history(caller)
     small.create(b"b")
     put(backend, b"b")
-    assert small.told()[-1] == (0, [REVISIONS[-1] + 1])
+    assert small.receive_revisions()[-1] == (0, [REVISIONS[-1] + 1])
     assert read_all(waiting) == []
     caller.pass_time((STALLED_CHECKS_MAX + 2) * CHECK_S)
     assert caller.was_reset == {stalled.number: frames.INTERNAL_ERROR}
@@ -96,7 +96,7 @@ def test_a_piece_never_ends_within_a_revision(monkeypatch: pytest.MonkeyPatch) -
     stream, first = Watching(caller), REVISIONS[-1] + 1
     caller.is_reading = True  # small windows, and so small pieces
     stream.create(b"b", range_end=b"c", start_revision=first, prev_kv=True)
-    assert stream.told()[1:] == [(0, [first + step] * 3) for step in range(3)]
+    assert stream.receive_revisions()[1:] == [(0, [first + step] * 3) for step in range(3)]
 
 
 def test_an_event_that_streams_share_counts_once() -> None:

@@ -50,7 +50,7 @@ def events_by_watch(seed: int, *, is_batched: bool) -> dict[int, list[bytes]]:
                 backend.kv_machine.notify_watchers()
         backend.kv_machine.notify_watchers()
     found = defaultdict(list)
-    for response in stream.hear():
+    for response in stream.receive():
         for event in response.events:
             assert event.kv.mod_revision <= response.header.revision
             found[response.watch_id].append(event.SerializeToString())
@@ -66,11 +66,11 @@ def test_a_batch_is_split_between_revisions_at_the_size_limit() -> None:
     backend = SmallBackend()
     stream = Watching(Caller(backend))
     stream.create()
-    stream.hear()
+    stream.receive()
     for _ in range(5):
         apply(backend, Command(command.PUT, PutRequest(b"a", b"v" * (MERGED_BYTES_MAX // 3))))
     backend.kv_machine.notify_watchers()
-    assert [(each.header.revision, len(each.events)) for each in stream.hear()] == [
+    assert [(each.header.revision, len(each.events)) for each in stream.receive()] == [
         (3, 2),
         (5, 2),
         (6, 1),
@@ -84,8 +84,8 @@ def test_a_new_watch_and_a_progress_request_in_the_middle_of_a_batch() -> None:
     apply(backend, change)
     stream.create()
     apply(backend, change)
-    stream.ask_progress()
-    assert stream.told() == [(0, []), (1, []), (0, [2]), (0, [3]), (1, [3]), (-1, [])]
+    stream.request_progress()
+    assert stream.receive_revisions() == [(0, []), (1, []), (0, [2]), (0, [3]), (1, [3]), (-1, [])]
 
 
 def paused_group() -> tuple[SmallBackend, Watching]:
@@ -93,9 +93,9 @@ def paused_group() -> tuple[SmallBackend, Watching]:
     backend = SmallBackend()
     stream = Watching(Caller(backend))
     send_creates(stream, [{"key": b"a"}] * CROWD_MIN + [{"key": b"b"}])
-    stream.hear()
+    stream.receive()
     put(backend, b"a", b"a")
-    assert stream.told() == [(id_, [2]) for id_ in range(CROWD_MIN)]
+    assert stream.receive_revisions() == [(id_, [2]) for id_ in range(CROWD_MIN)]
     return backend, stream
 
 
@@ -103,18 +103,18 @@ def test_a_lagging_watcher_group_pauses_to_collect_events() -> None:
     backend, stream = paused_group()
     put(backend, b"a")
     stream.caller.pass_time(PAUSE_MAX_S)
-    assert stream.told() == [(id_, [3, 4]) for id_ in range(CROWD_MIN)]
+    assert stream.receive_revisions() == [(id_, [3, 4]) for id_ in range(CROWD_MIN)]
     put(backend, b"a")
-    assert len(stream.told()) == CROWD_MIN
+    assert len(stream.receive_revisions()) == CROWD_MIN
 
 
 def test_no_other_watch_and_no_progress_request_waits_for_a_pause() -> None:
     backend, stream = paused_group()
     put(backend, b"b")
-    assert stream.told()[-2:] == [(CROWD_MIN - 1, [3]), (CROWD_MIN, [4])]
+    assert stream.receive_revisions()[-2:] == [(CROWD_MIN - 1, [3]), (CROWD_MIN, [4])]
     _, stream = paused_group()
-    stream.ask_progress()
-    assert stream.told()[-2:] == [(CROWD_MIN - 1, [3]), (-1, [])]
+    stream.request_progress()
+    assert stream.receive_revisions()[-2:] == [(CROWD_MIN - 1, [3]), (-1, [])]
 
 
 def test_large_events_queue_up_to_a_limit_before_the_watch_is_blocked() -> None:
@@ -122,7 +122,7 @@ def test_large_events_queue_up_to_a_limit_before_the_watch_is_blocked() -> None:
     caller = Caller(backend)
     stream = Watching(caller)
     stream.create()
-    stream.hear()
+    stream.receive()
     caller.is_reading = False
     put(backend, *[b"a"] * 5, value=b"v" * 100_000)
     assert backend.kv_machine.metrics.blocked_count == 0
@@ -131,5 +131,7 @@ def test_large_events_queue_up_to_a_limit_before_the_watch_is_blocked() -> None:
     assert backend.kv_machine.metrics.blocked_count == 1
     assert call.waiting_bytes <= BACKLOG_BYTES_MAX + 100  # and the last response's header
     caller.is_reading = True
-    stream.take(10_000_000)
-    assert [revision for _, each in stream.told() for revision in each] == list(range(2, 17))
+    stream.open_window(10_000_000)
+    assert [revision for _, each in stream.receive_revisions() for revision in each] == list(
+        range(2, 17)
+    )

@@ -22,35 +22,35 @@ def test_many_watches_on_a_stream() -> None:
     stream.create()
     stream.create(b"b", watch_id=7)
     stream.create(b"a", range_end=b"c")
-    created = stream.hear()
+    created = stream.receive()
     assert [(each.watch_id, each.created, each.header.revision) for each in created] == [
         (0, True, 1),
         (7, True, 1),
         (1, True, 1),
     ]
     put(backend, b"a", b"b", b"c")
-    assert sorted(stream.told()) == [(0, [2]), (1, [2]), (1, [3]), (7, [3])]
+    assert sorted(stream.receive_revisions()) == [(0, [2]), (1, [2]), (1, [3]), (7, [3])]
     stream.drop(1)
     stream.drop(1)
-    (canceled,) = stream.hear()
+    (canceled,) = stream.receive()
     assert (canceled.watch_id, canceled.canceled, canceled.header.revision) == (1, True, 4)
     put(backend, b"a")
-    assert stream.told() == [(0, [5])]
+    assert stream.receive_revisions() == [(0, [5])]
 
 
 def test_a_rejected_watch_ends_neither_the_stream_nor_its_other_watches() -> None:
     backend = SmallBackend()
     stream = Watching(Caller(backend))
     stream.create(watch_id=3)
-    stream.hear()
+    stream.receive()
     stream.create(watch_id=3)
     stream.create(b"b", range_end=b"a")
-    assert [(e.watch_id, e.created, e.canceled, e.cancel_reason) for e in stream.hear()] == [
+    assert [(e.watch_id, e.created, e.canceled, e.cancel_reason) for e in stream.receive()] == [
         (-1, True, True, "mvcc: duplicate watch ID provided on the WatchStream"),
         (-1, True, True, "mvcc: watcher range is empty"),
     ]
     put(backend, b"a")
-    assert stream.told() == [(3, [2])]
+    assert stream.receive_revisions() == [(3, [2])]
 
 
 def test_a_malformed_message_ends_the_stream_and_its_watches() -> None:
@@ -70,9 +70,9 @@ def test_a_watch_receives_the_history_and_then_new_events() -> None:
     stream = Watching(Caller(backend))
     stream.create(start_revision=2)
     stream.create(start_revision=6)
-    assert stream.told() == [(0, []), (0, [2, 4]), (1, [])]
+    assert stream.receive_revisions() == [(0, []), (0, [2, 4]), (1, [])]
     put(backend, b"a", b"a")
-    assert sorted(stream.told()) == [(0, [5]), (0, [6]), (1, [6])]
+    assert sorted(stream.receive_revisions()) == [(0, [5]), (0, [6]), (1, [6])]
 
 
 def test_a_compacted_watch_is_cancelled_once_and_keeps_its_id() -> None:
@@ -82,16 +82,16 @@ def test_a_compacted_watch_is_cancelled_once_and_keeps_its_id() -> None:
     stream = Watching(Caller(backend))
     stream.create(start_revision=2)
     stream.create(start_revision=4)
-    created, ended, *others = stream.hear()
+    created, ended, *others = stream.receive()
     assert created.created
     assert (ended.canceled, ended.compact_revision, ended.header.revision) == (True, 4, 0)
     assert [len(each.events) for each in others] == [0, 1]
-    stream.ask_progress()  # no response, because the compacted watch is not synced
+    stream.request_progress()  # no response, because the compacted watch is not synced
     stream.create(watch_id=0)
-    assert [each.watch_id for each in stream.hear()] == [2]
+    assert [each.watch_id for each in stream.receive()] == [2]
     stream.drop(0)
-    stream.ask_progress()
-    assert [(each.watch_id, each.canceled) for each in stream.hear()] == [(0, True), (-1, False)]
+    stream.request_progress()
+    assert [(each.watch_id, each.canceled) for each in stream.receive()] == [(0, True), (-1, False)]
 
 
 def test_a_client_that_does_not_read_has_a_position_and_no_queue() -> None:
@@ -100,7 +100,7 @@ def test_a_client_that_does_not_read_has_a_position_and_no_queue() -> None:
     stream = Watching(caller)
     stream.create()
     stream.create(b"a", prev_kv=True)
-    stream.hear()
+    stream.receive()
     caller.is_reading = False
     for _ in range(300):
         put(backend, b"a", value=b"x" * 1_000)
@@ -109,15 +109,15 @@ def test_a_client_that_does_not_read_has_a_position_and_no_queue() -> None:
     assert 0 < call.waiting_bytes < 10_000
     assert backend.kv_machine.hub._synced.is_idle
     caller.is_reading = True
-    stream.take(10_000_000)
-    heard: dict[int, list[int]] = {0: [], 1: []}
-    answers = stream.told()
-    for id_, revisions in answers:
-        heard[id_] += revisions
-    assert heard == {0: list(range(2, 302)), 1: list(range(2, 302))}
-    assert len(answers) < 200  # the delayed events came in one response
+    stream.open_window(10_000_000)
+    received: dict[int, list[int]] = {0: [], 1: []}
+    responses = stream.receive_revisions()
+    for id_, revisions in responses:
+        received[id_] += revisions
+    assert received == {0: list(range(2, 302)), 1: list(range(2, 302))}
+    assert len(responses) < 200  # the delayed events came in one response
     put(backend, b"a")
-    assert sorted(stream.told()) == [(0, [302]), (1, [302])]
+    assert sorted(stream.receive_revisions()) == [(0, [302]), (1, [302])]
 
 
 def test_a_client_that_reads_too_late_gets_a_compaction_error() -> None:
@@ -131,8 +131,8 @@ def test_a_client_that_reads_too_late_gets_a_compaction_error() -> None:
     caller.turn()
     backend.kv_machine.store.compacted = 90
     caller.is_reading = True
-    stream.take(10_000_000)
-    *events, last = stream.hear()
+    stream.open_window(10_000_000)
+    *events, last = stream.receive()
     assert (last.canceled, last.compact_revision) == (True, 90)
     assert [e.kv.mod_revision for each in events for e in each.events] == list(
         range(2, len(events) + 1)
@@ -143,17 +143,17 @@ def test_a_progress_response_follows_all_earlier_events() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     stream = Watching(caller)
-    stream.ask_progress()
-    assert not stream.hear()  # there is no watch
+    stream.request_progress()
+    assert not stream.receive()  # there is no watch
     stream.create(key=b"other")
     others = Watching(caller)
     for number in range(dispatcher.WATCHERS_PER_SLICE * 3):
         others.create(watch_id=number + 1)
     stream.create()
-    stream.hear()
+    stream.receive()
     put(backend, b"a")
-    stream.ask_progress()
-    assert stream.told() == [(1, [2]), (-1, [])]
+    stream.request_progress()
+    assert stream.receive_revisions() == [(1, [2]), (-1, [])]
 
 
 @pytest.mark.interpreted
@@ -166,12 +166,12 @@ def test_a_backlog_of_revisions_is_batched_into_fewer_responses(
     streams = [Watching(caller) for _ in range(5)]
     for stream in streams:
         stream.create()
-        stream.hear()
+        stream.receive()
     put(backend, *[b"a"] * 50)
     for stream in streams:
-        heard = [revisions for _, revisions in stream.told()]
-        assert len(heard) < 50
-        assert list(chain.from_iterable(heard)) == list(range(2, 52))
+        received = [revisions for _, revisions in stream.receive_revisions()]
+        assert len(received) < 50
+        assert list(chain.from_iterable(received)) == list(range(2, 52))
 
 
 def test_events_queued_for_a_large_watcher_group_are_sent_in_one_response() -> None:
@@ -180,13 +180,13 @@ def test_events_queued_for_a_large_watcher_group_are_sent_in_one_response() -> N
     for _ in range(crowd):
         stream.create(b"a")
         stream.create(b"b")
-    stream.hear()
+    stream.receive()
     put(backend, *[b"a"] * 4, b"b", b"b", *[b"a"] * 3)
-    heard = defaultdict(list)
-    for answer in stream.hear():
-        assert answer.header.revision == answer.events[-1].kv.mod_revision
-        heard[answer.watch_id].append([event.kv.mod_revision for event in answer.events])
-    assert [heard[id_] for id_ in range(2 * crowd)] == [
+    received = defaultdict(list)
+    for response in stream.receive():
+        assert response.header.revision == response.events[-1].kv.mod_revision
+        received[response.watch_id].append([event.kv.mod_revision for event in response.events])
+    assert [received[id_] for id_ in range(2 * crowd)] == [
         [[2], [3, 4, 5, 8, 9, 10]],
         [[6, 7]],
     ] * crowd
@@ -200,15 +200,15 @@ def test_periodic_progress_goes_only_to_idle_watches_that_requested_it() -> None
     stream = Watching(caller)
     stream.create(progress_notify=True)
     stream.create(b"b")
-    stream.hear()
+    stream.receive()
     caller.loop.pass_time(11.0)
-    assert stream.told() == [(0, [])]
+    assert stream.receive_revisions() == [(0, [])]
     put(backend, b"a")
-    stream.hear()
+    stream.receive()
     caller.loop.pass_time(11.0)
-    assert stream.told() == []
+    assert stream.receive_revisions() == []
     caller.loop.pass_time(11.0)
-    assert [(each.watch_id, each.header.revision) for each in stream.hear()] == [(0, 2)]
+    assert [(each.watch_id, each.header.revision) for each in stream.receive()] == [(0, 2)]
     stream.cancel()
     assert caller.timers() == timers
 
@@ -222,8 +222,8 @@ def test_large_responses_are_fragmented_only_on_request() -> None:
     stream.create(start_revision=2)
     stream.create(start_revision=2, fragment=True)
     stream.create(start_revision=4, fragment=True)
-    heard = [(e.watch_id, e.fragment, len(e.events)) for e in stream.hear() if e.events]
-    assert heard == [(0, False, 3), (1, True, 1), (1, True, 1), (1, False, 1), (2, False, 1)]
+    received = [(e.watch_id, e.fragment, len(e.events)) for e in stream.receive() if e.events]
+    assert received == [(0, False, 3), (1, True, 1), (1, True, 1), (1, False, 1), (2, False, 1)]
 
 
 def test_losing_the_leader_ends_only_streams_that_require_one() -> None:
@@ -245,7 +245,7 @@ def test_losing_the_leader_ends_only_streams_that_require_one() -> None:
     late.create()
     assert late.status == (14, "etcdserver: no leader")
     put(backend, b"a")
-    assert plain.told() == [(0, []), (0, [2])]
+    assert plain.receive_revisions() == [(0, []), (0, [2])]
 
 
 def test_watches_continue_after_a_snapshot_is_installed() -> None:
@@ -255,17 +255,17 @@ def test_watches_continue_after_a_snapshot_is_installed() -> None:
     stream = Watching(Caller(backend))
     stream.create()
     stream.create(start_revision=6)
-    stream.hear()
+    stream.receive()
     received = Store()
     for _ in range(5):
         received.put(b"a", b"", 0)
         received.commit()
     backend.kv_machine.replace(received)
-    assert stream.told() == [(0, [3, 4, 5, 6]), (1, [6])]
+    assert stream.receive_revisions() == [(0, [3, 4, 5, 6]), (1, [6])]
     later = Store(10)
     later.compacted = 10
     backend.kv_machine.replace(later)
-    assert [(each.canceled, each.compact_revision) for each in stream.hear()] == [(True, 10)] * 2
+    assert [(each.canceled, each.compact_revision) for each in stream.receive()] == [(True, 10)] * 2
 
 
 def test_closing_a_stream_releases_its_resources() -> None:
@@ -279,25 +279,25 @@ def test_closing_a_stream_releases_its_resources() -> None:
     assert not backend.kv_machine.hub.has_unsynced
 
 
-@pytest.mark.parametrize("is_asked", [True, False])
-def test_progress_does_not_overtake_history_that_is_read_while_it_waits(is_asked: bool) -> None:
+@pytest.mark.parametrize("is_requested", [True, False])
+def test_progress_does_not_overtake_history_that_is_read_while_it_waits(is_requested: bool) -> None:
     backend = SmallBackend()
     caller = Caller(backend, count().__next__)  # each slice takes a whole event loop iteration
     stream, others = Watching(caller), Watching(caller)
     stream.create(b"b", progress_notify=True)
     for _ in range(4 * dispatcher.WATCHERS_PER_SLICE):
         others.create()
-    stream.hear()
+    stream.receive()
     own = caller.server._sender.calls[stream.number.to_bytes(4, "big")].state
     assert isinstance(own, WatchStream)
     put(backend, b"a")
     create = rpc.WatchCreateRequest(key=b"a", start_revision=2, progress_notify=True)
     own.handle_request(rpc.WatchRequest(create_request=create))
-    if is_asked:
+    if is_requested:
         own.handle_request(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
     else:
         own._on_progress_timer()
-    assert stream.told() == [(1, []), (1, [2]), (-1 if is_asked else 0, [])]
+    assert stream.receive_revisions() == [(1, []), (1, [2]), (-1 if is_requested else 0, [])]
 
 
 def test_an_election_is_not_added_to_an_earlier_time_without_a_leader() -> None:

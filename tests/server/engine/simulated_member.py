@@ -103,7 +103,7 @@ class Gate:
         self._opened.set()
 
 
-class Rig:
+class SimulatedMember:
     """A running member. Its engine ticks only during `until`."""
 
     def __init__(self, disk: Disk, config: Config, start: InitialState) -> None:
@@ -210,24 +210,26 @@ def names_of(numbers: set[int]) -> set[str]:
 
 
 @asynccontextmanager
-async def running(disk: Disk, level: int = V3_ENGINE, **settings: Any) -> AsyncIterator[Rig]:
+async def running(
+    disk: Disk, level: int = V3_ENGINE, **settings: Any
+) -> AsyncIterator[SimulatedMember]:
     """Start a member, replay its log and raise the feature level to at least `level`."""
     config = Config(data_dir=DATA, **settings)
     data_dir = DataDir.open(disk, DATA)
     try:
-        rig = Rig(disk, config, await start_up(config, data_dir))
-        replica, status = rig.replica, rig.replica.driver.status
+        member = SimulatedMember(disk, config, await start_up(config, data_dir))
+        replica, status = member.replica, member.replica.driver.status
         replica.start(ReplicaCallbacks(lambda _: True, lambda: None, lambda _: None))
         try:
             while status.role is not Role.LEADER:
-                assert not rig.failures
+                assert not member.failures
                 replica.driver.campaign()
                 await asyncio.sleep(0.001)
-            await rig.until(lambda: status.is_current, ticks=False)
+            await member.until(lambda: status.is_current, ticks=False)
             if not replica.level.has(level):
-                await rig.raise_level(level)
+                await member.raise_level(level)
             replica.snapshotter.start()
-            yield rig
+            yield member
         finally:
             replica.stop_sweeping()
             await replica.transport.stop()
@@ -236,15 +238,15 @@ async def running(disk: Disk, level: int = V3_ENGINE, **settings: Any) -> AsyncI
         data_dir.close()
 
 
-async def add_sparse_file(rig: Rig, name: bytes, kept_count: int = 1) -> None:
+async def add_sparse_file(member: SimulatedMember, name: bytes, kept_count: int = 1) -> None:
     """Write and seal a version file, most of which `discard_gone` will turn into dead versions."""
-    await rig.fill(b"gone" + name, 4, 100_000)
-    await rig.fill(b"kept" + name, kept_count, 50_000)
-    await rig.snapshot()
-    rig.keys.store.engine.files[-1].is_sealed = True
+    await member.fill(b"gone" + name, 4, 100_000)
+    await member.fill(b"kept" + name, kept_count, 50_000)
+    await member.snapshot()
+    member.keys.store.engine.files[-1].is_sealed = True
 
 
-async def discard_gone(rig: Rig) -> None:
-    await rig.delete(b"gone")
-    await rig.compact()
-    await rig.until(lambda: rig.keys.sweeper.is_done, ticks=False)
+async def discard_gone(member: SimulatedMember) -> None:
+    await member.delete(b"gone")
+    await member.compact()
+    await member.until(lambda: member.keys.sweeper.is_done, ticks=False)

@@ -72,21 +72,21 @@ def test_many_watchers_share_one_watch_and_survive_the_loss_of_its_member(
         (watched,) = filter(watching, members)
 
         proxy.request("PUT", KEY, {"value": "1"})
-        told = receive(sockets, b"}\n\r\n")
-        first = json.loads(told[0].split(b"\r\n")[1])["node"]["modifiedIndex"]
-        assert len(set(told)) == 1
+        received = receive(sockets, b"}\n\r\n")
+        first = json.loads(received[0].split(b"\r\n")[1])["node"]["modifiedIndex"]
+        assert len(set(received)) == 1
 
         watched.kill()
         writer = next(member for member in members if member.is_running)
         wait_until(lambda: is_written(writer), DEADLINE_S, "the others have a leader")
-        told = receive(sockets, b"}\n\r\n")
-        assert len({line.split(b"\r\n")[1] for line in told}) == 1
-        second = json.loads(told[0].split(b"\r\n")[1])["node"]["modifiedIndex"]
+        received = receive(sockets, b"}\n\r\n")
+        assert len({line.split(b"\r\n")[1] for line in received}) == 1
+        second = json.loads(received[0].split(b"\r\n")[1])["node"]["modifiedIndex"]
         assert second > first
         watched.start()
 
 
 def is_written(member: ClusterMember) -> bool:
     """Return whether a write succeeded quickly. One lost with its leader would fail much later."""
-    answer = member.try_request("PUT", KEY, {"value": "2"}, deadline_s=1.0)
-    return answer is not None and answer.status == 200
+    response = member.try_request("PUT", KEY, {"value": "2"}, deadline_s=1.0)
+    return response is not None and response.status == 200
