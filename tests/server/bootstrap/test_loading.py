@@ -1,4 +1,4 @@
-"""A snapshot from which dc9be8a dropped a row is replaced, repaired or refused, but never served.
+"""A snapshot that lacks a row, as release dc9be8a could write it, is never served as it is.
 
 Blocks are small here, so that many histories fit into a second.
 `tests/integration/test_large_rows.py` has real sizes, and directories that the release itself has
@@ -214,7 +214,7 @@ def test_the_log_repairs_a_snapshot_whose_values_are_all_equal(key_count):
     assert member.storage.snapshot_meta().index == 60
 
 
-def test_rejected_writes_are_not_taken_for_the_lost_one():
+def test_rejected_writes_are_not_mistaken_for_the_lost_one():
     member = OldMember()
     member.enable_auth()
     for number in range(60):
@@ -226,7 +226,7 @@ def test_rejected_writes_are_not_taken_for_the_lost_one():
     member.assert_opens_whole()
 
 
-def test_the_loser_of_a_compare_and_swap_is_not_taken_for_the_winner():
+def test_the_loser_of_a_compare_and_swap_is_not_mistaken_for_the_winner():
     member = OldMember()
     member.put(b"key")
     for _ in range(60):

@@ -159,10 +159,10 @@ def test_a_failed_disk_write_stops_the_member(
     async def test() -> None:
         async with running(tmp_path / "d") as member:
 
-            def refuse(*_: object) -> None:
+            def reject(*_: object) -> None:
                 raise FatalError("cannot write: no space left on device")
 
-            monkeypatch.setattr(member.replica.storage, "write", refuse)
+            monkeypatch.setattr(member.replica.storage, "write", reject)
             result = member.v2.propose(put(member, "a"))
             error = await member.failed
             assert str(error) == "cannot write: no space left on device"

@@ -125,19 +125,19 @@ def test_a_real_member_reports_each_problem(
 ) -> None:
     monkeypatch.setattr("etcdpy.server.monitoring.health.HEALTH_TIMEOUT_S", 0.01)
 
-    def refuse(linearizer: Linearizer) -> "asyncio.Future[int]":
+    def reject(linearizer: Linearizer) -> "asyncio.Future[int]":
         raise EtcdError(RAFT_INTERNAL, b"etcdserver: too many requests")
 
     async def check(health: Health) -> None:
         loop = asyncio.get_running_loop()
         assert await health.find_problem() == ""
         assert await health.check("readyz", "linearizable_read") == ""
-        monkeypatch.setattr(Linearizer, "read", refuse)
+        monkeypatch.setattr(Linearizer, "read", reject)
         assert await health.find_problem() == "RANGE ERROR:etcdserver: too many requests"
         monkeypatch.setattr(Linearizer, "read", lambda _: loop.create_future())
         assert await health.find_problem() == "RANGE ERROR:etcdserver: request timed out"
         assert await health.find_problem(is_local=True) == ""
-        monkeypatch.setattr(Linearizer, "read", refuse)
+        monkeypatch.setattr(Linearizer, "read", reject)
         found = await health.check("readyz", "linearizable_read")
         assert found == "etcdserver: too many requests"
 

@@ -197,11 +197,11 @@ def test_a_rejection_by_the_cluster_gets_its_status_or_is_logged(
     method: str,
     cause: str,
 ) -> None:
-    async def refuse(*_: object) -> None:
+    async def reject(*_: object) -> None:
         raise ReconfigurationError(cause, 0x5F)
 
     for name in ("add_member", "update_member", "remove_member"):
-        monkeypatch.setattr(backend, name, refuse)
+        monkeypatch.setattr(backend, name, reject)
     with caplog.at_level(logging.ERROR, "etcdpy"):
         response = change(backend, method, b"/v2/members/5f", "http://b:1")
     status, message = RESPONSES.get((method, cause), (500, "Internal Server Error"))

@@ -59,7 +59,7 @@ def test_rates_are_summed_over_the_members_each_with_its_own_window():
 
 
 @pytest.mark.parametrize("sort", SORT_ORDERS)
-def test_rows_are_sorted_before_they_are_cut(sort):
+def test_rows_are_sorted_before_they_are_truncated(sort):
     fields = ("requests", "writes", "bytes_out", "time_ns", "watchers", "limited")
     rows = [
         client(order.encode(), counts(1)._replace(**{field: 9}))

@@ -8,7 +8,7 @@ from etcdpy.mvcc.lease.requests import LeaseGrant
 from etcdpy.server.v3.lease.leader_queries import LeaderQueries
 from etcdpy.server.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
 from tests.http.grpc.client import Loop
-from tests.server.v3.backend import Nobody, SmallBackend
+from tests.server.v3.backend import IgnoringWaiter, SmallBackend
 
 
 class Reply:
@@ -60,7 +60,7 @@ class Pair:
 
     def grant(self, id_: int, ttl_s: int) -> None:
         for member in self.members.values():
-            member.propose(Command(LEASE_GRANT, LeaseGrant(id_, ttl_s)), Nobody())
+            member.propose(Command(LEASE_GRANT, LeaseGrant(id_, ttl_s)), IgnoringWaiter())
 
     def elect(self, leader_id: int) -> None:
         for member in self.members.values():

@@ -13,7 +13,7 @@ from etcdpy.mvcc.lease.state import Lease
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.requests import read_put
 from etcdpy.server.v3.lease import lessor, service
-from tests.server.v3.backend import Nobody, SmallBackend
+from tests.server.v3.backend import IgnoringWaiter, SmallBackend
 from tests.server.v3.caller import Caller
 from tests.server.v3.stream import Stream
 
@@ -51,7 +51,7 @@ class KeepAliveStream(Stream[rpc.LeaseKeepAliveResponse]):
 def attach(backend: SmallBackend, id_: int, *keys: bytes) -> None:
     for key in keys:
         message = rpc.PutRequest(key=key, lease=id_).SerializeToString()
-        backend.propose(Command(PUT, read_put(message), message), Nobody())
+        backend.propose(Command(PUT, read_put(message), message), IgnoringWaiter())
 
 
 def test_a_grant_returns_the_id_and_the_ttl() -> None:
