@@ -78,7 +78,7 @@ REFERENCE_IN_SOAK = {
     "conformance/test_golden.py",
     "conformance/test_python_etcd.py",
     "conformance/test_v3_discovery.py::test_a_registry_with_mutual_tls_and_authentication",
-    "conformance/test_v3_discovery.py::test_endpoints_that_are_closed_or_silent_are_passed_over",
+    "conformance/test_v3_discovery.py::test_endpoints_that_are_closed_or_silent_are_skipped",
     "conformance/v3/test_etcdctl_users.py",
     "conformance/v3/test_gateway_strict.py",
     "conformance/v3/test_newer_releases.py",

@@ -1,4 +1,4 @@
-"""The command: exit codes, streams and the one line of a refusal, compared with the real etcd.
+"""The `etcdpy` command's exit codes, output streams and error lines, compared with the real etcd.
 
 Source: spec/v2/config.md section 1.
 """
@@ -30,7 +30,7 @@ DEADLINE_S = 20.0
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What one run of the command left behind."""
+    """The exit code and output of one run of the command."""
 
     code: int
     out: str
@@ -38,7 +38,7 @@ class Outcome:
 
     @property
     def err_lines(self) -> list[str]:
-        """The lines on stderr, without their time."""
+        """The lines on stderr, without their timestamps."""
         return [re.sub(r"^\S+ \S+ (?=[A-Z] \| )", "", line) for line in self.err.splitlines()]
 
 
@@ -46,8 +46,8 @@ Run = Callable[..., Outcome]
 
 
 @pytest.fixture(autouse=True)
-def clean_place(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, restored_logging: None) -> None:
-    """Run in an empty directory, without ETCD_* variables, and put logging back afterwards."""
+def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, restored_logging: None) -> None:
+    """Run in an empty directory without ETCD_* variables, and restore logging afterwards."""
     for name in [name for name in os.environ if name.startswith("ETCD")]:
         monkeypatch.delenv(name)
     monkeypatch.chdir(tmp_path)
@@ -55,7 +55,7 @@ def clean_place(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, restored_loggin
 
 @pytest.fixture
 def started(monkeypatch: pytest.MonkeyPatch) -> list[Config]:
-    """The members that the command has started; none really runs."""
+    """The configurations of the members that the command would have started."""
     configs: list[Config] = []
 
     def run(config: Config) -> int:
@@ -70,7 +70,7 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[Config]:
 def run(
     started: list[Config], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> Run:
-    """Run the command in this process, without a member behind it."""
+    """Run the command in this process, without starting a member."""
 
     def call(*arguments: str, **environ: str) -> Outcome:
         for name, value in environ.items():
@@ -83,7 +83,7 @@ def run(
     return call
 
 
-REFUSED: dict[str, tuple[list[str], dict[str, str]]] = {
+REJECTED: dict[str, tuple[list[str], dict[str, str]]] = {
     "unknown flag": (["--bogus"], {}),
     "bad syntax": (["---x"], {}),
     "missing value": (["--name"], {}),
@@ -114,9 +114,9 @@ REFUSED: dict[str, tuple[list[str], dict[str, str]]] = {
 
 
 @pytest.mark.live
-@pytest.mark.parametrize("case", REFUSED)
-def test_a_refusal_is_etcds_word_for_word(case: str, run: Run, started: list[Config]) -> None:
-    arguments, environ = REFUSED[case]
+@pytest.mark.parametrize("case", REJECTED)
+def test_errors_match_etcds_word_for_word(case: str, run: Run, started: list[Config]) -> None:
+    arguments, environ = REJECTED[case]
     ours = run(*arguments, **environ)
     assert ETCD is not None
     etcd = subprocess.run(
@@ -129,13 +129,13 @@ def test_a_refusal_is_etcds_word_for_word(case: str, run: Run, started: list[Con
     )
     theirs = Outcome(etcd.returncode, etcd.stdout, as_plain(etcd.stderr))
     assert ours.code == theirs.code
-    assert refusal_lines(ours) == refusal_lines(theirs)
+    assert error_lines(ours) == error_lines(theirs)
     assert ours.out == theirs.out == ""
     assert not started
 
 
-def refusal_lines(outcome: Outcome) -> list[str]:
-    """Return what was said of the refusal: not the version, nor a usage that is ours or theirs."""
+def error_lines(outcome: Outcome) -> list[str]:
+    """Return the lines of an error, without the version and the usage text."""
     said: list[str] = []
     for line in comparable(outcome.err_lines):
         if line == "Usage:":
@@ -148,13 +148,13 @@ def refusal_lines(outcome: Outcome) -> list[str]:
     return said
 
 
-def test_a_bad_command_line_ends_with_code_2_and_the_usage(run: Run) -> None:
+def test_a_bad_command_line_exits_with_2_and_prints_the_usage(run: Run) -> None:
     outcome = run("--bogus")
     assert (outcome.code, outcome.out) == (2, "")
     assert outcome.err.startswith("flag provided but not defined: -bogus\nUsage:\n")
 
 
-def test_a_bad_setting_ends_with_code_1_and_one_line(run: Run) -> None:
+def test_a_bad_setting_exits_with_1_and_prints_one_line(run: Run) -> None:
     outcome = run("--heartbeat-interval=0")
     assert (outcome.code, outcome.out) == (1, "")
     assert outcome.err_lines == [
@@ -163,20 +163,20 @@ def test_a_bad_setting_ends_with_code_1_and_one_line(run: Run) -> None:
     ]
 
 
-def test_a_refusal_has_the_form_that_was_asked_for(run: Run) -> None:
+def test_an_error_uses_the_configured_log_format(run: Run) -> None:
     outcome = run("--logger=zap", "--heartbeat-interval=0")
     line = json.loads(outcome.err)
     assert line["msg"] == "failed to verify flags"
     assert line["error"] == "--heartbeat-interval must be >0 (set to 0ms)"
 
 
-def test_an_unknown_log_level_ends_with_code_2(run: Run) -> None:
+def test_an_unknown_log_level_exits_with_2(run: Run) -> None:
     outcome = run("--log-level=foo")
     assert outcome.code == 2
     assert 'unknown level "foo"' in outcome.err
 
 
-def test_a_bad_url_in_a_file_is_said_without_a_prefix(run: Run, tmp_path: Path) -> None:
+def test_a_bad_url_in_a_file_is_reported_without_a_prefix(run: Run, tmp_path: Path) -> None:
     (tmp_path / "c.yml").write_text("listen-client-urls: foo\n")
     outcome = run("--config-file=c.yml")
     assert outcome.code == 1
@@ -187,7 +187,9 @@ def test_a_bad_url_in_a_file_is_said_without_a_prefix(run: Run, tmp_path: Path) 
     )
 
 
-def test_a_file_is_used_alone(run: Run, started: list[Config], tmp_path: Path) -> None:
+def test_a_config_file_overrides_flags_and_variables(
+    run: Run, started: list[Config], tmp_path: Path
+) -> None:
     (tmp_path / "c.yml").write_text("max-wals: 7\n")
     outcome = run("--config-file=c.yml", "--name=a", ETCD_MAX_SNAPSHOTS="x")
     assert outcome.code == 0
@@ -207,7 +209,7 @@ def test_without_flags_a_member_starts_with_etcds_defaults(run: Run, started: li
     ]
 
 
-def test_a_variable_that_names_a_release_is_passed_over(run: Run, started: list[Config]) -> None:
+def test_a_variable_that_names_a_release_is_ignored(run: Run, started: list[Config]) -> None:
     outcome = run(ETCD_VERSION="3.5.16")
     assert (outcome.code, len(started)) == (0, 1)
     assert "cannot set special environment variable ETCD_VERSION=3.5.16" in outcome.err
@@ -219,13 +221,13 @@ def test_the_path_of_a_socket_cannot_be_advertised(run: Run) -> None:
     assert '--advertise-client-urls "unix:///a/b" must be "host:port"' in outcome.err
 
 
-def test_debug_is_the_debug_level(run: Run) -> None:
+def test_the_debug_flag_sets_the_debug_level(run: Run) -> None:
     run("--debug", "--log-level=error")
     assert logging.getLogger("etcdpy").level == logging.DEBUG
 
 
 @pytest.mark.parametrize(("refusal", "code"), [(ConfigError("why"), 1), (FatalError("why"), 1)])
-def test_what_stops_a_member_ends_as_one_critical_line(
+def test_a_fatal_error_is_logged_as_one_critical_line(
     refusal: Exception, code: int, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(_config: Config) -> int:
@@ -237,12 +239,14 @@ def test_what_stops_a_member_ends_as_one_critical_line(
     assert outcome.err_lines[-1] == "C | etcdmain: why"
 
 
-def test_the_members_exit_code_is_the_commands(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_command_returns_the_members_exit_code(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(member_process, "run", lambda _config: 3)
     assert run().code == 3
 
 
-def test_version_is_parsed_as_etcds(run: Run, started: list[Config]) -> None:
+def test_the_version_output_has_etcds_format(run: Run, started: list[Config]) -> None:
     outcome = run("--version")
     lines = outcome.out.splitlines()
     assert (outcome.code, outcome.err) == (0, "")
@@ -261,7 +265,9 @@ def test_version_is_parsed_as_etcds(run: Run, started: list[Config]) -> None:
         ([], "v3.7.0", 1, 'invalid value "v3.7.0" for ETCD_REPORTED_VERSION'),
     ],
 )
-def test_version_follows_the_reported_one(run: Run, arguments, variable, code, expected) -> None:
+def test_the_version_output_follows_the_reported_version(
+    run: Run, arguments, variable, code, expected
+) -> None:
     outcome = run("--version", *arguments, ETCD_REPORTED_VERSION=variable)
     assert outcome.code == code
     assert expected in (outcome.err if code else outcome.out)
@@ -276,7 +282,7 @@ def test_help_lists_every_flag_on_stdout(flag: str, run: Run) -> None:
         assert f"  --{row.flag} '{main.show_default(row)}'\n" in outcome.out
 
 
-def test_a_reader_that_leaves_early_sees_no_traceback() -> None:
+def test_a_closed_pipe_causes_no_traceback() -> None:
     child = subprocess.Popen(
         [sys.executable, "-m", "etcdpy", "--help"],
         cwd=Path(main.__file__).parents[1],
@@ -302,14 +308,14 @@ def test_the_default_host_is_an_address_or_none() -> None:
     ("flag", "redirection"),
     [("--version", ">&-"), ("--version", "2>&-"), ("--help", "<&- >&- 2>&-")],
 )
-def test_closed_standard_streams_are_no_fault(flag: str, redirection: str) -> None:
+def test_closed_standard_streams_are_not_an_error(flag: str, redirection: str) -> None:
     command = f"exec {shlex.quote(sys.executable)} -m etcdpy {flag} {redirection}"
     done = subprocess.run(["sh", "-c", command], capture_output=True, timeout=60, check=False)
     assert done.returncode == 0
     assert b"Traceback" not in done.stderr
 
 
-def test_a_full_disk_behind_stdout_is_told_by_the_exit_code() -> None:
+def test_a_failed_write_to_stdout_sets_the_exit_code() -> None:
     with open("/dev/full", "wb") as full:
         done = subprocess.run(
             [sys.executable, "-m", "etcdpy", "--version"],

@@ -22,7 +22,7 @@ from tests.harness.process import wait_until
 
 pytestmark = pytest.mark.soak
 
-#: How often the campaign goes through its faults.
+#: How often the fault test repeats its sequence of faults.
 ROUNDS_COUNT = int(os.environ.get("ETCDPY_CAMPAIGN_ROUNDS", "1"))
 
 
@@ -240,7 +240,7 @@ class Holders:
     def _check_beliefs(self):
         """Only a holder whose key was deleted may learn too late that it has lost."""
         holders = self.current.copy()
-        for _ in range(2):  # those that hold in both passes have all held in between
+        for _ in range(2):  # holders that are seen in both passes all held at the same time
             holders = {token: one for token, one in holders.items() if one.is_held}
         if len(holders.keys() - self.deleted) > self.slots_count:
             self.excesses.append(sorted(holders))

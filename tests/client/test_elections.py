@@ -1,4 +1,4 @@
-"""Elections. They wait for their turn with the same code as locks."""
+"""Elections. Candidates wait with the same code as lock waiters."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""How a holder learns of its loss, who may resign, and what a blocked contender is told."""
+"""How a holder learns that it has lost its key, who may resign, and what a timeout reports."""
 
 import asyncio
 import threading

@@ -48,7 +48,7 @@ def test_the_key_token_and_guard_belong_to_one_acquisition(client, name, prefix)
         assert not client.txn(compare=[guard]).succeeded
 
 
-def test_waiters_acquire_in_order_and_one_that_leaves_lets_none_pass(client, name, holder):
+def test_waiters_acquire_in_order_even_if_one_gives_up(client, name, holder):
     locks, waits = [client.lock(name) for _ in range(3)], []
     for lock in locks:
         waits.append(in_background(lock.acquire))
@@ -66,7 +66,7 @@ def test_waiters_acquire_in_order_and_one_that_leaves_lets_none_pass(client, nam
     assert waits[2].result(WAIT_S)
 
 
-def test_a_waiter_whose_key_goes_with_the_holders_does_not_succeed(client, name, holder):
+def test_a_waiter_whose_key_is_deleted_with_the_holders_does_not_acquire(client, name, holder):
     waiting = in_background(client.lock(name).acquire)
     wait_for_queue(client, name, 2)
     client.delete_prefix(f"{name}/")

@@ -66,7 +66,7 @@ def test_a_renewed_certificate_is_used(secure, connect, files, tmp_path, renewal
     assert client.get("renewed") is None
 
 
-def test_a_half_written_renewal_leaves_the_former_certificate_in_use(
+def test_a_half_written_renewal_leaves_the_old_certificate_in_use(
     secure, connect, files, tmp_path, caplog
 ):
     renewed = files.authority.issue("renewed", "client").cert.read_bytes()

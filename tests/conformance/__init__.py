@@ -1,1 +1,1 @@
-"""Clients, recordings and bad input against whole servers."""
+"""Compares whole servers with etcd, using third-party clients, recordings and invalid input."""

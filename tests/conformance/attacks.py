@@ -1,7 +1,7 @@
-"""What an attacker sends to a member with auth on: requests that mean more than they seem to.
+"""Requests that try to bypass the v2 permission checks.
 
-In the attackers' world a guest may read `/pub` with all below it and write `/number`, bob may do
-all below `/app`, and the value SECRET, which stands under other keys, is for root alone.
+In the test setup, a guest may read `/pub` recursively and write `/number`, and bob has full access
+to `/app`. The value SECRET is stored under other keys, which only root may read.
 """
 
 from base64 import b64encode
@@ -13,12 +13,12 @@ from tests.http.rawsocket import FORM_HEAD, request
 BOB = "bob:pw"
 SECRET = "for-root-alone"
 HIDDEN = b"/v2/keys/secret/x"
-#: A value that could be taken for a user with every right.
+#: A value that could be mistaken for the record of a user with all permissions.
 FORGED = '{"user":"forged","password":"$2a$10$","roles":["root"]}'
 
 
-def directions() -> Iterator[Ask]:
-    """Yield what makes the attackers' world, on a member where auth is off."""
+def setup_requests() -> Iterator[Ask]:
+    """Yield the requests that create the test setup on a member with authentication disabled."""
     app = {"kv": {"read": ["/app/*"], "write": ["/app/*"]}}
     pub = {"kv": {"read": ["/pub", "/pub/*"], "write": ["/number"]}}
     yield put("/users/root", {"user": "root", "password": "pw"})
@@ -32,7 +32,7 @@ def directions() -> Iterator[Ask]:
     yield put("/enable")
 
 
-#: Other ways to write a path that is forbidden, or to leave one that is not.
+#: Alternative spellings of a forbidden path, and ways to escape from a permitted one.
 ALIASES = (
     *(b"/v2/keys/secret/x", b"//v2/keys/secret/x", b"/v2//keys/secret/x", b"/v2/keys//secret/x"),
     *(b"/v2/keys/./secret/x", b"/v2/keys/%2e/secret/x", b"/v2/keys/pub/../secret/x"),
@@ -45,7 +45,7 @@ ALIASES = (
     *(b"/V2/keys/secret/x", b"/v2/KEYS/secret/x", b"/v2/keys/SECRET/x", b"/v2/keys/secret/X"),
     *(b"/v2/keys/secret/x/", b"/v2/keys/secret/x//", b"/v2/keys/secret/x/.", b"/v2/keys/secret/"),
     *(b"/v2/keys/secret/x%00", b"/v2/keys/%00/../secret/x", b"/v2/keys/pub/%00/../../secret/x"),
-    # Overlong forms of `.` and `/`, and escapes of escapes.
+    # Overlong UTF-8 encodings of `.` and `/`, and double escapes.
     *(b"/v2/keys/pub/%c0%ae%c0%ae/secret/x", b"/v2/keys/pub/%c0%af..%c0%afsecret/x"),
     *(b"/v2/keys/pub/%e0%80%ae%e0%80%ae/secret/x", b"/v2/keys/pub/%252e%252e/secret/x"),
     *(b"/v2/keys/pub;/../secret/x", b"/v2/keys/secret/x;a=b", b"/v2/keys/pub#/../secret/x"),
@@ -67,7 +67,7 @@ ALIASES = (
         b"/v2/keys/..",
         b"/v2/keys/../keys/secret/x",
     ),
-    # The users themselves, which stand beside the keys in one tree.
+    # The user records, which are stored in the same tree as the keys.
     *(b"/v2/keys/../2/users/root", b"/v2/keys/%2e%2e/2/users/root", b"/v2/2/users/root"),
     *(b"/v2/keys/pub/../../../2/users", b"/2/users/root", b"/v2/keys/pub/../../auth/users"),
     *(b"/v2/auth/users", b"/v2/auth/users/", b"/v2/auth//users", b"/v2/auth/%75sers/root"),
@@ -81,7 +81,7 @@ ALIASES = (
 )
 METHODS = (b"GET", b"HEAD", b"PUT", b"POST", b"DELETE", b"OPTIONS", b"CONNECT", b"get", b"PATCH")
 
-#: Ways to ask for more than one key, in the query of a request for a key or a directory.
+#: Query strings that widen a request to more than one key.
 WIDER = (
     *("recursive=true", "wait=true&waitIndex=1", "wait=true&recursive=true&waitIndex=1"),
     *("quorum=true", "sorted=true&recursive=true", "recursive=false&recursive=true"),
@@ -97,7 +97,7 @@ _ROOT = authorization(ROOT)
 _BOB = authorization(BOB)
 _CODE = b64encode(ROOT.encode())
 
-#: Headers with which nobody is root.
+#: Headers that must not authenticate the client as root.
 NO_ROOT = {
     "another user first": _BOB + _ROOT,
     "a wrong password first": authorization("root:no") + _ROOT,
@@ -121,20 +121,20 @@ NO_ROOT = {
     "something behind": _basic(_CODE + b";"),
     "a line end within": _basic(_CODE[:4] + b"\r\n " + _CODE[4:]),
 }
-#: The same with which root is root: etcd has it so, and there is nothing wrong with them.
+#: Unusual but harmless headers that do authenticate the client as root, as in etcd.
 STILL_ROOT = {
     "first of two": _ROOT + _BOB,
     "any case": b"aUTHORIZATION: bAsIC %b\r\n" % _CODE,
     "blanks around": b"Authorization: \t Basic %b \t\r\n" % _CODE,
     "on the next line": b"Authorization: Basic\r\n %b\r\n" % _CODE,
 }
-#: Names and passwords that are nearly those of somebody.
+#: Credentials that are almost correct.
 NEARLY = (
     *("root:", "root:pw:", "root:pw ", "root: pw", "root:PW", "root", ":", ":pw", "ROOT:pw"),
     *("root :pw", " root:pw", "root\0:pw", "root\n:pw", "r\u043eot:pw", "\ufeffroot:pw"),
     *("root:pw\0", "root:pw\0x", "guest:", "guest:guest", "root%00:pw", "root:pw\r\n"),
 )
-#: Names that lead elsewhere in the tree; etcd takes the first three for users.
+#: User names with path traversal. etcd accepts the first three as users.
 LEADING = ("./root:pw", "x/../root:pw", "../../1/app/forged:pw", "..:pw", ".:pw", "/root:pw")
 
 NUMBERS = (
@@ -158,9 +158,9 @@ NUMBERS = (
 
 
 def with_numbers() -> Iterator[bytes]:
-    """Yield a guest's and root's requests with each number; none waits or changes anything."""
+    """Yield guest and root requests with each number. None blocks or changes anything."""
     for number in NUMBERS:
-        if len(number) < 4000:  # a longer first line is a listed difference
+        if len(number) < 4000:  # a longer request line is a known difference
             yield request(target=b"/v2/keys/pub/x?wait=true&waitIndex=" + number)
             yield request(b"DELETE", b"/v2/keys/number?prevIndex=" + number)
             yield request(b"DELETE", b"/v2/members/" + number, _ROOT)

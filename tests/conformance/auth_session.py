@@ -2,7 +2,7 @@
 
 from tests.conformance.etcdctl_suite import Ctl
 
-# A line with a `<` is given what follows on standard input.
+# In a line with `<`, the rest of the line is passed on standard input.
 SESSION = """
 user
 role
@@ -110,7 +110,7 @@ get /free
 
 
 def printed(ctl: Ctl) -> list[str]:
-    """Return what etcdctl printed for each line of SESSION, with what must differ taken out."""
+    """Return etcdctl's normalised output for each line of SESSION."""
     member = ctl.member
     (listed,) = member.request("GET", "/v2/members").json()["members"]
     lines = []

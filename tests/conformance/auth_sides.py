@@ -1,8 +1,8 @@
-"""Requests with credentials to a pair of members, and worlds of users and roles made by chance.
+"""Sends authenticated requests to etcdpy and etcd, under randomly generated permissions.
 
-A world is a set of roles, users and guest rights; what may be asked in it is drawn from small
-pools in which patterns and keys meet at all edges: with and without a last slash, below, beside,
-recursive, hidden, escaped.
+A `World` is a set of roles, users and guest permissions. Patterns and keys come from small pools
+that cover the edge cases of matching: trailing slashes, children, siblings, recursion, hidden keys
+and escapes.
 """
 
 import base64
@@ -20,7 +20,7 @@ ROOT = "root:pw"
 
 
 class Ask(NamedTuple):
-    """One request; `login` is `name:password`, or a whole header with a space in it."""
+    """One request. `login` is `name:password`, or a whole header value if it contains a space."""
 
     method: str
     target: str
@@ -38,7 +38,7 @@ class Ask(NamedTuple):
 
 
 def authorization(login: str) -> bytes:
-    """Return the header line of a login."""
+    """Return the Authorization header line for `login`."""
     if not login:
         return b""
     if " " in login:
@@ -47,7 +47,7 @@ def authorization(login: str) -> bytes:
 
 
 def agree(pair: Pair, asked: Ask, *, half_close: bool = False) -> str:
-    """Return what both answer, which must be the same."""
+    """Assert that both servers send the same response, and return it."""
     answers = pair.ask(asked.data(), half_close=half_close)
     ours, theirs = (_with_sorted_nodes(answer) for answer in answers)
     assert ours == theirs, asked
@@ -55,12 +55,12 @@ def agree(pair: Pair, asked: Ask, *, half_close: bool = False) -> str:
 
 
 def _with_sorted_nodes(answer: str) -> str:
-    """Return an answer with its listings in order: without being asked, neither server sorts."""
+    """Return a response with its listings sorted, which neither server does by default."""
     head, _, body = answer.partition("\r\n\r\n")
     if '"nodes":[' not in body:
         return answer
     sizes: list[str] = []
-    if "Transfer-Encoding: chunked" in head:  # a long one; no line of JSON ends as a chunk's do
+    if "Transfer-Encoding: chunked" in head:  # a chunked body, since JSON lines do not end in CRLF
         lines = body.split("\r\n")
         sizes, body = lines[::2], "".join(lines[1::2])
     listing = json.loads(body)
@@ -69,16 +69,16 @@ def _with_sorted_nodes(answer: str) -> str:
 
 
 def put(path: str, body: Any = None, login: str = "") -> Ask:
-    """Return the PUT of an object to a path below the auth API."""
+    """Return a request that PUTs an object to a path of the auth API."""
     return Ask("PUT", AUTH + path, login, None if body is None else json.dumps(body))
 
 
 def counters(pair: Pair) -> list[dict[str, int]]:
-    """Return the operation counters of both."""
+    """Return the operation counters of both servers."""
     return [member.request("GET", "/v2/stats/store").json() for member in (pair.etcdpy, pair.etcd)]
 
 
-# Worlds
+# Random permissions
 
 PATTERNS = (
     "*",
@@ -174,7 +174,7 @@ ROLES = ("r0", "r1", "r2")
 
 
 class World:
-    """Roles, users and guest rights; `directions` make them, from whatever was there before."""
+    """A random set of roles, users and guest permissions."""
 
     def __init__(self, chance: random.Random) -> None:
         self._chance = chance
@@ -185,8 +185,8 @@ class World:
         granted = (*ROLES, "dangling", "guest", "root")
         self._roles = {user: chance.sample(granted, chance.randrange(3)) for user in USERS}
 
-    def directions(self) -> Iterator[Ask]:
-        """Yield what makes this world, auth being off before and on after."""
+    def setup_requests(self) -> Iterator[Ask]:
+        """Yield the requests that replace any earlier users and roles, and enable auth."""
         for role, rights in self._rights.items():
             yield Ask("DELETE", f"{AUTH}/roles/{role}")
             yield put(f"/roles/{role}", {"role": role, "permissions": {"kv": rights}})
@@ -196,8 +196,8 @@ class World:
             yield put(f"/users/{user}", asked)
         yield put("/enable")
 
-    def asks(self, count: int, *, is_user: bool) -> Iterator[Ask]:
-        """Yield requests by guests and strangers, or by users, whose passwords are checked."""
+    def random_requests(self, count: int, *, is_user: bool) -> Iterator[Ask]:
+        """Yield requests from guests and unknown users, or from known users with a password."""
         chance = self._chance
         for _ in range(count):
             if is_user:
@@ -219,16 +219,16 @@ class World:
 
 
 def compare_world(pair: Pair, seed: int, *, guests: int, users: int) -> int:
-    """Make a world on both members and compare what they answer; return how many were let in."""
+    """Set up a world on both members, compare their responses, and count the allowed requests."""
     chance = random.Random(seed)
     world = World(chance)
     allowed = 0
-    for asked in world.directions():
+    for asked in world.setup_requests():
         agree(pair, asked)
     try:
         for is_user, count in ((False, guests), (True, users)):
-            for asked in world.asks(count, is_user=is_user):
-                # etcd gives up the check of its health for a client that sends no more.
+            for asked in world.random_requests(count, is_user=is_user):
+                # etcd cancels its health check if the client half-closes the connection.
                 answer = agree(pair, asked, half_close=asked.target != "/health")
                 allowed += " 401 " not in answer.partition("\r\n")[0]
     finally:

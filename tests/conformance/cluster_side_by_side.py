@@ -1,8 +1,8 @@
-"""Three etcdpy and three etcd, brought into the same state and asked the same things.
+"""Puts an etcdpy cluster and an etcd cluster into the same state, and compares their responses.
 
-Which member leads is chance, and so are ports and ids.  So each cluster has a cast: a part in the
-play ("leader", "a", "b") for each member, and everything that is a member's own is shown as its
-part's.  Lists that go by id are checked to do so, and then sorted by part.
+The leader, the ports and the IDs differ between runs. Each member therefore gets an alias
+("leader", "a" or "b"), which replaces its name, ID and URLs in responses. Lists that are ordered by
+ID are checked for that order, and then sorted by alias.
 """
 
 import difflib
@@ -24,14 +24,14 @@ from tests.http.rawsocket import exchange, request
 
 T = TypeVar("T")
 
-#: What three members have written of themselves: three records, three names, a version.
+#: The store index of a new cluster: three member records, three names and the cluster version.
 FRESH_INDEX = 7
-#: How long both may take to come to the same, and how long an answer may take.
+#: The deadlines for both clusters to converge, and for one response.
 SETTLE_S = 10.0
-ANSWER_S = 20.0
+RESPONSE_S = 20.0
 
-#: The faces of a member, beside the keys API.
-CLIENT_FACES = (
+#: A member's endpoints other than the keys API.
+CLIENT_ENDPOINTS = (
     "/v2/members",
     "/v2/members/",
     "/v2/members/leader",
@@ -42,24 +42,24 @@ CLIENT_FACES = (
     "/v2/stats/leader",
     "/v2/stats/store",
 )
-PEER_FACES = ("/members", "/version", "/health", "/raft/probing")
+PEER_ENDPOINTS = ("/members", "/version", "/health", "/raft/probing")
 
-_PART = re.compile(r"@([a-z]+)")
+_ALIAS = re.compile(r"@([a-z]+)")
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{0,8}[1-9])?(Z|\+00:00)")
 _DURATION = re.compile(r"(\d+h)?(\d+m)?\d+(\.\d+)?(ms|µs|s)")
-#: Reads are counted too, and the harness reads to know where the members are.
+#: These are not compared, because the harness makes reads of its own.
 _COUNTERS_OF_READS = ("getsSuccess", "getsFail")
 _COUNTS_OF_APPENDS = {"recvAppendRequestCnt", "sendAppendRequestCnt"}
 _RATES = ("recvPkgRate", "recvBandwidthRate", "sendPkgRate", "sendBandwidthRate")
-#: These headers are said to be there.
+#: Only the presence of these headers is compared.
 _VARYING_HEADERS = ("Date", "X-Raft-Index", "X-Raft-Term", "Content-Length")
 _LISTS_BY_ID = ("/v2/members", "/v2/members/", "/members")
 
 
 class Ask(NamedTuple):
-    """What `Side.ask` takes."""
+    """The arguments of `Side.ask`."""
 
-    part: str
+    alias: str
     method: str
     path: str
     form: dict[str, str] | None = None
@@ -67,69 +67,71 @@ class Ask(NamedTuple):
 
 
 class Side:
-    """One of the two clusters, with its cast."""
+    """One of the two clusters, with the aliases of its members."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.cast: dict[str, ClusterMember] = {}
+        self.aliases: dict[str, ClusterMember] = {}
 
-    def __getitem__(self, part: str) -> ClusterMember:
-        return self.cast[part]
+    def __getitem__(self, alias: str) -> ClusterMember:
+        return self.aliases[alias]
 
-    def cast_all(self) -> None:
-        """Give the parts: the leader, and the others in the order of their names."""
+    def assign_aliases(self) -> None:
+        """Assign the aliases: the leader first, then the followers in the order of their names."""
         leader = self.cluster.leader()
         others = [member for member in self.cluster.members if member is not leader]
-        self.cast = {"leader": leader, **dict(zip("ab", others, strict=True))}
+        self.aliases = {"leader": leader, **dict(zip("ab", others, strict=True))}
 
-    def recast_leader(self, old: str) -> None:
-        """Give the leader's part to whoever leads now, `old` to who had it, "a" to who is left."""
-        former = self.cast.pop("leader")
+    def reassign_leader(self, old: str) -> None:
+        """Reassign the aliases after an election: `old` is the former leader, "a" the third."""
+        former = self.aliases.pop("leader")
         leader = self.cluster.leader()
-        (left,) = (m for m in self.cast.values() if m is not leader)
-        self.cast = {"leader": leader, "a": left, old: former}
+        (left,) = (m for m in self.aliases.values() if m is not leader)
+        self.aliases = {"leader": leader, "a": left, old: former}
 
     @property
     def running(self) -> dict[str, ClusterMember]:
-        """The parts whose players run."""
-        return {part: member for part, member in self.cast.items() if member.is_running}
+        """The aliases of the running members."""
+        return {alias: member for alias, member in self.aliases.items() if member.is_running}
 
     def ask(
         self,
-        part: str,
+        alias: str,
         method: str,
         path: str,
         form: dict[str, str] | None = None,
         peers: Sequence[str] | None = None,
     ) -> str:
-        """Ask a member for something and return its answer, as it can be compared.
+        """Send a request to a member, and return the normalised response.
 
-        `@b` stands for the id of b in a path, for its URL in `peers`, which are a JSON body.
+        `@b` stands for b's ID in a path, and for b's URL in `peers`, which is sent as a JSON body.
         """
-        path = _PART.sub(lambda match: self.cast[match[1]].id, path)
+        path = _ALIAS.sub(lambda match: self.aliases[match[1]].id, path)
         if peers is None:
-            answer = self.cast[part].request(method, path, form, ANSWER_S)
+            answer = self.aliases[alias].request(method, path, form, RESPONSE_S)
         else:
-            urls = [_PART.sub(lambda match: self.cast[match[1]].peer_url, url) for url in peers]
-            answer = request_json(self.cast[part].client_url, method, path, {"peerURLs": urls})
+            urls = [_ALIAS.sub(lambda match: self.aliases[match[1]].peer_url, url) for url in peers]
+            answer = request_json(self.aliases[alias].client_url, method, path, {"peerURLs": urls})
         index = answer.headers.get("x-etcd-index")
         kind = answer.headers.get("content-type")
         return self.named(f"{answer.status} {kind} index={index} {answer.body.decode()}")
 
-    def ask_all(self, *asks: Ask) -> list[str]:
-        """Ask for several things at once: they may all take their time."""
-        with ThreadPoolExecutor(len(asks)) as pool:
-            return list(pool.map(lambda ask: self.ask(*ask), asks))
+    def ask_all(self, *random_requests: Ask) -> list[str]:
+        """Send several requests concurrently, since each may be slow."""
+        with ThreadPoolExecutor(len(random_requests)) as pool:
+            return list(pool.map(lambda ask: self.ask(*ask), random_requests))
 
     def named(self, text: str) -> str:
-        """Return a text with parts in place of what is a member's own."""
-        for part, member in self.cast.items():
-            text = text.replace(member.client_url, f"<client of {part}>")
-            text = text.replace(f"127.0.0.1:{member.client_port}", f"<address of {part}>")
-            text = text.replace(member.advertised_peer_url, f"<peer of {part}>")
+        """Return `text` with each member's name, ID and URLs replaced by its alias."""
+        for alias, member in self.aliases.items():
+            text = text.replace(member.client_url, f"<client of {alias}>")
+            text = text.replace(f"127.0.0.1:{member.client_port}", f"<address of {alias}>")
+            text = text.replace(member.advertised_peer_url, f"<peer of {alias}>")
             if member.id:
-                text = re.sub(rf"\b(?:{member.id}|{int(member.id, 16)})\b", f"<id of {part}>", text)
-            text = re.sub(rf'("name": ?"|name=|Name:){member.name}\b', rf"\1<{part}>", text)
+                text = re.sub(
+                    rf"\b(?:{member.id}|{int(member.id, 16)})\b", f"<id of {alias}>", text
+                )
+            text = re.sub(rf'("name": ?"|name=|Name:){member.name}\b', rf"\1<{alias}>", text)
         return of_any_release(text)
 
 
@@ -145,29 +147,32 @@ class Sides:
         yield self.theirs
 
     def both(self, action: Callable[[Side], T]) -> tuple[T, T]:
-        """Do something on both at once; not for what starts processes."""
+        """Run `action` on both clusters concurrently. It must not start processes."""
         with ThreadPoolExecutor(2) as pool:
             ours, theirs = pool.map(action, self)
         return ours, theirs
 
     def each(self, action: Callable[[Side], T]) -> tuple[T, T]:
-        """Do something on one after the other."""
+        """Run `action` on one cluster after the other."""
         return action(self.ours), action(self.theirs)
 
     def ask(self, *ask: Any, **more: Any) -> str:
-        """Ask both for the same thing; assert that they answer alike."""
+        """Send the same request to both clusters, and assert that the responses are equal."""
         return self.ask_all(Ask(*ask, **more))[0]
 
-    def ask_all(self, *asks: Ask) -> list[str]:
-        """Ask both for the same things, all at once; assert that they answer alike."""
-        ours, theirs = self.both(lambda side: side.ask_all(*asks))
+    def ask_all(self, *random_requests: Ask) -> list[str]:
+        """Send the same concurrent requests to both clusters, and compare the responses."""
+        ours, theirs = self.both(lambda side: side.ask_all(*random_requests))
         assert ours == theirs, _difference(
-            *(dict(zip(map(str, asks), answers, strict=True)) for answers in (ours, theirs))
+            *(
+                dict(zip(map(str, random_requests), answers, strict=True))
+                for answers in (ours, theirs)
+            )
         )
         return ours
 
-    def assert_alike(self, show: Callable[[Side], dict[str, str]]) -> None:
-        """Assert that both show the same, soon: what changes reaches all members in its time."""
+    def assert_same(self, show: Callable[[Side], dict[str, str]]) -> None:
+        """Assert that `show` eventually returns the same for both clusters."""
         end = time.monotonic() + SETTLE_S
         while True:
             ours, theirs = self.both(show)
@@ -176,28 +181,28 @@ class Sides:
             time.sleep(0.1)
         assert ours == theirs, _difference(ours, theirs)
 
-    def assert_faces_alike(self) -> None:
-        """Assert that all members that run show the same of themselves and of the cluster."""
-        self.assert_alike(faces)
+    def assert_same_status(self) -> None:
+        """Assert that the running members of both clusters report the same status."""
+        self.assert_same(status_responses)
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterPair(Pair):
-    """A member of each cluster in the same part, to be asked by what asks single members."""
+    """The members with the same alias in both clusters, usable as a `Pair`."""
 
     sides: Sides
 
     def shown(self, member: Member, path: str, reply: bytes) -> str:
-        """Return a response of either with parts in place of what is a member's own."""
+        """Return a response with each member's name, ID and URLs replaced by its alias."""
         side = self.sides.ours if member is self.etcdpy else self.sides.theirs
         return shown(side, path, reply)
 
 
 @contextmanager
 def running_clusters(directory: Path, *options: str, links: bool = False) -> Iterator[Sides]:
-    """Run three members of each kind, freshly started.
+    """Run a new three-member cluster of each kind.
 
-    Timers are the defaults: with shorter ones a loaded machine has elections of its own.
+    The timers keep their defaults, because shorter ones cause spurious elections under load.
     """
     with (
         Cluster(Kind.ETCDPY, directory / "etcdpy", 3, *options, links=links) as ours,
@@ -206,12 +211,12 @@ def running_clusters(directory: Path, *options: str, links: bool = False) -> Ite
         sides = Sides(Side(ours), Side(theirs))
         for side in sides:
             start_fresh(side.cluster)
-            side.cast_all()
+            side.assign_aliases()
         yield sides
 
 
 def start_fresh(cluster: Cluster) -> Cluster:
-    """Found a cluster and wait until all its members have its own first writes."""
+    """Start a new cluster, and wait until every member has applied the bootstrap writes."""
     cluster.start()
     for member in cluster.members:
         wait_for_index(member, FRESH_INDEX)
@@ -219,30 +224,30 @@ def start_fresh(cluster: Cluster) -> Cluster:
 
 
 def wait_for_index(member: ClusterMember, index: int) -> None:
-    """Wait until a member has applied what has this index."""
+    """Wait until a member's store has reached `index`."""
 
     def is_there() -> bool:
         answer = member.probe("/v2/keys/")
         return answer is not None and answer.index >= index
 
-    wait_until(is_there, ANSWER_S, f"index {index} at {member.name}")
+    wait_until(is_there, RESPONSE_S, f"index {index} at {member.name}")
 
 
 def wait_until_long_connected(side: Side) -> None:
-    """Wait until the members take an addition: they refuse one for another reason."""
-    for part in side.running:
+    """Wait until the members have been connected long enough to accept a new member."""
+    for alias in side.running:
 
-        def is_refused_for_the_url(part: str = part) -> bool:
-            return side.ask(part, "POST", "/v2/members", peers=["@a"]).startswith("409 ")
+        def is_refused_for_the_url(alias: str = alias) -> bool:
+            return side.ask(alias, "POST", "/v2/members", peers=["@a"]).startswith("409 ")
 
-        wait_until(is_refused_for_the_url, ANSWER_S, "all connected for long enough")
+        wait_until(is_refused_for_the_url, RESPONSE_S, "all connected for long enough")
 
 
-# What is compared
+# Normalising responses
 
 
 def _difference(ours: Mapping[str, str], theirs: Mapping[str, str]) -> str:
-    """Return what differs, line by line."""
+    """Return a line-by-line diff."""
     lines = []
     for name in dict.fromkeys([*ours, *theirs]):
         mine, its = (shown.get(name, "").splitlines() for shown in (ours, theirs))
@@ -251,19 +256,19 @@ def _difference(ours: Mapping[str, str], theirs: Mapping[str, str]) -> str:
     return "\n".join(lines)
 
 
-def faces(side: Side) -> dict[str, str]:
-    """Return all that the running members of a cluster show, by part and path."""
+def status_responses(side: Side) -> dict[str, str]:
+    """Return the responses of all status endpoints of the running members, by alias and path."""
     asked = [
-        (part, member, path, is_peer)
-        for part, member in side.running.items()
-        for is_peer, paths in ((False, CLIENT_FACES), (True, PEER_FACES))
+        (alias, member, path, is_peer)
+        for alias, member in side.running.items()
+        for is_peer, paths in ((False, CLIENT_ENDPOINTS), (True, PEER_ENDPOINTS))
         for path in paths
     ]
     with ThreadPoolExecutor(4) as pool:
         shown = pool.map(lambda ask: show(side, *ask[1:]), asked)
         return {
-            f"{part}{' (peer)' if is_peer else ''}: {path}": text
-            for (part, _, path, is_peer), text in zip(asked, shown, strict=True)
+            f"{alias}{' (peer)' if is_peer else ''}: {path}": text
+            for (alias, _, path, is_peer), text in zip(asked, shown, strict=True)
         }
 
 
@@ -274,7 +279,7 @@ def show(
     is_peer: bool = False,
     data: bytes | None = None,
 ) -> str:
-    """Return what a member answers to a GET, or to `data`, as it can be compared."""
+    """Return a member's normalised response to a GET, or to the raw request `data`."""
     port = member.peer_port if is_peer else member.client_port
     asked = data or request(target=path.encode())
     # etcd's peer port does not close before its client does.
@@ -282,13 +287,13 @@ def show(
 
 
 def shown(side: Side, path: str, reply: bytes) -> str:
-    """Return a response as it can be compared."""
+    """Return a normalised response."""
     head, _, body = reply.decode().partition("\r\n\r\n")
     first, *lines = head.split("\r\n")
     fields = dict(line.split(": ", 1) for line in lines)
-    fields.pop("X-Etcdpy-Protocol", None)  # by which those who join know that it is no etcd
-    fields.pop("X-Etcdpy-V2-Quota", None)  # which they inherit
-    fields.pop("X-Etcdpy-Cluster-Level", None)  # which they must support
+    fields.pop("X-Etcdpy-Protocol", None)  # tells a joining member that this is etcdpy
+    fields.pop("X-Etcdpy-V2-Quota", None)  # a joining member inherits this
+    fields.pop("X-Etcdpy-Cluster-Level", None)  # a joining member must support this
     if body and "Content-Length" in fields:
         assert int(fields["Content-Length"]) == len(body.encode())
     kept = [_shown_field(name, value) for name, value in sorted(fields.items())]
@@ -331,19 +336,19 @@ def _shown_body(side: Side, path: str, fields: Mapping[str, str], body: str) -> 
 
 
 def _shown_follower(side: Side, member_id: str, follower: dict[str, Any]) -> dict[str, Any]:
-    """Return a follower's figures: zeros where it was never heard of, else that there are some.
+    """Return a follower's statistics, reduced to whether each value is zero.
 
-    How many appends failed is chance, and so is whether one to a member that just died did:
-    etcd counts what it has written to the socket.
+    The number of failed appends varies between runs. So does the outcome of an append to a member
+    that has just died, because etcd counts whatever it has written to the socket.
     """
-    is_gone = any(m.id == member_id and m.has_died for m in side.cast.values())
+    is_gone = any(m.id == member_id and m.has_died for m in side.aliases.values())
     if is_gone or follower["counts"]["success"]:
         return {"latency": list(follower["latency"]), "counts": list(follower["counts"])}
     return {**follower, "counts": {**follower["counts"], "fail": "<count>"}}
 
 
 def _without_numbers(value: Any) -> Any:
-    """Return a JSON value without times, and without the counts of what went between members."""
+    """Return a JSON value without its timestamps and peer message counts."""
     if isinstance(value, dict):
         kept = {name: item for name, item in value.items() if name not in _RATES}
         for name in _COUNTS_OF_APPENDS & kept.keys():
@@ -359,17 +364,17 @@ def _without_numbers(value: Any) -> Any:
 
 
 MEMBERS = "/v2/members"
-#: What etcd says when it was removed.
-FAREWELL = (
+#: What etcd logs when it has been removed from its cluster.
+REMOVAL_LINES = (
     "the member has been permanently removed from the cluster",
     "the data-dir used by this member must be removed.",
 )
 
 
-def assert_farewell(side: Side, part: str) -> None:
-    """Assert that a member that was removed ends well, and says why."""
-    code = side[part].wait_exit()
+def assert_exits_after_removal(side: Side, alias: str) -> None:
+    """Assert that a removed member exits cleanly and logs the reason."""
+    code = side[alias].wait_exit()
     # etcd 3.5.30 exits with 1 if it learns of its removal before it has started to serve.
-    was_starting = '"error":"server is stopping"' in side[part].log_path.read_text()
-    assert code == 0 or (side[part].kind is Kind.ETCD and was_starting)
-    assert [line for line in FAREWELL if line not in side[part].log_text()] == []
+    was_starting = '"error":"server is stopping"' in side[alias].log_path.read_text()
+    assert code == 0 or (side[alias].kind is Kind.ETCD and was_starting)
+    assert [line for line in REMOVAL_LINES if line not in side[alias].log_text()] == []

@@ -13,7 +13,7 @@ def updates_directory(step: Step) -> bool:
 
 
 def with_long_escapes(step: Step) -> Step:
-    """Return a step as it is answered by a Go that has no short form for two control characters."""
+    """Return a step as older Go versions encode it, with two control characters in long form."""
     response = step.get("response", {})
     raw = response.get("body_raw", "")
     if r"\b\f" not in raw:
@@ -24,7 +24,7 @@ def with_long_escapes(step: Step) -> Step:
 
 
 def of_this_etcd(steps: list[Step]) -> list[Step]:
-    """Return a recording as far as the etcd on the PATH can follow it, and in its words."""
+    """Return a recording adapted to the etcd on the PATH, up to the first unsupported step."""
     if lacks(Trait.DIRECTORY_UPDATES):
         return list(takewhile(lambda step: not updates_directory(step), steps))
     if lacks(Trait.NEW_GO):
@@ -33,7 +33,7 @@ def of_this_etcd(steps: list[Step]) -> list[Step]:
 
 
 def compare(expected: list[Step], found: list[Step]) -> None:
-    """Fail on the first step that differs, with both of its lines."""
+    """Fail on the first step that differs, showing both versions of it."""
     for want, got in zip(expected, found, strict=True):
         want_line, got_line = transcript.render(want), transcript.render(got)
         assert got_line == want_line, f"step {want['step']} of {want['scenario']}"

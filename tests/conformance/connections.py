@@ -1,7 +1,7 @@
-"""What a client may send on one connection, odd and broken forms included.
+"""Raw byte sequences that a client may send on one connection, including malformed ones.
 
-Each is sent to both servers; `END` makes a connection that goes on end, so that it shows whether
-it goes on.
+Each is sent to both servers. `END` is a final request that closes the connection, so its response
+shows whether the server had kept the connection open.
 """
 
 from tests.http.rawsocket import FORM_HEAD, put, request
@@ -20,12 +20,12 @@ def get(headers: bytes, version: bytes = b"1.1", target: bytes = b"/v2/keys/none
 
 
 def form(headers: bytes, body: bytes, method: bytes = b"PUT") -> bytes:
-    """Return a request with a form whose framing is in `headers`."""
+    """Return a request with a form body. `headers` must include its framing."""
     return request(method, KEY, FORM_HEAD + headers, is_last=False) + body
 
 
 def chunked(body: bytes) -> bytes:
-    """Return a PUT of a form in chunks, and another request."""
+    """Return a PUT with a chunked form body, followed by another request."""
     return form(CHUNKED, body) + END
 
 
@@ -200,7 +200,7 @@ ALL = {
     for name, data in cases.items()
 }
 
-# What follows is cut off by the end of the client's sending side.
+# Requests that the client truncates by half-closing the connection.
 TRUNCATED = {
     "nothing": b"",
     "half a line": b"GET /ver",

@@ -1,6 +1,6 @@
-"""Where etcdpy answers otherwise than the recordings, each with its reason: the whole list.
+"""Every known difference between etcdpy's responses and the recordings, with its reason.
 
-A test fails on any difference that is not here, and on any entry that is no difference any more.
+A test fails on any difference that is not listed here, and on any entry that no longer differs.
 `docs/differences.md` has the same list for users.
 """
 
@@ -13,17 +13,17 @@ from tests.conformance.transcript import Step
 END = b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 
 
-#: Entries that a new member has in its log before the first request, and etcd has not: the raise of
-#: the cluster's level.
+#: The number of extra entries in a new etcdpy member's log, which raise the cluster's feature
+#: level.
 FIRST_ENTRIES = 1
 
 
 def expected(steps: list[Step], first_entries: int = 0) -> list[Step]:
-    """Return the recorded steps as etcdpy is to answer them.
+    """Return the recorded steps with the responses that etcdpy should send.
 
-    etcd sends quorum reads through its log, etcdpy does not: where a recording shows the raft
-    index, each quorum read up to then has moved it by one there and not here.  On a new member
-    `first_entries` are to be FIRST_ENTRIES.
+    etcd appends quorum reads to its log and etcdpy does not, so each earlier quorum read makes the
+    recorded Raft index one higher than ours. For a new member, pass FIRST_ENTRIES as
+    `first_entries`.
     """
     quorum_reads = 0
     changed = []
@@ -47,8 +47,8 @@ def _with_raft_index(step: Step, shift: int) -> Step:
     return {**step, "response": {**response, "headers": headers}}
 
 
-# What /members of the peer port has beside etcd's headers: who joins must know whom it has asked,
-# and inherits the default quota of v2.
+# The extra headers of /members on the peer port. A joining member uses them to recognise etcdpy and
+# to inherit the default v2 quota.
 JOINERS_MARK = (
     f"X-Etcdpy-Cluster-Level: {LATEST}\r\nX-Etcdpy-Protocol: {PROTOCOL_VERSION}\r\n"
     "X-Etcdpy-V2-Quota: default\r\n"
@@ -57,7 +57,7 @@ JOINERS_MARK = (
 
 @dataclass(frozen=True, slots=True)
 class Edge:
-    """Bytes that are answered otherwise, and why that is accepted."""
+    """A raw request whose response differs from etcd's, and why that is acceptable."""
 
     data: bytes
     reason: str

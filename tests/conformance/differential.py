@@ -1,12 +1,11 @@
-"""Random requests, the same to a fresh etcdpy and a fresh etcd, until an answer differs.
+"""Sends the same random requests to a new etcdpy and a new etcd until a response differs.
 
     python -m tests.conformance.differential --seed 7 --steps 2000
 
-Where the recordings hold what somebody thought of, this holds what nobody did.  `Duel` sends each
-step of `random_requests` to both servers and compares what comes back, to the byte but for what
-`comparable` takes out.  Watches are opened between the requests, and what they delivered is
-compared when they are closed.  Nodes that expire soon are waited for, so that no answer depends on
-when a tick came.
+This finds the cases that the recordings miss. `Comparer` sends each step from `random_requests` to
+both servers and compares the responses byte for byte, except for what `comparable` removes. Watches
+are opened between requests, and their events are compared when they are closed. The run waits for
+short TTLs to expire, so that no response depends on the timing of a tick.
 """
 
 import argparse
@@ -28,17 +27,17 @@ from tests.harness.process import Member
 from tests.harness.reference import Trait, lacks
 
 DEADLINE_S = 20.0
-#: How long an open watch must be silent to have nothing more to say.
+#: An open watch that is silent for this long is assumed to have delivered all its events.
 QUIET_S = 0.15
-#: Both members' expirations and remaining seconds may be this far apart: they are asked in turn.
+#: The tolerance for expiration times and TTLs, since the servers are queried one after the other.
 SLACK_S = 3
 
 
-# ---- what comes back
+# ---- Responses
 
 
 class Reply(NamedTuple):
-    """One response, or the part of it that has come."""
+    """One response, or the part of it that has arrived."""
 
     head: bytes
     body: bytes
@@ -57,7 +56,7 @@ class Reply(NamedTuple):
 
 
 class Stream:
-    """A connection that is read as bytes come."""
+    """A connection whose responses are read incrementally."""
 
     def __init__(self, port: int) -> None:
         self.sock = socket.create_connection(("127.0.0.1", port), DEADLINE_S)
@@ -67,9 +66,9 @@ class Stream:
         self.sock.close()
 
     def read(self, method: str, *, is_watch: bool = False) -> Reply:
-        """Read one response; of a watch that goes on only its head.
+        """Read one response, or only the head of a watch that stays open.
 
-        That a 100 came before it stands in its head.
+        A preceding 100 Continue is noted in the head.
         """
         head = self._read_head()
         reply = Reply(head, b"")
@@ -95,7 +94,7 @@ class Stream:
         return self._exactly(size + 2)[:-2]
 
     def read_chunks(self, quiet_s: float) -> tuple[list[bytes], bool]:
-        """Return the chunks that come until there is silence, and whether the body ended."""
+        """Return the chunks that arrive before a pause, and whether the body has ended."""
         chunks: list[bytes] = []
         self.sock.settimeout(quiet_s)
         try:
@@ -128,14 +127,15 @@ class Stream:
 
     def _rest(self) -> bytes:
         found, self._data = self._data, b""
-        with suppress(ConnectionResetError):  # etcd closes on a request that it has not read
+        # Etcd resets the connection if it has not read the whole request.
+        with suppress(ConnectionResetError):
             while part := self.sock.recv(1 << 18):
                 found += part
         return found
 
 
 def used_stream(member: Member) -> Stream:
-    """Return a connection that has had its first request: etcd hangs up on a long first line."""
+    """Return a connection that has served one request, since etcd rejects a long first one."""
     stream = Stream(member.client_port)
     stream.sock.sendall(Ask("GET", b"/version").encode())
     stream.read("GET")
@@ -149,7 +149,7 @@ _TTL = re.compile(rb'"ttl":(-?\d+)')
 
 
 class Comparable(NamedTuple):
-    """What must be equal, and the numbers that may be a little apart."""
+    """The part of a response that must be equal, and the times that may differ slightly."""
 
     head: tuple[bytes, ...]
     body: Any
@@ -168,7 +168,7 @@ class Comparable(NamedTuple):
 
 
 def comparable(reply: Reply, *, is_sorted: bool, has_length: bool = True) -> Comparable:
-    """Return a response without date, ids, raft's numbers, and the order that is arbitrary."""
+    """Return a response without its date, IDs, Raft numbers and arbitrary ordering."""
     body, moments = of_any_release(reply.body.decode("latin-1")).encode("latin-1"), []
     has_length = has_length and body == reply.body
     for match in _EXPIRATION.finditer(body):
@@ -189,7 +189,7 @@ def comparable(reply: Reply, *, is_sorted: bool, has_length: bool = True) -> Com
 
 
 def _in_order(body: bytes) -> str:
-    """Return a body with its nodes in an order of our own, fields in theirs."""
+    """Return a body with its nodes sorted and its fields in their original order."""
 
     def canonical(pairs: list[tuple[str, Any]]) -> str:
         parts = []
@@ -202,24 +202,24 @@ def _in_order(body: bytes) -> str:
     return "\n".join(map(str, lines))
 
 
-# ---- the duel
+# ---- Comparing the servers
 
 
 class DifferenceError(AssertionError):
-    """The two answered otherwise; the text has all steps that led there."""
+    """The responses differ. The message lists all the steps so far."""
 
 
 @dataclass
 class Both:
-    """The same connection to either, ours first."""
+    """A connection to each server, etcdpy first."""
 
     step: Step
     streams: list[Stream]
     replies: list[Reply] = field(default_factory=list)
 
 
-class Duel:
-    """Sends each step to both and compares."""
+class Comparer:
+    """Sends each step to both servers and compares the responses."""
 
     def __init__(self, pair: Pair) -> None:
         self._pair = pair
@@ -237,18 +237,18 @@ class Duel:
             stream.close()
 
     def do(self, step: Step) -> None:
-        """Do one step on both.  Raises: DifferenceError."""
+        """Run one step on both servers. Raises: DifferenceError."""
         self.steps.append(step)
         if isinstance(step, Ask):
             if not self._is_known_to_differ(step):
-                self._ask(step)
+                self._send(step)
         elif isinstance(step, Open):
             self._open(step)
         elif isinstance(step, Close):
             if self._watches:
                 self._close(self._watches.pop(step.position % len(self._watches)))
         else:
-            self._settle()
+            self._wait_for_expiry()
 
     def finish(self) -> None:
         """Compare what all open watches have delivered, and the counters."""
@@ -268,13 +268,13 @@ class Duel:
             time.sleep(0.1)
 
     def _is_known_to_differ(self, step: Ask) -> bool:
-        """Tell whether `step` updates a directory beside an etcd that cannot."""
+        """Return whether `step` updates a directory, which this etcd version cannot do."""
         if not (step.is_update and lacks(Trait.DIRECTORY_UPDATES)):
             return False
-        found = self._ask(Ask("GET", step.target.partition(b"?")[0]))
+        found = self._send(Ask("GET", step.target.partition(b"?")[0]))
         return b'"dir":true' in found.body
 
-    def _ask(self, step: Ask) -> Reply:
+    def _send(self, step: Ask) -> Reply:
         data = step.encode()
         replies = []
         for number, member in enumerate(self._members):
@@ -312,10 +312,10 @@ class Duel:
         )
         if not ours.is_like(theirs):
             raise self._differs("answer", replies[0], replies[1])
-        self._follow(step, replies)
+        self._track_indexes(step, replies)
 
-    def _follow(self, step: Ask | Open, replies: list[Reply]) -> None:
-        """Take the store index; compare how far raft's has moved, where only we move it."""
+    def _track_indexes(self, step: Ask | Open, replies: list[Reply]) -> None:
+        """Record the store index, and compare the Raft index where only our requests advance it."""
         index = replies[0].field(b"X-Etcd-Index")
         if index and index != b"0":
             self.index = int(index)
@@ -363,8 +363,8 @@ class Duel:
         ):
             raise self._differs(f"delivered to {both.step}", ours[1:], theirs[1:])
 
-    def _settle(self) -> None:
-        """Wait until nothing is due: both have had two ticks after the last of the short TTLs."""
+    def _wait_for_expiry(self) -> None:
+        """Wait until both servers have had two ticks since the last short TTL ended."""
         time.sleep(1.0)
         end = time.monotonic() + 5
         quiet_since = time.monotonic()
@@ -392,17 +392,17 @@ class Duel:
 
 def run(pair: Pair, seed: int, step_count: int) -> None:
     """Send the steps of a seed to fresh members.  Raises: DifferenceError."""
-    duel, generator = Duel(pair), Generator(seed)
+    comparer, generator = Comparer(pair), Generator(seed)
     try:
         for _ in range(step_count):
-            duel.do(generator.next(duel.index))
-        duel.finish()
+            comparer.do(generator.next(comparer.index))
+        comparer.finish()
     finally:
-        duel.close()
+        comparer.close()
 
 
 def main() -> int:
-    """Run seeds and print what differs; return how many did."""
+    """Run the seeds, print the differences, and return the number of seeds that failed."""
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--seed", type=int, default=1, help="the first one")
     parser.add_argument("--seeds", type=int, default=1, help="how many")

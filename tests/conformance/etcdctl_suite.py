@@ -27,7 +27,7 @@ DEADLINE_S = 20.0
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What one run of etcdctl left behind."""
+    """The exit code and output of one etcdctl run."""
 
     code: int
     out: str
@@ -35,7 +35,7 @@ class Outcome:
 
 
 class Ctl:
-    """etcdctl in front of one member; it asks no other if `options` say `--no-sync`."""
+    """Runs etcdctl against one member. With `--no-sync` in `options`, it contacts no other."""
 
     program: Sequence[str] = (str(ETCDCTL),)
 
@@ -71,7 +71,7 @@ class Ctl:
 
     @contextlib.contextmanager
     def following(self, *arguments: str) -> Iterator["subprocess.Popen[str]"]:
-        """Run in the background, from when the watch is registered."""
+        """Run a watch command in the background, and yield once the watch is registered."""
         before = self.watchers()
         process = subprocess.Popen(
             tied_to_parent(self.words(*arguments)),
@@ -115,14 +115,14 @@ class TestKeys:
         ctl("set", prefix[1:] + "//a", "1")
         assert ctl.json("get", prefix + "/a")["node"]["key"] == prefix + "/a"
 
-    def test_a_missing_key_is_exit_4(self, ctl: Ctl, prefix: str) -> None:
+    def test_a_missing_key_exits_with_4(self, ctl: Ctl, prefix: str) -> None:
         outcome = ctl.run("get", prefix + "/none")
         assert (outcome.code, outcome.out) == (4, "")
         assert re.fullmatch(rf"Error:  100: Key not found \({prefix}\) \[\d+\]\n", outcome.err), (
             outcome
         )
 
-    def test_get_refuses_a_directory(self, ctl: Ctl, prefix: str) -> None:
+    def test_get_rejects_a_directory(self, ctl: Ctl, prefix: str) -> None:
         ctl("mkdir", prefix)
         assert ctl.run("get", prefix) == Outcome(1, "", f"{prefix}: is a directory\n")
 
@@ -130,7 +130,7 @@ class TestKeys:
         ctl("set", prefix, "1")
         assert ctl("get", "--quorum", prefix) == "1\n"
 
-    def test_mk_creates_only(self, ctl: Ctl, prefix: str) -> None:
+    def test_mk_rejects_an_existing_key(self, ctl: Ctl, prefix: str) -> None:
         assert ctl("mk", prefix, "1") == "1\n"
         outcome = ctl.run("mk", prefix, "2")
         assert outcome.code == 4
@@ -149,7 +149,7 @@ class TestKeys:
         assert ctl("update", prefix, "2") == "2\n"
         assert ctl("get", prefix) == "2\n"
 
-    def test_rm_prints_what_was_there(self, ctl: Ctl, prefix: str) -> None:
+    def test_rm_prints_the_previous_value(self, ctl: Ctl, prefix: str) -> None:
         ctl("set", prefix, "12")
         assert ctl("rm", prefix) == "PrevNode.Value: 12\n"
         assert ctl.run("rm", prefix).code == 4
@@ -175,7 +175,7 @@ class TestKeys:
         )
         assert ctl("rm", "--with-value", "1", prefix) == "\n"
 
-    def test_ttl_is_shown_and_runs_out(self, ctl: Ctl, prefix: str) -> None:
+    def test_a_ttl_is_shown_and_expires(self, ctl: Ctl, prefix: str) -> None:
         assert ctl.json("set", "--ttl", "100", prefix + "/a", "1")["node"]["ttl"] == 100
         assert "TTL: 100\n" in ctl("-o", "extended", "set", "--ttl", "100", prefix + "/b", "1")
         ctl("set", prefix + "/c", "1", "--ttl", "1")
@@ -183,11 +183,11 @@ class TestKeys:
 
 
 class TestDirectories:
-    def test_mkdir_creates_only(self, ctl: Ctl, prefix: str) -> None:
+    def test_mkdir_rejects_an_existing_directory(self, ctl: Ctl, prefix: str) -> None:
         assert ctl("mkdir", prefix) == ""
         assert f"105: Key already exists ({prefix})" in ctl.run("mkdir", prefix).err
 
-    def test_setdir_refuses_a_directory(self, ctl: Ctl, prefix: str) -> None:
+    def test_setdir_rejects_a_directory(self, ctl: Ctl, prefix: str) -> None:
         assert ctl("setdir", prefix) == ""
         assert f"102: Not a file ({prefix})" in ctl.run("setdir", prefix).err
 
@@ -203,7 +203,7 @@ class TestDirectories:
         assert ctl("updatedir", "--ttl", "100", prefix) == ""
         assert 90 < ctl.json("ls", prefix)["node"]["ttl"] <= 100
 
-    def test_rmdir_wants_it_empty(self, ctl: Ctl, prefix: str) -> None:
+    def test_rmdir_needs_an_empty_directory(self, ctl: Ctl, prefix: str) -> None:
         ctl("set", prefix + "/a", "1")
         outcome = ctl.run("rmdir", prefix)
         assert outcome.code == 4
@@ -268,7 +268,7 @@ class TestWatch:
             ctl("set", f"{prefix}/a/b", "1")
             assert finish(watching) == Outcome(0, f"[set] {prefix}/a/b\n1\n", "")
 
-    def test_watch_forever_goes_on_until_interrupted(self, ctl: Ctl, prefix: str) -> None:
+    def test_watch_forever_continues_until_interrupted(self, ctl: Ctl, prefix: str) -> None:
         with ctl.following("watch", "--forever", prefix) as watching:
             for value in ("1", "2", "3"):
                 ctl("set", prefix, value)
@@ -289,7 +289,9 @@ class TestWatch:
         expired = ctl.json("watch", "--after-index", str(index + 2), prefix)
         assert (expired["action"], expired["prevNode"]["value"]) == ("expire", "2")
 
-    def test_exec_watch_hands_over_the_event(self, ctl: Ctl, prefix: str, tmp_path: Path) -> None:
+    def test_exec_watch_passes_the_event_to_the_command(
+        self, ctl: Ctl, prefix: str, tmp_path: Path
+    ) -> None:
         seen = tmp_path / "seen"
         script = tmp_path / "script"
         script.write_text(
@@ -330,7 +332,7 @@ class TestCluster:
             "cluster is healthy\n"
         )
 
-    def test_a_member_that_is_gone(self, ctl: Ctl, launch: Launcher) -> None:
+    def test_an_unreachable_member_is_reported(self, ctl: Ctl, launch: Launcher) -> None:
         ctl = type(ctl)(launch().start())  # other modules run this test with our own etcdctl
         ctl("set", "/a", "1")
         ctl.member.stop()
@@ -428,14 +430,14 @@ set /sp%20ace%2Fx 1
 -o json get /sp%20ace%2Fx
 -o json get /sp%25
 """
-#: Their lines are in the order of ids.
+#: These commands print their lines in the order of member IDs.
 BY_ID = ("member list", "member list extra", "cluster-health")
 
 
 def transcript(ctl: Ctl, named: Callable[[str], str]) -> list[str]:
-    """Return what etcdctl printed for each line of SESSION, with what must differ taken out.
+    """Return etcdctl's normalised output for each line of SESSION.
 
-    `named` puts names in place of URLs and ids.
+    `named` replaces URLs and IDs with stable names.
     """
     lines = []
     for line in SESSION.strip().splitlines():
@@ -451,7 +453,7 @@ def transcript(ctl: Ctl, named: Callable[[str], str]) -> list[str]:
 
 
 def transcript_alone(ctl: Ctl) -> list[str]:
-    """Return the transcript of a member that is alone."""
+    """Return the transcript for a single-member cluster."""
     member = ctl.member
     (listed,) = member.request("GET", "/v2/members").json()["members"]
 

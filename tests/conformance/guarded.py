@@ -1,7 +1,8 @@
-"""Fixtures that take the place of the harness's: the same tests, in front of guarded members.
+"""Replacements for the harness's fixtures that provide guarded members.
 
-A module that imports them runs its tests on etcdpy with client TLS, verified clients and auth on;
-in the soak on the real etcd too, which shows that what the tests expect is what etcd does then.
+A guarded member has client TLS, requires client certificates and has authentication enabled. A
+module that imports these fixtures runs its tests on such members. The soak also runs them on the
+real etcd, to confirm the expectations.
 """
 
 from collections.abc import Iterator
@@ -37,14 +38,14 @@ def kind(request: pytest.FixtureRequest) -> Kind:
 
 @pytest.fixture(scope="module")
 def member(kind: Kind, files: Files, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
-    """A guarded member that the tests of a module share: each uses keys of its own."""
+    """A guarded member shared by the tests of a module, each of which uses its own keys."""
     with AuthMember(kind, tmp_path_factory.mktemp("guarded"), files=files) as one:
         yield one.start()
 
 
 @pytest.fixture
 def launch(kind: Kind, files: Files, tmp_path: Path) -> Iterator[Launcher]:
-    """Make guarded members for this test alone."""
+    """A factory for guarded members that belong to one test."""
     launcher = Launcher(kind, tmp_path, partial(AuthMember, files=files))
     yield launcher
     launcher.close()
@@ -52,7 +53,7 @@ def launch(kind: Kind, files: Files, tmp_path: Path) -> Iterator[Launcher]:
 
 @pytest.fixture
 def launch_etcdpy(files: Files, tmp_path: Path) -> Iterator[Launcher]:
-    """Make guarded members of etcdpy, or of another kind when asked."""
+    """Like `launch`, but the members are etcdpy unless another kind is requested."""
     launcher = Launcher(Kind.ETCDPY, tmp_path, partial(AuthMember, files=files))
     yield launcher
     launcher.close()

@@ -1,8 +1,8 @@
-"""A recording as it reads on a server that has lived longer: every index is that much higher.
+"""Shifts the indexes in a recording, so that it can be replayed on a member that is not new.
 
-A recording begins on a fresh member, whose store is at index 3.  Where members are shared by many
-recordings, `begin` empties the tree and brings the last three events out of sight, as a fresh
-member's are; then what follows is the recording with all indexes moved by the same distance.
+A recording starts on a new member, whose store index is 3. When recordings share a member, `clear`
+empties the tree and `begin` adds three hidden events like those of a new member. The responses then
+match the recording with every index shifted by the same offset.
 """
 
 import json
@@ -17,10 +17,10 @@ from tests.conformance.record import FRESH_INDEX
 from tests.conformance.transcript import Step
 from tests.harness.process import Member
 
-#: Where the log of a member is when its store is at FRESH_INDEX: there is the first entry too.
+#: A new member's Raft index, which is one above FRESH_INDEX because of the leader's empty entry.
 FRESH_RAFT_INDEX = 4
 FRESH_RAFT_TERM = 2
-#: Numbers that no index reaches, which stand for other things.
+#: Longer numbers are not real indexes, and are not shifted.
 _INDEX_DIGITS_MAX = 9
 
 _FIELD = re.compile(
@@ -37,7 +37,7 @@ _TOP = re.compile(r"^/v2/keys/([^/?]+)")
 
 @dataclass(frozen=True, slots=True)
 class Distance:
-    """How much further a member is than a fresh one."""
+    """How far a member's indexes and term are ahead of a new member's."""
 
     store: int
     raft: int
@@ -45,10 +45,10 @@ class Distance:
 
 
 def begin(member: Member, member_id: str) -> Distance:
-    """Make a member with an empty tree look like a fresh one; return how far it is from one."""
+    """Make a member with an empty tree look like a new one, and return its offsets."""
     update = json.dumps({"peerURLs": [member.advertised_peer_url]})
     with member.connect() as connection:
-        for _ in range(FRESH_INDEX):  # writes beside the users' tree, as a fresh member's are
+        for _ in range(FRESH_INDEX):  # hidden writes, like those of a new member
             path = f"/v2/members/{member_id}"
             answer = connection.request("PUT", path, update, {"Content-Type": "application/json"})
             assert answer.status == 204
@@ -64,7 +64,7 @@ def clear(member: Member, steps: list[Step]) -> None:
     """Delete all that a recording has left behind."""
     listed = member.request("GET", "/v2/keys/").json()["node"].get("nodes", [])
     names = {quote(node["key"][1:]) for node in listed}
-    # Hidden ones, and those whose bytes are not shown as they are.
+    # A listing omits hidden keys and alters keys that are not valid UTF-8.
     names |= {
         name for step in steps for name in _TOP.findall(step.get("request", {}).get("path", ""))
     }
@@ -73,11 +73,11 @@ def clear(member: Member, steps: list[Step]) -> None:
 
 
 def moved(step: Step, by: Distance) -> Step:
-    """Return a step with its indexes moved, in the request and in the response."""
+    """Return a step with the indexes in its request and response shifted."""
     text = _FIELD.sub(lambda m: f"{m[1]}{m[2]}{int(m[3]) + by.store}", transcript.render(step))
     text = _NAME_IN_ORDER.sub(lambda m: f"/{int(m[1]) + by.store:020}", text)
     text = _CLEARED.sub(lambda m: f"[{int(m[1]) + by.store}/{int(m[2]) + by.store}]", text)
-    if "prevIndex" in text:  # without one it is values that were compared
+    if "prevIndex" in text:  # otherwise values were compared, not indexes
         text = _COMPARED.sub(partial(_moved_comparison, by=by), text)
     found: Step = json.loads(text)
     response = found.get("response", {})
@@ -98,14 +98,14 @@ def _moved_comparison(match: re.Match[str], by: Distance) -> str:
 
 
 def is_even(steps: list[Step], by: Distance) -> bool:
-    """Tell whether all indexes of the responses become longer by as many digits."""
+    """Return whether all indexes in the responses gain the same number of digits."""
     return len(set(_added_digits(steps, by))) == 1
 
 
 def shortened(steps: list[Step], by: Distance) -> list[Step]:
-    """Return steps with long values as much shorter as the two indexes of a node become longer.
+    """Return steps whose long values are shortened by the digits that a node's indexes gain.
 
-    So the bodies keep the lengths that were recorded, around the one from which there are chunks.
+    The bodies thus keep their recorded lengths, which are close to the threshold for chunking.
     """
     (digits,) = set(_added_digits(steps, by))
     return [_with_shorter_values(step, 2 * digits) for step in steps]
@@ -127,7 +127,7 @@ def _with_shorter_values(step: Step, count: int) -> Step:
 
 
 def comparable(step: Step) -> dict[str, Any]:
-    """Return a step without the length of a body that is not there to explain it."""
+    """Return a step without the Content-Length of a body that was not recorded."""
     if step.get("request", {}).get("method") != "HEAD":
         return step
     headers = {k: v for k, v in step["response"]["headers"].items() if k != "Content-Length"}

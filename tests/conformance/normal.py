@@ -1,12 +1,12 @@
-"""What two runs of one scenario may differ in, taken out; what must not, checked on the way.
+"""Normalises v2 responses: validates the values that vary between runs, then replaces them.
 
 | value | rule |
 |---|---|
-| `expiration` | a placeholder, once its form and its distance from now + `ttl` are right |
-| `X-Etcd-Cluster-Id`, `X-Raft-Index`, `X-Raft-Term` | placeholders; raft's are kept on request |
+| `expiration` | a placeholder, after checking its format and that it is near now + `ttl` |
+| `X-Etcd-Cluster-Id`, `X-Raft-Index`, `X-Raft-Term` | placeholders; Raft's are kept on request |
 | `Content-Length` | left out where the body has an expiration, whose digits vary |
-| `nodes` not asked to be sorted | sorted by key |
-| `Date` and the CORS headers | must be there; CORS ones are shown on request |
+| `nodes` without `sorted=true` | sorted by key |
+| `Date` and the CORS headers | must be present; the CORS headers are kept on request |
 | indexes | kept as they are: a fresh member is at 3 |
 """
 
@@ -45,17 +45,17 @@ _RELEASE = re.compile(
     r'"etcdserver": ?"[\d.]+", ?"etcdcluster": ?"[\d.]+"(, ?"storage": ?"[\d.]+")?'
 )
 _REASON = re.compile(r'("health": ?"\w+"), ?"reason": ?"[^"]*"')
-# A loaded machine may be this late between the server's clock and ours.
+# The tolerated delay between the server's clock reading and ours on a loaded machine.
 _SLACK_S = 1.0
 
 
 def of_any_release(text: str) -> str:
-    """Return an answer without what tells etcd 3.5 from the 3.4 that may be on the PATH."""
+    """Return a response without the details in which etcd 3.4 and 3.5 differ."""
     return _REASON.sub(r"\1", _RELEASE.sub('"etcdserver":"<version>"', text))
 
 
 class NormalError(AssertionError):
-    """A value that varies is not of the form that it must have."""
+    """A varying value has an invalid format."""
 
 
 def headers(
@@ -79,10 +79,10 @@ def headers(
 
 
 def body(value: Any, *, is_new: bool, ahead_s: float = 0.0) -> tuple[Any, bool]:
-    """Return a JSON value with placeholders, and whether there were expirations in it.
+    """Return a JSON value with placeholders, and whether it contained expiration times.
 
-    `is_new` says that `ttl` was computed just now: node and expiration must fit each other, by a
-    clock that is `ahead_s` later than ours.
+    `is_new` means that `ttl` was just computed, so the expiration must match it on a clock that is
+    `ahead_s` ahead of ours.
     """
     if isinstance(value, list):
         pairs = [body(item, is_new=is_new, ahead_s=ahead_s) for item in value]
@@ -114,7 +114,7 @@ def _check_expiration(text: str, ttl_s: int | None, now_s: float) -> None:
 
 
 def sort_nodes(value: Any) -> bool:
-    """Sort every `nodes` by key; tell whether there was anything to sort."""
+    """Sort every `nodes` list by key, and return whether there was anything to sort."""
     if not isinstance(value, dict):
         return False
     was_sorted = False
@@ -128,13 +128,13 @@ def sort_nodes(value: Any) -> bool:
 
 
 def is_sorted_asked(path: str) -> bool:
-    """Tell whether a request asks for sorted nodes."""
+    """Return whether a request asks for sorted nodes."""
     fields = parse_qsl(urlsplit(path).query, keep_blank_values=True)
     return any(k == "sorted" and v in ("1", "t", "T", "TRUE", "true", "True") for k, v in fields)
 
 
 def parse_json(data: bytes, headers_found: Mapping[str, str]) -> Any:
-    """Return the JSON value of a body that says it is one, else its text."""
+    """Return the parsed body if its content type is JSON, and otherwise its text."""
     if headers_found.get("Content-Type") == "application/json" and data:
         return json.loads(data)
     return data.decode()

@@ -7,10 +7,10 @@ _DATE = re.compile(rb"Date: [^\r]*")
 
 
 def shown(answer: bytes) -> list[bytes]:
-    """Return the lines of an answer without what differs from moment to moment.
+    """Return the lines of a response without the values that vary over time.
 
-    Header lines are sorted: Go writes its own ones in another order than those it is given.  Chunks
-    are joined, since where they begin is no part of an answer.
+    Headers are sorted, because Go orders its own headers differently from forwarded ones. Chunks
+    are joined, because their boundaries have no meaning.
     """
     plain = _DATE.sub(b"Date: now", _NUMBERS.sub(rb"\g<1>0", answer))
     head, _, body = plain.partition(b"\r\n\r\n")

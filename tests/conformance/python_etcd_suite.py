@@ -27,8 +27,8 @@ def client(member: Member) -> Iterator[Any]:
 
 @pytest.fixture
 def reads_of_three() -> dict[str, int]:
-    """How three requests, one of which is a GET, move the counters of reads."""
-    return {"getsSuccess": 1, "getsFail": 3}  # each request looks for the switch of auth
+    """How much three requests, one of which is a GET, raise the read counters."""
+    return {"getsSuccess": 1, "getsFail": 3}  # each request checks whether auth is enabled
 
 
 @pytest.fixture
@@ -38,7 +38,7 @@ def pool() -> Iterator[ThreadPoolExecutor]:
 
 
 def wait_for_watchers(member: Member, count: int) -> None:
-    """Wait until the member has `count` registered watches, so that what follows is live."""
+    """Wait until the member has `count` watches, so that later events do not come from history."""
 
     def has_them() -> bool:
         stats = member.request("GET", "/v2/stats/store").json()
@@ -146,14 +146,14 @@ class TestKeys:
         client.set(prefix, "1")
         assert client.read(prefix, quorum=True).value == "1"
 
-    def test_a_key_of_any_characters_comes_back(self, client: Any, prefix: str) -> None:
+    def test_a_key_with_any_characters_round_trips(self, client: Any, prefix: str) -> None:
         key = f"{prefix}/a b+c&d=é"
         client.set(key, "1")
         assert client.get(key).key == key
 
 
 class TestDirectories:
-    def test_a_directory_is_made_listed_and_removed(self, client: Any, prefix: str) -> None:
+    def test_a_directory_is_created_listed_and_removed(self, client: Any, prefix: str) -> None:
         made = client.write(f"{prefix}/d", None, dir=True)
         assert (made.dir, made.value) == (True, None)
         with pytest.raises(etcd.EtcdNotFile):
@@ -163,7 +163,7 @@ class TestDirectories:
         client.delete(f"{prefix}/d", dir=True)
         assert f"{prefix}/d" not in client
 
-    def test_a_full_directory_needs_recursive(self, client: Any, prefix: str) -> None:
+    def test_deleting_a_non_empty_directory_needs_recursive(self, client: Any, prefix: str) -> None:
         client.set(f"{prefix}/d/a", "1")
         with pytest.raises(etcd.EtcdDirNotEmpty):
             client.delete(f"{prefix}/d", dir=True)
@@ -248,7 +248,7 @@ class TestTtl:
         seen = result(pool.submit(client.watch, prefix, index=index + 1, timeout=DEADLINE_S))
         assert (seen.action, seen.value) == ("set", "2")
 
-    def test_a_write_without_ttl_makes_the_key_stay(self, client: Any, prefix: str) -> None:
+    def test_a_write_without_a_ttl_removes_the_expiry(self, client: Any, prefix: str) -> None:
         client.set(prefix, "1", ttl=100)
         client.set(prefix, "1")
         assert client.get(prefix).ttl is None
@@ -277,7 +277,7 @@ class TestWatch:
         seen = client.watch(prefix, index=index, recursive=True)
         assert seen.key == f"{prefix}/a/b"
 
-    def test_a_watch_times_out_and_the_client_goes_on(self, client: Any, prefix: str) -> None:
+    def test_the_client_is_usable_after_a_watch_times_out(self, client: Any, prefix: str) -> None:
         client.set(prefix, "1")
         with pytest.raises(etcd.EtcdWatchTimedOut):
             client.watch(prefix, timeout=1)
@@ -299,7 +299,7 @@ class TestWatch:
             writer.set(f"{prefix}/{i % 7}", str(i))
         assert result(following) == [str(i) for i in range(count)]
 
-    def test_an_index_that_history_has_lost_is_cleared(
+    def test_a_watch_from_a_cleared_index_raises(
         self, client: Any, member: Member, prefix: str
     ) -> None:
         index = client.set(prefix, "1").modifiedIndex
@@ -312,14 +312,14 @@ class TestWatch:
 
 
 class TestLock:
-    def test_a_lock_is_taken_and_given_back(self, client: Any, prefix: str) -> None:
+    def test_a_lock_is_acquired_and_released(self, client: Any, prefix: str) -> None:
         lock = etcd.Lock(client, prefix[1:])
         assert lock.acquire(lock_ttl=60)
         assert lock.is_acquired
         lock.release()
         assert not lock.is_acquired
 
-    def test_a_held_lock_is_refused_without_blocking(
+    def test_a_non_blocking_acquire_of_a_held_lock_fails(
         self, client: Any, member: Member, prefix: str
     ) -> None:
         with etcd.Lock(client, prefix[1:]):
@@ -327,7 +327,7 @@ class TestLock:
             assert not other.acquire(blocking=False, lock_ttl=60)
             other.release()
 
-    def test_a_waiting_lock_gets_its_turn(
+    def test_a_waiter_acquires_the_lock_after_its_release(
         self, client: Any, member: Member, prefix: str, pool: ThreadPoolExecutor
     ) -> None:
         first = etcd.Lock(client, prefix[1:])
@@ -340,7 +340,9 @@ class TestLock:
         assert result(waiting)
         second.release()
 
-    def test_a_lock_excludes(self, member: Member, prefix: str, pool: ThreadPoolExecutor) -> None:
+    def test_a_lock_gives_mutual_exclusion(
+        self, member: Member, prefix: str, pool: ThreadPoolExecutor
+    ) -> None:
         inside = threading.Lock()
 
         def enter(count: int) -> int:
@@ -384,7 +386,7 @@ class TestCluster:
         )
         assert client.leader_stats == {"leader": member_id, "followers": {}}
 
-    def test_store_stats_count_what_was_done(
+    def test_store_stats_count_the_operations(
         self, client: Any, prefix: str, reads_of_three: dict[str, int]
     ) -> None:
         before = client.store_stats
@@ -421,7 +423,7 @@ class TestConnections:
             assert client.get("/a").value == "1"
         client.http.clear()
 
-    def test_another_cluster_is_noticed(self, launch: Launcher) -> None:
+    def test_a_changed_cluster_id_is_detected(self, launch: Launcher) -> None:
         first, second = launch().start(), launch().start()
         client = connect(first)
         client.set("/a", "1")

@@ -1,7 +1,7 @@
-"""Random requests of the v2 API, for `differential`: made of a seed and the last store index.
+"""Generates random v2 requests for `differential` from a seed and the latest store index.
 
-They go to few keys, so that they meet each other's effects.  Every request is right HTTP: its edges
-have tables of cases.
+The requests use only a few keys, so that they affect each other. All are valid HTTP; other tests
+cover the edge cases of HTTP.
 """
 
 import random
@@ -14,7 +14,7 @@ FORM = b"Content-Type: application/x-www-form-urlencoded\r\n"
 
 
 class Ask(NamedTuple):
-    """One request on the connection that all share; the head without framing, and the body."""
+    """A request on the shared connection. `headers` excludes the framing headers."""
 
     method: str
     target: bytes
@@ -40,13 +40,13 @@ class Open(NamedTuple):
 
 
 class Close(NamedTuple):
-    """Compare what the watch opened as number `position` of those still open has delivered."""
+    """Close the open watch at `position`, and compare the events that it has delivered."""
 
     position: int
 
 
 class Settle(NamedTuple):
-    """Wait until what expires within seconds has expired on both."""
+    """Wait until the keys with short TTLs have expired on both servers."""
 
 
 Step = Ask | Open | Close | Settle
@@ -93,7 +93,7 @@ MEDIA_TYPES = (
     b"Content-Type: ;\r\n",
     b"Content-Type: multipart/form-data; boundary=x\r\n",
 )
-FACES = {
+OTHER_ENDPOINTS = {
     b"/version": 3,
     b"/health": 1,
     b"/v2/machines": 2,
@@ -106,7 +106,7 @@ FACES = {
 READ_METHODS = {"GET": 12, "HEAD": 3, "OPTIONS": 1, "PATCH": 1, "TRACE": 1}
 KEY_METHODS = {"PUT": 90, "POST": 16, "GET": 50, "DELETE": 32, "HEAD": 10, "PATCH": 1}
 
-#: How often a parameter is given, once and then again: rarely where it means nothing.
+#: The probability that a request has each parameter. It is low where the parameter has no effect.
 ODD_CHANCES = dict.fromkeys(
     (
         b"value",
@@ -152,7 +152,7 @@ OPEN_WATCHES_MAX = 12
 
 
 def is_short(text: bytes) -> bool:
-    """Tell whether a `ttl` may end within seconds, or has ended when it begins."""
+    """Return whether a `ttl` expires immediately or within seconds."""
     number = int(text) if text.isdigit() else 100
     if number >= 2**64:
         return False
@@ -169,7 +169,7 @@ class Generator:
         self._owed: list[Step] = []
 
     def next(self, index: int) -> Step:
-        """Return a step; `index` is the store index in the last answer."""
+        """Return the next step. `index` is the store index of the latest response."""
         if self._owed:
             return self._owed.pop(0)
         chance = self._random.random()
@@ -180,7 +180,7 @@ class Generator:
             self._open -= 1
             return Close(self._random.randrange(self._open + 1))
         if chance < 0.16:
-            return Ask(self._weighted(READ_METHODS), self._weighted(FACES))
+            return Ask(self._weighted(READ_METHODS), self._weighted(OTHER_ENDPOINTS))
         return self._request(index)
 
     def _weighted(self, weights: dict[T, int]) -> T:

@@ -1,7 +1,7 @@
-"""A client that sees the bytes: requests go out untouched, answers come back with their framing.
+"""An HTTP client that sends requests unchanged and exposes the framing of responses.
 
-It cleans no path, follows no redirect, adds no header that it was not told to, and reads bodies
-by the framing that the head announces, so that wrong framing is an error and not a guess.
+It does not clean paths, follow redirects or add headers of its own. It reads a body strictly by the
+framing that its head announces, so wrong framing is an error.
 """
 
 import socket
@@ -15,18 +15,18 @@ DEADLINE_S = 20.0
 
 
 class WireError(Exception):
-    """The server's bytes are no answer: broken framing, or the connection ended inside one."""
+    """The response has invalid framing, or the connection was closed in the middle of it."""
 
 
 class Head(NamedTuple):
-    """Status and headers of a response, names spelt as they came."""
+    """The status and headers of a response, with the header names as they were sent."""
 
     status: int
     headers: dict[str, str]
 
 
 class Wire:
-    """One TCP connection, with TLS where there is a context for it."""
+    """One TCP connection, which uses TLS if a context is given."""
 
     def __init__(
         self, port: int, deadline_s: float = DEADLINE_S, tls: ssl.SSLContext | None = None
@@ -60,7 +60,7 @@ class Wire:
         *,
         is_last: bool = True,
     ) -> None:
-        """Send a request; a body gets its Content-Length unless it brings its own framing."""
+        """Send a request, adding Content-Length unless the headers specify the body's framing."""
         lines = [f"{method} {path} HTTP/1.1", "Host: 127.0.0.1"]
         if is_last:
             lines.append("Connection: close")
@@ -130,9 +130,9 @@ class WatchReader:
         self._text = b""
 
     def collect(self, count: int, quiet_s: float) -> list[bytes]:
-        """Return the lines that have come: `count` or more, then silence for `quiet_s`, or the end.
+        """Return the new lines after `count` or more and a pause of `quiet_s`, or at the end.
 
-        Raises: WireError when fewer come before the deadline.
+        Raises: WireError if fewer lines arrive before the deadline.
         """
         end = time.monotonic() + DEADLINE_S
         while not self.is_ended:

@@ -1,11 +1,11 @@
-"""Record the scenarios again from a real etcd, or check that they still are what it answers.
+"""Record the scenarios again from a real etcd, or check that its responses still match.
 
     python -m tests.conformance.record --etcd PATH --check     # compare; exit code 1 if different
-    python -m tests.conformance.record --etcd PATH             # write the answers into the file
+    python -m tests.conformance.record --etcd PATH             # write the responses into the file
 
 A new scenario is written by hand as lines without `response` (see `transcript`) and then recorded;
 `--only NAME` leaves the others as they are.  Each scenario has an etcd of its own.
-Those that update a directory need etcd 3.4: 3.5 fails at that.
+Scenarios that update a directory need etcd 3.4, because that request fails in 3.5.
 """
 
 import argparse
@@ -34,7 +34,7 @@ class EtcdAt(Member):
 
 
 def start_fresh(member: Member) -> Member:
-    """Start a new member and wait until its own first writes are done."""
+    """Start a new member, and wait until it has applied its bootstrap writes."""
     member.start()
     wait_until(
         lambda: member.request("GET", "/v2/keys/").index >= FRESH_INDEX, 10.0, "the first index"
@@ -43,7 +43,7 @@ def start_fresh(member: Member) -> Member:
 
 
 def record(etcd: str, steps: list[Step]) -> list[Step]:
-    """Return the steps with the answers of a fresh etcd."""
+    """Return the steps with the responses of a new etcd."""
     with (
         tempfile.TemporaryDirectory() as directory,
         EtcdAt(etcd, Path(directory)) as member,

@@ -1,6 +1,6 @@
-"""Runs the requests of a recorded scenario against a server and returns the steps with its answers.
+"""Replays the requests of a recorded v2 scenario, and returns the steps with the new responses.
 
-Recorder and tests both use it: what is compared was made in the same way.
+The recorder and the tests share this code, so both normalise responses in the same way.
 """
 
 import json
@@ -13,15 +13,15 @@ from tests.conformance import normal
 from tests.conformance.rawhttp import Head, WatchReader, Wire
 from tests.conformance.transcript import Step
 
-#: How long a watch must be silent to have nothing more to say.  That would have come with the rest:
-#: a change is told before who made it is answered.
+#: A watch that is silent for this long has no more events. A short time is enough, because watchers
+#: are notified before the writer gets its response.
 QUIET_S = 0.05
 
 
 class Player:
     """Plays the steps of one scenario, in order, against the server on `port`.
 
-    Where it is guarded, `tls` and `headers` are added to what the steps say.
+    `tls` and `headers` apply to every request, for a server that requires TLS or credentials.
     """
 
     def __init__(
@@ -32,10 +32,10 @@ class Player:
         headers: Mapping[str, str] | None = None,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
-        """`sleep` has so many seconds pass for the server."""
+        """`sleep` advances the server's time by a number of seconds."""
         self._port = port
         self._pass_time = sleep
-        self._ahead_s = 0.0  # how much later it is for the server than for us
+        self._ahead_s = 0.0  # how far the server's clock is ahead of ours
         self._tls = tls
         self._headers = dict(headers or {})
         self._watches: dict[str, WatchReader] = {}
@@ -142,7 +142,7 @@ _OPERATIONS: dict[str, Callable[[Player, Step], dict[str, Any] | None]] = {
 
 
 def _shown_headers(head: Head, wanted: dict[str, Any], *, is_volatile: bool) -> dict[str, str]:
-    """Return the headers in the detail in which the recording shows them."""
+    """Return the headers at the recording's level of detail."""
     recorded = wanted.get("headers", {})
     return normal.headers(
         head.headers,

@@ -1,6 +1,4 @@
-"""One etcdpy and one etcd, both fresh, asked the same thing; what varies between any two servers
-is replaced by its name.
-"""
+"""Sends the same bytes to a new etcdpy and a new etcd, and normalises their responses."""
 
 import re
 from collections.abc import Iterator
@@ -14,7 +12,7 @@ from tests.harness.process import AS_3_5, Kind, Member
 from tests.harness.reference import in_3_5_wording
 from tests.http.rawsocket import exchange
 
-# In this order: what a later pattern would match must be gone by then.
+# The order matters: later patterns would also match what earlier ones replace.
 _VARYING = (
     (re.compile(r"Date: [^\r]*GMT"), "Date: <date>"),
     (re.compile(r"X-Raft-(Index|Term): \d+"), r"X-Raft-\1: <number>"),
@@ -27,9 +25,9 @@ _VARYING = (
 
 
 def normal(data: bytes) -> str:
-    """Return a response with placeholders and its header lines sorted: their order is free.
+    """Return a response with placeholders for varying values, and with its headers sorted.
 
-    A length that is the body's is one of them: an id with a zero in front is shorter than others.
+    A correct Content-Length is replaced too, because an ID with a leading zero is printed shorter.
     """
     head, _, body = data.decode("latin-1").partition("\r\n\r\n")
     first, *lines = head.split("\r\n")
@@ -49,7 +47,7 @@ class Pair:
     etcd: Member
 
     def shown(self, member: Member, path: str, reply: bytes) -> str:
-        """Return a response of `member` to a request for `path` as it can be compared."""
+        """Return the normalised response of `member` to a request for `path`."""
         return normal(reply)
 
     def ask(
@@ -59,7 +57,7 @@ class Pair:
         half_close: bool = False,
         is_peer: bool = False,
     ) -> tuple[str, str]:
-        """Return what etcdpy and etcd answer to the same bytes."""
+        """Return the responses of etcdpy and etcd to the same bytes."""
         ours, theirs = (
             normal(
                 exchange(

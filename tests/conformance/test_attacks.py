@@ -1,6 +1,6 @@
-"""Attacks on a member with auth on, beside etcd: the table of docs/security.md, row by row.
+"""Attacks on a member with v2 authentication, compared with etcd.
 
-What etcd answers is answered alike; where etcd lets an attacker in, the test says so.
+The responses must equal etcd's, except where a test notes that etcd is vulnerable.
 """
 
 import re
@@ -27,17 +27,18 @@ DEADLINE_S = 20.0
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    """Two members with the attackers' world, which no test changes."""
+    """Two members with the setup from `attacks`, which no test changes."""
     with running_pair(tmp_path_factory.mktemp("attacks")) as both:
-        for asked in attacks.directions():
+        for asked in attacks.setup_requests():
             agree(both, asked)
         yield both
 
 
-def alike(pair: Pair, data: bytes) -> str:
-    """Return what both answer to the same bytes, which is the same and not the secret."""
+def same_response(pair: Pair, data: bytes) -> str:
+    """Assert that both send the same response and that it lacks the secret, and return it."""
     ours, theirs = pair.ask(data, half_close=True)
-    if "Transfer-Encoding: chunked" in ours:  # whether a watch is told of the past before its end
+    # It is a race whether a watch gets past events before it is closed.
+    if "Transfer-Encoding: chunked" in ours:
         assert status(ours) == status(theirs), data
     else:
         assert ours == theirs, data
@@ -49,17 +50,17 @@ def status(answer: str) -> int:
     return int(answer.split(" ", 2)[1])
 
 
-# Ways around the checks
+# Bypassing the permission checks
 
 
 @pytest.mark.parametrize("method", attacks.METHODS)
 def test_another_spelling_of_a_path_does_not_bypass_permissions(pair: Pair, method: bytes) -> None:
     for target in attacks.ALIASES:
-        answer = alike(pair, request(method, target))
+        answer = same_response(pair, request(method, target))
         if method in (b"PUT", b"POST", b"DELETE"):  # no guest may change anything under these
             assert status(answer) in (301, 400, 401, 404, 405), target
         if method == b"GET":
-            alike(pair, request(method, target, authorization(BOB)))
+            same_response(pair, request(method, target, authorization(BOB)))
 
 
 def test_a_broader_query_does_not_reveal_forbidden_keys(pair: Pair) -> None:
@@ -67,12 +68,12 @@ def test_a_broader_query_does_not_reveal_forbidden_keys(pair: Pair) -> None:
     for login, extra in (("", ("/secret/x", "/secret/", "/_hidden/x", "/pub", "/pub/")), (BOB, ())):
         for path in (*paths, *extra):
             for query in attacks.WIDER:
-                alike(pair, Ask("GET", f"/v2/keys{path}?{query}", login).data())
+                same_response(pair, Ask("GET", f"/v2/keys{path}?{query}", login).data())
 
 
 def test_only_the_first_authorization_header_identifies_the_user(pair: Pair) -> None:
     for name, headers in attacks.NO_ROOT.items():
-        assert status(alike(pair, request(b"GET", HIDDEN, headers))) == 401, name
+        assert status(same_response(pair, request(b"GET", HIDDEN, headers))) == 401, name
     for name, headers in attacks.STILL_ROOT.items():
         ours, theirs = pair.ask(request(b"GET", HIDDEN, headers))
         assert ours == theirs, name
@@ -82,14 +83,14 @@ def test_only_the_first_authorization_header_identifies_the_user(pair: Pair) -> 
 def test_nearly_correct_credentials_are_rejected(pair: Pair) -> None:
     for login in attacks.NEARLY:
         data = Ask("GET", HIDDEN.decode(), login).data()
-        if login.startswith(":"):  # at an empty name etcd ends the connection
+        if login.startswith(":"):  # etcd closes the connection if the name is empty
             assert exchange(pair.etcdpy.client_port, data).status == 401
         else:
-            assert status(alike(pair, data)) == 401, login
+            assert status(same_response(pair, data)) == 401, login
 
 
 def test_path_traversal_in_a_user_name_matches_no_user(pair: Pair) -> None:
-    """etcd takes such a name for a path, and so a key that anybody wrote for a user."""
+    """etcd treats such a name as a path, so it can mistake an ordinary key for a user."""
     for login in attacks.LEADING:
         data = Ask("GET", HIDDEN.decode(), login).data()
         assert exchange(pair.etcdpy.client_port, data).status == 401, login
@@ -100,12 +101,12 @@ def test_auth_errors_do_not_reveal_whether_a_key_or_user_exists(pair: Pair) -> N
         for method in methods:
             for query in ("", "?prevExist=true", "?prevValue=x", "?wait=true"):
                 there, missing = (
-                    alike(pair, Ask(method, f"/v2/keys/secret/{name}{query}", login).data())
+                    same_response(pair, Ask(method, f"/v2/keys/secret/{name}{query}", login).data())
                     for name in ("x", "y")
                 )
                 assert there == missing
     known, unknown = (
-        alike(pair, request(target=HIDDEN, headers=authorization(login)))
+        same_response(pair, request(target=HIDDEN, headers=authorization(login)))
         for login in ("bob:no", "nobody:no")
     )
     assert known == unknown
@@ -117,7 +118,7 @@ def test_public_endpoints_expose_no_keys_or_passwords(pair: Pair) -> None:
             shown = connection.request("GET", path).body
             for secret in (SECRET.encode(), b"secret/x", b"$2a$", b"bob"):
                 assert secret not in shown, path
-    users = alike(pair, Ask("GET", "/v2/auth/users/bob", ROOT).data())
+    users = same_response(pair, Ask("GET", "/v2/auth/users/bob", ROOT).data())
     assert status(users) == 200
     assert "password" not in users
 
@@ -126,25 +127,25 @@ def test_public_endpoints_expose_no_keys_or_passwords(pair: Pair) -> None:
 
 
 def test_unusual_numbers_are_parsed_or_rejected_as_in_etcd(pair: Pair) -> None:
-    answers = [status(alike(pair, data)) for data in attacks.with_numbers()]
+    answers = [status(same_response(pair, data)) for data in attacks.with_numbers()]
     assert {200, 400, 404} <= set(answers) <= {200, 400, 404, 500}
 
 
 def test_a_request_cannot_inject_response_headers(pair: Pair) -> None:
     forged = b"%0d%0aSet-Cookie:%20a=b%0d%0a%0d%0a"
     for target in (b"/v2//keys/" + forged, b"/v2/keys/pub/" + forged, b"/none" + forged):
-        answer = alike(pair, request(target=target))
+        answer = same_response(pair, request(target=target))
         assert "\r\nSet-Cookie" not in answer
     lines = b"X-A: b\x0bSet-Cookie: a=b\r\n", b"Origin: http://a\rSet-Cookie: a=b\r\n"
     for headers in lines:
-        assert status(alike(pair, request(headers=headers))) == 400
+        assert status(same_response(pair, request(headers=headers))) == 400
 
 
 def test_a_key_cannot_forge_a_log_line(launch_etcdpy: Launcher) -> None:
-    """etcd writes such a key as it is."""
+    """etcd logs such a key unescaped."""
     member = launch_etcdpy().start()
     with Connection(member.client_url) as connection:
-        for asked in attacks.directions():
+        for asked in attacks.setup_requests():
             assert exchange(member.client_port, asked.data()).status in (200, 201)
         key = "x%0a2026-01-01%2000:00:00.000000%20C%20|%20raft:%20forged%c2%85forged%1b[2J"
         assert connection.request("GET", f"/v2/keys/{key}").status == 401
@@ -153,7 +154,7 @@ def test_a_key_cannot_forge_a_log_line(launch_etcdpy: Launcher) -> None:
     assert re.search(r"[\x00-\x1f\x7f-\x9f]", line) is None
 
 
-# Floods, and requests that are made to be slow
+# Floods and deliberately slow requests
 
 
 def _pieces() -> bytes:
@@ -163,8 +164,8 @@ def _pieces() -> bytes:
 NUMBER = b"/v2/keys/number?prevExist=true"
 CHUNKED = FORM_HEAD + b"Transfer-Encoding: chunked\r\n"
 MEMBERS_HEAD = b"Content-Type: application/json\r\n" + authorization(ROOT)
-#: Requests of some megabytes that are small work for who reads them well, made when they are sent.
-BOMBS: dict[str, Callable[[], bytes]] = {
+#: Factories for requests of several megabytes, which are cheap only if they are parsed efficiently.
+EXPENSIVE_REQUESTS: dict[str, Callable[[], bytes]] = {
     "escapes": lambda: request(b"PUT", NUMBER, FORM_HEAD, b"value=" + b"%41" * 1_000_000),
     "fields": lambda: request(
         b"PUT", NUMBER, FORM_HEAD, b"&".join(b"%x" % n for n in range(300_000))
@@ -188,27 +189,27 @@ BOMBS: dict[str, Callable[[], bytes]] = {
 }
 
 
-@pytest.mark.parametrize("name", BOMBS)
+@pytest.mark.parametrize("name", EXPENSIVE_REQUESTS)
 def test_an_expensive_request_is_served_without_blocking_others(pair: Pair, name: str) -> None:
-    data = BOMBS[name]()
+    data = EXPENSIVE_REQUESTS[name]()
     with Connection(pair.etcdpy.client_url) as other, connect(pair.etcdpy.client_port) as bomb:
         term = other.request("GET", "/v2/keys/pub/x").headers["x-raft-term"]
         bomb.setblocking(False)
         sent = 0
-        while sent < len(data):  # the others' requests go between its parts
+        while sent < len(data):  # other clients send requests between the pieces
             try:
                 sent += bomb.send(data[sent : sent + (1 << 20)])
             except BlockingIOError:
                 assert other.request("GET", "/v2/keys/pub/x").status == 200
             except OSError:
-                break  # answered and closed before all of it was sent
+                break  # the server responded and closed before the whole request was sent
         bomb.settimeout(DEADLINE_S)
         try:
             answer = bomb.recv(1 << 16)
         except ConnectionResetError:
             answer = b"HTTP/1.1 4"
         assert answer.startswith((b"HTTP/1.1 2", b"HTTP/1.1 3", b"HTTP/1.1 4")), answer
-        # Nobody was silent for so long that the leader was given up.
+        # No stall was long enough to cause an election.
         assert other.request("GET", "/v2/keys/pub/x").headers["x-raft-term"] == term
 
 
@@ -228,40 +229,43 @@ def test_stalled_clients_do_not_block_other_clients(pair: Pair) -> None:
             assert other.request("GET", "/v2/keys/pub/x").status == 200
 
 
-# Names by which a member is asked, and what asks it
+# Host and Origin headers
 
 
-def _asked(host: bytes, target: bytes = b"/version", method: bytes = b"GET") -> bytes:
+def _request_with(host: bytes, target: bytes = b"/version", method: bytes = b"GET") -> bytes:
     return b"%b %b HTTP/1.1\r\nHost: %b\r\nConnection: close\r\n\r\n" % (method, target, host)
 
 
 HOSTS = (
-    *(_asked(host) for host in (b"good.example", b"good.example:1", b"[good.example]:80", b"evil")),
-    *(_asked(host) for host in (b"GOOD.example", b"good.example.", b"x.good.example", b"")),
     *(
-        _asked(host)
+        _request_with(host)
+        for host in (b"good.example", b"good.example:1", b"[good.example]:80", b"evil")
+    ),
+    *(_request_with(host) for host in (b"GOOD.example", b"good.example.", b"x.good.example", b"")),
+    *(
+        _request_with(host)
         for host in (b"good.example.evil", b"good.example:80:evil", b"good.example,evil")
     ),
-    _asked(b"good.example", b"http://evil/version"),
-    _asked(b"evil", b"http://good.example/version"),
-    _asked(b"evil", b"http://good.example@evil/version"),
-    _asked(b"evil", b"http://good.example:99/version"),
-    _asked(b"good.example", b"http://%e9/version"),
-    _asked(b"good.example", b"http:///version"),
-    _asked(b"evil", b"http:/version"),
-    _asked(b"evil", b"http://good.example"),
-    _asked(b"evil", b"http://good.example/version", b"OPTIONS"),
-    _asked(b"evil", b"*", b"OPTIONS"),
-    _asked(b"evil", b"*"),
-    _asked(b"evil", b"good.example:80", b"CONNECT"),
-    _asked(b"good.example", b"evil:80", b"CONNECT"),
+    _request_with(b"good.example", b"http://evil/version"),
+    _request_with(b"evil", b"http://good.example/version"),
+    _request_with(b"evil", b"http://good.example@evil/version"),
+    _request_with(b"evil", b"http://good.example:99/version"),
+    _request_with(b"good.example", b"http://%e9/version"),
+    _request_with(b"good.example", b"http:///version"),
+    _request_with(b"evil", b"http:/version"),
+    _request_with(b"evil", b"http://good.example"),
+    _request_with(b"evil", b"http://good.example/version", b"OPTIONS"),
+    _request_with(b"evil", b"*", b"OPTIONS"),
+    _request_with(b"evil", b"*"),
+    _request_with(b"evil", b"good.example:80", b"CONNECT"),
+    _request_with(b"good.example", b"evil:80", b"CONNECT"),
     b"CONNECT good.example:80 HTTP/1.1\r\nConnection: close\r\n\r\n",
-    _asked(b"evil\r\nX-Forwarded-Host: good.example"),
-    _asked(b"evil", b"//version"),
-    _asked(b"evil", b"/none"),
-    _asked(b"evil").replace(b"1.1", b"1.0").replace(b"Host: evil\r\n", b""),
+    _request_with(b"evil\r\nX-Forwarded-Host: good.example"),
+    _request_with(b"evil", b"//version"),
+    _request_with(b"evil", b"/none"),
+    _request_with(b"evil").replace(b"1.1", b"1.0").replace(b"Host: evil\r\n", b""),
     *(
-        _asked(b"good.example\r\nOrigin: " + origin)
+        _request_with(b"good.example\r\nOrigin: " + origin)
         for origin in (
             *(b"http://good.example:80", b"http://good.example", b"HTTP://good.example:80", b"*"),
             *(b"null", b"http://good.example:80/", b"http://good.example:80.evil", b"http://evil"),
@@ -309,7 +313,7 @@ def test_the_peer_port_serves_no_client_requests(pair: Pair) -> None:
             assert status(ours) in (301, 404)
 
 
-# Credentials that change
+# Changing credentials
 
 
 def test_changing_a_user_invalidates_cached_credentials(pair: Pair) -> None:

@@ -1,7 +1,7 @@
-"""Certificates as means of attack, beside etcd: names that are nearly those of a user.
+"""Attacks with client certificates whose names resemble a user's, compared with etcd.
 
-A client's certificate stands for the user of its common name where `--client-cert-auth` is given;
-all certificates here are of the authority that both members trust.
+With `--client-cert-auth`, a certificate's common name identifies the user. Both members trust the
+CA that issued all the certificates here.
 """
 
 import json
@@ -27,7 +27,7 @@ from tests.harness.secure import UNANSWERED, Files, SecureMember
 pytestmark = pytest.mark.live
 
 CN, UNIT = NameOID.COMMON_NAME, NameOID.ORGANIZATIONAL_UNIT_NAME
-#: What a certificate's subject says, and whose it then is.
+#: Certificate subjects, and the user that each one identifies.
 SUBJECTS = {
     "root": ([(CN, "root")], "root"),
     "bob": ([(CN, "bob")], "bob"),
@@ -47,9 +47,9 @@ SUBJECTS = {
     "a pattern": ([(CN, "*")], ""),
     "a role": ([(CN, "guest")], ""),
 }
-#: Names that lead elsewhere in the tree, or nowhere: etcd lets the first three be root, and ends
-#: the connection at the last.
-LEADING = {
+#: Common names with path traversal, and an empty one. etcd accepts the first three as root, and
+#: closes the connection on the last.
+TRAVERSALS = {
     "a path": [(CN, "./root")],
     "a path above": [(CN, "../users/root")],
     "a key that looks like a user": [(CN, "../../1/app/forged")],
@@ -64,8 +64,8 @@ class Both(NamedTuple):
     members: Mapping[Kind, SecureMember]
 
 
-def people(member: SecureMember) -> None:
-    """Make users, roles and keys, and turn auth on."""
+def set_up_users(member: SecureMember) -> None:
+    """Create users, roles and keys, and enable authentication."""
     pub = {"kv": {"read": ["/pub"], "write": []}}
     app = {"kv": {"read": ["/app/*"], "write": ["/app/*"]}}
     with member.connect() as connection:
@@ -84,7 +84,7 @@ def people(member: SecureMember) -> None:
 
 @pytest.fixture(scope="module")
 def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Both]:
-    """A member of each kind that takes certificates for users."""
+    """A member of each kind that authenticates users by their certificates."""
     directory = tmp_path_factory.mktemp("names")
     files = Files.make(directory / "files")
     members = {
@@ -93,7 +93,7 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Both]:
     }
     try:
         for member in members.values():
-            people(member.start())
+            set_up_users(member.start())
         yield Both(files, members)
     finally:
         for member in members.values():
@@ -103,7 +103,7 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Both]:
 def statuses(
     both: Both, kind: Kind, subject: list[tuple[x509.ObjectIdentifier, str]], header: str = ""
 ) -> list[int]:
-    """Return what who shows a certificate of that subject is answered; 0 is no answer."""
+    """Return the HTTP statuses for a client with this subject; 0 means no response."""
     pair = both.files.authority.issue("attacker", subject=subject)
     context = client_context(both.files.authority, pair)
     found = []
@@ -124,9 +124,9 @@ def test_a_common_name_must_match_a_user_name_exactly(both: Both, name: str) -> 
     assert ours == theirs == ALLOWED[user]
 
 
-@pytest.mark.parametrize("name", LEADING)
+@pytest.mark.parametrize("name", TRAVERSALS)
 def test_path_traversal_in_a_common_name_matches_no_user(both: Both, name: str) -> None:
-    assert statuses(both, Kind.ETCDPY, LEADING[name]) == ALLOWED[""]
+    assert statuses(both, Kind.ETCDPY, TRAVERSALS[name]) == ALLOWED[""]
 
 
 def test_a_valid_certificate_does_not_override_wrong_credentials(both: Both) -> None:
@@ -137,7 +137,7 @@ def test_a_valid_certificate_does_not_override_wrong_credentials(both: Both) -> 
 
 
 def test_a_world_readable_key_file_logs_a_warning(tmp_path: Path) -> None:
-    """etcd says nothing."""
+    """etcd logs no warning."""
     files = Files.make(tmp_path / "files")
     member = SecureMember(Kind.ETCDPY, tmp_path, *files.flags(), tls=files.context())
     files.server.key.chmod(0o640)
@@ -151,8 +151,8 @@ def test_a_world_readable_key_file_logs_a_warning(tmp_path: Path) -> None:
 def test_an_encrypted_key_is_rejected_without_a_password_prompt(tmp_path: Path) -> None:
     files = Files.make(tmp_path / "files")
     key = load_pem_private_key(files.server.key.read_bytes(), None)
-    sealed = BestAvailableEncryption(b"pw")
-    files.server.key.write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, sealed))
+    encrypted = BestAvailableEncryption(b"pw")
+    files.server.key.write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, encrypted))
     for kind in Kind:
         with SecureMember(kind, tmp_path / kind, *files.flags(), tls=files.context()) as member:
             member.launch()

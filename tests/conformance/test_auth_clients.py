@@ -1,4 +1,4 @@
-"""etcdctl's and python-etcd's commands for users, roles and auth, unchanged, on both servers."""
+"""The user, role and auth commands of unmodified etcdctl and python-etcd, on both servers."""
 
 import importlib
 import json
@@ -26,7 +26,7 @@ def both(launch_etcdpy: Launcher) -> tuple[Member, Member]:
 
 @pytest.mark.needs("etcdctl")
 @pytest.mark.soak
-def test_etcdctl_prints_the_same_on_both(both: tuple[Member, Member]) -> None:
+def test_etcdctl_prints_the_same_on_etcdpy_and_etcd(both: tuple[Member, Member]) -> None:
     got, expected = (printed(Ctl(member)) for member in both)
     for found, wanted in zip(got, expected, strict=True):
         assert found == wanted
@@ -51,9 +51,9 @@ def test_the_session_has_every_command(command: str) -> None:
 
 
 class Session:
-    """python-etcd's auth module in front of one member: what each call gave, or raised.
+    """Calls python-etcd's auth module on one member, and records each result or exception.
 
-    `user_class` and `role_class` are those of 0.4.5, or of the form that the project has now.
+    `user_class` and `role_class` come from release 0.4.5, or imitate the development version.
     """
 
     def __init__(self, etcd: Any, member: Member, *, is_current: bool) -> None:
@@ -103,7 +103,7 @@ class Session:
         return sorted(one.acls.items())
 
     def play(self) -> list[str]:
-        """Do a bit of everything and return the outcomes."""
+        """Make every kind of call, and return the outcomes."""
         auth = self.etcd.auth
         note = self.note
         note(lambda: auth.Auth(self.client).active)
@@ -148,9 +148,9 @@ class Session:
 
 
 def current_user(etcd: Any) -> Any:
-    """Return the users of python-etcd as GitHub has it (0.5.0), which reads what 2.3 and later say.
+    """Return a user class like that of python-etcd 0.5.0, which supports etcd 2.3 and later.
 
-    It asks for the version before it lists, and takes names out of objects.
+    It requests the server's version before listing users, and extracts the names from objects.
     """
 
     class User(etcd.auth.EtcdUser):  # type: ignore[misc]
@@ -168,7 +168,7 @@ def current_user(etcd: Any) -> Any:
 
 
 def current_role(etcd: Any) -> Any:
-    """Return the roles of the same."""
+    """Return a role class like that of python-etcd 0.5.0."""
 
     class Role(etcd.auth.EtcdRole):  # type: ignore[misc]
         @property
@@ -188,7 +188,7 @@ def _names(one: Any) -> list[str]:
 @pytest.mark.parametrize("is_current", [False, True], ids=["0.4.5", "0.5.0"])
 @pytest.mark.filterwarnings("ignore:The 'warn' method is deprecated:DeprecationWarning:etcd")
 @pytest.mark.filterwarnings("ignore::ResourceWarning")
-def test_python_etcd_sees_the_same_on_both(
+def test_python_etcd_gets_the_same_results_from_etcdpy_and_etcd(
     both: tuple[Member, Member], *, is_current: bool
 ) -> None:
     etcd = pytest.importorskip("etcd", reason="python-etcd is not installed")

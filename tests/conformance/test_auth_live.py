@@ -1,4 +1,4 @@
-"""The auth API and its checks, by etcdpy and by etcd, to the byte."""
+"""The v2 auth API and its permission checks, compared byte for byte with etcd."""
 
 import os
 from collections.abc import Iterator
@@ -22,13 +22,13 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 
 @pytest.fixture(scope="module")
 def worlds(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    """Two members with a root user, on which worlds come and go."""
+    """Two members with a root user, on which the tests set up random permissions."""
     with running_pair(tmp_path_factory.mktemp("worlds")) as both:
         agree(both, put("/users/root", {"user": "root", "password": "pw"}))
         yield both
 
 
-# 145 requests each; etcd takes 60 ms for each of those with a password, so they are few.
+# Each seed makes 145 requests. Only a few have a password, which takes etcd 60 ms to check.
 @pytest.mark.parametrize(
     "seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 3))]
 )
@@ -40,7 +40,7 @@ def test_permission_decisions_match_etcd(worlds: Pair, seed: int) -> None:
 @pytest.mark.soak
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("seed", range(1000, 1000 + SOAK_WORLDS))
-def test_the_same_is_allowed_in_many_worlds(worlds: Pair, seed: int) -> None:
+def test_permission_decisions_match_etcd_for_many_seeds(worlds: Pair, seed: int) -> None:
     assert compare_world(worlds, seed, guests=300, users=300)
 
 
@@ -266,11 +266,11 @@ WHILE_OFF = {
 
 
 @pytest.mark.parametrize("case", WHILE_OFF)
-def test_the_api_answers_and_counts_alike(pair: Pair, case: str) -> None:
+def test_responses_and_counters_match_etcd_while_auth_is_off(pair: Pair, case: str) -> None:
     _compare(pair, WHILE_OFF[case])
 
 
-# Of bob, who may read and write below /bob, and of the switch.
+# Requests from bob, who may read and write below /bob, and requests that enable or disable auth.
 WHILE_ON = [
     put("/enable"),
     user("root", password="pw", roles=["x"]),
@@ -329,14 +329,14 @@ WHILE_ON = [
 
 
 @pytest.mark.soak
-def test_what_only_some_may_is_refused_and_counted_alike(pair: Pair) -> None:
+def test_responses_and_counters_match_etcd_while_auth_is_on(pair: Pair) -> None:
     _compare(pair, WHILE_ON)
 
 
-def _compare(pair: Pair, asks: list[Ask]) -> None:
-    """Compare answers and operation counters, from a fresh member on."""
+def _compare(pair: Pair, random_requests: list[Ask]) -> None:
+    """Compare the responses and operation counters of two new members."""
     before = counters(pair)
-    for asked in asks:
+    for asked in random_requests:
         agree(pair, asked)
         after = counters(pair)
         moved = [

@@ -1,7 +1,7 @@
-"""`ETCDCTL_API=2 etcdctl`, unchanged, in front of a follower of three, and managing the three.
+"""Unmodified `ETCDCTL_API=2 etcdctl` against a follower in a three-member cluster.
 
-What the tests of `test_etcdctl` hold of a member that is alone holds of a follower: they run here
-again.  What etcdctl prints of members is compared with what it prints in front of etcd.
+The tests in `etcdctl_suite` run again on the follower, and the output of the member commands is
+compared with their output against etcd.
 """
 
 import re
@@ -27,21 +27,21 @@ __all__ = ["TestKeys", "TestWatch"]
 
 pytest_plugins = ("tests.harness.plugin",)
 pytestmark = pytest.mark.needs("etcdctl")
-#: Between what may come in any order: lines, errors of several members, members to start with.
-_PART = re.compile(r'\n|error: |,|(?<=ETCD_INITIAL_CLUSTER=)"|"\n')
-ALONE = "--no-sync"  # asks nobody but the member that it was given
+#: Separates items whose order is arbitrary: lines, per-member errors and initial cluster members.
+_SEPARATOR = re.compile(r'\n|error: |,|(?<=ETCD_INITIAL_CLUSTER=)"|"\n')
+NO_SYNC = "--no-sync"  # contact only the given endpoint
 
 
 @pytest.fixture(scope="module")
 def follower(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterMember]:
-    """A follower of three members of etcdpy, which the tests share."""
+    """A follower in a three-member etcdpy cluster that the tests share."""
     with Cluster(Kind.ETCDPY, tmp_path_factory.mktemp("three"), 3) as cluster:
         yield start_fresh(cluster).followers()[0]
 
 
 @pytest.fixture
 def ctl(follower: ClusterMember) -> Ctl:
-    return Ctl(follower, ALONE)
+    return Ctl(follower, NO_SYNC)
 
 
 @pytest.fixture
@@ -62,15 +62,15 @@ class TestOutputOnAFollower(_etcdctl.TestOutput):
 
 @pytest.mark.live
 @pytest.mark.soak
-def test_a_session_with_a_follower_prints_the_same_on_both(sides: Sides) -> None:
-    ours, theirs = sides.both(lambda side: transcript(Ctl(side["a"], ALONE), side.named))
+def test_a_session_with_a_follower_prints_the_same_as_on_etcd(sides: Sides) -> None:
+    ours, theirs = sides.both(lambda side: transcript(Ctl(side["a"], NO_SYNC), side.named))
     for printed, wanted in zip(ours, theirs, strict=True):
         assert printed == wanted
 
 
 @pytest.mark.live
 @pytest.mark.soak
-def test_members_are_managed_alike(sides: Sides) -> None:
+def test_member_commands_print_the_same_as_on_etcd(sides: Sides) -> None:
     sides.both(wait_until_long_connected)
     assert manage(sides, "member", "list").code == 0
     assert "cluster is healthy" in manage(sides, "cluster-health").out
@@ -78,7 +78,7 @@ def test_members_are_managed_alike(sides: Sides) -> None:
     assert ours == theirs
     assert manage(sides, "cluster-health").code == 5
     assert "[unstarted]" in manage(sides, "member", "list").out
-    if is_at_least("3.5.30"):  # the strict check lets it through, but the URL is in use
+    if is_at_least("3.5.30"):  # passes the strict reconfiguration check, but the URL is in use
         assert manage(sides, "member", "add", "x", "@a").code == 1
     for peer_url in ("http://127.0.0.1:1", "@new"):
         assert manage(sides, "member", "update", "@new", peer_url).code == 0
@@ -98,9 +98,9 @@ def test_members_are_managed_alike(sides: Sides) -> None:
 
 
 def manage(sides: Sides, *words: str) -> Outcome:
-    """Run etcdctl in front of a follower of both; assert that it prints the same, return that.
+    """Run etcdctl against a follower of each cluster, compare the outputs, and return one.
 
-    `@b` stands for the id of b, as the last of several words for its URL.
+    `@b` stands for b's ID, or for b's URL if it is the last of several arguments.
     """
     ours, theirs = sides.both(lambda side: _shown(side, _run(side, *words)))
     assert ours == theirs
@@ -119,17 +119,17 @@ def _known(side: Side, word: str) -> str:
 
 
 def _shown(side: Side, outcome: Outcome) -> Outcome:
-    """Return what was printed with its lines sorted: they are in the order of ids or of chance."""
+    """Return the output with its lines sorted, since their order depends on IDs or timing."""
     texts = []
     for text in (outcome.out, outcome.err):
         named = re.sub(r"error #\d+", "error", side.named(text))
         named = re.sub(r"\bm\d=|(?<=with ID )[0-9a-f]+", "", named)
-        texts.append("\n".join(sorted(_PART.split(named))))
+        texts.append("\n".join(sorted(_SEPARATOR.split(named))))
     return Outcome(outcome.code, *texts)
 
 
 def _add(side: Side) -> Outcome:
-    """Announce a member, and make it with what etcdctl says it is to be started with."""
+    """Add a member, and create it with the settings that etcdctl prints."""
     cluster = side.cluster
     new = ClusterMember(cluster.kind, cluster.directory / "new", *cluster.options, name="new")
     cluster.members.append(new)
@@ -138,5 +138,5 @@ def _add(side: Side) -> Outcome:
     new.peers = settings["INITIAL_CLUSTER"].split(",")
     new.state = settings["INITIAL_CLUSTER_STATE"]
     cluster.identify()
-    side.cast["new"] = new
+    side.aliases["new"] = new
     return _shown(side, outcome)

@@ -1,7 +1,7 @@
-"""The recordings and the random requests, asked of a leader and of a follower of three members.
+"""Replays the recordings and random requests on the leader and a follower of a cluster.
 
-Outside the soak a follower plays one recording for each kind of request, and the leader, which
-answers by itself as a member that is alone does, what it does for the others: it has keys expire.
+Outside the soak, the follower replays one recording for each kind of request. The leader serves
+requests like a single member, so it only replays one about expiry, which it drives for the cluster.
 """
 
 from collections.abc import Iterator
@@ -25,30 +25,30 @@ from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind
 
 SCENARIOS = transcript.load()
-PARTS = ("a", "leader")
+ALIASES = ("a", "leader")
 LEADER = pytest.param("leader", marks=pytest.mark.soak)
-#: It leaves users and roles, which no other recording has.
+#: The only recording that leaves users and roles behind.
 AUTH = "auth_guest_denied"
-#: Whether there are chunks depends on how long indexes are.
+#: In this recording, chunking depends on the number of digits in the indexes.
 FRAMING = "response_framing"
-#: What is played outside the soak.
+#: The recordings that run outside the soak.
 SHORT = {"a": transcript.EACH_KIND, "leader": ("expiry_of_a_directory",)}
 
 
 def cases() -> Iterator[Any]:
-    """Yield each recording with each part."""
+    """Yield each recording with each member alias."""
     for name in SCENARIOS:
-        for part in PARTS if name != AUTH else ():
+        for part in ALIASES if name != AUTH else ():
             marks = [] if name in SHORT[part] else [pytest.mark.soak]
             yield pytest.param(name, part, marks=marks)
 
 
 @pytest.fixture(scope="module")
 def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Side]:
-    """Three members of etcdpy that all recordings share."""
+    """A three-member etcdpy cluster that all recordings share."""
     with Cluster(Kind.ETCDPY, tmp_path_factory.mktemp("three"), 3) as cluster:
         side = Side(start_fresh(cluster))
-        side.cast_all()
+        side.assign_aliases()
         yield side
 
 
@@ -77,18 +77,20 @@ def test_scenario(scenario: str, part: str, three: Side) -> None:
 
 
 @pytest.mark.parametrize("part", ["a", LEADER])
-def test_scenario_of_auth(part: str, tmp_path: Path) -> None:
-    """On new members each time: the directories of users and roles count when they are made."""
+def test_the_auth_scenario(part: str, tmp_path: Path) -> None:
+    """This needs a new cluster, since creating the user and role directories raises the index."""
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
         side = Side(start_fresh(cluster))
-        side.cast_all()
+        side.assign_aliases()
         play(AUTH, side[part])
 
 
 @pytest.mark.live
 @pytest.mark.soak
 @pytest.mark.parametrize(("seed", "part"), [(3, "leader"), (4, "a")])
-def test_random_requests_are_answered_alike(seed: int, part: str, tmp_path: Path) -> None:
+def test_random_requests_get_the_same_responses_as_from_etcd(
+    seed: int, part: str, tmp_path: Path
+) -> None:
     with running_clusters(tmp_path) as sides:
         pair = ClusterPair(sides.ours[part], sides.theirs[part], sides)
         run(pair, seed, step_count=150)

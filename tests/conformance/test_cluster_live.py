@@ -1,6 +1,6 @@
-"""Three etcdpy beside three etcd, through the same trouble: every face shows the same, each time.
+"""Injects the same faults into an etcdpy and an etcd cluster, and compares every status endpoint.
 
-What a test asserts of the answers themselves is there so that both cannot be wrong together.
+The tests also assert on the responses themselves, so that both sides cannot be wrong together.
 """
 
 import hashlib
@@ -16,15 +16,15 @@ from pathlib import Path
 import pytest
 
 from tests.conformance.cluster_side_by_side import (
-    ANSWER_S,
-    CLIENT_FACES,
+    RESPONSE_S,
+    CLIENT_ENDPOINTS,
     FRESH_INDEX,
     MEMBERS,
-    PEER_FACES,
+    PEER_ENDPOINTS,
     Ask,
     Side,
     Sides,
-    assert_farewell,
+    assert_exits_after_removal,
     running_clusters,
     show,
     wait_for_index,
@@ -42,11 +42,11 @@ pytestmark = pytest.mark.live
 KEY = "/v2/keys/x"
 VALUE = {"value": "1"}
 STATS = "/v2/stats/leader"
-NEVER_MS = 9223372036854776000  # the least latency of a member that was never heard of
+NEVER_MS = 9223372036854776000  # the minimum latency of a follower that has never responded
 ELSEWHERE = ["http://127.0.0.1:1"]
 TIMED_OUT = "etcdserver: request timed out"
 LEADER_FAILED = f"{TIMED_OUT}, possibly due to previous leader failure"
-#: While nobody leads two are begun each tenth of a second: elections on a loaded machine take some.
+#: Two writes start every 0.1 s until a leader is elected, which is slow on a loaded machine.
 WRITES_MAX = 200
 POLL_S = 0.1
 CONNECTION_LOST = f"{TIMED_OUT}, possibly due to connection lost"
@@ -54,30 +54,30 @@ CONNECTION_LOST = f"{TIMED_OUT}, possibly due to connection lost"
 
 @pytest.fixture(scope="module")
 def healthy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sides]:
-    """Clusters that nobody harms."""
+    """Shared clusters for the tests that inject no fault."""
     with running_clusters(tmp_path_factory.mktemp("healthy")) as sides:
         yield sides
 
 
 @pytest.fixture
 def sides(tmp_path: Path) -> Iterator[Sides]:
-    """Clusters for this test alone, just founded."""
+    """New clusters for one test."""
     with running_clusters(tmp_path) as both:
         yield both
 
 
 def has_no_leader(side: Side) -> bool:
-    """Tell whether the member in the leader's part knows that nobody leads."""
+    """Return whether the member with the alias "leader" reports that there is no leader."""
     return side["leader"].request("GET", f"{MEMBERS}/leader").status == 503
 
 
 @contextmanager
 def watching(sides: Sides, part: str) -> Iterator[Callable[[], None]]:
-    """Wait for the next change of the key; yield what asserts that it came, alike on both."""
+    """Watch the key, and yield a function that asserts that both clusters sent the same event."""
     with ExitStack() as open_ones:
         watches = []
         for side in sides:
-            connection = open_ones.enter_context(Connection(side[part].client_url, ANSWER_S))
+            connection = open_ones.enter_context(Connection(side[part].client_url, RESPONSE_S))
             watches.append(connection.open("GET", f"{KEY}?wait=true"))
             open_ones.callback(watches[-1].close)
         assert [watch.status for watch in watches] == [200, 200]
@@ -91,26 +91,25 @@ def watching(sides: Sides, part: str) -> Iterator[Callable[[], None]]:
 
 
 def store_index(side: Side) -> list[int]:
-    """Return the store's index on each member that runs."""
+    """Return the store index of each running member."""
     return [member.request("GET", "/v2/keys/").index for member in side.running.values()]
 
 
-def first_eight(data: bytes) -> str:
-    """Return the id that is made of `data`."""
+def derive_id(data: bytes) -> str:
+    """Return the ID that etcd derives from `data`."""
     return f"{int.from_bytes(hashlib.sha1(data, usedforsecurity=False).digest()[:8]):x}"
 
 
-# Healthy
+# Healthy clusters
 
 
 def test_ids_come_from_urls_and_token(healthy: Sides) -> None:
     for side in healthy:
         ids = [
-            first_eight(f"{member.peer_url}etcd-cluster".encode())
-            for member in side.cluster.members
+            derive_id(f"{member.peer_url}etcd-cluster".encode()) for member in side.cluster.members
         ]
         assert [member.id for member in side.cluster.members] == ids
-        cluster_id = first_eight(
+        cluster_id = derive_id(
             b"".join(bytes.fromhex(f"{member_id:>016}") for member_id in sorted(ids, key=_number))
         )
         for member in side.cluster.members:
@@ -122,17 +121,19 @@ def _number(member_id: str) -> int:
     return int(member_id, 16)
 
 
-def test_healthy_members_show_the_same(healthy: Sides) -> None:
-    healthy.assert_faces_alike()
+def test_healthy_members_report_the_same_status_as_etcd(healthy: Sides) -> None:
+    healthy.assert_same_status()
 
 
 @pytest.mark.parametrize("part", ["leader", "a"])
 @pytest.mark.parametrize("method", ["HEAD", "PUT", "POST", "DELETE", "OPTIONS", "PATCH"])
-def test_other_verbs_are_answered_alike(healthy: Sides, method: str, part: str) -> None:
+def test_other_http_methods_get_the_same_responses_as_from_etcd(
+    healthy: Sides, method: str, part: str
+) -> None:
     def answers(side: Side) -> list[str]:
         return [
             show(side, side[part], path, is_peer, request(method.encode(), path.encode()))
-            for is_peer, paths in ((False, CLIENT_FACES), (True, PEER_FACES))
+            for is_peer, paths in ((False, CLIENT_ENDPOINTS), (True, PEER_ENDPOINTS))
             for path in paths
         ]
 
@@ -141,45 +142,45 @@ def test_other_verbs_are_answered_alike(healthy: Sides, method: str, part: str) 
 
 
 @pytest.mark.parametrize("part", ["leader", "a"])
-def test_rates_are_shown_while_there_are_some(healthy: Sides, part: str) -> None:
+def test_rates_are_shown_only_while_there_is_traffic(healthy: Sides, part: str) -> None:
     def has_rates(side: Side) -> bool:
         return "PkgRate" in side[part].request("GET", "/v2/stats/self").body.decode()
 
-    def rests(side: Side) -> bool:
+    def is_idle(side: Side) -> bool:
         return not has_rates(side)
 
     for side in healthy:
-        wait_until(partial(rests, side), ANSWER_S, "rest")
+        wait_until(partial(is_idle, side), RESPONSE_S, "rest")
         for number in range(3):
             side[part].request("PUT", KEY, {"value": str(number)})
         assert has_rates(side)
 
 
-# Lost and back
+# Members that fail and recover
 
 
-def test_followers_are_lost_and_come_back(sides: Sides) -> None:
+def test_followers_fail_and_recover(sides: Sides) -> None:
     first = sides.ask("b", "PUT", KEY, VALUE)
     assert first.startswith(f"201 application/json index={FRESH_INDEX + 1} ")
     sides.each(lambda side: side["a"].kill())
-    sides.assert_faces_alike()
+    sides.assert_same_status()
     sides.ask("b", "PUT", KEY, VALUE)
     sides.ask_all(Ask("leader", "GET", f"{KEY}?quorum=true"), Ask("b", "GET", f"{KEY}?quorum=true"))
     sides.each(lambda side: side["b"].kill())
     for side in sides:
-        wait_until(partial(has_no_leader, side), ANSWER_S, "no leader")
-    sides.assert_faces_alike()
+        wait_until(partial(has_no_leader, side), RESPONSE_S, "no leader")
+    sides.assert_same_status()
     with watching(sides, "leader") as arrived:
-        # What is refused here is not done later either: the indexes below say so.
-        _assert_refused_without_a_quorum(sides)
+        # The indexes below show that the rejected requests are not applied later either.
+        _assert_rejected_without_a_quorum(sides)
         sides.each(lambda side: side.cluster.restart([side["a"]]))
         sides.ask("a", "PUT", KEY, {"value": "back"})
         arrived()
-    sides.assert_faces_alike()
+    sides.assert_same_status()
     sides.each(lambda side: side.cluster.restart([side["b"]]))
-    # Three writes, and two members that have published themselves anew.
+    # Three writes, and two restarted members that have published their attributes again.
     _assert_index(sides, FRESH_INDEX + 5)
-    sides.assert_faces_alike()
+    sides.assert_same_status()
     sides.ask_all(*(Ask(part, "GET", "/v2/keys/") for part in ("leader", "a", "b")))
 
 
@@ -190,8 +191,8 @@ def _assert_index(sides: Sides, index: int) -> None:
     assert sides.each(store_index) == ([index] * len(sides.ours.running),) * 2
 
 
-def _assert_refused_without_a_quorum(sides: Sides) -> None:
-    """What needs nobody else is answered, what needs a quorum is refused when its time is up."""
+def _assert_rejected_without_a_quorum(sides: Sides) -> None:
+    """Assert that local requests succeed, and that those which need a quorum time out."""
     answers = sides.ask_all(
         Ask("leader", "GET", KEY),
         Ask("leader", "HEAD", "/v2/keys/none"),
@@ -208,21 +209,21 @@ def _assert_refused_without_a_quorum(sides: Sides) -> None:
     assert all(f'"cause":"{TIMED_OUT}"' in answer for answer in answers[2:6])
 
 
-def test_a_leader_is_lost_and_comes_back(sides: Sides) -> None:
+def test_a_leader_fails_and_recovers(sides: Sides) -> None:
     with watching(sides, "a") as arrived:
         sides.each(lambda side: side["leader"].kill())
-        sides.each(lambda side: side.recast_leader("old"))
+        sides.each(lambda side: side.reassign_leader("old"))
         sides.ask("leader", "PUT", KEY, VALUE)
         arrived()
-    sides.assert_faces_alike()
+    sides.assert_same_status()
     sides.each(lambda side: side.cluster.restart())
     _assert_index(sides, FRESH_INDEX + 2)
-    sides.assert_faces_alike()
+    sides.assert_same_status()
 
 
 @pytest.mark.soak
-def test_a_connection_that_was_lost_is_told_alike(tmp_path: Path) -> None:
-    """The leader is heard by a follower that it does not hear."""
+def test_a_timeout_names_the_lost_connection_as_in_etcd(tmp_path: Path) -> None:
+    """The follower still receives the leader's messages, but cannot send to it."""
     with running_clusters(tmp_path, links=True) as sides:
         for side in sides:
             assert side.cluster.links is not None
@@ -236,8 +237,8 @@ def test_a_connection_that_was_lost_is_told_alike(tmp_path: Path) -> None:
 
 
 @pytest.mark.soak
-def test_what_was_lost_with_a_leader_is_told_alike(sides: Sides) -> None:
-    """Some of it is told by the next leader, who knows when it became one."""
+def test_a_timeout_names_the_leader_failure_as_in_etcd(sides: Sides) -> None:
+    """Requests that time out after the next election name the previous leader's failure."""
     sides.each(lambda side: side["leader"].send_signal(signal.SIGSTOP))
     for answers in sides.both(_write_until_another_leads):
         causes = {a.split('"cause":"')[1].split('"')[0] for a in answers if a.startswith("500 ")}
@@ -259,38 +260,38 @@ def _leader_id(side: Side) -> str | None:
     return str(answer.json()["id"]) if answer.status == 200 else None
 
 
-# Members change
+# Membership changes
 
 
-def test_a_member_is_added_moves_joins_and_is_removed(sides: Sides) -> None:
+def test_a_member_is_added_updated_started_and_removed(sides: Sides) -> None:
     early = sides.ask("leader", "POST", MEMBERS, peers=ELSEWHERE)
     assert early.startswith("500 ")  # not all have been connected for five seconds
-    sides.both(lambda side: side.cast.update(new=side.cluster.add()))
+    sides.both(lambda side: side.aliases.update(new=side.cluster.add()))
     _assert_index(sides, FRESH_INDEX + 1)
     for side in sides:
         assert f'"minimum":{NEVER_MS}' in side["leader"].request("GET", STATS).body.decode()
-    sides.assert_faces_alike()
+    sides.assert_same_status()
     if is_at_least("3.5.30"):  # three healthy members of four pass the strict check
         assert sides.ask("leader", "POST", MEMBERS, peers=["@a"]).startswith("409 ")
-    _assert_updates_alike(sides)
+    _assert_updates_match(sides)
     _assert_index(sides, FRESH_INDEX + 4)
     sides.each(lambda side: side["new"].launch())
     sides.each(lambda side: side["new"].wait_ready())
     _assert_index(sides, FRESH_INDEX + 5)
-    sides.assert_faces_alike()
+    sides.assert_same_status()
     _remove(sides, "new", through="a")
     _assert_index(sides, FRESH_INDEX + 7)
-    sides.assert_faces_alike()
-    _assert_removed_for_good(sides)
+    sides.assert_same_status()
+    _assert_removed_permanently(sides)
     for side in sides:
-        del side.cast["new"]
+        del side.aliases["new"]
     _remove(sides, "leader", through="leader")
-    sides.each(lambda side: side.recast_leader("removed"))
+    sides.each(lambda side: side.reassign_leader("removed"))
     _assert_index(sides, FRESH_INDEX + 9)
-    sides.assert_faces_alike()
+    sides.assert_same_status()
 
 
-def _assert_updates_alike(sides: Sides) -> None:
+def _assert_updates_match(sides: Sides) -> None:
     for status, target, peers in (
         (204, "@new", ["@new"]),
         (204, "@new", ["@new", *ELSEWHERE]),
@@ -302,26 +303,26 @@ def _assert_updates_alike(sides: Sides) -> None:
         wait_until_reconfigurable(sides.theirs["a"])
         answer = sides.ask("a", "PUT", f"{MEMBERS}/{target}", peers=peers)
         assert answer.startswith(f"{status} ")
-        sides.assert_faces_alike()
+        sides.assert_same_status()
 
 
 def _remove(sides: Sides, part: str, through: str) -> None:
-    """Remove a member, whose process then ends well and says why."""
+    """Remove a member, and assert that it exits cleanly and logs the reason."""
     sides.both(lambda side: side.cluster.remove(side[part], through=[side[through]]))
-    sides.each(lambda side: assert_farewell(side, part))
+    sides.each(lambda side: assert_exits_after_removal(side, part))
 
 
-def _assert_removed_for_good(sides: Sides) -> None:
+def _assert_removed_permanently(sides: Sides) -> None:
     assert sides.ask("b", "DELETE", f"{MEMBERS}/@new").startswith("410 ")
     assert sides.ask("b", "PUT", f"{MEMBERS}/@new", peers=ELSEWHERE).startswith("500 ")
     assert sides.ask("b", "DELETE", f"{MEMBERS}/abc").startswith("404 ")
     sides.each(lambda side: side["new"].launch())
-    sides.each(lambda side: assert_farewell(side, "new"))
+    sides.each(lambda side: assert_exits_after_removal(side, "new"))
 
 
 @pytest.mark.soak
-def test_the_strict_check_judges_alike(sides: Sides) -> None:
-    """With one of three dead only the dead one can be removed; then either of the others."""
+def test_the_strict_reconfiguration_check_matches_etcd(sides: Sides) -> None:
+    """With one of three members down, only that one can be removed; after that, either other."""
     sides.both(wait_until_long_connected)
     sides.each(lambda side: side["b"].kill())
     assert sides.ask("leader", "POST", MEMBERS, peers=ELSEWHERE).startswith("500 ")
@@ -329,12 +330,12 @@ def test_the_strict_check_judges_alike(sides: Sides) -> None:
         answer = sides.ask(through, "DELETE", f"{MEMBERS}/@{part}")
         assert answer.startswith("500 ")
     assert sides.ask("a", "DELETE", f"{MEMBERS}/@b").startswith("204 ")
-    sides.assert_faces_alike()
+    sides.assert_same_status()
     sides.each(lambda side: side["b"].launch())
-    sides.each(lambda side: assert_farewell(side, "b"))
+    sides.each(lambda side: assert_exits_after_removal(side, "b"))
     assert sides.ask("leader", "DELETE", f"{MEMBERS}/@a").startswith("204 ")
-    sides.each(lambda side: assert_farewell(side, "a"))
-    sides.assert_faces_alike()
+    sides.each(lambda side: assert_exits_after_removal(side, "a"))
+    sides.assert_same_status()
     assert sides.ask("leader", "DELETE", f"{MEMBERS}/@leader").startswith("500 ")
 
 
@@ -342,7 +343,8 @@ def test_the_strict_check_judges_alike(sides: Sides) -> None:
 def test_without_the_strict_check_members_are_added_at_once(tmp_path: Path) -> None:
     with running_clusters(tmp_path, "--strict-reconfig-check=false") as sides:
         for number in (1, 2):
-            # Ids come from the second too, and both must be asked in the same one.
+            # A new member's ID depends on the current second, so both requests must fall into the
+            # same one.
             wait_until(lambda: time.time() % 1 < 0.1, 5.0, "the begin of a second")
             answer = sides.ask(
                 "a", "POST", MEMBERS, peers=[f"http://127.0.0.1:{number}", f"http://[::1]:{number}"]
@@ -350,4 +352,4 @@ def test_without_the_strict_check_members_are_added_at_once(tmp_path: Path) -> N
             assert re.match(r'201 application/json index=None {"id":"[0-9a-f]+","name":""', answer)
         assert sides.ask("b", "POST", MEMBERS, peers=["@a"]).startswith("409 ")
         _assert_index(sides, FRESH_INDEX + 2)
-        sides.assert_faces_alike()
+        sides.assert_same_status()

@@ -1,4 +1,4 @@
-"""Every flag of the real etcd: taken, taken without effect, or refused, and nonsense refused alike.
+"""Every etcd flag is supported, ignored or rejected, and invalid values get etcd's errors.
 
 Source: spec/v2/config.md sections 1 to 3, 6 and 7.
 """
@@ -37,7 +37,7 @@ from tests.harness.reference import Trait, as_plain, comparable, lacks
 
 DEADLINE_S = 30.0
 SPEC = ROOT / "docs" / "spec" / "v2" / "config.md"
-#: What etcdpy has and etcd has not.
+#: Flags that only etcdpy has.
 OWN = {
     "audit-log-max-backups",
     "audit-log-max-bytes",
@@ -55,14 +55,14 @@ OWN = {
     "proxy-coalesce",
     "value-cache-bytes",
 }
-#: What came with etcd 3.6, which is not available to compare with.
+#: Flags added in etcd 3.6, which is not available for comparison.
 FROM_3_6 = {
     "experimental-warning-unary-request-duration",
     "feature-gates",
     "max-learners",
     *(setting.flag for setting in declared_settings(DiscoverySettings)),
 }
-#: What came with etcd 3.5.
+#: Flags added in etcd 3.5.
 NEWER = {
     "enable-log-rotation",
     "experimental-compact-hash-check-enabled",
@@ -89,7 +89,7 @@ OLD = {
     "peers",
     "peers-file",
 }
-TAKEN = {field.flag for field in FIELDS} | {"config-file", "version"}
+SUPPORTED = {field.flag for field in FIELDS} | {"config-file", "version"}
 
 pytestmark = [
     pytest.mark.live,
@@ -98,7 +98,7 @@ pytestmark = [
 
 
 def run(kind: Kind, directory: Path, flags: Sequence[str]) -> tuple[int, str, str]:
-    """Return exit code, stdout, and the first line on stderr that is no hint on logging."""
+    """Return the exit code, stdout, and the first line on stderr that is not a logging warning."""
     done = subprocess.run(
         tied_to_parent([*kind.command(), *flags]),
         env=Member(kind, directory).environment(),
@@ -113,31 +113,31 @@ def run(kind: Kind, directory: Path, flags: Sequence[str]) -> tuple[int, str, st
     return done.returncode, done.stdout, lines[0] if lines else ""
 
 
-def test_every_flag_of_etcd_is_known_and_has_its_place(tmp_path: Path) -> None:
+def test_every_flag_of_etcd_is_supported_or_listed_as_ignored(tmp_path: Path) -> None:
     _, out, _ = run(Kind.ETCD, tmp_path, ["--help"])
     theirs = set(re.findall(r"^ +--([a-z0-9-]+)", out, re.MULTILINE))
     assert len(theirs) >= 80
-    assert theirs - TAKEN - set(NO_EFFECT_FLAGS) - set(IGNORED_FLAGS) == set()
+    assert theirs - SUPPORTED - set(NO_EFFECT_FLAGS) - set(IGNORED_FLAGS) == set()
 
 
-def test_etcds_defaults_are_taken_and_are_ours(
+def test_etcds_defaults_are_accepted_and_equal_ours(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    taken: list[Config] = []
+    configs: list[Config] = []
     monkeypatch.chdir(tmp_path)
 
-    def take(config: Config) -> int:
-        taken.append(config)
+    def record_config(config: Config) -> int:
+        configs.append(config)
         return 0
 
-    monkeypatch.setattr(member_process, "run", take)
+    monkeypatch.setattr(member_process, "run", record_config)
     _, out, _ = run(Kind.ETCD, tmp_path, ["--help"])
     given = dict(re.findall(r"^ +--([a-z0-9-]+) '?([^'\n]+)'?$", out, re.MULTILINE))
     given |= {"data-dir": "default.etcd", "max-concurrent-streams": str(2**32 - 1)}
     flags = [f"--{flag}={value}" for flag, value in given.items()]
     assert len(flags) > 45
     assert main.main(flags) == 0
-    # These have defaults of their own here; docs/differences.md says why.
+    # etcdpy has different defaults for these; docs/differences.md gives the reasons.
     wanted = Config(
         enable_v2=False,
         pre_vote=given["pre-vote"] == "true",
@@ -147,20 +147,20 @@ def test_etcds_defaults_are_taken_and_are_ours(
             "experimental-compaction-sleep-interval", "0s"
         ),
     )
-    assert [vars(config) for config in taken] == [vars(wanted)]
+    assert [vars(config) for config in configs] == [vars(wanted)]
 
 
-def test_every_flag_of_the_specification_has_its_place() -> None:
+def test_every_flag_in_the_specification_is_accounted_for() -> None:
     section = SPEC.read_text().partition("## 2. Flags")[2].partition("## 3.")[0]
     cells = [line.split("|")[1] for line in section.splitlines() if line.startswith("| `")]
     rows = [re.sub(r"\([^)]*\)", "", cell) for cell in cells]
     named = {flag for row in rows for flag in re.findall(r"`([a-z][A-Za-z0-9-]+)`", row)}
     assert len(named) > 80
-    assert named - TAKEN - set(NO_EFFECT_FLAGS) - set(IGNORED_FLAGS) - OLD == set()
+    assert named - SUPPORTED - set(NO_EFFECT_FLAGS) - set(IGNORED_FLAGS) - OLD == set()
 
 
-def nonsense() -> list[list[str]]:
-    """Return command lines, each with one value that its flag can't have."""
+def invalid_command_lines() -> list[list[str]]:
+    """Return command lines that each have one invalid flag value."""
     texts = {"list", "text", "list of hosts"}
     settings = [field for field in FIELDS if field.section != LIMITS]  # etcd's
     kinds = {setting.flag: setting.value_type.name for setting in settings}
@@ -196,24 +196,24 @@ def nonsense() -> list[list[str]]:
 
 
 @pytest.mark.parametrize("stride", [5, pytest.param(1, marks=pytest.mark.soak)])
-def test_nonsense_is_refused_in_the_same_words(
+def test_invalid_values_get_etcds_error_messages(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stride: int
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(member_process, "run", lambda config: 0)
-    lines = nonsense()[::stride]
+    lines = invalid_command_lines()[::stride]
     with ThreadPoolExecutor(2) as pool:
         theirs = list(pool.map(lambda line: run(Kind.ETCD, tmp_path, line), lines))
     differing = {}
     for line, (code, _, said) in zip(lines, theirs, strict=True):
         wanted = (code, said.rpartition(" | ")[2])
-        found = run_here(line)
+        found = run_in_process(line)
         if found != wanted or code == 0:
             differing[" ".join(line)] = (found, wanted)
     assert not differing
 
 
-REFUSED_AT_THE_START = [
+REJECTED_AT_STARTUP = [
     "--auto-compaction-retention=x",
     "--auto-compaction-retention=-1",
     "--auto-compaction-retention=1d2h",
@@ -229,7 +229,7 @@ REFUSED_AT_THE_START = [
 ]
 
 
-def test_what_is_refused_at_the_start_is_refused_in_the_same_words(
+def test_invalid_configurations_get_etcds_startup_errors(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -237,7 +237,7 @@ def test_what_is_refused_at_the_start_is_refused_in_the_same_words(
     anywhere = "http://127.0.0.1:0"
     places = [f"--listen-peer-urls={anywhere}", f"--listen-client-urls={anywhere}"]
     places += ["--advertise-client-urls=http://127.0.0.1:1"]
-    for flag in REFUSED_AT_THE_START:
+    for flag in REJECTED_AT_STARTUP:
         code, (*_, said) = run_to_end(Kind.ETCD, tmp_path, flag, *places)
         assert code == 1
         found = io.StringIO()
@@ -248,8 +248,8 @@ def test_what_is_refused_at_the_start_is_refused_in_the_same_words(
         assert " C | " in ours
 
 
-def run_here(flags: list[str]) -> tuple[int, str]:
-    """Return what our command says of `flags`, without a process of its own."""
+def run_in_process(flags: list[str]) -> tuple[int, str]:
+    """Run our command with `flags` in this process, and return its outcome."""
     said = io.StringIO()
     with contextlib.redirect_stderr(said):
         code = main.main(flags)
@@ -319,7 +319,7 @@ auto-compaction-retention: "1"
 
 
 class FileMember(Member):
-    """A member that has its settings from a file."""
+    """A member that reads its settings from a configuration file."""
 
     def __init__(self, kind: Kind, directory: Path, path: Path, client_url: str) -> None:
         super().__init__(kind, directory)
@@ -334,7 +334,7 @@ class FileMember(Member):
         return [*self.kind.command(), "--config-file", str(self._path)]
 
 
-def test_origins_hosts_and_metrics_are_as_etcds(tmp_path: Path) -> None:
+def test_cors_host_allowlist_and_metrics_flags_behave_as_in_etcd(tmp_path: Path) -> None:
     answers = []
     for kind in Kind:
         port = free_port()
@@ -347,12 +347,12 @@ def test_origins_hosts_and_metrics_are_as_etcds(tmp_path: Path) -> None:
         )
         with member:
             member.start()
-            answers.append([*ask_access(member), *ask_metrics(port)])
+            answers.append([*request_with_origins_and_hosts(member), *request_metrics(port)])
     assert answers[0] == answers[1]
     assert {status for status, *_ in answers[0]} == {200, 404, 405, 421}
 
 
-def ask_access(member: Member) -> list[tuple[int, dict[str, str], str]]:
+def request_with_origins_and_hosts(member: Member) -> list[tuple[int, dict[str, str], str]]:
     shown = []
     with Connection(member.client_url) as connection:
         for method in ("GET", "OPTIONS"):
@@ -369,7 +369,7 @@ def ask_access(member: Member) -> list[tuple[int, dict[str, str], str]]:
     return shown
 
 
-def ask_metrics(port: int) -> list[tuple[int, dict[str, str], str]]:
+def request_metrics(port: int) -> list[tuple[int, dict[str, str], str]]:
     shown = []
     with Connection(f"http://127.0.0.1:{port}") as connection:
         wait_until(lambda: connection.request("GET", "/health").status == 200, DEADLINE_S, "health")

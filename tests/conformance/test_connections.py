@@ -1,4 +1,4 @@
-"""Whole connections to etcdpy and to etcd: every form of `connections` gets the same bytes back."""
+"""etcdpy and etcd send the same bytes in response to every case in `connections`."""
 
 import re
 from collections.abc import Iterator
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.live
 LEFT_OUT = ("empty name", "empty size", "vertical tab") if lacks(Trait.NEW_GO) else ()
 if not is_at_least("3.5.30"):  # older builds accept a bare line feed after a chunk size
     LEFT_OUT += ("line feeds after sizes", "line feed after data")
-else:  # its Go quotes the line in the error text
+else:  # its Go version quotes the line in the error text
     LEFT_OUT += ("folded trailer",)
 _RESPONSE = re.compile(r"(?=HTTP/1\.[01] \d{3} )")
 
@@ -31,7 +31,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 def ask(
     pair: Pair, data: bytes, *, half_close: bool, is_peer: bool = False
 ) -> tuple[list[str], list[str]]:
-    """Return the responses of both, each with its header lines sorted."""
+    """Return both servers' responses, each with its header lines sorted."""
     ours, theirs = (
         ["\r\n".join(sorted(part.split("\r\n"))) for part in _RESPONSE.split(text)]
         for text in pair.ask(data, half_close=half_close, is_peer=is_peer)
@@ -46,20 +46,22 @@ def test_raw_connections_get_the_same_responses_as_from_etcd(pair: Pair, case: s
 
 
 @pytest.mark.parametrize("case", connections.TRUNCATED)
-def test_connections_that_break_off_are_answered_alike(pair: Pair, case: str) -> None:
+def test_truncated_requests_get_the_same_responses_as_from_etcd(pair: Pair, case: str) -> None:
     ours, theirs = ask(pair, connections.TRUNCATED[case], half_close=True)
     assert ours == theirs
 
 
 @pytest.mark.parametrize("case", connections.LINES)
-def test_the_peer_port_takes_and_refuses_alike(pair: Pair, case: str) -> None:
+def test_the_peer_port_accepts_and_rejects_the_same_requests_as_etcd(pair: Pair, case: str) -> None:
     ours, theirs = ask(pair, connections.LINES[case], half_close=True, is_peer=True)
     assert ours == theirs
 
 
 @pytest.mark.parametrize("size", [200_000, 1_000_000, 1_200_000])
 @pytest.mark.parametrize("is_second", [False, True])
-def test_long_heads_are_answered_alike(pair: Pair, size: int, is_second: bool) -> None:
+def test_long_request_heads_get_the_same_responses_as_from_etcd(
+    pair: Pair, size: int, is_second: bool
+) -> None:
     head = connections.get(b"Host: x\r\nConnection: close\r\nX: %b\r\n" % (b"v" * size))
     ours, theirs = ask(pair, connections.GET * is_second + head, half_close=False)
     assert ours == theirs

@@ -24,7 +24,7 @@ def put(member: Member, key: str, **form: str) -> None:
 
 
 def contents(member: Member, path: str = "") -> Any:
-    """Return the keys as anybody sees them: by path their value, and whether they expire."""
+    """Return each key's value and whether it expires, by path."""
 
     def walk(node: dict[str, Any]) -> dict[str, Any]:
         found = {node.get("key", "/"): (node.get("value"), "ttl" in node)}
@@ -51,7 +51,7 @@ def test_a_copy_of_the_directory_is_a_backup(launch_etcdpy: Launcher, tmp_path: 
 
 
 @pytest.mark.needs("etcdctl")
-def test_etcdctl_backup_fails_as_the_page_says(launch_etcdpy: Launcher, tmp_path: Path) -> None:
+def test_etcdctl_backup_fails_as_documented(launch_etcdpy: Launcher, tmp_path: Path) -> None:
     member = launch_etcdpy().start()
     member.stop()
     words = ["--data-dir", str(member.data_dir), "--backup-dir", str(tmp_path / "backup")]

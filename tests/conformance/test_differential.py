@@ -1,6 +1,6 @@
-"""Random requests to etcdpy and to etcd: a few seeds always, many in the soak.
+"""Compares etcdpy with etcd on random requests: a few seeds normally, and many in the soak.
 
-A seed that fails replays by `python -m tests.conformance.differential --seed N --steps M`.
+Replay a failing seed with `python -m tests.conformance.differential --seed N --steps M`.
 """
 
 import os
@@ -12,7 +12,7 @@ from tests.conformance.differential import run
 from tests.conformance.side_by_side import running_pair
 
 SOAK_SEEDS = int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "20"))
-#: The ring of events turns over, so that watches of the past find it cleared.
+#: Enough steps to overflow the event history, so that watches on old indexes find it cleared.
 SOAK_STEPS = 4000
 
 pytestmark = [
@@ -25,7 +25,9 @@ pytestmark = [
     ("seed", "steps"),
     [(1, 120), *(pytest.param(seed, 300, marks=pytest.mark.soak) for seed in (1, 2))],
 )
-def test_random_requests_are_answered_alike(seed: int, steps: int, tmp_path: Path) -> None:
+def test_random_requests_get_the_same_responses_as_from_etcd(
+    seed: int, steps: int, tmp_path: Path
+) -> None:
     with running_pair(tmp_path) as pair:
         run(pair, seed, step_count=steps)
 
@@ -33,6 +35,8 @@ def test_random_requests_are_answered_alike(seed: int, steps: int, tmp_path: Pat
 @pytest.mark.soak
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("seed", range(1000, 1000 + SOAK_SEEDS))
-def test_many_random_requests_are_answered_alike(seed: int, tmp_path: Path) -> None:
+def test_many_random_requests_get_the_same_responses_as_from_etcd(
+    seed: int, tmp_path: Path
+) -> None:
     with running_pair(tmp_path) as pair:
         run(pair, seed, step_count=SOAK_STEPS)

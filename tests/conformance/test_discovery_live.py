@@ -1,4 +1,4 @@
-"""Members that find each other, beside the real etcd: each as the registry of the other's cluster.
+"""v2 and DNS discovery, compared with etcd. Each server also acts as the other's registry.
 
 Source: spec/v2/cluster.md section 4.
 """
@@ -27,9 +27,9 @@ pytestmark = pytest.mark.live
 KEYS = "/v2/keys"
 SIZE = 3
 EXIT = "--discovery-fallback=exit"
-#: How long a line of the log, or the end of a process, may take to come.
-SAID_S = 20.0
-#: Lines that say what happens on the way into a cluster, or why it ends.
+#: The deadline for a log line to appear or a process to exit.
+LOG_DEADLINE_S = 20.0
+#: Log lines about the progress or failure of discovery.
 _LINE = re.compile(r"^\S+ \S+ ([CEWNI] \| (?:discovery|etcdmain|embed): .*)$", re.MULTILINE)
 _UNRELATED = re.compile(
     r"etcd\w* Version|Git SHA|Go Version|Go OS|maximum number of CPUs|embed: (name|data dir"
@@ -51,7 +51,7 @@ def started(tmp_path: Path) -> Iterator["Started"]:
 
 
 class Started:
-    """Members of one test, ended with it."""
+    """The members that one test starts, which are stopped after it."""
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         self.directory = directory
@@ -61,7 +61,7 @@ class Started:
     def member(
         self, kind: Kind, *options: str, name: str = "m", **settings: object
     ) -> DiscoveryMember:
-        """Return a member that runs, and may not be ready for long."""
+        """Start a member without waiting until it is ready."""
         self.count += 1
         directory = self.directory / f"{self.count}-{kind}"
         member = DiscoveryMember(kind, directory, *options, name=name, **settings)  # type: ignore[arg-type]
@@ -71,13 +71,13 @@ class Started:
 
 
 def lines_of(member: Member) -> list[str]:
-    """Return what a member has said of its way into a cluster."""
+    """Return a member's log lines about discovery."""
     found = comparable(_LINE.findall(member.log_text()))
     return [line for line in found if not _UNRELATED.search(line)]
 
 
-def told_alike(member: Member) -> list[str]:
-    """Return the same with what is a member's own taken out."""
+def normalised_lines(member: Member) -> list[str]:
+    """Return those lines without the member's own IDs and URLs."""
     text = "\n".join(lines_of(member))
     text = text.replace(str(member.directory), "<dir>").replace(str(member.peer_port), "<port>")
     text = re.sub(r"found self [0-9a-f]+", "found self <id>", text)
@@ -85,10 +85,10 @@ def told_alike(member: Member) -> list[str]:
 
 
 def wait_for_line(member: Member, text: str, count: int = 1) -> None:
-    def is_said() -> bool:
+    def is_logged() -> bool:
         return member.log_text().count(text) >= count or not member.is_running
 
-    wait_until(is_said, SAID_S, f"{text!r} in the log")
+    wait_until(is_logged, LOG_DEADLINE_S, f"{text!r} in the log")
     assert member.log_text().count(text) >= count, member.log_tail()
 
 
@@ -100,7 +100,7 @@ Prepare = Callable[[Member, str], Sequence[str]]
 
 
 def size(text: str, *values: str) -> Prepare:
-    """Make a meeting of that size, where these have registered already."""
+    """Return a function that creates a discovery token with this size and these registrations."""
 
     def prepare(registry: Member, token: str) -> Sequence[str]:
         put(registry, f"{token}/_config/size", text)
@@ -115,7 +115,7 @@ def at(url: str, *options: str) -> Prepare:
     return lambda registry, token: ["--discovery", url.format(registry.client_url), *options, EXIT]
 
 
-REFUSED: dict[str, Prepare] = {
+FAILURES: dict[str, Prepare] = {
     "size is no number": size("x"),
     "size is signed": size("+1"),
     "size is too large": size(str(2**64)),
@@ -142,50 +142,51 @@ def short(cases: Iterable[str], *long: str) -> list[Any]:
 @pytest.mark.parametrize(
     "case",
     short(
-        REFUSED,
+        FAILURES,
         *("size is signed", "size is too large", "a name twice", "no page", "with a domain"),
     ),
 )
-def test_what_is_refused_is_refused_in_etcds_words(
+def test_discovery_failures_have_etcds_messages(
     registry: Member, started: Started, case: str
 ) -> None:
     sides = []
     for kind in Kind:
         token = f"refused/{case.replace(' ', '-')}/{kind}"
-        options = REFUSED[case](registry, token)
+        options = FAILURES[case](registry, token)
         sides.append((started.member(kind, *options), token))
-    codes = [member.wait_exit(SAID_S) for member, _ in sides]
+    codes = [member.wait_exit(LOG_DEADLINE_S) for member, _ in sides]
     ours, theirs = (
-        [line.replace(token, "<token>") for line in told_alike(member)] for member, token in sides
+        [line.replace(token, "<token>") for line in normalised_lines(member)]
+        for member, token in sides
     )
     assert ours == theirs
     assert ours
     assert codes == [1, 1]
 
 
-def test_who_has_registered_and_lost_its_data_is_told_so(
+def test_a_registered_member_that_lost_its_data_gets_an_error(
     registry: Member, started: Started
 ) -> None:
-    """And who waits says for whom, until all have come."""
+    """A waiting member also logs which peers it is waiting for, until all have registered."""
     told = []
     for number, kind in enumerate(Kind):
         token = f"again/{number}"
         member = started.member(kind, *size("2")(registry, token))
         wait_for_line(member, "waiting for 1 more")
-        waiting = told_alike(member)
+        waiting = normalised_lines(member)
         member.kill()
         shutil.rmtree(member.data_dir)
         member.launch()
-        assert member.wait_exit(SAID_S) == 1
-        told.append([line.replace(token, "<token>") for line in [*waiting, *told_alike(member)]])
+        assert member.wait_exit(LOG_DEADLINE_S) == 1
+        told.append(
+            [line.replace(token, "<token>") for line in [*waiting, *normalised_lines(member)]]
+        )
     assert told[0] == told[1]
     assert any("has previously registered" in line for line in told[0])
 
 
-def test_who_cannot_reach_the_registry_tries_again_and_joins_when_it_can(
-    tmp_path: Path, started: Started
-) -> None:
-    """Through a proxy that does not listen, too."""
+def test_a_member_retries_until_the_registry_is_reachable(tmp_path: Path, started: Started) -> None:
+    """This also holds if the discovery proxy is not listening yet."""
     registry = Member(Kind.ETCDPY, tmp_path / "late")
     started.stack.enter_context(registry)
     registry.start()
@@ -200,7 +201,9 @@ def test_who_cannot_reach_the_registry_tries_again_and_joins_when_it_can(
     for member in alone + proxied:
         wait_for_line(member, "retrying in 2s")
     for members in (alone, proxied):
-        said = ["\n".join(told_alike(member)).partition("retrying in 2s")[0] for member in members]
+        said = [
+            "\n".join(normalised_lines(member)).partition("retrying in 2s")[0] for member in members
+        ]
         assert said[0].replace("etcdpy", "etcd") == said[1]
         assert "connection refused" in said[0]
     registry.start()
@@ -208,20 +211,20 @@ def test_who_cannot_reach_the_registry_tries_again_and_joins_when_it_can(
         member.wait_ready()
 
 
-def test_a_registry_that_says_nothing_is_given_up(started: Started) -> None:
+def test_a_request_to_a_silent_registry_times_out(started: Started) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}/x"
         members = [started.member(kind, "--discovery", url, EXIT) for kind in Kind]
-        assert [member.wait_exit(SAID_S) for member in members] == [1, 1]
-    ours, theirs = map(told_alike, members)
+        assert [member.wait_exit(LOG_DEADLINE_S) for member in members] == [1, 1]
+    ours, theirs = map(normalised_lines, members)
     assert ours == theirs
 
 
 @pytest.mark.parametrize("registry_kind", list(Kind))
-def test_three_meet_and_the_fourth_finds_it_full(
+def test_three_members_form_a_cluster_and_a_fourth_finds_it_full(
     tmp_path: Path, started: Started, registry_kind: Kind
 ) -> None:
-    """Real members at our registry, ours at a real one."""
+    """etcd members use an etcdpy registry, and etcdpy members use an etcd registry."""
     options = ["--discovery-service"] if registry_kind is Kind.ETCDPY else []
     registry = Member(registry_kind, tmp_path / "registry", *options)
     started.stack.enter_context(registry)
@@ -243,13 +246,13 @@ def test_three_meet_and_the_fourth_finds_it_full(
         member.wait_ready()
     assert names_of_cluster(members[0]) == [f"m{number}" for number in range(SIZE)]
     wrote = members[0].request("PUT", f"{KEYS}/x", {"value": "1"})
-    # Three records, three names, the version: 2N+1; the user's first write is the next.
+    # Bootstrap writes three records, three names and the version (2N+1). The user's write is next.
     assert wrote.index == 2 * SIZE + 2
     fourth = started.member(kind, "--discovery", url, EXIT, name="m4")
-    assert fourth.wait_exit(SAID_S) == 1
+    assert fourth.wait_exit(LOG_DEADLINE_S) == 1
     said = "failed to join discovery cluster (discovery: cluster is full)"
     assert any(said in line for line in lines_of(fourth))
-    # Who has data needs no registry any more.
+    # A member with data no longer needs the registry.
     registry.kill()
     members[0].stop()
     members[0].start()
@@ -257,12 +260,12 @@ def test_three_meet_and_the_fourth_finds_it_full(
 
 
 def names_of_cluster(member: Member) -> list[str]:
-    with Connection(member.client_url, SAID_S) as connection:
+    with Connection(member.client_url, LOG_DEADLINE_S) as connection:
         answer = connection.request("GET", "/v2/members")
     return sorted(listed["name"] for listed in json.loads(answer.body)["members"])
 
 
-# Domains
+# DNS discovery
 
 
 @pytest.fixture
@@ -270,7 +273,7 @@ def names(tmp_path: Path) -> Iterator[NameServer]:
     directory = tmp_path / "names"
     directory.mkdir()
     with NameServer(directory) as server:
-        server.private("true")  # skips where processes cannot be given a server of their own
+        server.private("true")  # skips if processes cannot be given a private DNS server
         yield server
 
 
@@ -284,10 +287,10 @@ def list_members(
 
 
 @pytest.mark.parametrize("kind", [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=pytest.mark.soak)])
-def test_three_meet_at_a_domain_and_trust_who_is_certified_for_it(
+def test_dns_discovery_trusts_peers_with_a_certificate_for_the_domain(
     tmp_path: Path, names: NameServer, kind: Kind
 ) -> None:
-    """Without a peer CA the system's authorities count, and the name is the domain."""
+    """Without a peer CA, the system's CAs are trusted and the certificate must name the domain."""
     authority = Authority(tmp_path)
     pair = authority.issue("server", dns=(DOMAIN,), ips=(), usages=(SERVER_AUTH,))
     with ExitStack() as stack:
@@ -315,8 +318,8 @@ def test_three_meet_at_a_domain_and_trust_who_is_certified_for_it(
         assert own in members[0].log_text()
 
 
-def test_records_for_http_count_as_well(tmp_path: Path, names: NameServer) -> None:
-    """Of etcd 3.4 they do not, against its own documentation."""
+def test_srv_records_for_http_are_used_too(tmp_path: Path, names: NameServer) -> None:
+    """etcd 3.4 ignores them, contrary to its documentation."""
     with ExitStack() as stack:
         members = [
             DiscoveryMember(
@@ -337,7 +340,7 @@ def test_records_for_http_count_as_well(tmp_path: Path, names: NameServer) -> No
 
 
 SSL = f"_etcd-server-ssl._tcp.{DOMAIN}"
-#: Records, by which both find nobody, or not themselves.
+#: SRV records in which a member finds no peers, or does not find itself.
 RECORDS: dict[str, list[tuple[str, str, str]]] = {
     "nothing": [],
     "no record": [(SSL, "A", "127.0.0.1")],
@@ -366,7 +369,7 @@ SERVER_FAILS = "a server that fails"
         *("no record", "another scheme", "a target without an address"),
     ),
 )
-def test_records_of_no_use_are_refused_in_etcds_words(
+def test_unusable_srv_records_get_etcds_error_messages(
     names: NameServer, started: Started, case: str
 ) -> None:
     told = []
@@ -384,9 +387,9 @@ def test_records_of_no_use_are_refused_in_etcds_words(
         for name, kind_of_record, value in RECORDS.get(case, []):
             names.add(name, kind_of_record, value.format(port=member.peer_port))
         member.launch()
-        assert member.wait_exit(SAID_S) == 1, member.log_tail()
-        # Where etcd has a reason for https and one for http, ours is the one that matters.
-        told.append([line.partition("; ")[0] for line in told_alike(member)])
+        assert member.wait_exit(LOG_DEADLINE_S) == 1, member.log_tail()
+        # etcd gives one reason for https and one for http; we give only the relevant one.
+        told.append([line.partition("; ")[0] for line in normalised_lines(member)])
     ours, theirs = told
     assert ours == theirs
     assert ours

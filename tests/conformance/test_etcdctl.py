@@ -1,7 +1,7 @@
-"""`ETCDCTL_API=2 etcdctl`, unchanged, against etcdpy and the real etcd.
+"""Unmodified `ETCDCTL_API=2 etcdctl` against etcdpy and the real etcd.
 
-What is asserted here was printed by etcdctl 3.4.23 in front of etcd 3.4.23; the last test has both
-servers answer one long session and compares all that was printed.
+Most tests are imported from `etcdctl_suite`. The one here runs a long session against both servers
+and compares all output.
 """
 
 import pytest
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.needs("etcdctl")
 
 @pytest.mark.live
 @pytest.mark.soak
-def test_a_session_prints_the_same_on_both(launch_etcdpy: Launcher) -> None:
+def test_a_session_prints_the_same_on_etcdpy_and_etcd(launch_etcdpy: Launcher) -> None:
     ours = launch_etcdpy().start()
     reference = launch_etcdpy(kind=Kind.ETCD).start()
     expected, got = transcript_alone(Ctl(reference)), transcript_alone(Ctl(ours))

@@ -1,4 +1,4 @@
-"""Logging, TLS and proxy flags have their effect on a process, and on etcd's where it has them."""
+"""Logging, TLS and proxy flags take effect on a real process, and on etcd if it has them."""
 
 import json
 import re

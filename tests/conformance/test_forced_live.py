@@ -1,4 +1,4 @@
-"""`--force-new-cluster` beside etcd's: of three members one goes on alone, and is joined again.
+"""`--force-new-cluster`, compared with etcd: one of three members continues, and new ones join.
 
 The steps are those of docs/disaster-recovery.md. The survivor is stopped, not killed: etcd
 would drop the last write of one that was killed, and we keep it (docs/differences.md).
@@ -16,7 +16,7 @@ from tests.conformance.cluster_side_by_side import (
     Ask,
     Side,
     Sides,
-    assert_farewell,
+    assert_exits_after_removal,
     running_clusters,
     wait_for_index,
 )
@@ -31,9 +31,9 @@ WRITES = (
     ("PUT", "/v2/keys/a", {"value": "new", "prevValue": "old"}),
 )
 WRITTEN = FRESH_INDEX + len(WRITES)
-#: Each removal counts twice, and who starts publishes itself.
+#: Each removal raises the index by two, and the starting member publishes its attributes.
 ALONE = WRITTEN + 2 * 2 + 1
-#: What the members answer of their data, at any time: the keys, and what happened.
+#: Reads of the keys and the event history, whose responses must never change.
 READS = (
     "/v2/keys/?recursive=true&sorted=true",
     "/v2/keys/?recursive=true&sorted=true&quorum=true",
@@ -54,49 +54,49 @@ def sides(tmp_path: Path) -> Iterator[Sides]:
 
 
 def lose_majority(side: Side) -> None:
-    """Kill the leader and another; the third ends by itself, and gets the leader's part."""
+    """Kill the leader and a follower, stop the third member, and give it the alias "leader"."""
     left = side["a"]
     wait_for_index(left, WRITTEN)
     for part in ("leader", "b"):
         side[part].kill()
     left.stop()
-    side.cast = {"leader": left, "former": side["leader"], "b": side["b"]}
+    side.aliases = {"leader": left, "former": side["leader"], "b": side["b"]}
     side.cluster.removed += [side["former"], side["b"]]
     side.cluster.members = [left]
 
 
 def start(sides: Sides, *options: str) -> None:
-    """Start the members that are left, with these flags beside their usual ones."""
+    """Start the remaining members with these extra flags."""
     for side in sides:
         side["leader"].options = (*side.cluster.options, *options)
         side["leader"].launch()
     sides.both(lambda side: side.cluster.wait_ready())
 
 
-def assert_all_is_there(sides: Sides, *parts: str) -> None:
-    """Assert that members have kept every key and every event, alike on both."""
+def assert_data_is_kept(sides: Sides, *parts: str) -> None:
+    """Assert that the members of both clusters have kept every key and every event."""
     answers = sides.ask_all(*(Ask(part, "GET", path) for part in parts for path in READS))
     assert [answer[:3] for answer in answers] == ["200"] * len(answers)
     assert all('"value":"new"' in answers[at] for at in range(0, len(answers), len(READS)))
 
 
 def assert_alone(sides: Sides, ids: tuple[str, str]) -> None:
-    """Assert that the member lists only itself, with the id that it had."""
+    """Assert that the member lists only itself, with its original ID."""
     for side, member_id in zip(sides, ids, strict=True):
         (listed,) = side["leader"].request("GET", MEMBERS).json()["members"]
         assert listed["id"] == member_id
-    sides.assert_faces_alike()
+    sides.assert_same_status()
 
 
 def join(sides: Sides) -> None:
-    """Have new members join."""
-    sides.both(lambda side: side.cast.update(new=side.cluster.add()))
+    """Add and start new members."""
+    sides.both(lambda side: side.aliases.update(new=side.cluster.add()))
     sides.each(lambda side: side["new"].launch())
     sides.both(lambda side: side.cluster.wait_ready())
 
 
 @pytest.mark.soak
-def test_one_of_three_goes_on_alone_and_is_joined_again(sides: Sides) -> None:
+def test_one_survivor_forms_a_new_cluster_that_others_join(sides: Sides) -> None:
     ids, cluster_ids = sides.each(lambda side: side["a"].id), sides.each(cluster_id)
     sides.each(lose_majority)
     start(sides, "--force-new-cluster")
@@ -105,25 +105,25 @@ def test_one_of_three_goes_on_alone_and_is_joined_again(sides: Sides) -> None:
         assert line in side["leader"].log_text()
         assert cluster_id(side) == its_cluster
     assert_alone(sides, ids)
-    assert_all_is_there(sides, "leader")
+    assert_data_is_kept(sides, "leader")
     answer = sides.ask("leader", "PUT", "/v2/keys/alone", {"value": "1"})
     assert answer.startswith(f"201 application/json index={ALONE + 1} ")
 
     sides.each(lambda side: side["leader"].stop())
     start(sides)  # without the flag
     assert_alone(sides, ids)
-    assert_all_is_there(sides, "leader")
+    assert_data_is_kept(sides, "leader")
 
     join(sides)
     sides.ask("new", "PUT", "/v2/keys/both", {"value": "1"})
-    sides.assert_faces_alike()
-    assert_all_is_there(sides, "leader", "new")
+    sides.assert_same_status()
+    assert_data_is_kept(sides, "leader", "new")
 
-    # Who was lost is so for good.
+    # The lost members cannot rejoin.
     sides.each(lambda side: side["b"].launch())
-    sides.each(lambda side: assert_farewell(side, "b"))
+    sides.each(lambda side: assert_exits_after_removal(side, "b"))
 
 
 def cluster_id(side: Side) -> str:
-    """Return the cluster's id, as any member that runs shows it."""
+    """Return the cluster ID that a running member reports."""
     return side.cluster.request_any("GET", MEMBERS).headers["x-etcd-cluster-id"]

@@ -1,4 +1,4 @@
-"""`gateway start` beside the real etcd's: what is refused, found, passed on, and said.
+"""`gateway start`, compared with etcd's: errors, endpoint discovery, forwarding and logs.
 
 Source: spec/v2/cluster.md section 10.
 """
@@ -34,7 +34,7 @@ pytestmark = [
 
 DEADLINE_S = 30.0
 OWN = "127.0.0.1:23790"
-#: Lines that ours has not: its command line, and that it has told systemd.
+#: Lines that only etcd logs: its command line and its systemd notification.
 ECHO = re.compile(r'.*"msg":"(Running: |[a-z ]+ init daemon)".*\n')
 REFUSED = [
     "start --foo",
@@ -71,11 +71,13 @@ def command(kind: Kind) -> list[str]:
     return [word for word in kind.command() if word != "--enable-v2"] + ["gateway"]
 
 
-def test_what_is_refused_is_refused_in_etcds_words() -> None:
+def test_invalid_flags_get_etcds_error_messages() -> None:
     with ThreadPoolExecutor(2) as pool:
-        theirs = list(pool.map(ask, ([*command(Kind.ETCD), *line.split()] for line in REFUSED)))
+        theirs = list(
+            pool.map(run_command, ([*command(Kind.ETCD), *line.split()] for line in REFUSED))
+        )
     wanted = dict(zip(REFUSED, theirs, strict=True))
-    found = {line: ask_ours(line) for line in REFUSED}
+    found = {line: run_our_command(line) for line in REFUSED}
     assert found == wanted
 
 
@@ -83,13 +85,13 @@ def test_what_is_refused_is_refused_in_etcds_words() -> None:
     "flag", ["--endpoints=no.test:1", "--listen-addr=no.test:1", "--discovery-srv=no.test"]
 )
 @pytest.mark.soak
-def test_unknown_names_are_refused_in_etcds_words(names: NameServer, flag: str) -> None:
-    ours, theirs = (ask(names.private(*command(kind), "start", flag)) for kind in Kind)
+def test_unknown_names_get_etcds_error_messages(names: NameServer, flag: str) -> None:
+    ours, theirs = (run_command(names.private(*command(kind), "start", flag)) for kind in Kind)
     assert ours == theirs
     assert ours[0] == 1
 
 
-def ask(words: list[str]) -> tuple[int, str, str]:
+def run_command(words: list[str]) -> tuple[int, str, str]:
     done = subprocess.run(
         words,
         capture_output=True,
@@ -100,7 +102,7 @@ def ask(words: list[str]) -> tuple[int, str, str]:
     return done.returncode, done.stdout, in_3_5_wording(ECHO.sub("", done.stderr))
 
 
-def ask_ours(line: str) -> tuple[int, str, str]:
+def run_our_command(line: str) -> tuple[int, str, str]:
     """Return our command's output without the example in its help, which etcd does not have."""
     out, err = io.StringIO(), io.StringIO()
     with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
@@ -134,7 +136,7 @@ class Gateway:
             )
 
     def lines(self) -> list[dict[str, Any]]:
-        """Return what it has said, without what is its own."""
+        """Return the log lines without instance-specific details."""
         said = [json.loads(line) for line in ECHO.sub("", self.log_path.read_text()).splitlines()]
         for line in said:
             assert isinstance(line.pop("ts"), float) or self.kind is Kind.ETCD
@@ -144,10 +146,10 @@ class Gateway:
         return said
 
     def wait_for(self, text: str) -> None:
-        def is_said() -> bool:
+        def is_logged() -> bool:
             return text in self.log_path.read_text() or self.process.poll() is not None
 
-        wait_until(is_said, DEADLINE_S, f"{text!r} in {self.log_path.read_text()}")
+        wait_until(is_logged, DEADLINE_S, f"{text!r} in {self.log_path.read_text()}")
         assert text in self.log_path.read_text()
 
 
@@ -155,7 +157,7 @@ class Gateway:
 def gateways(
     directory: Path, *flags: str, names: NameServer | None = None
 ) -> Iterator[Sequence[Gateway]]:
-    """Run one of each kind, ours first."""
+    """Run a gateway of each kind, etcdpy's first."""
     both = [Gateway(kind, directory, *flags, names=names) for kind in Kind]
     try:
         for gateway in both:
@@ -168,14 +170,14 @@ def gateways(
     assert codes == [-15, -15]
 
 
-def ask_through(gateway: Gateway, member: Member) -> int:
+def read_through(gateway: Gateway, member: Member) -> int:
     """Return the status of a read through a gateway."""
     through = Member(member.kind, member.directory)
     through.client_port = gateway.port
     return through.request("GET", "/v2/keys/").status
 
 
-def test_a_member_is_reached_left_out_and_reached_again(tmp_path: Path) -> None:
+def test_an_endpoint_is_deactivated_while_down_and_then_reactivated(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path / "m") as member:
         member.start()
         dead = f"127.0.0.1:{free_port()}"
@@ -184,18 +186,18 @@ def test_a_member_is_reached_left_out_and_reached_again(tmp_path: Path) -> None:
         with gateways(tmp_path, *flags) as both:
             for gateway in both:
                 for _ in range(3):
-                    assert ask_through(gateway, member) == 200
+                    assert read_through(gateway, member) == 200
                 gateway.wait_for("deactivated endpoint")
             member.kill()
             for gateway in both:
                 with pytest.raises(OSError):  # noqa: PT011 - closed or reset
-                    ask_through(gateway, member)
-            for gateway in both:  # else only one of them might try while nobody is there
+                    read_through(gateway, member)
+            for gateway in both:  # otherwise only one gateway might retry while the member is down
                 gateway.wait_for(f'(stay inactive for another interval)","address":"{alive}"')
             member.start()
             for gateway in both:
                 gateway.wait_for('"msg":"activated"')
-                assert ask_through(gateway, member) == 200
+                assert read_through(gateway, member) == 200
             ours, theirs = (gateway.lines() for gateway in both)
         kinds = [{json.dumps(line, sort_keys=True) for line in lines} for lines in (ours, theirs)]
         assert kinds[0] == kinds[1]
@@ -207,12 +209,12 @@ def names(tmp_path: Path) -> Iterator[NameServer]:
     directory = tmp_path / "names"
     directory.mkdir()
     with NameServer(directory) as server:
-        server.private("true")  # skips where processes cannot be given a server of their own
+        server.private("true")  # skips if processes cannot be given a private DNS server
         server.add(f"n.{DOMAIN}", "A", "127.0.0.1")
         yield server
 
 
-def test_a_domain_names_endpoints_by_priority(tmp_path: Path, names: NameServer) -> None:
+def test_srv_records_select_endpoints_by_priority(tmp_path: Path, names: NameServer) -> None:
     with Member(Kind.ETCD, tmp_path / "m") as member:
         member.start()
         near, far = member.client_port, free_port()
@@ -221,7 +223,7 @@ def test_a_domain_names_endpoints_by_priority(tmp_path: Path, names: NameServer)
         flags = ("--discovery-srv", DOMAIN, "--discovery-srv-name=x", "--insecure-discovery")
         with gateways(tmp_path, *flags, names=names) as both:
             for gateway in both:
-                assert [ask_through(gateway, member) for _ in range(3)] == [200] * 3
+                assert [read_through(gateway, member) for _ in range(3)] == [200] * 3
             ours, theirs = (gateway.lines() for gateway in both)
         assert ours == theirs
         assert ours[-1]["endpoints"] == [f"n.{DOMAIN}.:{near}", f"n.{DOMAIN}.:{far}"]
@@ -231,8 +233,8 @@ def is_serving(member: Member) -> bool:
     return "ready to serve" in member.log_text()
 
 
-def test_of_a_domain_only_the_proven_are_used(tmp_path: Path, names: NameServer) -> None:
-    """Ours asks for a certificate for the domain, of etcd's a connection is enough."""
+def test_only_verified_srv_endpoints_are_used(tmp_path: Path, names: NameServer) -> None:
+    """etcdpy requires a certificate for the domain, whereas etcd only needs to connect."""
     authority = Authority(tmp_path)
     pair = authority.issue("good", dns=(DOMAIN,), ips=("127.0.0.1",), usages=(SERVER_AUTH,))
     stranger = authority.issue("bad", dns=("other.test",), usages=(SERVER_AUTH,))

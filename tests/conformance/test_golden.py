@@ -1,7 +1,8 @@
-"""Every recorded scenario, over real sockets, against etcdpy and against etcd itself.
+"""Replays every recorded v2 scenario over real sockets, against etcdpy and against etcd.
 
-`faces` is etcdpy's HTTP server over a bare tree in this process, `etcdpy` the whole program, `etcd`
-the real one: it must answer as recorded too, or the harness is at fault.
+There are three servers: `faces` is etcdpy's HTTP server over a bare tree in this process, `etcdpy`
+is the whole program, and `etcd` is the real one. If etcd differs from a recording, the harness is
+at fault.
 """
 
 from collections.abc import Iterable, Iterator
@@ -21,10 +22,10 @@ from tests.http.server import ServerThread
 pytestmark = pytest.mark.etcd_3_4
 
 SCENARIOS = transcript.load()
-#: Those that only fit on a member of their own; the others are in `test_cluster_golden` as well.
+#: Scenarios that need a new member. The others also run in `test_cluster_golden`.
 FRESH_ONLY = {"auth_guest_denied", "index_accounting", "response_framing"}
 SOME = {*[*SCENARIOS][::5], *FRESH_ONLY}
-#: What each server plays outside the soak, in which all play all.
+#: The scenarios that each server replays outside the soak, which replays all of them.
 SHORT = {
     "faces": set(SCENARIOS),
     "etcdpy": SOME,
@@ -44,7 +45,7 @@ CASES = [case(scenario, server) for scenario in SCENARIOS for server in SHORT]
 
 @contextmanager
 def running(server: str, directory: Path) -> Iterator[Player]:
-    """Run a fresh server and yield who plays to it."""
+    """Run a new server, and yield a player that is connected to it."""
     if server == "faces":
         with ServerThread() as thread:
             yield Player(thread.port, sleep=thread.pass_time)
@@ -66,12 +67,12 @@ def test_scenario(scenario: str, server: str, tmp_path: Path) -> None:
         compare(steps, player.play(steps))
 
 
-def test_the_listed_differences_are_differences() -> None:
+def test_the_listed_differences_still_exist() -> None:
     changed = [name for name, s in SCENARIOS.items() if differences.expected(s) != s]
     assert changed == ["index_accounting"]
 
 
-def test_a_recording_for_each_kind_has_every_kind() -> None:
+def test_the_short_selection_covers_every_kind_of_request() -> None:
     def kinds(scenarios: Iterable[str]) -> set[str]:
         steps = [step for name in scenarios for step in SCENARIOS[name]]
         return {step.get("op") or step["request"]["method"] for step in steps}
@@ -79,7 +80,7 @@ def test_a_recording_for_each_kind_has_every_kind() -> None:
     assert kinds(transcript.EACH_KIND) == kinds(SCENARIOS) - {"repeat"}
 
 
-def test_the_recordings_are_whole() -> None:
+def test_the_recordings_are_complete() -> None:
     steps = [step for steps in SCENARIOS.values() for step in steps]
     assert len(SCENARIOS) == 66
     assert sum("request" in step for step in steps) == 942

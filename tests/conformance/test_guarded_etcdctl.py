@@ -1,7 +1,7 @@
-"""`ETCDCTL_API=2 etcdctl` in front of a member with client TLS, verified clients and auth on.
+"""`ETCDCTL_API=2 etcdctl` against a member with mutual TLS and authentication.
 
-What the tests of `test_etcdctl` hold of a member that anybody may ask holds of this one: they run
-here again, with certificate and password; all but those of keys and watches only in the soak.
+The tests in `etcdctl_suite` run again with a certificate and a password. Only those for keys and
+watches run outside the soak.
 """
 
 import pytest
@@ -43,7 +43,9 @@ class TestClusterGuarded(_etcdctl.TestCluster):
 
 @pytest.mark.live
 @pytest.mark.soak
-def test_a_session_prints_the_same_on_both_guarded(launch_etcdpy: Launcher) -> None:
+def test_a_session_with_credentials_prints_the_same_on_etcdpy_and_etcd(
+    launch_etcdpy: Launcher,
+) -> None:
     ours = launch_etcdpy().start()
     reference = launch_etcdpy(kind=Kind.ETCD).start()
     expected, got = transcript_alone(Ctl(reference)), transcript_alone(Ctl(ours))

@@ -1,7 +1,7 @@
-"""The recordings, asked of members with client TLS, verified clients and auth on.
+"""Replays the v2 recordings on members with mutual TLS and authentication.
 
-What auth stores moves every index by the same distance.  That nothing else is moved is what the
-real etcd shows, which is asked in the same way in the soak.
+The stored users and roles shift every index by the same offset. The soak runs the same tests on the
+real etcd, which confirms that nothing else changes.
 """
 
 from base64 import b64encode
@@ -21,16 +21,16 @@ from tests.harness.secure import Files
 __all__ = ["files", "kind", "member"]
 
 SCENARIOS = transcript.load()
-del SCENARIOS["auth_guest_denied"]  # there are users already
-del SCENARIOS["response_framing"]  # whether there are chunks depends on how long indexes are
+del SCENARIOS["auth_guest_denied"]  # these members already have users
+del SCENARIOS["response_framing"]  # chunking depends on the number of digits in the indexes
 
 
-#: Every other one of these is played outside the soak.  Expiry does not depend on the user.
+#: Every second one of these runs outside the soak. Expiry does not depend on the user.
 QUICK = [name for name in transcript.EACH_KIND if not transcript.has_sleep(SCENARIOS[name])]
 
 
-def some(chosen: Collection[str]) -> list[Any]:
-    """Return all recordings, those that are not chosen for the soak."""
+def cases(chosen: Collection[str]) -> list[Any]:
+    """Return all recordings, marking those that are not in `chosen` as soak tests."""
     return [
         pytest.param(name, marks=[] if name in chosen else [pytest.mark.soak]) for name in SCENARIOS
     ]
@@ -40,13 +40,14 @@ HEADERS = {"Authorization": f"Basic {b64encode(LOGIN.encode()).decode()}"}
 
 
 def play(member: AuthMember, scenario: str) -> None:
-    """Play a recording, from an empty tree to an empty tree, and compare."""
+    """Replay a recording on an empty tree, compare the responses, and empty the tree again."""
     steps = SCENARIOS[scenario]
     listed = member.request("GET", "/v2/members").json()["members"]
     (own,) = [each["id"] for each in listed if each["name"] == member.name]
     distance = later.begin(member, own)
     player = Player(member.client_port, tls=member.clients_tls, headers=HEADERS)
-    if member.kind is Kind.ETCD:  # by root's certificate: a password costs etcd 60 ms each time
+    # Authenticate with root's certificate, because etcd takes 60 ms to check a password..
+    if member.kind is Kind.ETCD:
         player = Player(member.client_port, tls=member.tls)
     recorded = of_this_etcd(steps) if member.kind is Kind.ETCD else differences.expected(steps)
     try:
@@ -57,7 +58,7 @@ def play(member: AuthMember, scenario: str) -> None:
         later.clear(member, steps)
 
 
-@pytest.mark.parametrize("scenario", some(QUICK[::2]))
+@pytest.mark.parametrize("scenario", cases(QUICK[::2]))
 def test_scenario_guarded(scenario: str, member: Member) -> None:
     assert isinstance(member, AuthMember)
     play(member, scenario)
@@ -65,7 +66,7 @@ def test_scenario_guarded(scenario: str, member: Member) -> None:
 
 @pytest.fixture(scope="module")
 def three(files: Files, tmp_path_factory: pytest.TempPathFactory) -> Iterator[AuthCluster]:
-    """Three members that all recordings share, guarded on the side of members too."""
+    """A three-member cluster that all recordings share, with TLS between the peers too."""
     directory = tmp_path_factory.mktemp("three")
     with AuthCluster(Kind.ETCDPY, directory, 3, files=files) as cluster:
         yield cluster.start()

@@ -1,7 +1,7 @@
-"""python-etcd 0.4.5 in front of a member with client TLS, verified clients and auth on.
+"""python-etcd 0.4.5 against a member with mutual TLS and authentication.
 
-What the tests of `test_python_etcd` hold of a member that anybody may ask holds of this one: they
-run here again, with certificate and password, those that wait and restart in the soak.
+The tests in `python_etcd_suite` run again with a certificate and a password. Those that wait or
+restart a member run only in the soak.
 """
 
 import pytest
@@ -40,7 +40,7 @@ pytestmark = pytest.mark.filterwarnings(
 
 @pytest.fixture
 def reads_of_three() -> dict[str, int]:
-    """See `python_etcd_suite`: each request finds the switch of auth and its user."""
+    """Overrides the suite's fixture: each request also reads the auth setting and its user."""
     return {"getsSuccess": 1 + 3 + 3}
 
 

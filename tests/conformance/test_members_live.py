@@ -1,6 +1,6 @@
-"""The same changes of members to a single etcdpy and to a single etcd, to the byte.
+"""Sends the same membership changes to one etcdpy and one etcd, and compares byte for byte.
 
-`@id` and `@url` in a request stand for the asked member's own id and peer URL, which differ.
+In a request, `@id` and `@url` stand for the receiving member's own ID and peer URL.
 """
 
 import random
@@ -28,7 +28,7 @@ OTHER = b'{"peerURLs":["http://other.example:1"]}'
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    """Two members that lose no quorum: nothing is added to them."""
+    """Two shared single members. No test adds to them, so they keep their quorum."""
     with running_pair(tmp_path_factory.mktemp("members")) as both:
         yield both
 
@@ -40,7 +40,7 @@ def listed(member: Member) -> list[dict[str, object]]:
 
 
 class Ask(NamedTuple):
-    """One request; `cut` bytes of it are never sent."""
+    """One request, whose last `cut` bytes are never sent."""
 
     method: bytes
     target: bytes
@@ -50,8 +50,8 @@ class Ask(NamedTuple):
     cut: int = 0
 
 
-class Asker:
-    """Asks both members of a pair the same thing, each in its own name."""
+class PairClient:
+    """Sends a request to both members of a pair, filling in each one's own ID and URL."""
 
     def __init__(self, pair: Pair, *, keeps_quorum: bool = True) -> None:
         self._keeps_quorum = keeps_quorum
@@ -59,7 +59,7 @@ class Asker:
         self._ids = [str(listed(member)[0]["id"]).encode() for member in self.members]
 
     def __call__(self, ask: Ask) -> tuple[str, str]:
-        """Return what etcdpy and etcd answer."""
+        """Return the responses of etcdpy and etcd."""
         if self._keeps_quorum:
             wait_until_reconfigurable(self.members[1])
         ours, theirs = (
@@ -69,7 +69,7 @@ class Asker:
         return ours, theirs
 
     def listed(self) -> tuple[str, str]:
-        """Return both lists of members, without what differs between any two."""
+        """Return both member lists, normalised."""
         return self(Ask(b"GET", MEMBERS))
 
 
@@ -83,11 +83,11 @@ def _answer(member: Member, ask: Ask) -> str:
 
 
 @pytest.fixture(scope="module")
-def asker(pair: Pair) -> Asker:
-    return Asker(pair)
+def asker(pair: Pair) -> PairClient:
+    return PairClient(pair)
 
 
-# What is refused before the cluster is asked
+# Requests that are rejected before they are proposed
 
 TYPES = {
     "none": b"",
@@ -129,8 +129,8 @@ TARGETS = (
 
 @pytest.mark.parametrize("kind", TYPES)
 @pytest.mark.parametrize(("method", "target"), [(b"POST", MEMBERS), (b"PUT", OWN)])
-def test_media_types_are_judged_alike(
-    asker: Asker, method: bytes, target: bytes, kind: str
+def test_media_types_are_validated_as_in_etcd(
+    asker: PairClient, method: bytes, target: bytes, kind: str
 ) -> None:
     ours, theirs = asker(Ask(method, target, TYPES[kind], b"{}"))
     assert ours == theirs
@@ -139,8 +139,8 @@ def test_media_types_are_judged_alike(
 @parametrize_batched("target", TARGETS)
 @pytest.mark.parametrize("method", [b"POST", b"PUT", b"DELETE", b"HEAD", b"PATCH"])
 @pytest.mark.parametrize("headers", [JSON, b""])
-def test_targets_are_judged_alike(
-    asker: Asker, method: bytes, target: bytes, headers: bytes
+def test_paths_are_validated_as_in_etcd(
+    asker: PairClient, method: bytes, target: bytes, headers: bytes
 ) -> None:
     ours, theirs = asker(Ask(method, target, headers, b'{"peerURLs":["http://a:1/"]}'))
     assert ours == theirs
@@ -170,7 +170,9 @@ BODIES = (
 
 @pytest.mark.parametrize("body", BODIES)
 @pytest.mark.parametrize(("method", "target"), [(b"POST", MEMBERS), (b"PUT", OWN)])
-def test_bodies_are_judged_alike(asker: Asker, method: bytes, target: bytes, body: bytes) -> None:
+def test_bodies_are_validated_as_in_etcd(
+    asker: PairClient, method: bytes, target: bytes, body: bytes
+) -> None:
     ours, theirs = asker(Ask(method, target, body=body))
     assert ours.startswith("HTTP/1.1 400 ")
     assert ours == theirs
@@ -200,7 +202,9 @@ WAYS = {
 @parametrize_batched("case", HEADS)
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("cut", [0, 1, 2])
-def test_bodies_arrive_alike(asker: Asker, case: str, way: str, cut: int) -> None:
+def test_body_framing_is_handled_as_in_etcd(
+    asker: PairClient, case: str, way: str, cut: int
+) -> None:
     ask = HEADS[case]
     extra, body = WAYS[way]
     if b"chunked" in extra:  # what follows the head is in `extra`, which must stay last
@@ -210,7 +214,7 @@ def test_bodies_arrive_alike(asker: Asker, case: str, way: str, cut: int) -> Non
     assert ours == theirs
 
 
-# What the cluster decides
+# Requests that are proposed to the cluster
 
 CHANGES = {
     "update of nobody": (Ask(b"PUT", MEMBERS + b"/abc", body=OTHER), 404),
@@ -236,7 +240,9 @@ CHANGES = {
 
 @pytest.mark.parametrize("case", CHANGES)
 @pytest.mark.parametrize("is_last", [True, False])
-def test_changes_are_answered_alike(asker: Asker, case: str, is_last: bool) -> None:
+def test_changes_get_the_same_responses_as_from_etcd(
+    asker: PairClient, case: str, is_last: bool
+) -> None:
     ask, status = CHANGES[case]
     ours, theirs = asker(ask._replace(is_last=is_last))
     assert theirs.startswith(f"HTTP/1.1 {status} ")
@@ -245,8 +251,8 @@ def test_changes_are_answered_alike(asker: Asker, case: str, is_last: bool) -> N
     assert ours_listed == theirs_listed
 
 
-def test_an_answer_without_a_body_keeps_an_old_connection(asker: Asker) -> None:
-    """HTTP/1.0 asks for a length before a connection is kept, but not where there is no body."""
+def test_a_response_without_a_body_keeps_an_http_1_0_connection_open(asker: PairClient) -> None:
+    """HTTP/1.0 keep-alive requires a Content-Length, unless the response has no body."""
     answers = []
     for member in asker.members:
         body = b'{"peerURLs":["%b"]}' % member.peer_url.encode()
@@ -277,7 +283,7 @@ COUNTED = (
 
 
 @pytest.mark.parametrize("ask", COUNTED, ids=range(len(COUNTED)))
-def test_changes_move_counters_and_index_alike(asker: Asker, ask: Ask) -> None:
+def test_changes_advance_the_counters_and_the_index_as_in_etcd(asker: PairClient, ask: Ask) -> None:
     before = [_counted(member) for member in asker.members]
     asker(ask)
     after = [_counted(member) for member in asker.members]
@@ -296,7 +302,7 @@ def _counted(member: Member) -> dict[str, int]:
     return stats | {"index": member.request("GET", "/v2/keys/").index}
 
 
-def test_a_refusal_by_the_cluster_is_logged_alike(asker: Asker) -> None:
+def test_a_rejected_change_is_logged_as_in_etcd(asker: PairClient) -> None:
     asker(Ask(b"DELETE", OWN))
     for member in asker.members:
         text = member.log_text()
@@ -307,7 +313,7 @@ def test_a_refusal_by_the_cluster_is_logged_alike(asker: Asker) -> None:
         assert f" E | etcdserver/api/etcdhttp: {NOT_STARTED}\n" in text
 
 
-# Bodies that nobody thought of
+# Randomly mutated bodies
 
 SEEDS = (
     b'{"peerURLs":["http://a:1"]}',
@@ -331,7 +337,7 @@ PIECES = (
     *(b"%zz", b"%ff", b"//", b"[::1]", b"%25en0", b"\\n", b'\\"', b"\\\\", b"unix:", b"u:p@"),
 )
 BODIES_PER_SEED = 400
-#: No member can advertise such a URL; docs/differences.md has it.
+#: No member can advertise such a URL; see docs/differences.md.
 SOCKET_REFUSED = re.compile(r'(host:port\\"|contain a path): unixs?:')
 
 
@@ -355,7 +361,7 @@ def mutate(rng: random.Random) -> bytes:
 
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.soak
-def test_mutated_bodies_are_judged_alike(asker: Asker, seed: int) -> None:
+def test_mutated_bodies_are_validated_as_in_etcd(asker: PairClient, seed: int) -> None:
     rng = random.Random(seed)
     taken = 0
     for step in range(BODIES_PER_SEED):
@@ -364,7 +370,7 @@ def test_mutated_bodies_are_judged_alike(asker: Asker, seed: int) -> None:
         if SOCKET_REFUSED.search(ours) and not lacks(Trait.SOCKET_PATHS):
             continue
         if is_at_least("3.5.30") and re.search("invalid (host: ParseAddr|IP-literal)", theirs):
-            continue  # its Go also checks the address between brackets
+            continue  # its Go version also validates the address in brackets
         assert ours == theirs, f"seed {seed}, step {step}: {body!r}"
         if theirs.startswith("HTTP/1.1 204 "):
             taken += 1
@@ -373,12 +379,14 @@ def test_mutated_bodies_are_judged_alike(asker: Asker, seed: int) -> None:
     assert taken > 0
 
 
-# An addition, after which there is no quorum
+# Adding a member, which costs the quorum
 
 
-def test_an_addition_is_answered_alike(tmp_path_factory: pytest.TempPathFactory) -> None:
+def test_adding_a_member_gets_the_same_response_as_from_etcd(
+    tmp_path_factory: pytest.TempPathFactory,
+) -> None:
     with running_pair(tmp_path_factory.mktemp("added")) as fresh:
-        asker = Asker(fresh, keeps_quorum=False)
+        asker = PairClient(fresh, keeps_quorum=False)
         body = b'{"name":"x","peerURLs":["http://z.example:1","http://b.example:1"]}'
         ours, theirs = asker(Ask(b"POST", MEMBERS + b"/anything", body=body))
         assert theirs.startswith("HTTP/1.1 201 ")

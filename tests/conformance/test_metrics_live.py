@@ -1,7 +1,8 @@
-"""/metrics, /debug/vars and /config/local/log of etcdpy beside those of the real etcd.
+"""Compares /metrics, /debug/vars and /config/local/log with those of the real etcd.
 
-A cluster of three of each, with the same traffic: a metric that both have has one type, one help,
-the same labels and the same buckets; what etcdpy has under etcd's names, etcd has.
+A three-member cluster of each kind receives the same traffic. A metric that both have must agree in
+type, help, labels and buckets, and etcdpy must not invent metrics with etcd's prefixes.
+
 Source: spec/v2/observability.md sections 4 to 6.
 """
 
@@ -28,12 +29,12 @@ pytestmark = [
 ]
 
 DEADLINE_S = 30.0
-#: Those that etcd 3.5 has dropped, and dashboards still ask for.
+#: Metrics that etcd 3.5 has dropped but dashboards still query.
 KEPT = {
     f"etcd_debugging_mvcc_{name}"
     for name in ("put_total", "delete_total", "txn_total", "db_total_size_in_bytes")
 }
-#: Families of etcd's that a member shows only when something rare has happened.
+#: Metric families that etcd exposes only after a rare event.
 RARE = {
     "etcd_network_snapshot_send_success",
     "etcd_network_snapshot_send_failures",
@@ -46,7 +47,7 @@ RARE = {
 
 @dataclass(frozen=True, slots=True)
 class Sides:
-    """The families of a leader of each kind, by name."""
+    """The metric families of each cluster's leader, by name."""
 
     ours: Mapping[str, Metric]
     theirs: Mapping[str, Metric]
@@ -63,7 +64,7 @@ def families_of(member: Member) -> dict[str, Metric]:
 
 
 def exercise(member: Member) -> None:
-    """Have every kind of request counted once."""
+    """Send one request of every kind."""
     key = "/v2/keys/metrics"
     for method, path, form in (
         ("PUT", key, {"value": "1"}),
@@ -106,13 +107,13 @@ def both(sides: Sides) -> list[str]:
     return sorted(set(sides.ours) & set(sides.theirs))
 
 
-def test_what_has_etcds_name_is_etcds(sides: Sides) -> None:
+def test_every_metric_with_an_etcd_name_exists_in_etcd(sides: Sides) -> None:
     named = {name for name in sides.ours if not name.startswith("etcdpy_")}
     assert named - RARE <= {*sides.theirs, *THEIRS, *KEPT, *(family.name for family in REQUESTS)}
     assert {family.name for family in ETCD} - RARE <= set(both(sides))
 
 
-def test_types_and_helps_are_the_same(sides: Sides) -> None:
+def test_types_and_help_texts_are_the_same(sides: Sides) -> None:
     for name in both(sides):
         ours, theirs = sides.ours[name], sides.theirs[name]
         assert (name, ours.type, ours.documentation) == (name, theirs.type, theirs.documentation)
@@ -124,7 +125,7 @@ def test_labels_and_buckets_are_the_same(sides: Sides) -> None:
 
 
 def shape_of(family: Metric) -> set[tuple[str, tuple[str, ...], str]]:
-    """Return names, labels and bounds of a family's series."""
+    """Return the names, labels and bucket bounds of a family's series."""
     return {
         (sample.name, tuple(sorted(sample.labels)), sample.labels.get("le", ""))
         for sample in family.samples
@@ -135,7 +136,7 @@ def shape_of(family: Metric) -> set[tuple[str, tuple[str, ...], str]]:
     "name",
     ["etcd_http_received_total", "etcd_http_failed_total", "etcd_server_is_leader"],
 )
-def test_the_same_traffic_is_counted_alike(sides: Sides, name: str) -> None:
+def test_the_same_traffic_gives_the_same_counts(sides: Sides, name: str) -> None:
     values = [
         sorted((str(sample.labels), sample.value) for sample in side[name].samples)
         for side in (sides.ours, sides.theirs)
@@ -164,7 +165,7 @@ def member(
         yield one.start()
 
 
-def test_variables_tell_the_same_of_raft(member: Member) -> None:
+def test_debug_vars_report_the_same_raft_status(member: Member) -> None:
     answer = member.request("GET", "/debug/vars")
     assert answer.headers["content-type"] == "application/json; charset=utf-8"
     values = json.loads(answer.body)
@@ -206,13 +207,15 @@ OTHER_METHODS = ("HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS", "TRACE", "
 @pytest.mark.parametrize(
     "path", ["/debug/vars", "/debug/vars/", "/debug", "/debug/pprof/", "/config/local", "/metrics/"]
 )
-def test_what_is_not_there_is_refused_alike(pair: Pair, method: str, path: str) -> None:
+def test_unknown_paths_and_methods_are_rejected_as_in_etcd(
+    pair: Pair, method: str, path: str
+) -> None:
     ours, theirs = pair.ask(request(method.encode(), path.encode()))
     assert ours == theirs
 
 
 @pytest.mark.parametrize("method", ["GET", *OTHER_METHODS])
-def test_metrics_have_the_same_head(pair: Pair, method: str) -> None:
+def test_metrics_responses_have_the_same_headers(pair: Pair, method: str) -> None:
     ours, theirs = pair.ask(request(method.encode(), b"/metrics"))
     assert ours.partition("\r\n\r\n")[0] == theirs.partition("\r\n\r\n")[0]
     assert bool(ours.partition("\r\n\r\n")[2]) == bool(theirs.partition("\r\n\r\n")[2])
@@ -251,19 +254,19 @@ LEVELS = (
 
 @pytest.mark.parametrize("body", LEVELS, ids=repr)
 @with_levels
-def test_levels_are_taken_and_refused_alike(pair: Pair, body: bytes) -> None:
+def test_log_levels_are_accepted_and_rejected_as_in_etcd(pair: Pair, body: bytes) -> None:
     ours, theirs = pair.ask(request(b"PUT", b"/config/local/log?x=1", body=body))
     assert ours == theirs
 
 
 @pytest.mark.parametrize("method", ["GET", "HEAD", "POST", "DELETE", "OPTIONS"])
 @with_levels
-def test_a_level_is_only_put(pair: Pair, method: str) -> None:
+def test_the_log_level_route_accepts_only_put(pair: Pair, method: str) -> None:
     ours, theirs = pair.ask(request(method.encode(), b"/config/local/log"))
     assert ours == theirs
 
 
-def test_a_compressed_answer_says_so_alike(pair: Pair) -> None:
+def test_a_compressed_response_has_the_same_headers(pair: Pair) -> None:
     data = request(b"HEAD", b"/metrics", b"Accept-Encoding: deflate, gzip;q=1.0\r\n")
     ours, theirs = pair.ask(data)
     assert ours == theirs

@@ -1,4 +1,4 @@
-"""Our proxy beside the real one, in front of the same member: answers, files, log lines, faults.
+"""Our v2 proxy and etcd's in front of the same member: responses, files, logs and faults.
 
 Source: spec/v2/cluster.md section 9.
 """
@@ -20,7 +20,7 @@ DEADLINE_S = 20.0
 pytestmark = pytest.mark.live
 
 FORM = b"Content-Type: application/x-www-form-urlencoded\r\n"
-#: What an HTTP/1.1 client may ask a proxy for, byte for byte.
+#: Raw HTTP/1.1 requests to send to both proxies.
 REQUESTS = [
     b"PUT /v2/keys/a HTTP/1.1\r\nHost: x\r\n" + FORM + b"Content-Length: 7\r\n\r\nvalue=1",
     b"GET /v2/keys/a HTTP/1.1\r\nHost: x\r\n\r\n",
@@ -69,7 +69,7 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
     with Member(Kind.ETCD, tmp_path_factory.mktemp("member")) as one:
         one.start()
         one.request("PUT", "/v2/keys/big", {"value": "x" * 5000})
-        for _ in range(10):  # so that all indexes that are told have two digits
+        for _ in range(10):  # so that all reported indexes have two digits
             one.request("PUT", "/v2/keys/a", {"value": "1"})
         yield one
 
@@ -88,27 +88,27 @@ def proxies(member: Member, tmp_path_factory: pytest.TempPathFactory) -> Iterato
 
 
 def both(proxies: list[Proxy], request: bytes) -> list[bytes]:
-    """Return what both proxies answer to a request whose client sends nothing more.
+    """Return both proxies' responses to a request.
 
-    That is said by a second request on the connection, which ends it: closing one's sending side
-    makes the real proxy drop what it was asked.
+    A second request closes the connection, because etcd's proxy drops a request if the client
+    half-closes.
     """
     last = b"GET /v2/keys/a HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
     return [ask(proxy.client_port, request + last, is_last=False) for proxy in proxies]
 
 
 @pytest.mark.parametrize("request_", REQUESTS, ids=lambda r: r[:40].decode("latin-1"))
-def test_an_answer_is_the_real_proxys(proxies: list[Proxy], request_: bytes) -> None:
+def test_responses_match_etcds_proxy(proxies: list[Proxy], request_: bytes) -> None:
     theirs, ours = both(proxies, request_)
     assert shown(ours) == shown(theirs)
 
 
-def test_the_stored_cluster_is_the_real_proxys(proxies: list[Proxy]) -> None:
+def test_the_stored_cluster_file_matches_etcds_proxy(proxies: list[Proxy]) -> None:
     theirs, ours = ((proxy.data_dir / "proxy" / "cluster").read_bytes() for proxy in proxies)
     assert ours == theirs
 
 
-def said(proxy: Member) -> list[str]:
+def normalised_log(proxy: Member) -> list[str]:
     """Return the log without times, versions and ports."""
     lines = [line.partition(" | ") for line in proxy.log_text().splitlines()]
     kept = [f"{left[-1:]} | {text}" for left, _, text in lines if text]
@@ -120,7 +120,7 @@ def said(proxy: Member) -> list[str]:
     ]
 
 
-def test_readonly_is_the_real_proxys(member: Member, tmp_path: Path) -> None:
+def test_readonly_mode_matches_etcds_proxy(member: Member, tmp_path: Path) -> None:
     rest = b" /v2/keys/a HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
     methods = (b"PUT", b"POST", b"DELETE", b"HEAD", b"OPTIONS", b"GET")
     answers = []
@@ -131,36 +131,36 @@ def test_readonly_is_the_real_proxys(member: Member, tmp_path: Path) -> None:
     assert answers[0] == answers[1]
 
 
-def test_a_member_that_goes_and_comes_back_is_told_alike(tmp_path: Path) -> None:
-    """Answers and log of a whole life: no member, one, none again, a restart from the file."""
+def test_a_member_outage_is_reported_as_by_etcds_proxy(tmp_path: Path) -> None:
+    """Compares responses and logs as the member starts and stops, and after a proxy restart."""
     options = ("--proxy-failure-wait", "300", "--proxy-refresh-interval", "200")
-    stories = []
+    histories = []
     for kind in Kind:
-        story: list[object] = []
+        history: list[object] = []
         with Member(Kind.ETCD, tmp_path / f"{kind}-m") as member:
             proxy = Proxy(kind, tmp_path / kind, [member], *options)
             with proxy:
                 proxy.start()
-                story.append(shown(get(proxy)))
+                history.append(shown(get(proxy)))
                 member.start()
                 wait_until(proxy.endpoints_are_known, DEADLINE_S, "the member is found")
-                story.append(shown(get(proxy))[0])
+                history.append(shown(get(proxy))[0])
                 member.kill()
                 wait_until(proxy.endpoints_are_unknown, DEADLINE_S, "the member is missed")
-                story.append(shown(get(proxy)))
-                story.append(proxy.stop())
+                history.append(shown(get(proxy)))
+                history.append(proxy.stop())
                 again = Proxy(kind, tmp_path / kind, [], *options, mode="", name="again")
                 again.options += ("--advertise-client-urls", again.client_url)
                 with again:
                     again.start()
-                    story.append(shown(get(again)))
+                    history.append(shown(get(again)))
                     member.start()
                     wait_until(again.endpoints_are_known, DEADLINE_S, "found again")
-                    story.append(shown(get(again))[0])
-                    lines = [line for line in said(again) if "could not" not in line]
-                    story.append(lines)
-        stories.append(story)
-    assert stories[0] == stories[1]
+                    history.append(shown(get(again))[0])
+                    lines = [line for line in normalised_log(again) if "could not" not in line]
+                    history.append(lines)
+        histories.append(history)
+    assert histories[0] == histories[1]
 
 
 def get(proxy: Member) -> bytes:
@@ -176,23 +176,24 @@ def get(proxy: Member) -> bytes:
         ((), ["--proxy=on", "--listen-client-urls=https://127.0.0.1:1"]),
     ],
 )
-def test_what_cannot_start_is_refused_in_the_same_words(
+def test_startup_errors_match_etcds_proxy(
     tmp_path: Path, content: tuple[str, ...], flags: list[str]
 ) -> None:
     ends = []
     for kind in Kind:
-        absent = Member(kind, tmp_path / "absent")  # else whoever has etcd's usual port is asked
+        # Otherwise the proxy would contact whatever listens on etcd's default port.
+        absent = Member(kind, tmp_path / "absent")
         with Proxy(kind, tmp_path / kind, [absent], *flags, mode="") as proxy:
             for name in content:
                 (proxy.data_dir / name).parent.mkdir(parents=True)
                 (proxy.data_dir / name).touch()
             proxy.launch()
-            ends.append((proxy.wait_exit(), said(proxy)[-1]))
+            ends.append((proxy.wait_exit(), normalised_log(proxy)[-1]))
     assert ends[0] == ends[1]
     assert ends[0][0] == 1
 
 
-def test_a_watch_through_our_proxy_is_told_at_once_on_real_members(proxies: list[Proxy]) -> None:
+def test_our_proxy_forwards_a_watch_on_etcd_without_delay(proxies: list[Proxy]) -> None:
     _, ours = proxies
     with Wire(ours.client_port) as watch:
         watch.send("GET", "/v2/keys/w?wait=true&stream=true", {}, None, is_last=False)

@@ -1,6 +1,7 @@
-"""python-etcd 0.4.5, unchanged, against etcdpy and the real etcd.
+"""Unmodified python-etcd 0.4.5 against etcdpy and the real etcd.
 
-The client's own deprecated calls (`Logger.warn`) are let through; nothing else is.
+The tests are imported from `python_etcd_suite`. The only warning that is ignored is the client's
+own use of the deprecated `Logger.warn`.
 """
 
 import pytest

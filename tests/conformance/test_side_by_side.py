@@ -1,6 +1,6 @@
-"""The same bytes to etcdpy and to etcd: the faces beside the keys API, and the edges of HTTP.
+"""Sends the same bytes to etcdpy and etcd: the status endpoints and the edge cases of HTTP.
 
-What may differ is in `differences`, and is checked to differ.
+The accepted differences are listed in `differences`.
 """
 
 import json
@@ -59,7 +59,7 @@ PATHS = (
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS", "TRACE", "FOO")
 
 
-def test_an_id_with_a_zero_in_front_is_no_difference_but_a_wrong_length_is() -> None:
+def test_normalising_hides_a_shorter_id_but_not_a_wrong_length() -> None:
     def answer(own_id: bytes, length: int) -> str:
         return normal(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (length, own_id))
 
@@ -69,11 +69,11 @@ def test_an_id_with_a_zero_in_front_is_no_difference_but_a_wrong_length_is() -> 
 
 @parametrize_batched("path", PATHS)
 @pytest.mark.parametrize("method", METHODS)
-def test_faces_answer_alike(pair: Pair, method: str, path: str) -> None:
+def test_status_endpoints_respond_as_in_etcd(pair: Pair, method: str, path: str) -> None:
     data = request(method.encode(), path.encode())
     is_store = path == "/v2/stats/store" and method == "GET"
     ours, theirs = pair.ask(data)
-    if is_store:  # how many reads came before depends on the order of the tests
+    if is_store:  # the read count depends on the order of the tests
         ours, theirs = (_without_numbers(text) for text in (ours, theirs))
     assert ours == theirs
 
@@ -85,10 +85,11 @@ def _without_numbers(text: str) -> str:
 
 @pytest.mark.parametrize("path", ["/members", "/version", "/", "/health", "/v2/keys", "/members/"])
 @pytest.mark.parametrize("method", ["GET", "PUT", "HEAD", "OPTIONS"])
-def test_the_peer_port_answers_alike(pair: Pair, method: str, path: str) -> None:
+def test_the_peer_port_responds_as_in_etcd(pair: Pair, method: str, path: str) -> None:
     data = request(method.encode(), path.encode())
     ours, theirs = pair.ask(data, is_peer=True, half_close=True)
-    if (method, path) == ("HEAD", "/members"):  # the length of a list with the mark in it
+    # The length of a header list that includes etcdpy's extra headers.
+    if (method, path) == ("HEAD", "/members"):
         ours, theirs = (re.sub(r"(?<=Length: )\d+", "<length>", text) for text in (ours, theirs))
     if (method, path) == ("GET", "/members"):
         assert differences.JOINERS_MARK in ours
@@ -169,7 +170,7 @@ def test_http_edge_cases_get_the_same_responses_as_from_etcd(
 
 
 @pytest.mark.parametrize("data", [put(KEY, b"value=1")[:-3], request(b"PUT", KEY, FORM_HEAD)])
-def test_truncated_bodies_are_answered_alike(pair: Pair, data: bytes) -> None:
+def test_truncated_bodies_get_the_same_responses_as_from_etcd(pair: Pair, data: bytes) -> None:
     ours, theirs = pair.ask(data.replace(b"Connection: close\r\n", b""), half_close=True)
     assert ours.startswith("HTTP/1.1 ")
     assert ours == theirs
@@ -226,8 +227,8 @@ def _store_stats(member: Member) -> dict[str, int]:
     return stats
 
 
-def test_operation_counters_move_alike(pair: Pair) -> None:
-    """Both members count what every request does, odd outcomes included."""
+def test_operation_counters_match_etcd(pair: Pair) -> None:
+    """Both members count every request in the same way, including unusual outcomes."""
     before = [_store_stats(member) for member in (pair.etcdpy, pair.etcd)]
     for method, path, body in COUNTED:
         target = f"/v2/keys/counted{path}".removesuffix("/") if path != "/" else "/v2/keys/"
@@ -250,6 +251,6 @@ def test_operation_counters_move_alike(pair: Pair) -> None:
 def test_a_fresh_member_has_the_counters_of_etcd(tmp_path_factory: pytest.TempPathFactory) -> None:
     with running_pair(tmp_path_factory.mktemp("fresh")) as fresh:
         ours, theirs = (_store_stats(member) for member in (fresh.etcdpy, fresh.etcd))
-        for stats in (ours, theirs):  # start_fresh reads the root until it is there
+        for stats in (ours, theirs):  # start_fresh polls the root until the member is ready
             del stats["getsSuccess"], stats["getsFail"]
         assert ours == theirs

@@ -1,4 +1,4 @@
-"""TLS beside the real etcd: who is let in, what the log says of others, and which start is refused.
+"""TLS compared with etcd: accepted clients, log lines for rejected ones, and startup errors.
 
 Source: spec/v2/tls.md sections 2 to 4, spec/v2/config.md section 5.
 """
@@ -20,15 +20,15 @@ from tests.harness.secure import UNANSWERED, Files, SecureMember
 
 DEADLINE_S = 20.0
 REJECTED = re.compile(r'rejected connection from "[^"]*" \(error "((?:[^"\\]|\\.)*)", (.*)\)$')
-#: What etcd tells beyond what OpenSSL lets us know: the current time, the versions on offer.
-BEYOND = re.compile(r": current time .*|: \[[0-9 ]+\]$")
+#: Details in etcd's log that OpenSSL does not expose: the current time and the offered versions.
+ETCD_ONLY_DETAILS = re.compile(r": current time .*|: \[[0-9 ]+\]$")
 
 pytestmark = pytest.mark.live
 
 
 @dataclass(slots=True)
 class Pairs:
-    """Certificates of clients, good and bad."""
+    """Valid and invalid client certificates."""
 
     files: Files
     by_name: dict[str, Pair]
@@ -72,7 +72,7 @@ def both(pairs: Pairs, tmp_path_factory: pytest.TempPathFactory) -> Iterator[lis
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What a client got, and what the server's log says of it."""
+    """The client's result, and what the server logged about the connection."""
 
     status: int
     reason: str = ""
@@ -80,7 +80,7 @@ class Outcome:
 
 
 def try_once(member: SecureMember, context: ssl.SSLContext, scheme: str = "https") -> Outcome:
-    """Ask once on a connection of its own."""
+    """Send one request on a new connection."""
     before = len(member.log_text())
     url = member.client_url.replace("https", scheme)
     try:
@@ -97,7 +97,7 @@ def try_once(member: SecureMember, context: ssl.SSLContext, scheme: str = "https
     match = found()
     assert match is not None
     reason = in_3_5_wording(match[1]) if member.kind is Kind.ETCD else match[1]
-    return Outcome(0, BEYOND.sub("", reason), match.group(2))
+    return Outcome(0, ETCD_ONLY_DETAILS.sub("", reason), match.group(2))
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_clients_are_accepted_or_rejected_and_logged_as_in_etcd(
     assert (ours.status == 200) == (name in ("good", "no names", "any use"))
 
 
-def test_what_is_no_handshake_is_the_same_for_both(both: list[SecureMember], pairs: Pairs) -> None:
+def test_an_invalid_handshake_is_handled_as_in_etcd(both: list[SecureMember], pairs: Pairs) -> None:
     context = pairs.files.context()
     ours, theirs = (try_once(member, context, "http") for member in both)
     assert ours == theirs
@@ -126,12 +126,12 @@ def test_a_client_with_no_common_cipher_suite_is_logged_as_in_etcd(
 ) -> None:
     context = pairs.files.context()
     context.maximum_version = ssl.TLSVersion.TLSv1_2
-    context.set_ciphers("ECDHE-ECDSA-AES128-GCM-SHA256")  # the certificates have keys for RSA
+    context.set_ciphers("ECDHE-ECDSA-AES128-GCM-SHA256")  # the certificates have RSA keys
     ours, theirs = (try_once(member, context) for member in both)
     assert ours == theirs
 
 
-def test_writes_and_watches_go_over_tls_alike(both: list[SecureMember]) -> None:
+def test_writes_and_watches_work_over_tls_as_in_etcd(both: list[SecureMember]) -> None:
     for member in both:
         with member.connect() as watching, member.connect() as writing:
             response = watching.open("GET", "/v2/keys/w?wait=true")
@@ -139,10 +139,10 @@ def test_writes_and_watches_go_over_tls_alike(both: list[SecureMember]) -> None:
             assert b'"value":"\\u003c1\\u003e"' in response.read()
 
 
-# Starts that are refused
+# Startup errors
 
 
-def refuse_cases(pairs: Pairs, tmp_path: Path) -> dict[str, list[str]]:
+def invalid_settings(pairs: Pairs, tmp_path: Path) -> dict[str, list[str]]:
     good, other = pairs.by_name["good"], pairs.by_name["no names"]
     clients = [
         "--listen-client-urls=https://127.0.0.1:{port}",
@@ -168,8 +168,8 @@ def refuse_cases(pairs: Pairs, tmp_path: Path) -> dict[str, list[str]]:
     }
 
 
-def last_words(kind: Kind, options: list[str], directory: Path) -> tuple[int, str]:
-    """Return exit code and reason of a start that fails."""
+def startup_error(kind: Kind, options: list[str], directory: Path) -> tuple[int, str]:
+    """Return the exit code and error message of a start that fails."""
     flags = [option.format(port=free_port()) for option in options]
     if not any(flag.startswith("--listen-peer-urls") for flag in flags):
         flags.append(f"--listen-peer-urls=http://127.0.0.1:{free_port()}")
@@ -182,12 +182,12 @@ def last_words(kind: Kind, options: list[str], directory: Path) -> tuple[int, st
     return code, re.sub(r":\d{4,5}\b", ":PORT", said.rpartition(" | ")[2])
 
 
-def test_a_refused_start_is_refused_in_the_same_words(pairs: Pairs, tmp_path: Path) -> None:
+def test_invalid_tls_settings_get_etcds_startup_errors(pairs: Pairs, tmp_path: Path) -> None:
     (tmp_path / "x").write_text("no certificate")
     differing = {}
-    for name, options in refuse_cases(pairs, tmp_path).items():
-        ours, theirs = (last_words(kind, options, tmp_path) for kind in Kind)
-        # Ours go on with the file and the cause.
+    for name, options in invalid_settings(pairs, tmp_path).items():
+        ours, theirs = (startup_error(kind, options, tmp_path) for kind in Kind)
+        # Our messages add the file and the cause.
         if (ours[0], ours[1].partition(" (/")[0]) != (theirs[0], in_3_5_wording(theirs[1])) or ours[
             0
         ] == 0:

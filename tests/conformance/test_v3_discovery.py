@@ -79,7 +79,7 @@ def short_backoff(monkeypatch, caplog):
     caplog.set_level("INFO", "etcdpy.discovery")
 
 
-def test_members_found_a_cluster_and_a_late_one_finds_it_full(member, tmp_path):
+def test_members_bootstrap_a_cluster_and_a_late_one_finds_it_full(member, tmp_path):
     put(member, "whole/_config/size", "2")
     with ExitStack() as stack:
         a, b, late = (stack.enter_context(founder(tmp_path, member, "whole", n)) for n in "abc")
@@ -113,7 +113,7 @@ def test_members_found_a_cluster_and_a_late_one_finds_it_full(member, tmp_path):
 
 
 @pytest.mark.parametrize("size", [None, "0", "-1", "three", ""])
-def test_a_missing_or_bad_size_ends_the_start(member, size):
+def test_a_missing_or_bad_size_fails_the_start(member, size):
     token = f"size{size}"
     if size is not None:
         put(member, f"{token}/_config/size", size)
@@ -135,14 +135,14 @@ def test_the_first_registrations_count_and_values_without_a_name_do_not(member):
 @pytest.mark.parametrize(
     ("other", "reason"), [("a=http://127.0.0.1:2", "duplicate name"), ("b=x", "invalid URL")]
 )
-def test_registrations_that_describe_no_cluster_end_the_start(member, other, reason):
+def test_invalid_registrations_fail_the_start(member, other, reason):
     put(member, f"{reason}/_config/size", "2")
     put(member, f"{reason}/members/b", other)
     with pytest.raises(ConfigError, match=reason):
         asyncio.run(join(reason, member.client_url))
 
 
-def test_endpoints_that_are_closed_or_silent_are_passed_over(member, caplog):
+def test_endpoints_that_are_closed_or_silent_are_skipped(member, caplog):
     put(member, "silent/_config/size", "1")
     with socket.create_server(("127.0.0.1", 0)) as silent:
         address = f"127.0.0.1:{silent.getsockname()[1]}"
@@ -221,6 +221,6 @@ def test_a_registry_with_mutual_tls_and_authentication(kind, tmp_path, caplog):
         ("127.0.0.1:1", ("--discovery-cert=c.pem",), "KeyFile and CertFile must both be present"),
     ],
 )
-def test_unusable_settings_end_the_start_before_any_request(endpoints, flags, reason):
+def test_unusable_settings_fail_the_start_before_any_request(endpoints, flags, reason):
     with pytest.raises(ConfigError, match=reason):
         asyncio.run(join("t", endpoints, *flags))

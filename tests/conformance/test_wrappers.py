@@ -42,7 +42,7 @@ def wait_for(member: Member, text: str) -> None:
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.etcd_since("3.5")
-def test_the_lines_that_tell_whether_a_member_belongs(kind: Kind, tmp_path: Path) -> None:
+def test_the_log_shows_whether_a_member_belongs_to_its_cluster(kind: Kind, tmp_path: Path) -> None:
     with Cluster(kind, tmp_path, 3) as cluster, Member(kind, tmp_path / "other") as stranger:
         healthy, gone, misplaced = cluster.members
         misplaced.options = ("--logger=zap",)

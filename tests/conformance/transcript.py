@@ -1,20 +1,20 @@
-"""The recordings: what one line of `keys.jsonl` holds, and how a file of them is read and written.
+"""Reads and writes the v2 recordings in `keys.jsonl`.
 
-One JSON object per line, a scenario's lines together and in order, `step` from 1.  The requests
-are the script, the responses what etcd 3.5.16 answers, or 3.4.23 once a directory is updated; a
-line without a response is a new request that `record` has not run yet.
+Each line is a JSON object. A scenario's lines are consecutive, and `step` counts from 1. The
+responses come from etcd 3.5.16, or from 3.4.23 once a directory is updated. A line without a
+response is a new request that `record` has not run yet.
 
 | `op` | fields | meaning |
 |---|---|---|
 | absent | `request`, `response` | a request on a connection of its own |
-| `watch_open` | `id`, `request`, `response` | complete when the head is here; the body stays open |
+| `watch_open` | `id`, `request`, `response` | complete once the head arrives; the body stays open |
 | `watch_collect` | `id`, `response` | the events since the last one, and whether the body ended |
 | `watch_close` | `id` | the client closes |
 | `repeat` | `count`, `request`, `response` | `{i}` in the body counts from 0; the last response |
 | `sleep` | `seconds` | wait |
 
 `body` of a response is parsed JSON or raw text; `body_raw` has the exact text where bytes matter;
-`unordered` marks steps whose `nodes` come in any order.  What is replaced or left out: `normal`.
+`unordered` marks steps whose `nodes` come in any order.  `normal` replaces the varying values.
 """
 
 import json
@@ -24,9 +24,9 @@ from typing import Any
 
 KEYS = Path(__file__).with_name("keys.jsonl")
 
-#: One for each kind of request, with a watch of each kind and what expires.  All members take
-#: requests apart and answer them by the same code, which plays all recordings: so these are enough
-#: where only what is below differs, or what is before it.
+#: One scenario for each kind of request and watch, and for expiry. All setups share the code that
+#: parses requests and writes responses, which replays every recording elsewhere. This selection is
+#: therefore enough for setups that differ only in storage or transport.
 EACH_KIND = (
     "set_get_delete",
     "head_requests",
@@ -59,7 +59,7 @@ def load(path: Path = KEYS) -> Scenarios:
 
 
 def has_sleep(steps: Iterable[Step]) -> bool:
-    """Tell whether a scenario waits for what a server does by itself."""
+    """Return whether a scenario waits for time to pass on the server."""
     return any(step.get("op") == "sleep" for step in steps)
 
 

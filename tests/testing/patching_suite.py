@@ -67,7 +67,7 @@ def test_pyfakefs_after_the_server(etcd, fs):
     use_with_fake_files(etcd, fs)
 
 
-def test_pyfakefs_is_named():
+def test_pyfakefs_is_named_in_the_error():
     with Patcher(), pytest.raises(etcdpy.ServerError, match=r"pyfakefs.*process=True"):
         etcdpy.Server().start()
 

@@ -47,7 +47,7 @@ def test_a_mock_of_sleep_does_not_reach_the_members(etcd_cluster):
     sleep.assert_not_called()
 
 
-def test_a_mock_of_aiohttp_is_named(etcd_cluster):
+def test_a_mock_of_aiohttp_is_named_in_the_error(etcd_cluster):
     member = etcd_cluster.followers[0]
     with aioresponses(), pytest.raises(etcdpy.ServerError, match=r"aiohttp.*process=True"):
         etcd_cluster.restart(member)
@@ -56,7 +56,7 @@ def test_a_mock_of_aiohttp_is_named(etcd_cluster):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("library", GREEN)
-def test_green_threads_get_an_error_from_server_and_a_child_from_etcd(library: str) -> None:
+def test_with_green_threads_server_raises_and_etcd_uses_a_child_process(library: str) -> None:
     done = run_python(GREEN[library] + SERVES)
     assert done.returncode == 0, done.stderr
     error, value = done.stdout.splitlines()

@@ -1,4 +1,4 @@
-"""One server for the commands of a module, ours or etcd's, and `etcdctl` on it."""
+"""Starts an etcdpy or etcd server for a test module, and runs our `etcdctl` against it."""
 
 import gc
 import json
@@ -11,7 +11,7 @@ import pytest
 from tests.cli.etcdctl.here import run
 from tests.harness.process import Kind, Member
 
-#: A command leaves its socket to the system, which closes it when a process ends.
+#: Commands do not close their sockets; they rely on the process exiting.
 LEAVES_SOCKETS = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
@@ -20,30 +20,30 @@ KINDS = list(Kind)
 
 
 class Etcdctl:
-    """Commands on one server; what they say is text, or None where they fail."""
+    """Runs etcdctl commands against one server."""
 
     def __init__(self, member: Member) -> None:
         self.member = member
 
     def __call__(self, *words: str, code: int = 0) -> str:
-        """Run a command that ends with this code; return what it shows, or else why it failed."""
+        """Run a command and check its exit code. Return its stdout, or its stderr if it failed."""
         ended, out, err = self.run(*words)
         assert ended == code, err
         return err.decode() if code else out.decode("utf-8", "surrogateescape")
 
     def run(self, *words: str) -> tuple[int, bytes, bytes]:
-        """Run a command; return its exit code and what it has written."""
+        """Run a command, and return its exit code and output."""
         environment = {"ETCDCTL_ENDPOINTS": self.member.client_url, "PATH": os.environ["PATH"]}
         done = run(words, environment, b"", "/")
-        gc.collect()  # else the socket that is left open is held against a later test
+        gc.collect()  # otherwise a later test is blamed for the socket left open
         return done
 
     def json(self, *words: str) -> Any:
-        """Run a command that shows JSON; return what it means."""
+        """Run a command with JSON output, and return the parsed value."""
         return json.loads(self(*words))
 
 
 def started(kind: Kind, factory: pytest.TempPathFactory) -> Iterator[Etcdctl]:
-    """Yield commands on a new server."""
+    """Start a new server, and yield an `Etcdctl` for it."""
     with Member(kind, factory.mktemp("member")) as member:
         yield Etcdctl(member.start())

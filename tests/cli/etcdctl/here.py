@@ -1,4 +1,4 @@
-"""Runs etcdctl's commands in this process: hundreds take as long as one takes to start."""
+"""Runs etcdctl commands in the test process, which is hundreds of times faster than a new one."""
 
 import os
 import signal
@@ -22,7 +22,7 @@ def run(
     directory: str,
     main: Callable[[], int] = main,
 ) -> tuple[int, bytes, bytes]:
-    """Run a command that ends by itself; return its exit code and what it has written."""
+    """Run a command to completion, and return its exit code and output."""
     with tempfile.TemporaryFile() as given, _file() as out, _file() as err, _kept_signals():
         given.write(stdin)
         given.seek(0)
@@ -53,7 +53,7 @@ def _all_of(file: BinaryIO) -> bytes:
 
 @contextmanager
 def _streams(*files: BinaryIO) -> Iterator[None]:
-    """Have files in the place of the standard streams, for programs that a command runs, too."""
+    """Redirect the standard streams to files, for the command's child processes too."""
     kept = [os.dup(number) for number in range(3)]
     objects = [getattr(sys, name) for name in _STREAMS]
     try:

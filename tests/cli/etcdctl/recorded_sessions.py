@@ -1,23 +1,23 @@
 """The recorded etcdctl sessions, and the steps in which our etcdctl differs from them."""
 
-#: Where our servers differ from the one that was recorded, and mean to.
+#: Steps in which our server deliberately differs from the recorded one.
 KNOWN = {
-    # An update leaves a learner a learner, and URLs are in order.
+    # An update does not turn a learner into a voter, and URLs are sorted.
     ("member", 25),
-    # There is no such member, whatever the others are.
+    # An unknown member is reported as such, whatever the state of the others.
     ("member", 33),
-    # The member votes; it is no learner that lags.
+    # The member is already a voter, so it is not reported as a lagging learner.
     ("cluster", 17),
-    # Our directories have no database file that could be looked at or restored.
+    # Our data directories have no database file to inspect or restore.
     *(("alarm_defrag_snapshot", step) for step in (54, 55, 62)),
-    # So we say that there is nothing to defragment.
+    # For the same reason, there is nothing to defragment.
     ("alarm_defrag_snapshot", 63),
     # `etcdutl hashkv` came with etcd 3.6.
     ("alarm_defrag_snapshot", 66),
 }
-#: Where a flag and its variable are both set: that was refused, and ours goes by the flag.
+#: Steps that set both a flag and its variable. etcd's etcdctl rejects that; ours uses the flag.
 SHADOWED = {("global_flags", 15), ("global_flags", 17), ("auth", 148)}
-#: Where no server can be reached: the recorded exit code is 1, ours 2.
+#: Steps in which no server is reachable. The recorded exit code is 1, and ours is 2.
 UNREACHED = {
     *(("endpoint", step) for step in (28, 32, 33, 35, 36, 37, 38, 40)),
     *(("global_flags", step) for step in (13, 14, 38)),

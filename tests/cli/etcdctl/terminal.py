@@ -6,22 +6,22 @@ import select
 import sys
 from collections.abc import Mapping, Sequence
 
-_PATIENCE_S = 20.0
+_DEADLINE_S = 20.0
 
 
 def run_on_terminal(
     words: Sequence[str], environment: Mapping[str, str], answer: bytes = b""
 ) -> tuple[int, str]:
-    """Type the answer at the first question; return the exit code and all that was shown."""
+    """Type `answer` at the first prompt, and return the exit code and all output."""
     command = [sys.executable, "-m", "etcdpy.cli.etcdctl", *words]
     child, terminal = pty.fork()
     if child == 0:
         os.execve(command[0], command, {**os.environ, **environment})
     shown = b""
-    while select.select([terminal], (), (), _PATIENCE_S)[0]:
+    while select.select([terminal], (), (), _DEADLINE_S)[0]:
         try:
             data = os.read(terminal, 65536)
-        except OSError:  # so a terminal ends
+        except OSError:  # this is how a terminal signals the end of its output
             break
         shown += data
         if answer and b"?" in shown:

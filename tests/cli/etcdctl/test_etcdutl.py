@@ -130,7 +130,7 @@ def test_check_v2store_reads_the_snapshot_and_the_log_after_it(tmp_path: Path) -
 @pytest.mark.needs("etcdutl")
 @pytest.mark.parametrize("has_key", [False, True])
 @pytest.mark.soak
-def test_check_v2store_says_what_the_real_one_says(tmp_path: Path, has_key: bool) -> None:
+def test_check_v2store_prints_the_same_as_the_real_etcdutl(tmp_path: Path, has_key: bool) -> None:
     with Member(Kind.ETCD, tmp_path, "--snapshot-count=1") as member:
         member.start()
         for _ in range(4 * has_key):
@@ -215,7 +215,7 @@ def test_a_backup_puts_its_files_where_the_flags_say(main: object, data_dir: Pat
     assert copy.read_bytes() == original.read_bytes()
 
 
-def test_a_restore_founds_the_cluster_that_its_flags_describe(database: Path) -> None:
+def test_a_restore_creates_the_cluster_that_its_flags_describe(database: Path) -> None:
     def restore(name: str, *flags: str) -> tuple[int, bytes]:
         """Return the exit code, and the member and cluster ids that the directory has."""
         path = database.with_name(name)

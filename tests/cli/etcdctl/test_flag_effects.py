@@ -133,7 +133,7 @@ def test_a_check_compacts_and_defragments_only_if_asked(
 
 
 @pytest.mark.parametrize("command", ["perf", "datascale"])
-def test_a_check_refuses_a_prefix_that_has_keys(command: str, ctl: Etcdctl) -> None:
+def test_a_check_rejects_a_prefix_that_has_keys(command: str, ctl: Etcdctl) -> None:
     ctl("put", "used/k", "v")
     assert 'prefix "used/" has keys' in ctl("check", command, "--prefix=used/", code=3)
 
@@ -146,7 +146,9 @@ def test_completion_leaves_descriptions_out(shell: str) -> None:
     assert (bare != described) == (shell != "powershell")  # whose script never has any
 
 
-def test_the_token_of_a_restore_makes_another_cluster(ctl: Etcdctl, tmp_path: Path) -> None:
+def test_another_cluster_token_gives_a_restore_another_cluster_id(
+    ctl: Etcdctl, tmp_path: Path
+) -> None:
     ctl("snapshot", "save", f"{tmp_path}/db")
     identities = []
     for number, token in enumerate("aab"):

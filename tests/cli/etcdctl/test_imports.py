@@ -1,4 +1,4 @@
-"""The modules of `ctl` import no module dynamically, and each other in no cycle."""
+"""The modules of etcdctl have no dynamic imports and no import cycles."""
 
 from graphlib import TopologicalSorter
 
@@ -13,7 +13,7 @@ def test_there_is_no_import_cycle_even_inside_functions() -> None:
     imports = {name: graph.find_modules_directly_imported_by(name) & modules for name in modules}
     assert (
         "etcdpy.cli.etcdctl.commands.kv.keys" in imports["etcdpy.cli.etcdctl.commands.dispatch"]
-    )  # a late one
+    )  # an import inside a function
     TopologicalSorter(imports).prepare()  # raises CycleError, which names the cycle
 
 

@@ -1,4 +1,4 @@
-"""Long commands go on where they stopped, and hand their data on."""
+"""Long-running commands resume where they stopped, and stream their output."""
 
 import gc
 import json
@@ -21,7 +21,7 @@ from tests.harness.process import Member, wait_until
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
-    pytest.mark.filterwarnings("ignore::DeprecationWarning"),  # of a fork beside threads
+    pytest.mark.filterwarnings("ignore::DeprecationWarning"),  # about forking while threads run
 ]
 
 
@@ -42,18 +42,18 @@ def ctl(member: Member, *words: str) -> bytes:
 
 
 def run_until(member: Member, state: Path, revision: int, *words: str) -> bytes:
-    """Run a command until its state has a revision; return what it has shown."""
+    """Run a command until its state file reaches `revision`, and return its output."""
     process = subprocess.Popen(
         [sys.executable, "-m", "etcdpy.cli.etcdctl", *words, "--state", str(state)],
         env={**os.environ, "ETCDCTL_ENDPOINTS": member.client_url},
         stdout=subprocess.PIPE,
     )
 
-    def is_there() -> bool:
+    def has_reached() -> bool:
         return state.exists() and json.loads(state.read_text())["revision"] >= revision
 
     try:
-        wait_until(is_there, 20.0, f"{words} at revision {revision}")
+        wait_until(has_reached, 20.0, f"{words} at revision {revision}")
     finally:
         process.send_signal(signal.SIGINT)
         out, _ = process.communicate()
@@ -65,7 +65,7 @@ def revision_of(member: Member) -> int:
     return int(found["header"]["revision"])
 
 
-def test_a_watch_goes_on_where_it_stopped(member: Member, tmp_path: Path) -> None:
+def test_a_watch_resumes_where_it_stopped(member: Member, tmp_path: Path) -> None:
     state, words = tmp_path / "state", ("watch", "--prefix", "w/")
     assert run_until(member, state, revision_of(member), *words) == b""
     for key in ("w/1", "w/2"):
@@ -90,7 +90,9 @@ def test_a_mirror_deletes_what_was_deleted_while_it_was_down(
     assert ctl(member, "get", "--prefix", "copy/") == b"copy/2\nv\n"
 
 
-def test_a_snapshot_goes_to_a_pipe_and_to_no_terminal(member: Member, tmp_path: Path) -> None:
+def test_a_snapshot_is_written_to_a_pipe_but_not_to_a_terminal(
+    member: Member, tmp_path: Path
+) -> None:
     (tmp_path / "db").write_bytes(ctl(member, "snapshot", "save", "-"))
     assert ctl(member, "snapshot", "status", str(tmp_path / "db")).count(b", ") == 3
     words, variables = ("snapshot", "save", "-"), {"ETCDCTL_ENDPOINTS": member.client_url}
@@ -100,7 +102,7 @@ def test_a_snapshot_goes_to_a_pipe_and_to_no_terminal(member: Member, tmp_path: 
 @pytest.mark.parametrize(
     ("is_terminal", "shown"), [(True, "\r\x1b[K100 (25%), 50/s\r\x1b[K"), (False, "")]
 )
-def test_progress_and_rate_are_for_a_terminal(
+def test_progress_and_rate_are_shown_only_on_a_terminal(
     is_terminal: bool, shown: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with (

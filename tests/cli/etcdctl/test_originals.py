@@ -1,6 +1,6 @@
-"""The recorded sessions with etcd's own programs: its etcdctl and our server, ours and its server.
+"""Replays the recorded sessions with etcd's etcdctl on our server, and with ours on etcd.
 
-What differs is listed here.  Release 3.5 has nothing of what 3.4 is excused for.
+The known differences are listed here. Those that are allowed for etcd 3.4 do not apply to 3.5.
 """
 
 import re
@@ -30,13 +30,13 @@ OURS = shlex.join([sys.executable, "-m", "etcdpy.cli.etcdctl"])
 OUR_UTL = str(Path(sys.executable).with_name("etcdutl"))
 FLAGS = ("--bcrypt-cost=4", AS_3_5, *USUAL_TIMERS)
 _DIFFERENT = re.compile(r"^--- (\w+) (\d+): ", re.MULTILINE)
-#: A server of 3.4 answers without a header where there are no alarms.
+#: etcd 3.4 responds without a header if there are no alarms.
 ALARMS = {("alarm_defrag_snapshot", 2), ("alarm_defrag_snapshot", 3)}
-#: It does not know this call.
+#: etcd 3.4 lacks this call.
 AUTH_STATUS = {("auth", step) for step in (1, 2, 3, 103, 139, 155)}
-#: Where stdin ends while events come, it is chance whether they are still shown.
-BY_CHANCE = {("watch", 41)}
-#: What our etcdutl restores is a directory of ours, whichever server the snapshot is of.
+#: If stdin ends while events arrive, whether they are shown depends on timing.
+TIMING_DEPENDENT = {("watch", 41)}
+#: Our etcdutl always restores to an etcdpy data directory, even from etcd's snapshot.
 DIRECTORIES = {one for one in KNOWN if one[0] == "alarm_defrag_snapshot"}
 #: `endpoint status` without the root role, which etcd rejects since 3.5.28. We accept it.
 STATUS = {("auth", 126), ("auth", 127)}
@@ -53,7 +53,7 @@ def version(program: str, *words: str) -> tuple[int, ...]:
 def differences(
     program: str, expected: str, utl: str | None, cluster: Cluster
 ) -> set[tuple[str, int]]:
-    """Play the sessions for so many members; return which steps differ."""
+    """Replay the sessions for this cluster size, and return the steps that differ."""
     urls = ",".join(start(cluster).client_urls)
     words = ["--check", "--ctl", program, "--edition", expected, "--endpoint", urls]
     if utl:
@@ -69,11 +69,13 @@ def differences(
     )
     assert "steps played" in done.stdout, done.stderr
     print(done.stdout)
-    return {(session, int(step)) for session, step in _DIFFERENT.findall(done.stdout)} - BY_CHANCE
+    return {
+        (session, int(step)) for session, step in _DIFFERENT.findall(done.stdout)
+    } - TIMING_DEPENDENT
 
 
 @pytest.mark.needs("etcdctl")
-def test_etcds_etcdctl_finds_our_server_as_its_own(size: int, tmp_path: Path) -> None:
+def test_etcds_etcdctl_on_our_server_matches_the_recording(size: int, tmp_path: Path) -> None:
     program = str(ETCDCTL)
     release = ".".join(map(str, version(program, "version")[:2]))
     with Cluster(Kind.ETCDPY, tmp_path, size, *FLAGS) as cluster:
@@ -83,7 +85,7 @@ def test_etcds_etcdctl_finds_our_server_as_its_own(size: int, tmp_path: Path) ->
 
 
 @pytest.mark.live
-def test_our_etcdctl_finds_etcds_server_as_it_was_recorded(size: int, tmp_path: Path) -> None:
+def test_our_etcdctl_on_etcd_matches_the_recording(size: int, tmp_path: Path) -> None:
     release = version(Kind.ETCD.command()[0], "--version")
     with Cluster(Kind.ETCD, tmp_path, size, *FLAGS) as cluster:
         found = differences(OURS, "3.5", OUR_UTL, cluster)

@@ -1,7 +1,7 @@
-"""Our etcdctl does what the real one was recorded to do, on a server of ours.
+"""Our etcdctl, against our server, prints what was recorded from the real etcdctl.
 
-To see one session: `pytest tests/cli/etcdctl/test_recorded.py -k put_get`.  The player is a program
-of its own, for other commands and servers: `tests/conformance/v3/etcdctl.py`.
+To run one session, use `pytest tests/cli/etcdctl/test_recorded.py -k put_get`. The player,
+`tests/conformance/v3/etcdctl.py`, also runs on its own with other commands and servers.
 """
 
 import gc
@@ -22,13 +22,13 @@ from tests.conformance.v3.player import start
 from tests.harness.cluster import Cluster
 from tests.harness.process import AS_3_5, Kind, Member
 
-# A command leaves its socket to the system, which closes it when a process ends.
+# Commands do not close their sockets; they rely on the process exiting.
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
 
-#: Those that wait for most of their time, or start many processes.
+#: Sessions that mostly wait, or that start many processes.
 SLOW = ("lease", "watch", "lock", "elect", "endpoint", "make_mirror", "cluster", "global_flags")
 COMMAND = shlex.join([sys.executable, "-m", "etcdpy.cli.etcdctl"])
 UTL = "etcdutl"
@@ -37,26 +37,27 @@ SESSIONS = list(dict.fromkeys(step["session"] for step in STEPS))
 
 
 def in_process(words: list[str], *rest: object) -> tuple[int, bytes, bytes]:
-    """Run a command here; the words begin with those that would start a process."""
+    """Run a command in this process. Its arguments still start with the program's own."""
     if words[0] == UTL:
         return run(words[1:], *rest, main=etcdutl.main)
     return run(words[len(shlex.split(COMMAND)) :], *rest)
 
 
 def play(session: str, endpoints: list[str]) -> None:
-    """Play a session, and compare."""
+    """Replay a session, and compare it with the recording."""
     arguments = Namespace(
         ctl=COMMAND,
         utl=UTL,
         helper="",
         endpoint=",".join(endpoints),
-        patience=1.5 if session in SLOW else 0.1,  # for processes that begin, and then say nothing
+        # For background commands that print nothing at first.
+        patience=1.5 if session in SLOW else 0.1,
         dead_port=0,
     )
     player = Player(arguments)
     player.run = in_process
     player.begin(session)
-    # As it was at every session but the first: what is old is compacted.
+    # Every recorded session but the first started with a compacted history.
     in_process([*player.ctl, "compaction", "1"], player.env({}), b"", player.dir.name)
     found = []
     for step in STEPS:
@@ -78,13 +79,13 @@ def play(session: str, endpoints: list[str]) -> None:
     player.clean()
     for one in player.dead:
         one.close()
-    gc.collect()  # else what is left open is held against a later test
+    gc.collect()  # otherwise a later test is blamed for the sockets left open
     assert not found, "\n".join(found)
 
 
 @pytest.fixture(scope="module")
 def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
-    options = ("--bcrypt-cost", "4")  # else passwords take most of the time
+    options = ("--bcrypt-cost", "4")  # otherwise password hashing takes most of the time
     with Member(Kind.ETCDPY, tmp_path_factory.mktemp("member"), *options, AS_3_5) as one:
         yield one.start()
 
@@ -97,12 +98,12 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
         if name != "cluster"
     ],
 )
-def test_a_session_is_as_it_was_recorded(session: str, member: Member) -> None:
+def test_a_session_matches_its_recording(session: str, member: Member) -> None:
     play(session, [member.client_url])
 
 
 @pytest.mark.soak
-def test_three_members_are_told_as_they_were_recorded(
+def test_the_three_member_session_matches_its_recording(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     with Cluster(Kind.ETCDPY, tmp_path_factory.mktemp("three"), 3) as cluster:

@@ -1,4 +1,4 @@
-"""Commands end well whatever their streams and the locale are."""
+"""Commands work with closed standard streams and in any locale."""
 
 import os
 import subprocess
@@ -17,7 +17,7 @@ def run(line: str, **variables: str) -> subprocess.CompletedProcess[bytes]:
 
 
 @pytest.mark.parametrize("closed", ["<&-", ">&-", "2>&-", "<&- >&- 2>&-"])
-def test_a_closed_stream_is_an_empty_one(closed: str) -> None:
+def test_a_closed_stream_is_treated_as_empty(closed: str) -> None:
     done = run(f"{ETCDCTL} version {closed}")
     note = "" if "2>" in closed else f"etcdctl: this is the etcdctl of etcdpy {__version__}\n"
     assert (done.returncode, done.stderr) == (0, note.encode())

@@ -62,7 +62,7 @@ def new(tmp_path: Path) -> Path:
 
 @pytest.mark.parametrize("release", ["3.6.14", "3.7.1"])
 @pytest.mark.parametrize("is_replayed", [False, pytest.param(True, marks=pytest.mark.soak)])
-def test_a_killed_etcd_3_6_or_3_7_comes_in_whole(tmp_path, release, is_replayed):
+def test_a_killed_etcd_3_6_or_3_7_is_imported_completely(tmp_path, release, is_replayed):
     with tarfile.open(ARCHIVES / f"etcd-{release}.tar.xz") as archive:
         for one in archive:
             if one.isfile() and not one.name.endswith(".tmp"):
@@ -95,7 +95,7 @@ def test_a_killed_etcd_3_6_or_3_7_comes_in_whole(tmp_path, release, is_replayed)
     shutil.rmtree(tmp_path / "old")
 
 
-def test_it_says_what_it_copies_and_what_it_has_compared(old, new):
+def test_the_output_lists_what_was_copied_and_compared(old, new):
     outcome = run_import(old, new)
     assert (outcome.code, outcome.err) == (0, "")
     assert outcome.out.splitlines() == [
@@ -169,7 +169,7 @@ def test_a_snapshot_file_needs_its_hash(old, new):
 
 
 @pytest.mark.parametrize("level", ["4", "5"])
-def test_an_unfinished_compaction_and_a_missing_lease_come_in(old, new, level):
+def test_an_unfinished_compaction_and_a_missing_lease_are_imported(old, new, level):
     keys = dict([version(b"a", 2), version(b"b", 3), version(b"a", 4, 9), version(b"c", 6, 9)])
     keys[place(5, b"t")] = message({1: b"b"})
     save_database(old / "member/snap/db", 3, key=keys, meta={b"scheduledCompactRev": place(6)})

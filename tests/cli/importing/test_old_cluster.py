@@ -1,4 +1,4 @@
-"""What an import must keep of the old cluster, and say about it, besides the data."""
+"""What an import keeps and reports about the old cluster besides its data: term and members."""
 
 import json
 from contextlib import closing
@@ -53,7 +53,7 @@ def test_a_damaged_term_is_named(tmp_path):
 
 @pytest.mark.parametrize("release", ["3.4.0", "3.5.0", "3.6.0"])
 @pytest.mark.parametrize("removed", [MEMBER_ID, OTHER_ID])
-def test_a_removed_member_is_not_taken_for_the_whole_cluster(tmp_path, release, removed):
+def test_a_removed_member_is_not_mistaken_for_the_whole_cluster(tmp_path, release, removed):
     (left,) = {MEMBER_ID, OTHER_ID} - {removed}
     buckets = {"members": {b"%x" % left: b"{}"}, "members_removed": {b"%x" % removed: b"removed"}}
     save_database(tmp_path / "old/member/snap/db", 3, release, **buckets)

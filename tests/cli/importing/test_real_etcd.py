@@ -1,4 +1,4 @@
-"""Directories and snapshots that the real etcd 3.4 and 3.5 have written come in whole."""
+"""Directories and snapshots written by the real etcd 3.4 and 3.5 are imported completely."""
 
 import shutil
 import subprocess
@@ -80,7 +80,7 @@ def tear(directory: Path) -> None:
         pytest.param(10_000, 1_400_000, True, marks=soak),
     ],
 )
-def test_a_killed_etcd_comes_in_whole(
+def test_a_killed_etcd_is_imported_completely(
     release, tmp_path, new, *, key_count, large_bytes, has_old_database
 ):
     """With an old database, as after a long batch interval, every request is applied by us."""
@@ -141,7 +141,7 @@ def test_every_acknowledged_write_survives_a_kill_under_load(release, tmp_path, 
 
 @soak
 @pytest.mark.parametrize("form", ["file", "restored", "bumped"])
-def test_a_snapshot_comes_in_as_a_file_or_restored_by_etcd(release, tmp_path, new, form):
+def test_a_snapshot_is_imported_as_a_file_or_after_etcd_restored_it(release, tmp_path, new, form):
     if (release, form) == ("3.4", "bumped"):
         pytest.skip("etcd 3.4.23 has no --bump-revision")
     source = tmp_path / "backup.db"
@@ -192,7 +192,7 @@ def test_our_snapshot_keeps_its_v2_data_unless_etcd_has_its_own(tmp_path, new, h
 
 
 @soak
-def test_a_member_that_caught_up_from_a_snapshot_founds_a_new_cluster(release, tmp_path, new):
+def test_a_member_that_caught_up_from_a_snapshot_becomes_a_new_cluster(release, tmp_path, new):
     with Cluster(Kind.ETCD, tmp_path / "old", 3, "--snapshot-count=1000", "--bcrypt-cost=4") as old:
         leader, late = old.start().leader(), old.followers()[0]
         late.kill()

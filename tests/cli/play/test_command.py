@@ -74,7 +74,7 @@ def test_everything_listens_on_loopback(shared: Play) -> None:
         (CONSOLE | {"Host": "rebound.test", "Origin": "http://rebound.test"}, 421),
     ],
 )
-def test_other_origins_and_host_names_cannot_give_orders(
+def test_other_origins_and_host_names_cannot_send_control_requests(
     shared: Play, path: str, headers: dict[str, str], status: int
 ) -> None:
     key = {"key": to_base64("/guarded")}

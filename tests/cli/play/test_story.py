@@ -1,4 +1,4 @@
-"""The timeline and the log table, derived from views that are given."""
+"""The playground's timeline and log table, derived from given member views."""
 
 import pytest
 

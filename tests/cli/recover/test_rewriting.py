@@ -82,7 +82,7 @@ def test_a_store_that_awaits_a_rebuild_is_not_recovered(stopped, tmp_path, monke
         rewrite_with(UnsyncedFiles(), path)
 
 
-def test_the_command_says_what_it_lacks(stopped, tmp_path, monkeypatch, capsys):
+def test_the_command_names_what_is_missing(stopped, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr(command, "SURVEY_TIMEOUT_S", 0)
     before = sorted(stopped.data_dir.iterdir())
     for path, message in [(tmp_path, "no member's data"), (stopped.data_dir, "no member responds")]:

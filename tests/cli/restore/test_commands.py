@@ -1,4 +1,4 @@
-"""`etcdpy restore` and `etcdpy backup list` as an operator runs them, and the members they make."""
+"""`etcdpy restore` and `etcdpy backup list` as processes, and the members that they restore."""
 
 import io
 import json
@@ -180,7 +180,7 @@ def test_members_restored_to_different_moments_reject_each_other(tmp_path: Path)
             member.wait_for_log("cluster ID mismatch", deadline_s=60)
 
 
-def test_a_member_goes_back_to_a_moment_of_its_own_backup(tmp_path: Path) -> None:
+def test_a_member_is_restored_to_a_point_in_time_from_its_own_backup(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("k" * 32)
     url, root = tmp_path / "backup", ("--user", "root:secret")
     flags = "--backup-url", str(url), "--backup-key-file", str(tmp_path / "key")

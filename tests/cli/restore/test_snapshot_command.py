@@ -1,4 +1,4 @@
-"""`etcdpy snapshot restore` takes its own flags from anywhere, and leaves the member's flags."""
+"""`etcdpy snapshot restore` extracts its own flags from any position, and passes on the rest."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Runs `etcdpy salvage`, and checks that its account is true.
+"""Runs `etcdpy salvage`, and checks that its report is accurate.
 
 expected = Contents.read(member)     # before the damage
 outcome = check_salvage(member, expected)    # after it, with the member stopped
@@ -94,7 +94,7 @@ class Outcome(NamedTuple):
         return next(line for line in self.text.splitlines() if " snapshot restore " in line)
 
     def check(self, expected: Contents, found: Contents) -> None:
-        """Assert that the account explains every difference."""
+        """Assert that the report explains every difference."""
         assert self.code == bool(self.losses), self.text
         ranges = [
             (int(first), int(last) if last else math.inf)
@@ -120,7 +120,7 @@ class Outcome(NamedTuple):
 
 
 def state_of(directory: Path) -> dict[Path, tuple[int, int]]:
-    """Return what changes if a file in the directory does."""
+    """Return a fingerprint that changes if any file in the directory does."""
     paths = [directory, *directory.rglob("*")]
     return {one: (one.stat().st_size, one.stat().st_mtime_ns) for one in paths}
 

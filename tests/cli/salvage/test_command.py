@@ -44,7 +44,9 @@ def test_the_file_must_be_new_and_outside_the_directory(directory: Path, tmp_pat
     assert (salvage(directory, path).code, path.read_bytes()) == (2, b"an earlier backup")
 
 
-def test_what_is_no_finished_data_directory_is_rejected(directory: Path, tmp_path: Path) -> None:
+def test_anything_but_a_complete_data_directory_is_rejected(
+    directory: Path, tmp_path: Path
+) -> None:
     (tmp_path / "empty").mkdir()
     check_rejected(tmp_path / "empty", tmp_path / "file", "has no log")
     for name in ("etcdpy.format", "member/etcdpy.store"):

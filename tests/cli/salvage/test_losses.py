@@ -68,7 +68,7 @@ def test_damage_to_data_that_has_another_copy_loses_nothing(
 
 
 @pytest.mark.parametrize("name", ["versions", "snapshots"])
-def test_a_whole_log_replaces_all_other_files(
+def test_a_complete_log_replaces_all_other_files(
     scripted: Original, tmp_path: Path, name: str
 ) -> None:
     directory = scripted.copy(tmp_path)
@@ -76,7 +76,7 @@ def test_a_whole_log_replaces_all_other_files(
     assert run(scripted, directory)[0].code == 0
 
 
-def test_a_damaged_value_is_taken_from_a_log_that_is_not_whole(
+def test_a_damaged_value_is_recovered_from_a_partial_log(
     scripted: Original, tmp_path: Path
 ) -> None:
     directory = scripted.copy(tmp_path)

@@ -1,4 +1,4 @@
-"""Whatever is damaged, a salvage writes a file, and its account explains every difference."""
+"""Whatever is damaged, a salvage writes a file, and its report explains every difference."""
 
 import os
 import random
@@ -44,7 +44,7 @@ def sweep(original: Original, tmp_path: Path, seeds: range, capsys: Capture) -> 
         outcome.path.unlink()
 
 
-def test_the_account_of_random_damage_is_true(
+def test_the_report_is_accurate_for_random_damage(
     original: Original, tmp_path: Path, capsys: Capture
 ) -> None:
     sweep(original, tmp_path, range(25), capsys)
@@ -53,7 +53,7 @@ def test_the_account_of_random_damage_is_true(
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(2, 6))
 @pytest.mark.parametrize("options", [(), (f"--max-feature-level={V3_ALARMS}",)])
-def test_the_account_is_true_for_other_histories(
+def test_the_report_is_accurate_for_other_histories(
     tmp_path: Path, seed: int, options: tuple[str, ...], capsys: Capture
 ) -> None:
     original = workload.create(tmp_path / "member", seed, 200 + 13 * seed, *options)

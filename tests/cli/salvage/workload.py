@@ -1,4 +1,4 @@
-"""A stopped member whose files hold every kind of write, and what it had."""
+"""Creates a stopped member whose files hold every kind of write, and records its contents."""
 
 import os
 import random

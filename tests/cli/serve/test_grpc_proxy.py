@@ -1,4 +1,4 @@
-"""How a gRPC proxy finds its members, and gets a certificate of its own."""
+"""How a gRPC proxy finds its members, creates its certificate and interprets zero values."""
 
 import asyncio
 from pathlib import Path
@@ -15,10 +15,10 @@ from etcdpy.cli.serve.grpc_proxy import (
 )
 from etcdpy.server.proxy.grpc.settings import Settings
 
-pytestmark = pytest.mark.interpreted  # name servers are replaced
+pytestmark = pytest.mark.interpreted  # DNS lookups are faked
 
 
-def test_members_are_found_by_their_domain(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_members_are_found_through_srv_records(monkeypatch: pytest.MonkeyPatch) -> None:
     async def lookup_srv(service: str, domain: str) -> list[Record]:
         if (service, domain) != ("etcd-client-blue", "ex.test"):
             raise NameLookupError("no such host")
@@ -30,22 +30,22 @@ def test_members_are_found_by_their_domain(monkeypatch: pytest.MonkeyPatch) -> N
     assert asyncio.run(resolve_endpoints(settings)) == expected
 
 
-def test_without_a_domain_they_are_those_that_were_given() -> None:
+def test_without_a_domain_the_given_endpoints_are_used() -> None:
     assert asyncio.run(resolve_endpoints(Settings(endpoints=("a:1", "b:2")))) == ("a:1", "b:2")
 
 
-def test_a_certificate_is_made_only_when_none_is_given(tmp_path: Path) -> None:
+def test_a_certificate_is_generated_only_if_none_is_given(tmp_path: Path) -> None:
     assert build_client_tls(Settings(data_dir=str(tmp_path))) is None
     made = build_client_tls(Settings(data_dir=str(tmp_path), auto_tls=True))
     assert made is not None
     assert made.settings.cert_file == str(tmp_path / "fixtures" / "proxy" / "cert.pem")
 
 
-def test_nought_is_as_no_flag_at_all() -> None:
-    noughts = Settings(
+def test_a_zero_value_means_the_default() -> None:
+    zeros = Settings(
         max_concurrent_streams=0, grpc_keepalive_interval_s=0, grpc_keepalive_timeout_s=0
     )
-    assert client_limits(noughts) == client_limits(Settings())
+    assert client_limits(zeros) == client_limits(Settings())
     assert keepalive_params(Settings()) is None
     pings = keepalive_params(Settings(dial_keepalive_time_s=30, dial_keepalive_timeout_s=0))
     assert pings == keepalive_params(Settings(dial_keepalive_time_s=30))

@@ -1,4 +1,4 @@
-"""The words of `etcdpy grpc-proxy`: every flag of etcd's is known, and refused as by etcd.
+"""The command line of `etcdpy grpc-proxy`: it has all of etcd's flags, and etcd's errors.
 
 Source: spec/v3/gateway.md section 6.
 """
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.usefixtures("restored_logging")
 
 @pytest.fixture
 def started(monkeypatch: pytest.MonkeyPatch) -> list[Settings]:
-    """What would have been started."""
+    """The settings of each proxy that the command would have started."""
     found: list[Settings] = []
 
     def start(settings: Settings) -> int:
@@ -60,8 +60,8 @@ def test_flags_are_read(started: list[Settings]) -> None:
 
 ETCD = find_original("etcd")
 
-#: What is refused before anything is opened.
-REFUSED = [
+#: Command lines that are rejected before any socket or file is opened.
+REJECTED = [
     "--resolver-prefix a",
     "--resolver-ttl 3",
     "--resolver-prefix a --resolver-ttl 3 --advertise-client-url=",
@@ -79,11 +79,13 @@ BAD_TLS_VERSIONS = [
 @pytest.mark.parametrize(
     "words",
     [
-        *REFUSED,
+        *REJECTED,
         *(pytest.param(one, marks=pytest.mark.etcd_since("3.5.30")) for one in BAD_TLS_VERSIONS),
     ],
 )
-def test_refusals_are_etcds(words: str, capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_invalid_flags_get_etcds_error_messages(
+    words: str, capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
     assert main.main(["grpc-proxy", "start", *words.split()]) == 1
     real = subprocess.run(
         [str(ETCD), "grpc-proxy", "start", *words.split()],
@@ -106,7 +108,7 @@ def test_refusals_are_etcds(words: str, capsys: pytest.CaptureFixture[str], tmp_
         ("--endpoints nowhere --listen-addr 127.0.0.1:0", "missing port in address nowhere"),
     ],
 )
-def test_what_cannot_work_is_refused_in_words(
+def test_unusable_settings_are_rejected_with_a_message(
     capsys: pytest.CaptureFixture[str], words: str, reason: str
 ) -> None:
     assert main.main(["grpc-proxy", "start", *words.split()]) == 1

@@ -1,6 +1,6 @@
-"""Where log lines go, and what is refused as by etcd.
+"""Log outputs, levels and rotation, and the errors for invalid settings.
 
-Source: spec/v2/config.md sections 2 and 8; the refusals are those that the real etcd printed.
+Source: spec/v2/config.md sections 2 and 8; the error messages were recorded from etcd.
 """
 
 import gzip
@@ -31,7 +31,7 @@ pytestmark = pytest.mark.usefixtures("restored_logging")
 
 @pytest.fixture
 def journal(tmp_path: Path) -> Iterator[Callable[[], dict[str, str]]]:
-    """A journal; what it was told by the next datagram."""
+    """A fake systemd journal. Yields a function that returns the fields of its next datagram."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
         listener.bind(str(tmp_path / "journal"))
         listener.settimeout(10)
@@ -60,7 +60,7 @@ def test_the_default_is_stderr(capsys: pytest.CaptureFixture[str]) -> None:
     assert (said.out, said.err.endswith(" I | embed: x\n")) == ("", True)
 
 
-def test_plain_lines_go_to_stdout_but_for_the_raft_librarys(
+def test_plain_lines_go_to_stdout_except_those_of_raft(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     log_outputs.setup("capnslog", "info", ["stdout"])
@@ -85,7 +85,7 @@ def test_json_lines_go_to_every_output(tmp_path: Path, capsys: pytest.CaptureFix
     assert second.read_text() == "before\n" + line
 
 
-def test_a_log_file_may_be_a_pipe_that_nobody_has_opened_yet(tmp_path: Path) -> None:
+def test_a_log_file_may_be_a_pipe_without_a_reader(tmp_path: Path) -> None:
     path = tmp_path / "pipe"
     os.mkfifo(path)
     log_outputs.setup("zap", "info", [str(path)])
@@ -94,7 +94,7 @@ def test_a_log_file_may_be_a_pipe_that_nobody_has_opened_yet(tmp_path: Path) -> 
         assert json.loads(reader.readline())["msg"] == "x"
 
 
-def test_a_log_file_that_cannot_be_written_is_said_on_stderr(
+def test_a_log_file_that_cannot_be_written_is_reported_on_stderr(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     log_outputs.setup("zap", "error", ["/dev/full"])
@@ -105,7 +105,7 @@ def test_a_log_file_that_cannot_be_written_is_said_on_stderr(
     assert logs.dropped_count() == 1
 
 
-def test_a_log_file_is_made_for_others_to_read(tmp_path: Path) -> None:
+def test_a_log_file_is_created_world_readable(tmp_path: Path) -> None:
     umask = os.umask(0o022)
     try:
         log_outputs.setup("zap", "info", [str(tmp_path / "a.log")])
@@ -149,7 +149,7 @@ def test_a_log_file_is_made_for_others_to_read(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_what_etcd_refuses_is_refused_in_its_words(
+def test_invalid_outputs_get_etcds_error_messages(
     logger: str, names: list[str], refusal: str
 ) -> None:
     with pytest.raises(ConfigError) as caught:
@@ -157,7 +157,7 @@ def test_what_etcd_refuses_is_refused_in_its_words(
     assert str(caught.value) == refusal
 
 
-def test_no_journal_is_refused_in_etcds_words(
+def test_a_missing_journal_gets_etcds_error_message(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(log_outputs.JournalOutput.__init__, "__defaults__", (str(tmp_path / "no"),))
@@ -169,7 +169,7 @@ def test_no_journal_is_refused_in_etcds_words(
     )
 
 
-def test_the_journal_gets_line_priority_and_part(
+def test_the_journal_gets_the_message_priority_and_package(
     tmp_path: Path, journal: Callable[[], dict[str, str]]
 ) -> None:
     output = JournalOutput(str(tmp_path / "journal"))
@@ -184,7 +184,7 @@ def test_the_journal_gets_line_priority_and_part(
         assert told == {"MESSAGE": "x", "PRIORITY": priority, "PACKAGE": "embed"}
 
 
-def test_a_trace_goes_to_the_journal_as_one_message(
+def test_a_traceback_goes_to_the_journal_as_one_message(
     tmp_path: Path, journal: Callable[[], dict[str, str]]
 ) -> None:
     output = JournalOutput(str(tmp_path / "journal"))
@@ -198,7 +198,7 @@ def test_a_trace_goes_to_the_journal_as_one_message(
     assert message.endswith("ValueError: why")
 
 
-def test_what_the_journal_does_not_take_goes_to_stderr(
+def test_lines_that_the_journal_rejects_go_to_stderr(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
@@ -209,7 +209,7 @@ def test_what_the_journal_does_not_take_goes_to_stderr(
     assert capsys.readouterr().err == "x\n"
 
 
-def test_under_systemd_the_default_is_the_journal_and_explicit_words_are_not(
+def test_under_systemd_the_journal_is_used_unless_an_output_is_named(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     journal: Callable[[], dict[str, str]],
@@ -229,7 +229,7 @@ def test_under_systemd_the_default_is_the_journal_and_explicit_words_are_not(
     assert [line.split(": ")[-1] for line in lines] == ["y", "z"]
 
 
-def test_parts_have_levels_of_their_own(capsys: pytest.CaptureFixture[str]) -> None:
+def test_packages_have_their_own_levels(capsys: pytest.CaptureFixture[str]) -> None:
     log_outputs.setup("capnslog", "info", ["stderr"], "embed=DEBUG,*=WARNING,etcdserver=E")
     for name in ("etcdpy.embed", "etcdpy.etcdmain", "etcdpy.etcdserver"):
         for level in (logging.DEBUG, logging.INFO, logging.WARNING, logging.ERROR):
@@ -242,7 +242,9 @@ def test_parts_have_levels_of_their_own(capsys: pytest.CaptureFixture[str]) -> N
     ]
 
 
-def test_parts_that_are_not_named_keep_the_level(capsys: pytest.CaptureFixture[str]) -> None:
+def test_packages_that_are_not_named_keep_the_global_level(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     log_outputs.setup("capnslog", "info", ["stderr"], "embed=5")
     for name in ("etcdpy.embed", "etcdpy.etcdmain"):
         logging.getLogger(name).debug("x")
@@ -260,7 +262,7 @@ def test_parts_that_are_not_named_keep_the_level(capsys: pytest.CaptureFixture[s
         ("a=info", "couldn't parse log level info"),
     ],
 )
-def test_levels_of_parts_that_cannot_be_read_are_said_and_ignored(
+def test_invalid_package_levels_are_reported_and_ignored(
     capsys: pytest.CaptureFixture[str], text: str, reason: str
 ) -> None:
     log_outputs.setup("capnslog", "warn", ["stderr"], text)
@@ -272,7 +274,9 @@ def test_levels_of_parts_that_cannot_be_read_are_said_and_ignored(
     assert len(said.splitlines()) == 1
 
 
-def test_a_level_for_all_ends_those_of_parts(capsys: pytest.CaptureFixture[str]) -> None:
+def test_setting_the_global_level_resets_the_package_levels(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     log_outputs.setup("capnslog", "info", ["stderr"], "embed=ERROR")
     logs.set_level("INFO")
     log.info("x")
@@ -280,7 +284,7 @@ def test_a_level_for_all_ends_those_of_parts(capsys: pytest.CaptureFixture[str])
     assert capsys.readouterr().err.endswith(" I | embed: x\n")
 
 
-def test_lines_are_counted_by_level_and_go_on_being_counted() -> None:
+def test_lines_are_counted_by_level_across_reconfiguration() -> None:
     log_outputs.setup("capnslog", "info", ["stderr"])
     before = dict(logs.line_counts())
     log.info("x")
@@ -293,8 +297,8 @@ def test_lines_are_counted_by_level_and_go_on_being_counted() -> None:
     assert after.get("debug", 0) == before.get("debug", 0)
 
 
-def write_in_turns(path: Path, rotation: LogRotation, count: int) -> None:
-    """Write so many lines to a file that has room for one, each when the one before is out."""
+def write_one_by_one(path: Path, rotation: LogRotation, count: int) -> None:
+    """Write `count` lines to a file with room for one, waiting for each to be written."""
     log_outputs.setup("zap", "info", [str(path)], rotation=rotation)
 
     def is_written(number: int) -> bool:
@@ -308,40 +312,40 @@ def write_in_turns(path: Path, rotation: LogRotation, count: int) -> None:
         wait_until(partial(is_written, number), 10, "a line")
 
 
-def aside(path: Path) -> list[Path]:
+def rotated_files(path: Path) -> list[Path]:
     return sorted(path.parent.glob("etcd-*"))
 
 
-def test_a_large_log_file_is_put_aside_and_no_line_is_lost(tmp_path: Path) -> None:
+def test_a_large_log_file_is_rotated_and_no_line_is_lost(tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
-    write_in_turns(path, LogRotation(size_bytes_max=150), 3)
-    files = [*aside(path), path]
+    write_one_by_one(path, LogRotation(size_bytes_max=150), 3)
+    files = [*rotated_files(path), path]
     assert len(files) > 1
     lines = "".join(file.read_text() for file in files).splitlines()
     assert [json.loads(line)["msg"] for line in lines] == ["line 0", "line 1", "line 2"]
     assert re.fullmatch(r"etcd-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}\.log", files[0].name)
 
 
-def test_only_so_many_are_kept_and_they_are_compressed(tmp_path: Path) -> None:
+def test_rotated_files_are_limited_in_number_and_compressed(tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
-    write_in_turns(path, LogRotation(150, backups_max=1, is_compressed=True), 3)
-    wait_until(lambda: [file.suffix for file in aside(path)] == [".gz"], 10, "one file")
-    assert b'"line ' in gzip.decompress(aside(path)[0].read_bytes())
+    write_one_by_one(path, LogRotation(150, backups_max=1, is_compressed=True), 3)
+    wait_until(lambda: [file.suffix for file in rotated_files(path)] == [".gz"], 10, "one file")
+    assert b'"line ' in gzip.decompress(rotated_files(path)[0].read_bytes())
 
 
-def test_files_that_were_put_aside_long_ago_are_removed(tmp_path: Path) -> None:
+def test_old_rotated_files_are_removed(tmp_path: Path) -> None:
     path = tmp_path / "etcd.log"
     old, other = tmp_path / "etcd-2020-01-01T00-00-00.000.log", tmp_path / "etcd-notes.log"
     for file in (old, other):
         file.touch()
         os.utime(file, (0, 0))
-    write_in_turns(path, LogRotation(150, age_s_max=86400), 2)
+    write_one_by_one(path, LogRotation(150, age_s_max=86400), 2)
     wait_until(lambda: not old.exists(), 10, "the old file to be gone")
     assert other.exists()
-    assert len(aside(path)) == 2  # with what was put aside now
+    assert len(rotated_files(path)) == 2  # including the file that was just rotated
 
 
-def test_one_file_at_a_time_can_be_put_aside(tmp_path: Path) -> None:
+def test_rotation_needs_exactly_one_log_file(tmp_path: Path) -> None:
     for names in (["default"], [f"{tmp_path}/a", f"{tmp_path}/b"]):
         with pytest.raises(ConfigError, match="requires a single file path"):
             log_outputs.setup("zap", "info", names, rotation=LogRotation())

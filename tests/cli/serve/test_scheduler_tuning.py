@@ -1,4 +1,4 @@
-"""Others get the interpreter, and the processor, within one of the loop's slices."""
+"""Other threads get the GIL, and other processes the CPU, within one slice of the loop's work."""
 
 import os
 import platform
@@ -14,10 +14,10 @@ from etcdpy.cluster.snapshots import taking
 from etcdpy.server.v2 import listing, notifier
 
 GET_ATTRIBUTES = {"x86_64": 315, "aarch64": 275}
-#: From when on the length of a turn is heeded, and told.
+#: The first Linux version that honours and reports a requested time slice.
 LINUX = (6, 12)
 NICE = 3
-# Prints the interval, and what the system knows of the process.
+# Prints the GIL switch interval and the process's scheduler attributes.
 SHOW = """
 import ctypes, os, struct, sys
 from etcdpy.cli.serve.scheduler_tuning import tune_scheduling
@@ -31,21 +31,21 @@ print(policy, nice, turn_ns)
 """
 
 
-# A snapshot's slices are shorter, but it rests between them: a thread is heard then.
+# A snapshot works in shorter slices, but other threads can run in the pauses between them.
 @pytest.mark.parametrize("slice_s", [taking.PAUSE_S, listing.SLICE_S, notifier.SLICE_S])
-def test_a_waiting_thread_is_heard_within_a_slice(slice_s: float) -> None:
+def test_a_waiting_thread_runs_within_one_slice(slice_s: float) -> None:
     assert 0 < INTERVAL_S < slice_s
     assert slice_s * 1e9 > TIME_SLICE_NS
 
 
 def run_and_show(first: str = "") -> str:
-    """Return the interval, and what the system knows of a process after it has asked."""
+    """Run `first` and the tuning in a new process, and return what SHOW prints."""
     number = GET_ATTRIBUTES.get(platform.machine())
     release = tuple(int(part) for part in platform.release().split(".")[:2])
     if sys.platform != "linux" or number is None or release < LINUX:
-        pytest.skip("this system does not tell how long turns are")
+        pytest.skip("this system does not report time slices")
     if scheduler_tuning._UNFILTERED not in scheduler_tuning._STATUS.read_bytes():
-        pytest.skip("there is a filter of system calls")
+        pytest.skip("a seccomp filter is active")
     script = first + SHOW.format(number=number, nice=NICE)
     return subprocess.run(
         [sys.executable, "-c", script], check=True, capture_output=True, text=True, timeout=60
@@ -60,14 +60,14 @@ def run_and_show(first: str = "") -> str:
     ],
     ids=["", "musl"],
 )
-def test_the_process_asks_for_short_turns_and_stays_as_nice_as_it_was(first: str) -> None:
+def test_the_process_requests_a_short_time_slice_and_keeps_its_nice_value(first: str) -> None:
     interval, attributes = run_and_show(first).splitlines()
     assert float(interval) == INTERVAL_S
     assert attributes == f"{os.SCHED_OTHER} {os.nice(0) + NICE} {TIME_SLICE_NS}"
 
 
 @pytest.mark.parametrize("status", [b"Name:\tx\nSeccomp:\t2\nSeccomp_filters:\t1\n", None])
-def test_what_a_filter_may_punish_is_not_tried(
+def test_the_system_call_is_skipped_if_seccomp_might_forbid_it(
     status: bytes | None, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     if status is not None:

@@ -1,4 +1,4 @@
-"""The words of `etcdpy gateway`.  Its refusals beside etcd's: tests/conformance.
+"""The command line of `etcdpy gateway`. tests/conformance compares its errors with etcd's.
 
 Source: spec/v2/cluster.md section 10.
 """
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.usefixtures("restored_logging")
 
 @pytest.fixture
 def started(monkeypatch: pytest.MonkeyPatch) -> list[Settings]:
-    """What would have been started."""
+    """The settings of each gateway that the command would have started."""
     found: list[Settings] = []
 
     def start(settings: Settings) -> int:
@@ -25,7 +25,7 @@ def started(monkeypatch: pytest.MonkeyPatch) -> list[Settings]:
     return found
 
 
-def test_without_flags_it_is_etcds_default(started: list[Settings]) -> None:
+def test_the_defaults_are_etcds(started: list[Settings]) -> None:
     assert main.main(["gateway", "start"]) == 0
     assert started == [Settings("127.0.0.1:23790", ("127.0.0.1:2379",), retry_delay_s=60.0)]
 
@@ -37,13 +37,13 @@ def test_every_flag_is_read(started: list[Settings]) -> None:
     assert started == [Settings("x:1", ("a:1", "b:2", "c:3"), "d", "n", True, "f", 90.0)]
 
 
-def test_what_follows_two_dashes_is_no_flag(started: list[Settings]) -> None:
+def test_arguments_after_two_dashes_are_not_flags(started: list[Settings]) -> None:
     assert main.main(["gateway", "start", "--insecure-discovery=false", "--", "--bogus"]) == 0
     assert started == [Settings()]
 
 
 @pytest.mark.parametrize("words", [[], ["stop"], ["--help"], ["-h"]])
-def test_alone_it_shows_what_there_is(
+def test_without_a_subcommand_the_help_is_shown(
     started: list[Settings], capsys: pytest.CaptureFixture[str], words: list[str]
 ) -> None:
     assert main.main(["gateway", *words]) == 0
@@ -54,14 +54,14 @@ def test_alone_it_shows_what_there_is(
 def test_a_delay_cannot_be_negative(
     started: list[Settings], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """etcd would try without a pause."""
+    """etcd would retry without a pause."""
     assert main.main(["gateway", "start", "--retry-delay=-1s"]) == 1
     words = 'invalid argument "-1s" for "--retry-delay" flag: must not be negative'
     assert capsys.readouterr().err.endswith(words)
     assert not started
 
 
-def test_a_list_of_several_lines_is_refused(
+def test_a_multi_line_endpoint_list_is_rejected(
     started: list[Settings], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main.main(["gateway", "start", "--endpoints=a:1\nb:2"]) == 1
@@ -69,7 +69,7 @@ def test_a_list_of_several_lines_is_refused(
     assert not started
 
 
-def test_a_refusal_is_no_traceback(capsys: pytest.CaptureFixture[str]) -> None:
+def test_an_error_prints_no_traceback(capsys: pytest.CaptureFixture[str]) -> None:
     assert main.main(["gateway", "start", "--endpoints=127.0.0.1:0"]) == 1
     assert capsys.readouterr().out == 'error parsing endpoint "127.0.0.1:0"'
 

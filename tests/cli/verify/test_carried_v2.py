@@ -1,4 +1,4 @@
-"""`verify` and `import` agree on the v2 data that etcd carries along from a snapshot of etcdpy."""
+"""`verify` and `import` agree on the v2 data that etcd keeps after restoring an etcdpy snapshot."""
 
 import pytest
 
@@ -35,7 +35,7 @@ def restored_by_etcd(tmp_path, entry, release="3.5.0", *, is_omitted=False):
     ],
     ids=["3.5", "3.6", "omitted", "etcd has its own"],
 )
-def test_both_choose_the_same_v2_store_and_warn_alike(
+def test_both_choose_the_same_v2_store_and_give_the_same_warning(
     tmp_path, *, entry, release, is_omitted, node_count, warning
 ):
     old = restored_by_etcd(tmp_path, entry, release, is_omitted=is_omitted)

@@ -196,7 +196,7 @@ def test_a_directory_without_its_data_is_a_failure(path, tmp_path):
     assert (code, "is incomplete" in err) == (1, True)
 
 
-def test_what_cannot_be_checked_exits_with_2(path, tmp_path, monkeypatch):
+def test_a_source_that_cannot_be_checked_exits_with_2(path, tmp_path, monkeypatch):
     def check(source, text):
         code, _, err = verify(source, "--quiet")
         assert (code, text in err) == (2, True), err

@@ -52,7 +52,7 @@ def watching(revision, credentials=None):
     return watches
 
 
-def test_a_hanging_endpoint_only_has_a_head_start_and_a_refusing_one_has_none():
+def test_the_next_dial_waits_briefly_for_a_hanging_endpoint_but_not_a_refusing_one():
     schedule = DialSchedule(["hangs", "refuses", "works"], 0.0)
     assert (schedule.take_due(0.0), schedule.due_s) == (["hangs"], DIAL_STAGGER_S)
     assert schedule.take_due(DIAL_STAGGER_S) == ["refuses"]

@@ -11,7 +11,7 @@ _DEADLINE_S = 20.0
 
 
 def clean(value: Any, mask: list[str]) -> Any:
-    """Return a body without what is another server's own; errors are their code and message."""
+    """Return a body without server-specific IDs, and with errors reduced to code and message."""
     if isinstance(value, dict):
         if "code" in value and "message" in value:
             return {key: "*" if key in mask else value[key] for key in ("code", "message")}
@@ -21,7 +21,7 @@ def clean(value: Any, mask: list[str]) -> Any:
 
 
 def ask(url: str, step: dict[str, Any], saved: dict[str, str]) -> list[Any]:
-    """Return what a server answers to a step, as the recordings write it."""
+    """Return a server's response to a step, in the format of the recordings."""
 
     def fill(text: str) -> str:
         return re.sub(r"\$\{(\w+)\}", lambda match: saved[match[1]], text)

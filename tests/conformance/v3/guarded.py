@@ -1,7 +1,7 @@
-"""Plays recorded scenarios where there are users, and TLS that asks for certificates.
+"""Players for members with mutual TLS and authentication.
 
-By its certificate the player is root, who may do all: so the answers are the recorded ones.  A
-scenario that is about users begins without any, and its player's certificate is nobody's.
+The player's certificate normally identifies it as root, so it gets the recorded responses. A
+scenario about users starts without any, and uses a certificate that names no user.
 """
 
 import json
@@ -16,21 +16,21 @@ from tests.harness.secure import Files
 
 
 def credentials(files: Files, own: Pair) -> grpc.ChannelCredentials:
-    """Return what a client shows of itself with a certificate."""
+    """Return the gRPC channel credentials for a client certificate."""
     return grpc.ssl_channel_credentials(
         files.authority.path.read_bytes(), own.key.read_bytes(), own.cert.read_bytes()
     )
 
 
 class Nameless(Player):
-    """Asks one of three members, with a certificate that names nobody."""
+    """A player for a three-member cluster, whose certificate names no user."""
 
     def expected(self, step: dict[str, Any]) -> list[Any]:
-        """Keys are denied to it in other words than to who has none: spec/v3/auth.md section 6."""
+        """Its errors differ from those for a client without a name: spec/v3/auth.md section 6."""
         text = json.dumps([step["answer"], *step.get("or", ())])
         if step.get("method") == "Cluster/MemberList":
             return [json.loads(text.replace("1 items", "3 items"))[0], *step.get("or", ())]
-        if step.get("method") == "Maintenance/MoveLeader":  # asked of a follower
+        if step.get("method") == "Maintenance/MoveLeader":  # the request goes to a follower
             text = text.replace("bad leader transferee", "not leader")
         if "user name is empty" in text:
             text = text.replace("user name is empty", "permission denied")
@@ -40,19 +40,19 @@ class Nameless(Player):
 
 
 class Root(Player):
-    """Has users, and auth on, before each scenario."""
+    """A player that creates root and enables authentication before each scenario."""
 
     @classmethod
     def of(cls, url: str, files: Files) -> Self:
-        """Return one with a certificate of its own."""
+        """Return a player with a new certificate for root."""
         return cls(url, credentials(files, files.authority.issue("root", "root")))
 
     def end_users(self) -> None:
-        """Leave members without users."""
+        """Disable authentication and remove the users."""
         super().forget_users()
 
     def forget_users(self) -> int:
-        """Begin with root alone."""
+        """Reset the users, so that only root exists."""
         changes = super().forget_users()
         self._ask_auth("UserAdd", rpc.AuthUserAddRequest(name="root", password="r"))
         self._ask_auth("RoleAdd", rpc.AuthRoleAddRequest(name="root"))

@@ -1,4 +1,4 @@
-"""Plays recorded scenarios of the v3 API to a member, by grpcio over a real socket."""
+"""Replays recorded v3 scenarios against a member, using grpcio over a real socket."""
 
 import time
 from collections.abc import Iterable, Iterator
@@ -19,14 +19,14 @@ from tests.harness.process import wait_until
 
 DEADLINE_S = 20.0
 _OPTIONS = [("grpc.max_receive_message_length", -1), ("grpc.max_send_message_length", -1)]
-#: Messages whose name is not that of their method.
+#: Methods whose messages are not named after them.
 _NAMES = {"Compact": "Compaction", "Observe": "Leader"}
 #: Services that are not in etcd's main package.
 _PACKAGES = {"Lock": "v3lockpb", "Election": "v3electionpb"}
 _MODULES = {"Lock": lock_pb2, "Election": election_pb2}
 _ALL_LEASES = "/etcdserverpb.Lease/LeaseLeases"
-#: Whose one message may be empty, and then is not in the recordings.
-_ONE_QUESTION = ("Maintenance/Snapshot",)
+#: Streaming methods with a single request, which the recordings omit if it is empty.
+_SINGLE_REQUEST = ("Maintenance/Snapshot",)
 _HEALTH = "/grpc.health.v1.Health/Check"
 
 
@@ -36,7 +36,7 @@ def path_of(method: str) -> str:
 
 
 def messages_of(method: str) -> tuple[type[Message], type[Message]]:
-    """Return the classes of request and answer of `Service/Method`."""
+    """Return the request and response classes of `Service/Method`."""
     service, _, name = method.partition("/")
     name = _NAMES.get(name, name)
     if service in _MODULES:
@@ -76,26 +76,26 @@ class Player:
         metadata: tuple[tuple[str, str], ...] = (),
         deadline_s: float = DEADLINE_S,
     ) -> bytes:
-        """Make a call.  Raises: grpc.RpcError."""
+        """Make a unary call. Raises: grpc.RpcError."""
         call = self._channel.unary_unary(path, bytes, bytes)
         answer = call(message, metadata=metadata, timeout=deadline_s)
         assert isinstance(answer, bytes)
         return answer
 
     def ask_at_once(self, path: str, messages: Iterable[bytes]) -> None:
-        """Make calls whose order is of no account.  Raises: grpc.RpcError."""
+        """Make calls concurrently, in any order. Raises: grpc.RpcError."""
         call = self._channel.unary_unary(path, bytes, bytes)
         for answer in [call.future(message, timeout=DEADLINE_S) for message in messages]:
             answer.result()
 
     def open(self, method: str, metadata: tuple[tuple[str, str], ...] = ()) -> Stream:
-        """Begin a call of several messages."""
+        """Open a streaming call."""
         return Stream(self._channel, path_of(method), messages_of(method), metadata)
 
     def forget_users(self) -> int:
-        """Turn authentication off and remove users and roles; return how often they were changed.
+        """Disable authentication, remove all users and roles, and return the number of changes.
 
-        The passwords are those that the scenarios give to root.
+        It tries the passwords that the scenarios set for root.
         """
         for password in ("r", "p"):
             login = rpc.AuthenticateRequest(name="root", password=password)
@@ -109,7 +109,7 @@ class Player:
             self._ask_auth("RoleDelete", rpc.AuthRoleDeleteRequest(role=role))
         try:
             status = self._ask_auth("AuthStatus")
-        except grpc.RpcError:  # etcd 3.4 does not know it
+        except grpc.RpcError:  # etcd 3.4 lacks this method
             return 0
         return int(rpc.AuthStatusResponse.FromString(status).authRevision) - 1
 
@@ -124,7 +124,8 @@ class Player:
         for alarm in rpc.AlarmResponse.FromString(alarms).alarms:
             off = rpc.AlarmRequest(action="DEACTIVATE", memberID=alarm.memberID, alarm=alarm.alarm)
             self.ask("/etcdserverpb.Maintenance/Alarm", off.SerializeToString())
-        # Now the member has what was done at others, and lists the leases of all.
+        # After the linearizable read above, the member also lists the leases granted through
+        # others.
         for lease in rpc.LeaseLeasesResponse.FromString(self.ask(_ALL_LEASES, b"")).leases:
             revocation = rpc.LeaseRevokeRequest(ID=lease.ID)
             self.ask("/etcdserverpb.Lease/LeaseRevoke", revocation.SerializeToString())
@@ -134,45 +135,49 @@ class Player:
         answer = self.ask("/etcdserverpb.KV/DeleteRange", request.SerializeToString())
         return rpc.DeleteRangeResponse.FromString(answer).header.revision
 
-    def _renew(self) -> int:
-        """Have the last revision be about a key that no scenario knows; return it.
+    def _advance_revision(self) -> int:
+        """Write and delete a key that no scenario uses, and return the revision.
 
-        A watch from the first revision on has nothing to tell of it then, as on a new server.
+        A watch from the scenario's base revision then gets no old events, as on a new server.
         """
         self.ask("/etcdserverpb.KV/Put", rpc.PutRequest(key=b"\xff").SerializeToString())
         return self._delete(rpc.DeleteRangeRequest(key=b"\xff"))
 
     def play(self, scenario: Scenario) -> Iterator[tuple[Any, Any]]:
-        """Yield the steps with the answers that they got."""
+        """Yield each step with the response that it got."""
         is_own = "flags" in scenario.about or "fresh" in scenario.about
         auth_changes = self.forget_users()
         base = self.empty()
-        script = Script(self._renew() if is_own and base > 1 else base, is_absolute=is_own)
+        script = Script(
+            self._advance_revision() if is_own and base > 1 else base, is_absolute=is_own
+        )
         script.auth_changes = auth_changes
         streams: dict[str, Stream] = {}
         for step in scenario.steps:
             if ("method" in step and "open" not in step) or "path" in step:
-                yield step, self._do(script, step)
+                yield step, self._run(script, step)
             elif "recv" in step:
-                yield step, streams[step["recv"]].hear(script, step)
+                yield step, streams[step["recv"]].receive_step(script, step)
             else:
-                self._move(script, streams, step)
+                self._run_without_response(script, streams, step)
         for stream in streams.values():
             stream.cancel()
 
     def expected(self, step: dict[str, Any]) -> list[Any]:
-        """Return the answers that a step may have."""
+        """Return the acceptable responses to a step."""
         return [step["answer"], *step.get("or", ())]
 
-    def _move(self, script: Script, streams: dict[str, Stream], step: dict[str, Any]) -> None:
-        """Do a step that has no answer of its own."""
+    def _run_without_response(
+        self, script: Script, streams: dict[str, Stream], step: dict[str, Any]
+    ) -> None:
+        """Run a step that has no response."""
         if "sleep" in step:
             time.sleep(step["sleep"])
         elif "open" in step:
             fields = step.get("metadata", {})
             metadata = tuple((name, script.text(value)) for name, value in fields.items())
             stream = streams[step["open"]] = self.open(step["method"], metadata)
-            if "request" in step or step["method"] in _ONE_QUESTION:
+            if "request" in step or step["method"] in _SINGLE_REQUEST:
                 stream.send(script.fill(stream.request(), step.get("request", {})))
                 stream.close()
         elif "send" in step:
@@ -184,7 +189,7 @@ class Player:
             streams[step["cancel"]].cancel()
 
     def _check_health(self, service: str) -> dict[str, Any]:
-        """Ask the service that is not etcd's own; its messages have one field each."""
+        """Call the standard gRPC health service, whose messages have one field each."""
         name = service.encode()
         try:
             answer = self.ask(_HEALTH, bytes((10, len(name))) + name if name else b"")
@@ -192,8 +197,8 @@ class Player:
             return _error(error)
         return {"status": {1: "SERVING", 2: "NOT_SERVING"}[answer[1]]}
 
-    def _do(self, script: Script, step: dict[str, Any]) -> dict[str, Any]:
-        """Return the answer to a step, as the recordings write it."""
+    def _run(self, script: Script, step: dict[str, Any]) -> dict[str, Any]:
+        """Return the response to a step, in the format of the recordings."""
         fields = step.get("metadata", {})
         metadata = tuple((name, script.text(value)) for name, value in fields.items())
         if step.get("method") == "Health/Check":
@@ -230,13 +235,13 @@ class Player:
 
 
 def _error(error: grpc.RpcError) -> dict[str, Any]:
-    """Return how a call has failed, as the recordings write it."""
+    """Return the error of a call, in the format of the recordings."""
     status: Any = error
     return {"error": {"code": status.code().name, "message": status.details()}}
 
 
 def serves(url: str, credentials: grpc.ChannelCredentials | None = None) -> bool:
-    """Tell whether a member serves the v3 API."""
+    """Return whether a member serves the v3 API."""
     with Player(url, credentials) as player:
         try:
             player.ask("/etcdserverpb.Maintenance/Status", b"")

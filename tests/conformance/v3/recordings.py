@@ -1,6 +1,6 @@
-"""Recorded scenarios of the v3 API: the lines of a file as messages, and messages as its lines say.
+"""Reads recorded v3 scenarios, and converts between their JSON format and protobuf messages.
 
-README.md has the format.  Who plays a scenario decides how a message travels.
+README.md describes the format. Sending the messages is left to the player.
 """
 
 import hashlib
@@ -36,7 +36,7 @@ class Scenario:
 
 
 def scenarios(*files: str) -> Iterator[Scenario]:
-    """Yield what the files of these names, without their ending, hold."""
+    """Yield the scenarios in these files, which are named without their extension."""
     for name in files:
         found: list[Scenario] = []
         for line in (HERE / f"{name}.jsonl").read_text().splitlines():
@@ -49,10 +49,10 @@ def scenarios(*files: str) -> Iterator[Scenario]:
 
 
 class Script:
-    """Values of one scenario: the revision that it counts from, and what it has saved.
+    """The state of one running scenario: its base revision and its saved values.
 
-    One that `is_absolute` has the revisions of a new server, which begin at 1; on one that has
-    lived longer they are that much higher.
+    With `is_absolute`, the recording has the revisions of a new server, which start at 1. They are
+    shifted when the server is not new.
     """
 
     def __init__(self, base: int = 1, *, is_absolute: bool = False) -> None:
@@ -60,7 +60,7 @@ class Script:
         self.is_absolute = is_absolute
         self._ahead = base - 1 if is_absolute else 0
         self.saved: dict[str, Any] = {}
-        self.auth_changes = 0  # of users and roles, before the beginning
+        self.auth_changes = 0  # changes to users and roles before the scenario
 
     def fill(self, message: Message, data: dict[str, Any], number: int | None = None) -> Message:
         """Set the fields that `data` names; `number` is that of a repeated item."""
@@ -84,7 +84,7 @@ class Script:
         return message
 
     def text(self, value: Any, number: int | None = None) -> str:
-        """Return a text of the scenario with what it stands for."""
+        """Return a string from the scenario with its placeholders filled in."""
         if isinstance(value, dict):
             part, times = value["repeat"]
             return self.text(part, number) * int(times)
@@ -110,7 +110,7 @@ class Script:
     def show(
         self, message: Message, mask: Collection[str] = (), sort: Collection[str] = ()
     ) -> dict[str, Any]:
-        """Return a message as the recordings write it."""
+        """Return a message in the format of the recordings."""
         shown: dict[str, Any] = {}
         descriptors: Any = message.DESCRIPTOR.fields
         for descriptor in descriptors:
@@ -136,7 +136,7 @@ class Script:
 
     @staticmethod
     def _header(shown: dict[str, Any]) -> Any:
-        """Return a whole header as its revision, anything else as it is."""
+        """Return a complete header as its revision, and any other header unchanged."""
         return shown.get("revision", "*") if set(shown) >= _HEADER_IDS else shown
 
     def _value(self, descriptor: Any, value: Any) -> Any:
@@ -156,7 +156,7 @@ class Script:
         return self._unsaved(value)
 
     def _unsaved(self, value: Any) -> Any:
-        """Return a value with what was saved by its name; ids stand in keys as hexadecimal."""
+        """Replace saved values by their names. IDs inside keys are hexadecimal."""
         for name, saved in self.saved.items():
             if value and value == saved:
                 return f"${{{name}}}"

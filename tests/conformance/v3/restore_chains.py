@@ -19,7 +19,7 @@ ETCDUTL = find_original("etcdutl")
 
 
 class Side(Member):
-    """One server of a comparison."""
+    """One of the two servers that are compared."""
 
     @contextmanager
     def client(self) -> Iterator[Server]:

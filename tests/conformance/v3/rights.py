@@ -1,7 +1,7 @@
-"""Who may call what: many requests, each made by each kind of user, and how they end.
+"""The v3 permission matrix: the outcome of many requests for each kind of user.
 
-`rights.json` has how etcd 3.5.30 ends them; `python -m tests.conformance.v3.rights URL` asks a new
-server, with authentication as it is at its start, and writes the file anew.
+`rights.json` has the outcomes on etcd 3.5.30. To record it again, run `python -m
+tests.conformance.v3.rights URL` against a new server that has authentication disabled.
 """
 
 import json
@@ -17,7 +17,7 @@ from tests.conformance.v3.recordings import HERE, Script
 
 FILE = HERE / "rights.json"
 PASSWORD = "r"
-#: Roles by name, and what they grant: a kind, a key and the end of its range.
+#: Roles by name, with their permissions: the type, the key and the range end.
 ROLES = {
     "read-b": [("READ", "b", "")],
     "write-b": [("WRITE", "b", "")],
@@ -38,8 +38,8 @@ USERS = {
     "halves": ["read-a-m", "from-m"],
     "app": ["prefix"],
 }
-NOBODY, STRANGER, GONE = "nobody", "a bad token", "a deleted user"
-ASKERS = (NOBODY, STRANGER, GONE, *USERS)
+ANONYMOUS, BAD_TOKEN, DELETED_USER = "nobody", "a bad token", "a deleted user"
+CALLERS = (ANONYMOUS, BAD_TOKEN, DELETED_USER, *USERS)
 RANGES = [
     ("b", ""),
     ("b/x", ""),
@@ -60,8 +60,8 @@ LEASES = {1: "b", 2: "m", 3: None}
 
 
 def requests() -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield methods and their requests; none of them changes how the others end."""
-    # These come first: the deletions below take the keys of the leases away.
+    """Yield methods and their requests. No request affects the outcome of another."""
+    # These come first, because the deletions below remove the keys that are attached to the leases.
     yield from lease_requests()
     for key in KEYS:
         for lease in LEASES:
@@ -119,7 +119,7 @@ def nested_requests(key: str) -> Iterator[tuple[str, dict[str, Any]]]:
 
 
 def recipe_requests() -> Iterator[tuple[str, dict[str, Any]]]:
-    """Nobody waits: who has the right learns that there is no such lease, or leader."""
+    """Yield lock and election requests that fail at once, for lack of a lease or leader."""
     for name in ("c", "z"):
         leader = {"name": name, "key": f"{name}/1", "rev": 1, "lease": 99}
         yield "Lock/Lock", {"name": name, "lease": 99}
@@ -170,21 +170,21 @@ def user_requests() -> Iterator[tuple[str, dict[str, Any]]]:
 
 
 class Asker:
-    """Makes requests as somebody."""
+    """Makes requests as a given user."""
 
     def __init__(self, player: Player) -> None:
         self._player = player
         self.tokens: dict[str, str] = {}
 
-    def ask(self, method: str, request: dict[str, Any], who: str = NOBODY) -> bytes:
-        """Return an answer.  Raises: grpc.RpcError."""
+    def ask(self, method: str, request: dict[str, Any], who: str = ANONYMOUS) -> bytes:
+        """Return the response. Raises: grpc.RpcError."""
         message = Script().fill(messages_of(method)[0](), request)
         token = self.tokens.get(who)
         fields = () if token is None else (("token", token),)
         return self._player.ask(path_of(method), message.SerializeToString(), fields)
 
     def end(self, method: str, request: dict[str, Any], who: str) -> str:
-        """Return how a request ends: nothing where it is answered."""
+        """Return a request's error, or an empty string if it succeeds."""
         try:
             self.ask(method, request, who)
         except grpc.RpcError as error:
@@ -197,13 +197,13 @@ class Asker:
         self.tokens[name] = rpc.AuthenticateResponse.FromString(data).token
 
     def prepare(self) -> None:
-        """Make all users and roles, turn authentication on, and log in."""
+        """Create all users and roles, enable authentication, and log in."""
         for role, rights in ROLES.items():
             self.ask("Auth/RoleAdd", {"name": role})
             for kind, key, end in rights:
                 right = {"permType": kind, "key": key, "range_end": end}
                 self.ask("Auth/RoleGrantPermission", {"name": role, "perm": right})
-        for name, roles in {**USERS, GONE: ["write-all"]}.items():
+        for name, roles in {**USERS, DELETED_USER: ["write-all"]}.items():
             self.ask("Auth/UserAdd", {"name": name, "password": PASSWORD})
             for role in roles:
                 self.ask("Auth/UserGrantRole", {"user": name, "role": role})
@@ -214,28 +214,28 @@ class Asker:
                 self.ask("KV/Put", {"key": key, "lease": lease + 10})
                 self.ask("KV/Put", {"key": f"{key}\0", "lease": lease})
         self.ask("Auth/AuthEnable", {})
-        for name in (*USERS, GONE):
+        for name in (*USERS, DELETED_USER):
             self.log_in(name)
-        self.ask("Auth/UserDelete", {"name": GONE}, "root")
-        self.tokens[STRANGER] = "abc.1"
+        self.ask("Auth/UserDelete", {"name": DELETED_USER}, "root")
+        self.tokens[BAD_TOKEN] = "abc.1"
 
 
 def play(url: str) -> list[list[str]]:
-    """Return how each request ends for each kind of user."""
+    """Return the outcome of each request for each kind of user."""
     with Player(url) as player:
         asker = Asker(player)
         asker.prepare()
-        return [[asker.end(*each, who) for who in ASKERS] for each in requests()]
+        return [[asker.end(*each, who) for who in CALLERS] for each in requests()]
 
 
 def read() -> list[list[str]]:
-    """Return what was recorded."""
+    """Return the recorded outcomes."""
     recorded = json.loads(FILE.read_text())
     return [[recorded["ends"][number] for number in row] for row in recorded["rows"]]
 
 
 def write(found: list[list[str]]) -> None:
-    """Write the table: the ways to end, and of each request the number of that way by asker."""
+    """Write the distinct outcomes, and for each request the number of each caller's outcome."""
     ends = sorted({end for row in found for end in row})
     rows = ",\n".join(json.dumps([ends.index(end) for end in row]) for row in found)
     FILE.write_text(f'{{"ends": {json.dumps(ends, indent=0)},\n"rows": [\n{rows}\n]}}\n')

@@ -28,10 +28,10 @@ FOUND = {each.name: each for each in scenarios(*FILES)}
 
 
 class Setting(NamedTuple):
-    """Scenarios that members with these `flags` are asked, in this order.
+    """Scenarios to replay, in this order, on members with these `flags`.
 
-    Most of their time is for what has to end by itself: as many members as `alone` says, each of
-    which is alone, are asked a part of them each, side by side.
+    The scenarios mostly wait for things to expire, so they are split among `alone` independent
+    single members that run in parallel.
     """
 
     names: Sequence[str]
@@ -40,7 +40,7 @@ class Setting(NamedTuple):
 
 
 PROGRESS = "--experimental-watch-progress-notify-interval=1s"
-#: Simple tokens end soon, and passwords are hashed quickly.
+#: Simple tokens expire quickly, and password hashing is cheap.
 USERS = ("--auth-token-ttl=2", "--bcrypt-cost=4")
 SMALL = Setting(
     (
@@ -55,13 +55,13 @@ SMALL = Setting(
     alone=4,
 )
 LARGE = Setting(("fresh_revision", "watch_fragment_size"), ("--max-request-bytes=100000",))
-#: With little space; the first needs a server on which nothing was compacted.
+#: Scenarios for a small quota. The first needs a server that has never been compacted.
 FULL = Setting(
     ("watch_never_compacted", "maintenance_quota", "nospace", "kv_auth_alarm"),
     ("--quota-backend-bytes=200000", "--bcrypt-cost=4", AS_3_5),
 )
 SPECIAL = SMALL.names + LARGE.names + FULL.names
-#: Without flags; the first needs a new server.
+#: Scenarios that need no special flags. The first needs a new server.
 USUAL = Setting(
     tuple(
         dict.fromkeys(
@@ -74,19 +74,19 @@ USUAL = Setting(
     ("--bcrypt-cost=4", AS_3_5),
     alone=4,
 )
-#: With these, and not with those of the harness, etcd gives leases the time that was recorded.
+#: etcd's minimum lease TTL depends on its timers, so the recordings need the default ones.
 USUAL_TIMERS = ("--heartbeat-interval=100", "--election-timeout=1000")
 SETTINGS = {"usual": USUAL, "small": SMALL, "large": LARGE, "full": FULL}
 
 
 def differences(names: Iterable[str], url: str) -> dict[str, tuple[Any, Any]]:
-    """Play scenarios; return of each that was answered otherwise the first such step, with that."""
+    """Replay scenarios, and return the first differing step of each, with its response."""
     with Player(url) as player:
         return dict(differing(names, player))
 
 
 def differing(names: Iterable[str], player: Player) -> Iterator[tuple[str, tuple[Any, Any]]]:
-    """Yield what `differences` returns, of a player that is there."""
+    """Like `differences`, but with an existing player."""
     for name in names:
         for step, answer in player.play(FOUND[name]):
             if answer not in player.expected(step):

@@ -1,4 +1,4 @@
-"""Streams of recorded scenarios: what a client sends and hears on a call of several messages."""
+"""The streaming calls of recorded scenarios."""
 
 import queue
 import time
@@ -11,13 +11,14 @@ from google.protobuf.message import Message
 
 from tests.conformance.v3.recordings import Script
 
-#: For an answer that is to come, and to see that none does: that one shows up with the next ones.
+#: How long to wait for an expected response, and for one that should not come. If the latter
+#: arrives late, it shows up in the next step.
 PATIENCE_S = 20.0
 QUIET_S = 0.05
 
 
 class Stream:
-    """One call in the background."""
+    """A streaming call whose responses are read in the background."""
 
     def __init__(
         self,
@@ -26,10 +27,10 @@ class Stream:
         kinds: tuple[type[Message], type[Message]],
         metadata: tuple[tuple[str, str], ...] = (),
     ) -> None:
-        """`kinds` are the classes of requests and answers."""
+        """`kinds` are the request and response classes."""
         self.request, answer = kinds
         self._sent: queue.Queue[bytes | None] = queue.Queue()
-        self._heard: queue.Queue[Message | dict[str, Any]] = queue.Queue()
+        self._received: queue.Queue[Message | dict[str, Any]] = queue.Queue()
         decode: Callable[[bytes], Message] = answer.FromString
         call = channel.stream_stream(path, bytes, decode)
         self._call: Any = call(iter(self._sent.get, None), metadata=metadata)
@@ -38,36 +39,36 @@ class Stream:
     def _read(self, answers: Iterable[Message]) -> None:
         try:
             for message in answers:
-                self._heard.put(message)
-            self._heard.put({"end": {"code": "OK"}})
+                self._received.put(message)
+            self._received.put({"end": {"code": "OK"}})
         except grpc.RpcError as error:
             status: Any = error
-            self._heard.put({"end": {"code": status.code().name, "message": status.details()}})
+            self._received.put({"end": {"code": status.code().name, "message": status.details()}})
 
     def send(self, message: Message) -> None:
         """Send a message."""
         self._sent.put(message.SerializeToString())
 
     def close(self) -> None:
-        """Send nothing any more."""
+        """Half-close the stream."""
         self._sent.put(None)
 
     def cancel(self) -> None:
-        """End the call."""
+        """Cancel the call."""
         self.close()
         self._call.cancel()
 
     def receive(self, deadline_s: float = PATIENCE_S) -> Any:
-        """Return the next answer, None if none comes in time; a dict is how the call ended."""
+        """Return the next response, a dict with the final status, or None after the deadline."""
         try:
-            return self._heard.get(timeout=max(0.0, deadline_s))
+            return self._received.get(timeout=max(0.0, deadline_s))
         except queue.Empty:
             return None
 
-    def hear(self, script: Script, step: dict[str, Any]) -> list[Any]:
-        """Return as many answers as were recorded, or fewer; one more where there should be none.
+    def receive_step(self, script: Script, step: dict[str, Any]) -> list[Any]:
+        """Return up to the recorded number of responses, in the format of the recordings.
 
-        They are as the recordings write them.
+        If none was recorded, wait briefly for an unexpected one.
         """
         heard: list[Any] = []
         expected = step["answer"]

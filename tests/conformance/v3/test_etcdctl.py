@@ -1,6 +1,6 @@
-"""`etcdctl` as it comes, which speaks v3: what a tutorial has people type, to one member and three.
+"""Unmodified v3 `etcdctl` with the commands of a typical tutorial, on one and three members.
 
-What is asserted was printed by etcdctl 3.4.23 in front of etcd 3.4.23.
+The expected output is that of etcdctl 3.4.23 against etcd 3.4.23.
 """
 
 import json
@@ -27,7 +27,7 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def member(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Member]:
-    """A member that is alone, and the leader and a follower of three."""
+    """A single member, or the leader or a follower of a three-member cluster."""
     if request.param != "alone":
         three: Cluster = request.getfixturevalue("three")
         yield three.leader() if request.param == "leader" else three.followers()[0]
@@ -60,7 +60,7 @@ def test_a_transaction_and_a_compaction(member: Member) -> None:
     assert refusal in ctl(member, "get", "lock", f"--rev={revision - 1}")
 
 
-def test_the_state_of_the_member(member: Member) -> None:
+def test_endpoint_status_health_and_member_list(member: Member) -> None:
     health = re.escape(member.client_url) + " is healthy: successfully committed proposal: took = "
     assert re.match(health, ctl(member, "endpoint", "health"))
     (status,) = json.loads(ctl(member, "endpoint", "status", "-w", "json"))
@@ -83,7 +83,7 @@ def test_each_api_has_keys_of_its_own(member: Member) -> None:
     assert ctl(member, "get", key) == f"{key}\n3\n"
 
 
-def test_all_members_show_what_one_was_told(three: Cluster) -> None:
+def test_a_write_to_one_member_is_visible_on_all(three: Cluster) -> None:
     first = three.members[0]
     ctl(first, "put", "everywhere", "yes")
     for member in three.members:

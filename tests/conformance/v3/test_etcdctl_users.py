@@ -1,7 +1,7 @@
-"""etcd's guide to users and roles, typed with `etcdctl` as it comes.
+"""Follows etcd's guide to users and roles with unmodified `etcdctl`.
 
-What is asserted was printed by etcdctl 3.4.23 in front of etcd 3.4.23; only passwords come from
-flags, since nobody types them here.
+The expected output is that of etcdctl 3.4.23 against etcd 3.4.23. Unlike in the guide, passwords
+are given as flags.
 """
 
 from pathlib import Path
@@ -49,12 +49,12 @@ GUIDE = (
 
 
 def differences(member: Member) -> list[tuple[str, str]]:
-    """Type the guide's commands; return those that print something else, with that."""
+    """Run the guide's commands, and return those with unexpected output, with that output."""
     found = []
     for line, expected in GUIDE:
         printed = ctl(member, *line.split())
-        is_so = printed == expected if expected.endswith("\n") else expected in printed
-        if not is_so or (not expected and printed):
+        matches = printed == expected if expected.endswith("\n") else expected in printed
+        if not matches or (not expected and printed):
             found.append((line, printed))
     return found
 
@@ -67,7 +67,7 @@ def test_the_guide_to_users(kind: Kind, tmp_path: Path) -> None:
 
 
 def test_passwords_and_tokens_are_nowhere_on_the_disk(tmp_path: Path) -> None:
-    """Nor in the log: both kinds of them, right and wrong."""
+    """They are not in the log either, whether they are valid or not."""
     with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4", "--log-level=debug") as member:
         member.start()
         tokens = use_marked_secrets(member)
@@ -79,7 +79,7 @@ def test_passwords_and_tokens_are_nowhere_on_the_disk(tmp_path: Path) -> None:
 
 
 def use_marked_secrets(member: Member) -> list[str]:
-    """Log in with a password, use tokens, and return the letters of these."""
+    """Log in with a password, use some tokens, and return their random parts."""
     with Player(member.client_url) as player:
         asker = Asker(player)
         for name in ("root", "marked-user"):

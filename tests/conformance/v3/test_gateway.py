@@ -1,8 +1,9 @@
-"""The recorded answers of etcd 3.5.16's JSON gateway, given by a member.
+"""A member's JSON gateway sends the responses that were recorded from etcd 3.5.16.
 
-A line has `path`, `method` (POST), `body` (JSON, or `{"text": …}` as it is sent), `headers`, `save`
-for later lines, `mask` for fields whose value may differ; `stream` is how many messages are read.
-Its `answer` is status, content type and body; `also` is what etcds with the older library say.
+A line has `path`, `method` (default POST), `body` (JSON, or `{"text": …}` for a raw body) and
+`headers`. `save` keeps values for later lines, `mask` lists fields that may differ, and `stream` is
+the number of messages to read. `answer` is the status, content type and body; `also` is the
+response of etcd builds with the older gateway library.
 """
 
 import http.client
@@ -29,7 +30,7 @@ def scenario_of(name: str) -> Scenario:
 
 
 def differences(url: str, scenario: Scenario) -> Iterator[tuple[Any, Any]]:
-    """Yield the steps that are answered otherwise, with that answer."""
+    """Yield each step whose response differs from the recording, with that response."""
     saved: dict[str, str] = {}
     for step in scenario.steps:
         answer = ask(url, step, saved)
@@ -40,12 +41,12 @@ def differences(url: str, scenario: Scenario) -> Iterator[tuple[Any, Any]]:
 @pytest.mark.parametrize(
     "name", [one.name for one in scenarios("gateway-kv", "gateway-services")], ids=str
 )
-def test_a_member_answers_json_as_etcd_does(name: str, tmp_path: Path) -> None:
+def test_json_responses_match_the_recording(name: str, tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path, AS_3_5) as member:
         assert not list(differences(member.start().client_url, scenario_of(name)))
 
 
-def test_without_the_gateway_there_are_no_such_paths(tmp_path: Path) -> None:
+def test_the_paths_do_not_exist_if_the_gateway_is_disabled(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path, "--enable-grpc-gateway=false") as member:
         answer = ask(member.start().client_url, {"path": "/v3/kv/range"}, {})
     assert answer == [404, "text/plain; charset=utf-8", "404 page not found\n"]
@@ -57,7 +58,7 @@ PUT = {"path": "/v3/kv/put", "body": {"key": "YQ==", "value": "MQ=="}}
 
 @pytest.mark.live
 @pytest.mark.parametrize("kind", list(Kind), ids=str)
-def test_browsers_speak_and_hear_by_websocket(kind: Kind, tmp_path: Path) -> None:
+def test_calls_work_over_a_websocket(kind: Kind, tmp_path: Path) -> None:
     with Member(kind, tmp_path) as member:
         url = member.start().client_url.replace("http", "ws", 1)
         with connect(f"{url}/v3/watch", open_timeout=_DEADLINE_S) as socket:
@@ -71,7 +72,7 @@ def test_browsers_speak_and_hear_by_websocket(kind: Kind, tmp_path: Path) -> Non
             assert json.loads(socket.recv(_DEADLINE_S))["kvs"][0]["value"] == "MQ=="
 
 
-def test_a_body_that_stays_open_is_read_as_it_comes(tmp_path: Path) -> None:
+def test_a_streamed_request_body_is_processed_as_it_arrives(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         address = urlsplit(member.start().client_url).netloc
         client = http.client.HTTPConnection(address, timeout=_DEADLINE_S)
@@ -89,7 +90,7 @@ def test_a_body_that_stays_open_is_read_as_it_comes(tmp_path: Path) -> None:
 
 
 def watches_of(member: Member) -> int:
-    """Return how many watches a member says it has."""
+    """Return the number of watches that a member reports."""
     connection = http.client.HTTPConnection(urlsplit(member.client_url).netloc)
     connection.request("GET", "/metrics")
     text = connection.getresponse().read().decode()
@@ -98,8 +99,8 @@ def watches_of(member: Member) -> int:
     return int(count)
 
 
-def hear(client: socket.socket, words: bytes) -> None:
-    """Read until a server has said something."""
+def read_until(client: socket.socket, words: bytes) -> None:
+    """Read until the server has sent the expected bytes."""
     heard = b""
     while words not in heard:
         data = client.recv(4096)
@@ -107,7 +108,7 @@ def hear(client: socket.socket, words: bytes) -> None:
         heard += data
 
 
-def test_a_watch_ends_when_its_client_hangs_up_or_says_no_more(tmp_path: Path) -> None:
+def test_a_watch_ends_when_its_client_disconnects_or_half_closes(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         address = urlsplit(member.start().client_url)
         head = f"POST /v3/watch HTTP/1.1\r\nHost: x\r\nContent-Length: {len(CREATE)}\r\n\r\n"
@@ -115,11 +116,11 @@ def test_a_watch_ends_when_its_client_hangs_up_or_says_no_more(tmp_path: Path) -
         for client in clients:
             client.settimeout(_DEADLINE_S)
             client.sendall((head + CREATE).encode())
-            hear(client, b"created")
+            read_until(client, b"created")
         assert watches_of(member) == 2
         clients[0].close()
         clients[1].shutdown(socket.SHUT_WR)
-        hear(clients[1], b"context canceled")
+        read_until(clients[1], b"context canceled")
         clients[1].close()
         deadline_s = time.monotonic() + _DEADLINE_S
         while watches_of(member) and time.monotonic() < deadline_s:
@@ -130,7 +131,7 @@ def test_a_watch_ends_when_its_client_hangs_up_or_says_no_more(tmp_path: Path) -
 @pytest.mark.parametrize(
     "body", ['{"create_request":{"key":5}}', "}", '{"a":' * 10_001 + "1" + "}" * 10_001]
 )
-def test_what_is_no_message_of_a_stream_is_refused(body: str, tmp_path: Path) -> None:
+def test_an_invalid_stream_message_is_rejected(body: str, tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         url = member.start().client_url
         connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=_DEADLINE_S)
@@ -140,7 +141,7 @@ def test_what_is_no_message_of_a_stream_is_refused(body: str, tmp_path: Path) ->
         connection.close()
 
 
-def test_a_body_that_breaks_off_is_refused_in_words(tmp_path: Path) -> None:
+def test_a_truncated_body_is_rejected_with_a_message(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         url = member.start().client_url
         connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=_DEADLINE_S)
@@ -151,7 +152,7 @@ def test_a_body_that_breaks_off_is_refused_in_words(tmp_path: Path) -> None:
         connection.close()
 
 
-def test_a_text_without_an_end_ends_its_websocket(tmp_path: Path) -> None:
+def test_an_endless_text_message_closes_its_websocket(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         url = member.start().client_url.replace("http", "ws", 1)
         client = connect(f"{url}/v3/watch", open_timeout=_DEADLINE_S)

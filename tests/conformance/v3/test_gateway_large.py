@@ -61,7 +61,7 @@ def test_a_long_range_is_the_grpc_response_and_keeps_its_connection(member: Memb
             assert response.read() == expected_range(member)
 
 
-def test_a_long_range_is_one_text_of_a_websocket(member: Member) -> None:
+def test_a_long_range_is_one_websocket_message(member: Member) -> None:
     url = member.client_url.replace("http", "ws", 1)
     with connect(f"{url}/v3/kv/range", open_timeout=DEADLINE_S, max_size=None) as client:
         client.send(json.dumps(ALL))
@@ -81,7 +81,7 @@ def test_long_watch_responses_are_lines(member: Member) -> None:
     assert values == [b64encode(VALUE).decode()] * 3
 
 
-def ask_for_much(member: Member) -> socket.socket:
+def request_huge_response(member: Member) -> socket.socket:
     """Request 500 MB of JSON, and read only its beginning."""
     body = json.dumps({"success": [{"request_range": LARGE}] * 128}).encode()
     client = socket.create_connection(("127.0.0.1", member.client_port), DEADLINE_S)
@@ -94,13 +94,13 @@ def ask_for_much(member: Member) -> socket.socket:
 def test_a_response_that_is_not_read_is_not_kept_in_memory(member: Member) -> None:
     process = psutil.Process(member.pid)
     before = process.memory_info().rss
-    with ask_for_much(member):
+    with request_huge_response(member):
         expected_range(member)
         assert process.memory_info().rss - before < 100_000_000
 
 
 def test_a_response_that_is_cancelled_midway_has_no_last_chunk(member: Member) -> None:
-    with ask_for_much(member) as client:
+    with request_huge_response(member) as client:
         client.shutdown(socket.SHUT_WR)  # as with etcd, this cancels the call
         tail = b""
         try:

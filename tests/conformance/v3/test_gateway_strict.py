@@ -1,6 +1,6 @@
 """The JSON gateway accepts what etcd 3.5.30's accepts, with the same meaning, and nothing else.
 
-The tables hold that release's verdicts, and run against it too where it is installed.
+The tables record that release's behaviour, and are also checked against it if it is installed.
 """
 
 import http.client

@@ -1,7 +1,6 @@
-"""The recorded answers of etcd 3.5.16, given by real members: alone, leading and following.
+"""Replays the recordings of etcd 3.5.16 on a single member, a leader and a follower.
 
-What needs flags has members of its own, which other scenarios share; the real etcd that is on the
-PATH is asked the same.
+Scenarios that need the same flags share their members. They also run on the etcd on the PATH.
 """
 
 import json
@@ -30,9 +29,9 @@ from tests.harness.reference import is_at_least
 
 pytest_plugins = ("tests.harness.plugin",)
 
-#: What a cluster answers otherwise than a member that is alone: who the members are, and who leads.
-#: The others only take time.
-ALONE = (
+#: Scenarios for a single member only. The first two show the member list and the leader, which
+#: differ in a cluster; the others would only add time.
+SINGLE_MEMBER_ONLY = (
     "cluster_single",
     "maintenance_status",
     "auth_disabled",
@@ -46,11 +45,11 @@ ALONE = (
     "auth_as_root",
     "auth_token_ttl",
 )
-#: What only a new server answers, and so can be asked once.
+#: Scenarios that need a new server, and so can run only once.
 NEW = ("maintenance_hashkv", "fresh_revision")
 NO_STATUS = "AuthStatus is not known"
-#: Where etcd 3.4 answers otherwise.
-NEWER = {
+#: Scenarios in which etcd 3.4 responds differently.
+DIFFERENT_IN_3_4 = {
     "wire_paths": "a path without a second slash is another error",
     "wire_metadata": "a token is looked at although there are no users",
     "watch_compact_tombstone": "a deletion at the compacted revision is not told",
@@ -68,8 +67,8 @@ NEWER = {
     "maintenance_alarms": "alarms have no header",
     "maintenance_quota": "alarms have no header",
 }
-#: Where what etcd answers depends on a moment.
-BY_CHANCE = {
+#: Scenarios in which etcd's response depends on timing.
+TIMING_DEPENDENT = {
     "lock_given_up": "the client's deadline or the server's may be first",
 }
 #: Recorded as etcd 3.5.30 responds.
@@ -81,12 +80,14 @@ SINCE_3_5_24 = (
 )
 
 
-#: Of what a follower is asked outside the soak, each so manieth.
+#: Outside the soak, a follower replays only every nth scenario.
 FOLLOWER_STRIDE = 3
 
 
-def start_alone(launch: Launcher, kind: Kind, setting: Setting, *flags: str) -> list[Member]:
-    """Start as many members as a setting has, none of which knows another."""
+def start_single_members(
+    launch: Launcher, kind: Kind, setting: Setting, *flags: str
+) -> list[Member]:
+    """Start the setting's number of independent single members."""
     members = [launch(*setting.flags, *flags, kind=kind) for _ in range(setting.alone)]
     for member in members:
         member.launch()
@@ -96,17 +97,17 @@ def start_alone(launch: Launcher, kind: Kind, setting: Setting, *flags: str) -> 
 
 
 def is_timed(step: dict[str, Any]) -> bool:
-    """Tell whether a step lets time pass; at a deadline, client and server race to say so."""
+    """Return whether a step depends on time. At a deadline, the client and the server race."""
     return "sleep" in step or "timeout" in step or ("recv" in step and step["answer"] == [])
 
 
-def differences_side_by_side(
+def differences_in_parallel(
     names: Sequence[str], members: Sequence[Member]
 ) -> dict[str, tuple[Any, Any]]:
-    """Play each scenario to one of the members; return what `differences` does.
+    """Replay the scenarios in parallel on the members, and return their differences.
 
-    Some sleep until something has been done, or hear that nothing is said, for which a busy machine
-    can take longer: they differ if they do so again when nothing else is played.
+    Scenarios that depend on time can fail on a busy machine, so they count as different only if
+    they also fail when they are replayed on their own.
     """
     parts = [names[number :: len(members)] for number in range(len(members))]
     with ThreadPoolExecutor(len(members)) as pool:
@@ -118,9 +119,9 @@ def differences_side_by_side(
 
 
 @pytest.mark.parametrize("setting", SETTINGS.values(), ids=SETTINGS)
-def test_a_member_that_is_alone(setting: Setting, launch_etcdpy: Launcher) -> None:
-    members = start_alone(launch_etcdpy, Kind.ETCDPY, setting)
-    assert not differences_side_by_side(setting.names, members)
+def test_a_single_member_matches_the_recordings(setting: Setting, launch_etcdpy: Launcher) -> None:
+    members = start_single_members(launch_etcdpy, Kind.ETCDPY, setting)
+    assert not differences_in_parallel(setting.names, members)
 
 
 @pytest.mark.parametrize(
@@ -134,34 +135,36 @@ def test_a_member_that_is_alone(setting: Setting, launch_etcdpy: Launcher) -> No
         ),
     ],
 )
-def test_one_of_three(part: str, stride: int, setting: Setting, tmp_path: Path) -> None:
-    """A leader answers by itself, as a member that is alone does: it waits for the soak.
+def test_a_cluster_member_matches_the_recordings(
+    part: str, stride: int, setting: Setting, tmp_path: Path
+) -> None:
+    """Outside the soak, only a third of the scenarios run, and only on a follower.
 
-    So do two of three recordings of a follower: all of one kind go the same way through it.  Some
-    are asked of one with TLS and users: `test_guarded`.
+    A leader serves requests like a single member, and a follower forwards all requests of one kind
+    in the same way. `test_guarded` replays some on a follower with TLS and authentication.
     """
     with Cluster(Kind.ETCDPY, tmp_path, 3, *setting.flags) as cluster:
         leader = start(cluster).leader()
         member = leader if part == "leader" else cluster.followers()[0]
-        names = [name for name in setting.names if name not in ALONE][::stride]
+        names = [name for name in setting.names if name not in SINGLE_MEMBER_ONLY][::stride]
         assert not differences(names, member.client_url)
 
 
 @pytest.mark.live
 @pytest.mark.parametrize("setting", SETTINGS.values(), ids=SETTINGS)
 @pytest.mark.soak
-def test_the_original(setting: Setting, launch_etcdpy: Launcher) -> None:
-    members = start_alone(launch_etcdpy, Kind.ETCD, setting, *USUAL_TIMERS)
+def test_the_real_etcd_matches_the_recordings(setting: Setting, launch_etcdpy: Launcher) -> None:
+    members = start_single_members(launch_etcdpy, Kind.ETCD, setting, *USUAL_TIMERS)
     version = json.loads(members[0].request("GET", "/version").body)["etcdserver"]
-    left_out = {**BY_CHANCE, **(NEWER if version.startswith("3.4.") else {})}
+    left_out = {**TIMING_DEPENDENT, **(DIFFERENT_IN_3_4 if version.startswith("3.4.") else {})}
     too_new = () if is_at_least("3.5.24") else SINCE_3_5_24
     names = [name for name in setting.names if name not in (*left_out, *too_new)]
-    assert not differences_side_by_side(names, members), version
+    assert not differences_in_parallel(names, members), version
 
 
-def test_all_that_is_recorded_is_played() -> None:
+def test_every_recorded_scenario_is_replayed() -> None:
     recorded = {each.name for each in scenarios(*FILES)}
-    assert {*ALONE, *NEW, *NEWER} <= recorded
+    assert {*SINGLE_MEMBER_ONLY, *NEW, *DIFFERENT_IN_3_4} <= recorded
     played = {name for setting in SETTINGS.values() for name in setting.names}
     assert played == recorded
     elsewhere = {"etcdctl", "gateway-kv", "gateway-services"}

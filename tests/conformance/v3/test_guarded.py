@@ -1,6 +1,7 @@
-"""The recorded answers of etcd 3.5.16, given by three members with TLS, certificates and users.
+"""Replays the recordings of etcd 3.5.16 on a cluster with mutual TLS and authentication.
 
-A follower is asked; meanwhile the members compare their keys, and an alarm would fail all writes.
+The requests go to a follower. The corruption check runs meanwhile, and its alarm would fail all
+writes.
 """
 
 from collections.abc import Iterator
@@ -17,9 +18,9 @@ from tests.conformance.v3.scenario_groups import SETTINGS, Setting, differing
 from tests.harness.process import AS_3_5, Kind, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember
 
-#: What only a member that is alone answers so: who the members are, and who leads.
-ALONE = ("cluster_single", "maintenance_status")
-#: What is asked in each run of the tests: one scenario of each service, and none that sleeps.
+#: Scenarios that show the member list or the leader, and so need a single member.
+SINGLE_MEMBER_ONLY = ("cluster_single", "maintenance_status")
+#: The scenarios that run outside the soak: one for each service, and none that sleeps.
 QUICK = Setting(
     (
         "put_basic",
@@ -33,18 +34,18 @@ QUICK = Setting(
     ),
     ("--bcrypt-cost=4",),
 )
-COMPARING = ("--experimental-initial-corrupt-check", "--experimental-corrupt-check-time=1s")
+CORRUPTION_CHECK = ("--experimental-initial-corrupt-check", "--experimental-corrupt-check-time=1s")
 
 
 def is_about_users(name: str) -> bool:
-    """Tell whether a scenario makes its own users, or is about there being none."""
+    """Return whether a scenario creates its own users, or requires that there are none."""
     return "auth" in name or name == "wire_metadata"
 
 
 @contextmanager
 def follower(directory: Path, files: Files, *flags: str) -> Iterator[SecureMember]:
-    """Run three members that know each other and their clients by certificates; return one."""
-    flags = (*files.flags(), *files.flags("peer-"), *COMPARING, AS_3_5, *flags)
+    """Run a three-member cluster with mutual TLS for peers and clients, and yield a follower."""
+    flags = (*files.flags(), *files.flags("peer-"), *CORRUPTION_CHECK, AS_3_5, *flags)
     with SecureCluster(Kind.ETCDPY, directory, 3, *flags, tls=files.context()) as cluster:
         for member in cluster.start().members:
             shown = credentials(files, files.client)
@@ -58,9 +59,9 @@ def follower(directory: Path, files: Files, *flags: str) -> Iterator[SecureMembe
 
 
 def play(setting: Setting, directory: Path) -> dict[str, tuple[Any, Any]]:
-    """Return what is answered otherwise than it was recorded."""
+    """Replay the scenarios, and return their differences from the recordings."""
     files = Files.make(directory / "tls")
-    names = [name for name in setting.names if name not in ALONE]
+    names = [name for name in setting.names if name not in SINGLE_MEMBER_ONLY]
     with follower(directory, files, *setting.flags) as member:
         nobody = credentials(files, files.authority.issue("nobody"))
         with (

@@ -1,6 +1,6 @@
-"""What servers of the v3 API got wrong, and no recording shows, asked of real members.
+"""Regression tests for bugs that other v3 servers have had, and that no recording covers.
 
-Source: spec/v3/lessons.md, whose last table says which test is for which.
+Source: spec/v3/lessons.md, whose last table maps each lesson to its tests.
 """
 
 import json
@@ -16,7 +16,7 @@ import pytest
 from etcdpy.pb import election_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import DEADLINE_S, Player, messages_of, start
-from tests.conformance.v3.rights import NOBODY, PASSWORD, Asker
+from tests.conformance.v3.rights import ANONYMOUS, PASSWORD, Asker
 from tests.conformance.v3.scenario_groups import FOUND
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.boltfile import BoltFile
@@ -29,11 +29,11 @@ from tests.harness.process import ROOT, Kind, Member, wait_until
 from tests.integration.nemesis import INSTALLED
 
 
-def ask(member: Member, method: str, user: str = NOBODY, /, **request: Any) -> Any:
-    """Return what a member answers.  Raises: grpc.RpcError."""
+def ask(member: Member, method: str, user: str = ANONYMOUS, /, **request: Any) -> Any:
+    """Return a member's response. Raises: grpc.RpcError."""
     with Player(member.client_url) as player:
         asker = Asker(player)
-        if user != NOBODY:
+        if user != ANONYMOUS:
             asker.log_in(user)
         return messages_of(method)[1].FromString(asker.ask(method, request, user))
 
@@ -52,8 +52,8 @@ def test_a_read_that_fails_a_transaction_fails_it_on_all_members(tmp_path: Path)
             assert (found.header.revision, found.count) == (2, 0)
 
 
-@pytest.mark.parametrize("is_made_anew", [False, True])
-def test_a_candidate_whose_lease_is_gone_is_not_elected(is_made_anew: bool, tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_a_candidate_whose_lease_is_gone_is_not_elected(is_recreated: bool, tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member, Player(member.start().client_url) as player:
         ask(member, "KV/Put", key="e/leader")
         ask(member, "Lease/LeaseGrant", ID=2, TTL=600)
@@ -62,7 +62,7 @@ def test_a_candidate_whose_lease_is_gone_is_not_elected(is_made_anew: bool, tmp_
         campaign.close()
         wait_until(lambda: ask(member, "KV/Range", key="e/2").count, DEADLINE_S, "it waits")
         ask(member, "Lease/LeaseRevoke", ID=2)
-        if is_made_anew:  # behind all who have come meanwhile
+        if is_recreated:  # which puts it at the end of the queue
             ask(member, "KV/Put", key="e/2")
         ask(member, "KV/DeleteRange", key="e/leader")
         end = {"code": "UNKNOWN", "message": "election: session is expired"}
@@ -70,8 +70,8 @@ def test_a_candidate_whose_lease_is_gone_is_not_elected(is_made_anew: bool, tmp_
 
 
 @pytest.mark.soak
-def test_passwords_and_rights_that_came_by_snapshot_count(tmp_path: Path) -> None:
-    """The member runs all the while, so that it could remember what it has found out before."""
+def test_passwords_and_permissions_from_a_snapshot_take_effect(tmp_path: Path) -> None:
+    """The member keeps running, so it could wrongly use credentials that it has cached."""
     with Cluster(
         Kind.ETCDPY, tmp_path, 3, *FREQUENT_SNAPSHOTS, "--bcrypt-cost=4", links=True
     ) as cluster:
@@ -100,7 +100,7 @@ def test_passwords_and_rights_that_came_by_snapshot_count(tmp_path: Path) -> Non
 
 
 def is_learner(member: Member, member_id: int) -> bool:
-    """Tell what a member says of another one, in its list and in its backup alike."""
+    """Return whether a member lists another as a learner. Its backup must agree."""
     listed = ask(member, "Cluster/MemberList", linearizable=True).members
     with Player(member.client_url) as player:
         stream, data = player.open("Maintenance/Snapshot"), b""
@@ -114,7 +114,7 @@ def is_learner(member: Member, member_id: int) -> bool:
 
 
 @pytest.mark.soak
-def test_a_learner_is_one_everywhere_until_it_is_promoted(tmp_path: Path) -> None:
+def test_every_member_reports_a_learner_until_it_is_promoted(tmp_path: Path) -> None:
     with Cluster(
         Kind.ETCDPY, tmp_path, 1, *FREQUENT_SNAPSHOTS, "--strict-reconfig-check=false"
     ) as cluster:
@@ -162,7 +162,7 @@ def test_nested_puts_fill_a_store_and_kubernetes_deletions_empty_it(tmp_path: Pa
         put(120_000)
 
 
-def test_leases_do_not_go_by_the_date(tmp_path: Path) -> None:
+def test_leases_ignore_changes_of_the_wall_clock(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 1, clocks=True) as cluster:
         member = start(cluster).leader()
         ask(member, "Lease/LeaseGrant", ID=1, TTL=600)
@@ -172,8 +172,8 @@ def test_leases_do_not_go_by_the_date(tmp_path: Path) -> None:
 
 
 @pytest.mark.soak
-def test_large_answers_that_are_not_read_take_little_memory(tmp_path: Path) -> None:
-    """Whole, they would take two gigabytes."""
+def test_large_unread_responses_take_little_memory(tmp_path: Path) -> None:
+    """Buffering all the responses would take two gigabytes."""
     everything = rpc.RangeRequest(key=b"0", range_end=b":").SerializeToString()
     with Member(Kind.ETCDPY, tmp_path) as member, ExitStack() as clients:
         process = psutil.Process(member.start().pid)

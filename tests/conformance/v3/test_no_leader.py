@@ -1,4 +1,4 @@
-"""A member that has lost the others: what it can answer it does, all else fails as etcd's does."""
+"""A member without a quorum serves what it can locally, and fails other calls as etcd does."""
 
 from pathlib import Path
 
@@ -11,28 +11,28 @@ from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
 
 DEADLINE_S = 20.0
-#: With these a leader is missed sooner, and writes that nobody can take are given up sooner.
-HURRIED = ("--heartbeat-interval=50", "--election-timeout=500")
-HAS_LEADER = (("hasleader", "true"),)
+#: Shorter timers, so that the member notices the lost leader and times out writes sooner.
+SHORT_TIMERS = ("--heartbeat-interval=50", "--election-timeout=500")
+REQUIRE_LEADER = (("hasleader", "true"),)
 NO_LEADER = "etcdserver: no leader"
-OWN_KEY = rpc.RangeRequest(key=b"a", serializable=True).SerializeToString()
+SERIALIZABLE_READ = rpc.RangeRequest(key=b"a", serializable=True).SerializeToString()
 WATCH = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"a"))
-CURRENT_KEY = rpc.RangeRequest(key=b"a").SerializeToString()
+LINEARIZABLE_READ = rpc.RangeRequest(key=b"a").SerializeToString()
 PUT = rpc.PutRequest(key=b"a").SerializeToString()
 
 
-def refusal(player: Player, method: str, message: bytes) -> tuple[grpc.StatusCode, str | None]:
+def error_of(player: Player, method: str, message: bytes) -> tuple[grpc.StatusCode, str | None]:
     with pytest.raises(grpc.RpcError) as raised:
-        player.ask(f"/etcdserverpb.{method}", message, HAS_LEADER)
+        player.ask(f"/etcdserverpb.{method}", message, REQUIRE_LEADER)
     return raised.value.code(), raised.value.details()
 
 
-def test_what_a_member_without_a_leader_answers(tmp_path: Path) -> None:
-    with Cluster(Kind.ETCDPY, tmp_path, 3, *HURRIED) as cluster:
+def test_the_responses_of_a_member_without_a_leader(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *SHORT_TIMERS) as cluster:
         left, *others = start(cluster).members
         with Player(left.client_url) as player:
             player.ask("/etcdserverpb.KV/Put", PUT)
-            watching = [player.open("Watch/Watch", metadata) for metadata in (HAS_LEADER, ())]
+            watching = [player.open("Watch/Watch", metadata) for metadata in (REQUIRE_LEADER, ())]
             for stream in watching:
                 stream.send(WATCH)
                 assert stream.receive().created
@@ -48,16 +48,16 @@ def test_what_a_member_without_a_leader_answers(tmp_path: Path) -> None:
             renewing.send(rpc.LeaseKeepAliveRequest(ID=1))
             ended = {"end": {"code": "UNAVAILABLE", "message": NO_LEADER}}
             assert watching[0].receive() == ended
-            answer = player.ask("/etcdserverpb.KV/Range", OWN_KEY)
+            answer = player.ask("/etcdserverpb.KV/Range", SERIALIZABLE_READ)
             assert rpc.RangeResponse.FromString(answer).count == 1
-            for method, message in (("KV/Range", OWN_KEY), ("KV/Put", PUT)):
-                assert refusal(player, method, message) == (grpc.StatusCode.UNAVAILABLE, NO_LEADER)
-            with pytest.raises(grpc.RpcError) as late:  # nobody can have taken it
+            for method, message in (("KV/Range", SERIALIZABLE_READ), ("KV/Put", PUT)):
+                assert error_of(player, method, message) == (grpc.StatusCode.UNAVAILABLE, NO_LEADER)
+            with pytest.raises(grpc.RpcError) as late:  # there is no leader to accept it
                 player.ask("/etcdserverpb.KV/Put", PUT)
             assert late.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
             assert late.value.details() == "context deadline exceeded"
             assert renewing.receive() == ended
-            assert watching[1].receive(0) is None  # it goes on when there is a leader
+            assert watching[1].receive(0) is None  # it stays open until there is a leader again
 
 
 def test_calls_survive_an_election(tmp_path: Path) -> None:
@@ -67,6 +67,6 @@ def test_calls_survive_an_election(tmp_path: Path) -> None:
         with Player(follower.client_url) as player:
             player.ask("/etcdserverpb.KV/Put", PUT)
             leader.kill()
-            answer = player.ask("/etcdserverpb.KV/Range", CURRENT_KEY)
+            answer = player.ask("/etcdserverpb.KV/Range", LINEARIZABLE_READ)
             assert rpc.RangeResponse.FromString(answer).count == 1
             player.ask("/etcdserverpb.KV/Put", PUT)

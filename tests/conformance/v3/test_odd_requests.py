@@ -1,4 +1,4 @@
-"""Each field of each request absent, empty, doubled, of another type, and nested without end.
+"""Sends each request with each field absent, empty, repeated, mistyped or deeply nested.
 
 Source: spec/v3/lessons.md, 40.
 """
@@ -18,7 +18,7 @@ from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import Kind, Member
 
 DEPTH = 1000
-#: Those that owe no answer to what they understand: their client leaves after a moment.
+#: Streams that need not respond to a valid request, so the client cancels them after a moment.
 SILENT = ("watch", "election/observe")
 MOMENT_S = 0.01
 UNANSWERED = (Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE)
@@ -31,7 +31,7 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
 
 
 def odd_messages(descriptor: Any, levels: int = 2) -> Iterator[bytes]:
-    """Yield messages of which one field is odd, also so many levels further in."""
+    """Yield messages with one malformed field, nested up to `levels` deep."""
     yield b""
     for field in descriptor.fields:
         number, text = (varint(field.number << 3 | kind) for kind in (0, 2))
@@ -47,7 +47,7 @@ def odd_messages(descriptor: Any, levels: int = 2) -> Iterator[bytes]:
 
 
 def odd_texts(descriptor: Any) -> Iterator[str]:
-    """Yield the like as JSON."""
+    """Yield JSON requests with one malformed field."""
     for field in descriptor.fields:
         for value in (None, "", -1, {}, [None], [{}]):
             yield json.dumps({field.name: value})
@@ -55,22 +55,24 @@ def odd_texts(descriptor: Any) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("name", METHODS)
-def test_an_odd_request_is_answered_and_is_no_error_of_ours(name: str, member: Member) -> None:
+def test_a_malformed_request_gets_a_response_and_causes_no_traceback(
+    name: str, member: Member
+) -> None:
     target, logged = METHODS[name], len(member.log_text())
     with Player(member.client_url) as player, BlockingClient([member.client_url]) as client:
 
-        def make_way() -> None:
+        def release_locks() -> None:
             if name in ("lock/lock", "election/campaign"):
                 player.empty()
 
-        client.open(target.path).cancel()  # not even a message
+        client.open(target.path).cancel()  # a call without any message
         for message in odd_messages(target.request.DESCRIPTOR):
-            make_way()
+            release_locks()
             within_s = MOMENT_S if name in SILENT else DEADLINE_S
             status = client.call(target.path, message, timeout_s=within_s).status
             assert name in SILENT or status.code not in UNANSWERED, (message, status)
         for text in odd_texts(target.request.DESCRIPTOR) if name not in SILENT else ():
-            make_way()
+            release_locks()
             answer = ask(member.client_url, {"path": f"/v3/{name}", "body": {"text": text}}, {})
             assert answer[1] == "application/json", text
         assert player.empty()

@@ -7,7 +7,7 @@ import pytest
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.backups import keys_of
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import NOBODY, Asker
+from tests.conformance.v3.rights import ANONYMOUS, Asker
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
 
@@ -28,7 +28,7 @@ def test_the_smallest_quota_raises_the_alarm(kind: Kind, tmp_path: Path) -> None
         cluster.start()
         with Player(roomy.client_url) as player:
             asker = Asker(player)
-            wait_until(lambda: asker.end("KV/Put", LARGE, NOBODY) == NO_SPACE, 30, "the alarm")
+            wait_until(lambda: asker.end("KV/Put", LARGE, ANONYMOUS) == NO_SPACE, 30, "the alarm")
             assert alarms(asker) == [(small.id, rpc.NOSPACE)]
             assert "message exceeded backend quota; raising alarm" in small.log_text()
             with Player(small.client_url) as other:
@@ -48,5 +48,5 @@ def test_the_smallest_quota_raises_the_alarm(kind: Kind, tmp_path: Path) -> None
         for member in (roomy, small, roomy):
             with Player(member.client_url) as player:
                 asker = Asker(player)
-                assert asker.end("KV/Put", {"key": "a"}, NOBODY) == ""
+                assert asker.end("KV/Put", {"key": "a"}, ANONYMOUS) == ""
                 assert alarms(asker) == []

@@ -1,4 +1,4 @@
-"""Random chains of writes, compactions, restarts, backups and restores give what they give on etcd.
+"""Random sequences of writes, compactions, restarts, backups and restores match etcd's results.
 
 Source: spec/v3/snapshot-file.md section 5.
 """
@@ -30,7 +30,7 @@ def entries_in(backup: Path) -> dict[bytes, bytes]:
         return dict(file.items(b"key"))
 
 
-def test_a_chain_with_two_bumps_gives_what_etcd_3_5_30_gave(tmp_path: Path) -> None:
+def test_a_chain_with_two_revision_bumps_matches_etcd_3_5_30(tmp_path: Path) -> None:
     with ours(tmp_path) as side:
         side.start().start_from(side.save(), 100)
         with side.client() as client:
@@ -69,14 +69,15 @@ def write(chance: Chance, real: Server, own: Server) -> None:
         assert own.ask(name, request) == real.ask(name, request), request
     if chance.is_so(0.3):
         now = real.ask("KV/Range", everything_at(0)).header.revision
-        # Not at 0: etcd then answers every HashKV with the hash from before that compaction.
+        # Never compact at 0, after which etcd's HashKV keeps returning the hash from before the
+        # compaction.
         revision = max(1, now - chance.random.randrange(3))
         compaction = rpc.CompactionRequest(revision=revision, physical=True)
         assert own.ask("KV/Compact", compaction) == real.ask("KV/Compact", compaction)
 
 
 def history_of(side: Side) -> list[Any]:
-    """Return the hashes and the keys at each readable revision, and the refusal of an older one."""
+    """Return the hashes and keys at each readable revision, and the error for an older one."""
     with side.client() as client:
         now = client.ask("Maintenance/HashKV", rpc.HashKVRequest())
         low, high = max(1, now.compact_revision), now.header.revision + 1

@@ -1,4 +1,4 @@
-"""Each call as each kind of user: allowed or refused as by etcd 3.5.30."""
+"""Each call is allowed or denied for each kind of user as in etcd 3.5.30."""
 
 import json
 from pathlib import Path
@@ -28,17 +28,17 @@ def expected_rows() -> list[list[str]]:
 
 
 def differences(url: str) -> list[tuple[Any, ...]]:
-    """Return who is answered otherwise than it was recorded, and how."""
+    """Return the callers and outcomes that differ from the recording."""
     found = rights.play(url)
     return [
         (request, who, expected, end)
         for request, row, ends in zip(rights.requests(), expected_rows(), found, strict=True)
-        for who, expected, end in zip(rights.ASKERS, row, ends, strict=True)
+        for who, expected, end in zip(rights.CALLERS, row, ends, strict=True)
         if end != expected
     ]
 
 
-def test_there_are_many() -> None:
+def test_the_matrix_covers_many_requests() -> None:
     assert sum(map(len, rights.read())) > 2_000
 
 
@@ -48,7 +48,7 @@ def test_each_call_as_each_kind_of_user(tmp_path: Path) -> None:
 
 
 @pytest.mark.soak
-def test_the_grpc_proxy_allows_and_refuses_the_same(tmp_path: Path) -> None:
+def test_the_grpc_proxy_enforces_the_same_permissions(tmp_path: Path) -> None:
     with (
         Member(Kind.ETCDPY, tmp_path / "member", "--bcrypt-cost=4", AS_3_5) as member,
         GrpcProxy(Kind.ETCDPY, tmp_path / "proxy", [member.start()]) as proxy,
@@ -63,18 +63,18 @@ def test_no_method_is_left_out() -> None:
     assert {target.path for target in METHODS.values()} - set(map(path_of, asked)) == set()
 
 
-def test_who_may_not_read_an_election_does_not_observe_it(tmp_path: Path) -> None:
+def test_observing_an_election_needs_read_permission(tmp_path: Path) -> None:
     with (
         Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4") as member,
         Player(member.start().client_url) as player,
     ):
         asker = rights.Asker(player)
         asker.prepare()
-        ends = [asker.end("Election/Observe", {"name": "z"}, who) for who in (rights.NOBODY, "app")]
+        ends = [asker.end("Election/Observe", {"name": "z"}, who) for who in (rights.ANONYMOUS, "app")]
     assert ends == ["2 etcdserver: user name is empty", "2 etcdserver: permission denied"]
 
 
-def test_a_watch_needs_the_right_to_all_of_its_range(tmp_path: Path) -> None:
+def test_a_watch_needs_permission_for_its_whole_range(tmp_path: Path) -> None:
     with (
         Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4") as member,
         Player(member.start().client_url) as player,
@@ -91,7 +91,7 @@ def test_a_watch_needs_the_right_to_all_of_its_range(tmp_path: Path) -> None:
             stream.cancel()
 
 
-def test_the_gateway_allows_and_refuses_the_same(tmp_path: Path) -> None:
+def test_the_gateway_enforces_the_same_permissions(tmp_path: Path) -> None:
     paths = {target.path: f"/v3/{name}" for name, target in METHODS.items()}
     with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4", AS_3_5) as member:
         with Player(member.start().client_url) as player:
@@ -99,19 +99,19 @@ def test_the_gateway_allows_and_refuses_the_same(tmp_path: Path) -> None:
             asker.prepare()
         for (method, request), row in zip(rights.requests(), expected_rows(), strict=True):
             body = MessageToDict(Script().fill(messages_of(method)[0](), request))
-            for who in (rights.NOBODY, rights.STRANGER, "root", "both"):
+            for who in (rights.ANONYMOUS, rights.BAD_TOKEN, "root", "both"):
                 headers = {"Authorization": asker.tokens[who]} if who in asker.tokens else {}
                 step = {"path": paths[path_of(method)], "body": body, "headers": headers}
                 status, _, said = ask(member.client_url, step, {})
                 if status != 200 and isinstance(said, list):  # a stream
                     said = said[0]["error"]
                 end = "" if status == 200 else f"{said['code']} {said['message']}"
-                assert end == row[rights.ASKERS.index(who)], (method, request, who)
+                assert end == row[rights.CALLERS.index(who)], (method, request, who)
 
 
 @pytest.mark.live
 @pytest.mark.soak
-def test_the_original(tmp_path: Path) -> None:
+def test_the_real_etcd_matches_the_recording(tmp_path: Path) -> None:
     with Member(Kind.ETCD, tmp_path, "--bcrypt-cost=4") as member:
         version = json.loads(member.start().request("GET", "/version").body)["etcdserver"]
         if tuple(map(int, version.split("."))) < (3, 5, 30):

@@ -1,4 +1,4 @@
-"""Signed tokens of a real member, and of the original: what they open, and when they are old."""
+"""JWT tokens on etcdpy and the real etcd: what they permit, and when they become stale."""
 
 import json
 from pathlib import Path
@@ -13,7 +13,7 @@ from tests.harness.process import Kind, Member
 from tests.harness.token_keys import pems
 
 OLD = "3 etcdserver: revision of auth store is old"
-#: In this order: who asks for what, and how it ends.
+#: The steps in order: the user, the request and the expected outcome.
 STEPS = (
     ("root", "KV/Put", {"key": "a"}, ""),
     ("ann", "KV/Put", {"key": "a"}, "7 etcdserver: permission denied"),
@@ -28,7 +28,7 @@ STEPS = (
 
 
 @pytest.mark.parametrize("kind", [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=pytest.mark.live)])
-def test_what_signed_tokens_open(kind: Kind, tmp_path: Path) -> None:
+def test_a_jwt_grants_its_users_permissions_until_it_is_stale(kind: Kind, tmp_path: Path) -> None:
     (tmp_path / "private").write_bytes(pems(ec.generate_private_key(ec.SECP256R1()))[0])
     option = f"--auth-token=jwt,sign-method=ES256,priv-key={tmp_path}/private"
     with Member(kind, tmp_path, "--bcrypt-cost=4", option) as member:
@@ -45,7 +45,7 @@ def test_what_signed_tokens_open(kind: Kind, tmp_path: Path) -> None:
     assert found == list(STEPS), version
 
 
-def test_who_can_only_read_tokens_gives_none(tmp_path: Path) -> None:
+def test_a_member_with_only_the_public_key_issues_no_tokens(tmp_path: Path) -> None:
     (tmp_path / "public").write_bytes(pems(ec.generate_private_key(ec.SECP256R1()))[1])
     option = f"--auth-token=jwt,sign-method=ES256,pub-key={tmp_path}/public"
     with (

@@ -1,4 +1,4 @@
-"""A backup by etcd's own client is etcd's own file: a real etcd goes on with what was in it.
+"""A snapshot saved with etcd's etcdctl has etcd's file format, and a real etcd can restore it.
 
 Source: spec/v3/snapshot-file.md.
 """
@@ -19,12 +19,12 @@ from tests.harness.boltfile import BoltFile
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
 
-#: Before 3.5 there is none, and etcdctl does its work.
+#: Releases before 3.5 have no etcdutl, and use etcdctl instead.
 ETCDUTL = find_original("etcdutl") or ETCDCTL
 
 
 def put_pairs(player: Player, is_over: Event) -> Iterator[int]:
-    """Write the same into two keys, again and again."""
+    """Repeatedly write the same value to two keys."""
     number = 0
     while not is_over.is_set():
         number += 1
@@ -40,7 +40,7 @@ def hash_of(player: Player) -> int:
 
 
 class Restored(Member):
-    """A member that begins with a data directory that was made of a backup."""
+    """A member whose data directory is restored from a backup."""
 
     def restore(self, backup: Path) -> None:
         shutil.rmtree(self.directory / "data", ignore_errors=True)
@@ -62,7 +62,7 @@ class Restored(Member):
 
 
 @pytest.mark.needs("etcdctl")
-def test_a_backup_is_of_one_moment_however_much_is_written(tmp_path: Path) -> None:
+def test_a_backup_is_consistent_despite_concurrent_writes(tmp_path: Path) -> None:
     backup, is_over = tmp_path / "backup", Event()
     with Member(Kind.ETCDPY, tmp_path / "member") as member, Player(member.client_url) as player:
         member.start()
@@ -92,7 +92,7 @@ def test_a_backup_is_of_one_moment_however_much_is_written(tmp_path: Path) -> No
     [(Kind.ETCDPY, Kind.ETCD), (Kind.ETCD, Kind.ETCDPY), (Kind.ETCDPY, Kind.ETCDPY)],
     ids=lambda kind: kind.value,
 )
-def test_either_goes_on_with_what_the_other_had(
+def test_each_server_restores_the_others_backup(
     saved: Kind, restored: Kind, tmp_path: Path
 ) -> None:
     backup = tmp_path / "backup"

@@ -1,4 +1,4 @@
-"""The space quota, as etcd's guide to maintenance has an operator meet it: its own commands.
+"""Exceeds the space quota and recovers, with the commands from etcd's maintenance guide.
 
 Source: etcd's operations guide, "Space quota".
 """
@@ -39,7 +39,7 @@ PRINTED = re.compile(
 
 @pytest.mark.needs("etcdctl")
 @pytest.mark.parametrize("kind", [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=pytest.mark.live)])
-def test_the_way_out_of_a_full_store(kind: Kind, tmp_path: Path) -> None:
+def test_the_guide_recovers_a_full_store(kind: Kind, tmp_path: Path) -> None:
     with Member(kind, tmp_path, f"--quota-backend-bytes={16 * 1024 * 1024}") as member:
         url = member.start().client_url
         assert ETCDCTL is not None

@@ -1,4 +1,4 @@
-"""The connection of commands that run for long: users log in again, watches go on."""
+"""The connection of long-running commands: logging in again, retries and connection errors."""
 
 import socket
 import subprocess
@@ -29,7 +29,7 @@ def client_of(url: str, user: str = "", timeout_s: float = 10.0) -> Client:
     return Client([url], SecurityConfig(False, None, user, user), timeout_s, ChannelOptions())
 
 
-def test_a_user_logs_in_again_when_the_token_has_ended(tmp_path: Path) -> None:
+def test_a_user_logs_in_again_when_the_token_has_expired(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost", "4") as member:
         admin = client_of(member.start().client_url, "root")
         admin.call("Auth/UserAdd", AuthUserAddRequest(name="root", password="root"), Response)
@@ -40,7 +40,7 @@ def test_a_user_logs_in_again_when_the_token_has_ended(tmp_path: Path) -> None:
         other = client_of(member.client_url, "root")
         other.call("KV/Range", KEY, RangeResponse)
         member.stop()
-        member.start()  # which knows no token any more
+        member.start()  # which invalidates all tokens
         assert other.call("KV/Range", KEY, RangeResponse).header.revision
         other.close()
         admin.close()
@@ -70,11 +70,12 @@ def test_a_refused_connection_is_explained_at_the_timeout(
         ("get", BAD_ARGUMENTS),
     ],
 )
-def test_who_reaches_nobody_ends_with_a_code_of_its_own(
-    words: str, code: int, tmp_path: Path
-) -> None:
-    nobody = {"ETCDCTL_ENDPOINTS": f"127.0.0.1:{free_port()}", "ETCDCTL_COMMAND_TIMEOUT": "50ms"}
-    assert run(words.split(), nobody, b"", str(tmp_path))[0] == code
+def test_an_unreachable_server_has_its_own_exit_code(words: str, code: int, tmp_path: Path) -> None:
+    unreachable = {
+        "ETCDCTL_ENDPOINTS": f"127.0.0.1:{free_port()}",
+        "ETCDCTL_COMMAND_TIMEOUT": "50ms",
+    }
+    assert run(words.split(), unreachable, b"", str(tmp_path))[0] == code
 
 
 def test_a_call_waits_for_a_server_that_starts(tmp_path: Path) -> None:
@@ -88,21 +89,21 @@ def test_a_call_waits_for_a_server_that_starts(tmp_path: Path) -> None:
         waiting.close()
 
 
-def test_a_member_that_has_just_started_is_asked_again() -> None:
-    """Also for what changes keys: it has done nothing yet."""
+def test_a_call_is_retried_on_a_member_that_has_just_started() -> None:
+    """Even a write is retried, because the member has not acted on it."""
     with Scripted((Code.UNAVAILABLE, "etcdserver: not capable")) as server:
         with closing(client_of(server.address)) as client:
             client.call("KV/Put", b"", Response)
         assert len(server.heads) == 2
 
 
-def test_who_leaves_at_once_ends_nothing_silently() -> None:
-    """Not even by SIGPIPE, which a socket brings as a pipe does."""
+def test_a_server_that_closes_immediately_is_reported() -> None:
+    """The command must not die of SIGPIPE, which a closed socket raises just like a pipe."""
     with socket.create_server(("127.0.0.1", 0)) as server:
-        leaving = Thread(target=_leave, args=(server,), daemon=True)
-        leaving.start()
+        closer = Thread(target=_close_each_connection, args=(server,), daemon=True)
+        closer.start()
         endpoint = f"--endpoints=127.0.0.1:{server.getsockname()[1]}"
-        for _ in range(3):  # it depends on who is quicker
+        for _ in range(3):  # the close races with the client's first write
             done = subprocess.run(
                 [
                     sys.executable,
@@ -118,10 +119,10 @@ def test_who_leaves_at_once_ends_nothing_silently() -> None:
             )
             assert (done.returncode, b"closed immediately" in done.stderr) == (NO_CONNECTION, True)
         server.shutdown(socket.SHUT_RDWR)
-        leaving.join()
+        closer.join()
 
 
-def _leave(server: socket.socket) -> None:
+def _close_each_connection(server: socket.socket) -> None:
     with suppress(OSError):
         while True:
             server.accept()[0].close()

@@ -1,4 +1,4 @@
-"""The global flags that configure the connection have their effect."""
+"""The global flags that configure the connection take effect."""
 
 import socket
 from contextlib import ExitStack

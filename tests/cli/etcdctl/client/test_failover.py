@@ -91,7 +91,7 @@ def test_a_lock_outlives_the_member_that_renewed_it(members):
     assert ctl("count", "door/") == "0\n"
 
 
-def test_the_proxy_serves_its_first_write_beside_a_stopped_member(members, tmp_path):
+def test_the_proxy_serves_its_first_write_while_a_member_is_stopped(members, tmp_path):
     with GrpcProxy(Kind.ETCDPY, tmp_path, members) as proxy, stopped(members[0]):
         proxy.launch()  # a readiness check would be the first call
         put(proxy, "proxied", "1")

@@ -1,10 +1,10 @@
-"""Protobuf reads an answer with many keys as our own messages do."""
+"""The protobuf library and our own decoder read a large Range response in the same way."""
 
 from etcdpy.cli.etcdctl.client.large_range import LargeRangeResponse
 from etcdpy.pb.messages.kv import KeyValue, RangeResponse, ResponseHeader
 
 
-def test_both_ways_to_read_find_the_same() -> None:
+def test_both_decoders_return_the_same_keys() -> None:
     kvs = [
         KeyValue(key=b"a", create_revision=2, mod_revision=300, version=7, value=b"\xff", lease=-1),
         KeyValue(key=b"b" * 200, mod_revision=2**40),

@@ -37,7 +37,7 @@ def test_keep_alive_ends_when_it_is_rejected(member, user, error) -> None:
     assert error in printed
 
 
-def test_renewals_continue_with_a_new_token_when_theirs_has_ended(member) -> None:
+def test_renewals_continue_with_a_new_token_after_the_old_one_expires(member) -> None:
     client = Client(
         [member.client_url], SecurityConfig(False, None, "blind", PASSWORD), 20, ChannelOptions()
     )

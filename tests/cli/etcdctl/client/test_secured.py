@@ -1,4 +1,4 @@
-"""`etcdctl` with certificates: what it takes, and what it says of files that it can't use."""
+"""`etcdctl` with TLS: the certificates that it accepts, and its errors for unusable files."""
 
 import gc
 import os
@@ -30,14 +30,14 @@ def member(files: Files, tmp_path_factory: pytest.TempPathFactory) -> Iterator[S
 
 
 def get(member: SecureMember, *flags: str | Path) -> tuple[int, str]:
-    """Ask for a key; return the exit code and what was said on stderr."""
+    """Get a key, and return the exit code and stderr."""
     words = ["get", "k", f"--endpoints={member.client_url}"]
     code, _, err = run([*words, *map(str, flags)], {"PATH": os.environ["PATH"]}, b"", "/")
-    gc.collect()  # else the socket that is left open is held against a later test
+    gc.collect()  # otherwise a later test is blamed for the socket left open
     return code, err.decode()
 
 
-def test_a_server_is_believed_by_its_certificate(member: SecureMember, files: Files) -> None:
+def test_the_server_certificate_is_verified(member: SecureMember, files: Files) -> None:
     own = (f"--cert={files.client.cert}", f"--key={files.client.key}")
     assert get(member, f"--cacert={files.authority.path}", *own) == (0, "")
     assert get(member, "--insecure-skip-tls-verify", *own) == (0, "")
@@ -49,7 +49,7 @@ def test_a_server_is_believed_by_its_certificate(member: SecureMember, files: Fi
     )
 
 
-def test_what_is_missing_is_said(member: SecureMember, files: Files) -> None:
+def test_a_missing_file_or_flag_is_named(member: SecureMember, files: Files) -> None:
     code, text = get(member, f"--cacert={files.authority.path}")
     assert (code, "pass --cert and --key" in text) == (2, True)
     words = ["get", "k", f"--endpoints=127.0.0.1:{member.client_port}"]
@@ -58,7 +58,9 @@ def test_what_is_missing_is_said(member: SecureMember, files: Files) -> None:
     gc.collect()
 
 
-def test_keys_of_others_are_refused(member: SecureMember, files: Files) -> None:
+def test_a_key_that_does_not_match_its_certificate_is_rejected(
+    member: SecureMember, files: Files
+) -> None:
     flags = (f"--cert={files.client.cert}", f"--key={files.server.key}")
     code, text = get(member, *flags)
     assert code == 128

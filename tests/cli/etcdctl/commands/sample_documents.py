@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from etcdpy.cli.etcdctl.commands.edit.export_writer import document
 from etcdpy.pb.messages.kv import KeyValue
 
-#: Pieces that mean something to YAML, to JSON or to a terminal.
+#: Fragments that have a special meaning in YAML, in JSON or on a terminal.
 PIECES = st.sampled_from(
     [
         *"\n\r\t \x85\u2028\u202e\ufeff:#'\"\\|>{}éa\0\x7f😀",

@@ -1,4 +1,4 @@
-"""Keys are looked at as people asked for it, on our server and on etcd."""
+"""The commands and output formats for browsing keys, against etcdpy and etcd."""
 
 import json
 from collections.abc import Iterator
@@ -56,19 +56,19 @@ def test_json_is_readable(ctl: Etcdctl) -> None:
     ctl("lease", "revoke", lease)
 
 
-def test_what_has_a_name_has_it_in_json(ctl: Etcdctl) -> None:
+def test_enums_are_shown_by_name_in_json(ctl: Etcdctl) -> None:
     ctl("role", "add", "r")
     ctl("role", "grant-permission", "r", "write", "a", "--prefix")
     allowed = ctl.json("role", "get", "r", "-w", "text-json")["perm"]
     assert allowed == [{"permType": "WRITE", "key": "a", "range_end": "b"}]
 
 
-def test_keys_alone_have_no_value(ctl: Etcdctl) -> None:
+def test_keys_only_output_has_no_values(ctl: Etcdctl) -> None:
     assert ctl.json("get", "plain", "-w", "jsonl")["value"] == ""
     assert "value" not in ctl.json("get", "plain", "-w", "jsonl", "--keys-only")
 
 
-def test_a_directory_is_one_level(ctl: Etcdctl) -> None:
+def test_ls_lists_one_level(ctl: Etcdctl) -> None:
     assert ctl("ls") == "/app.old\n/app/\n/bin\n/lines\nplain\n"
     assert ctl("ls", "/") == "/app.old\n/app/\n/bin\n/lines\n"
     assert ctl("ls", "/app") == ctl("ls", "/app/") == "/app/db/\n/app/name\n"
@@ -94,13 +94,13 @@ def test_keys_and_bytes_are_counted(ctl: Etcdctl) -> None:
     assert ctl.json("du", "-w", "jsonl", "--depth=0") == {"prefix": "", "keys": 7, "bytes": 77}
 
 
-def test_what_is_not_there_has_an_exit_code(ctl: Etcdctl) -> None:
+def test_a_missing_key_has_its_own_exit_code(ctl: Etcdctl) -> None:
     assert ctl("get", "/none") == ""
     assert ctl("get", "/none", "--must-exist", code=6) == 'Error: there is no key "/none"\n'
     assert ctl("get", "/app", "--prefix", "--must-exist", "--keys-only")
 
 
-def test_a_value_can_come_alone(ctl: Etcdctl) -> None:
+def test_a_value_can_be_printed_on_its_own(ctl: Etcdctl) -> None:
     assert ctl("get", "/bin", "--raw") == "\udcff"
     assert ctl("get", "/app/name", "--raw") == "shop"
     ctl("get", "/bin", "--raw", "-w", "json", code=128)

@@ -1,4 +1,4 @@
-"""The tab key brings commands, flags and keys, and nothing where something is wrong."""
+"""Tab completion offers commands, flags and keys, and offers nothing after an error."""
 
 import gc
 import os
@@ -46,17 +46,17 @@ def member(
         ("get /app/db/ ", ""),
         ("get --rev ", ""),
         ("member add /", ""),
-        ("--user alice get /", ""),  # it would ask for the password
+        ("--user alice get /", ""),  # this would prompt for the password
     ],
 )
-def test_words_go_on(words: str, found: str, member: Member) -> None:
+def test_a_partial_command_line_is_completed(words: str, found: str, member: Member) -> None:
     command = ["completion", "words", "--no-descriptions", "--", *words.split(" ")]
     code, out, _ = run(command, {"ETCDCTL_ENDPOINTS": member.client_url}, b"", "/")
     gc.collect()
     assert (code, out.decode().split()) == (0, found.split())
 
 
-def test_bash_takes_them(member: Member, tmp_path: Path) -> None:
+def test_the_bash_script_uses_the_candidates(member: Member, tmp_path: Path) -> None:
     program = tmp_path / "etcdctl"
     program.write_text(f'#!/bin/sh\nexec {sys.executable} -m etcdpy.cli.etcdctl "$@"\n')
     program.chmod(0o755)

@@ -1,4 +1,4 @@
-"""The scripts for shells name the words of both programs, and bash can read its own."""
+"""The shell completion scripts cover the commands of both programs, and bash can parse its own."""
 
 import subprocess
 import tempfile
@@ -17,7 +17,9 @@ from tests.cli.etcdctl.here import run
         *[(etcdutl.main, shell, "backup-dir") for shell in ("bash", "zsh", "fish", "powershell")],
     ],
 )
-def test_a_script_has_the_words_of_its_program_or_asks(main: object, shell: str, word: str) -> None:
+def test_a_script_lists_the_commands_or_queries_the_program(
+    main: object, shell: str, word: str
+) -> None:
     code, script, _ = run(["completion", shell], {}, b"", tempfile.gettempdir(), main=main)
     assert code == 0
     assert word in script.decode()

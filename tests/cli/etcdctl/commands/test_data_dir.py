@@ -1,4 +1,4 @@
-"""A copied data directory starts a member that has all keys; there is nothing to defragment."""
+"""Copying a data directory keeps all keys, and offline `defrag` has nothing to do."""
 
 from pathlib import Path
 
@@ -9,10 +9,10 @@ from etcdpy.cli.etcdctl.errors import CtlError
 from tests.harness.process import Kind, Member
 
 
-def test_a_copy_of_a_copy_starts_as_the_member_did(
+def test_a_copy_of_a_copy_has_the_members_keys(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """The log lies elsewhere, then in the directory, then elsewhere again."""
+    """The WAL moves from a separate directory into the data directory, and out again."""
     log, copied_log = str(tmp_path / "log"), str(tmp_path / "copied-log")
     first, second = tmp_path / "first", tmp_path / "second"
     with Member(Kind.ETCDPY, tmp_path / "a", "--wal-dir", log) as member:
@@ -33,6 +33,6 @@ def test_a_copy_of_a_copy_starts_as_the_member_did(
         assert member.start().request("GET", "/v2/keys/a").json()["node"]["value"] == "1"
 
 
-def test_a_directory_is_looked_at_before_it_is_said_to_have_nothing(tmp_path: Path) -> None:
+def test_defrag_checks_the_directory_before_reporting_nothing_to_do(tmp_path: Path) -> None:
     with pytest.raises(CtlError, match="not an etcdpy data directory"):
         data_dir.defragment(str(tmp_path / "none"))

@@ -1,4 +1,4 @@
-"""What `export` writes is what `import` reads, whatever the bytes; so do other readers of both."""
+"""`import` and third-party parsers read back whatever bytes `export` writes."""
 
 import json
 from base64 import b64decode
@@ -16,7 +16,7 @@ from tests.cli.etcdctl.commands.sample_documents import DATA, KEYS, lines
 @given(st.dictionaries(KEYS, DATA, max_size=4), st.booleans())
 @example({b"k" * 5000: b"v"}, False)
 @example({b"k": b"a\n b\n\nc\n"}, False)
-def test_what_is_written_is_read(pairs: dict[bytes, bytes], is_json: bool) -> None:
+def test_an_export_round_trips(pairs: dict[bytes, bytes], is_json: bool) -> None:
     data = lines(pairs, is_json=is_json)
     assert load(data) == (b"/", pairs, True)
     assert all(one.isprintable() or one == "\n" or one > "\uffff" for one in data.decode())
@@ -32,9 +32,7 @@ def test_what_is_written_is_read(pairs: dict[bytes, bytes], is_json: bool) -> No
 
 @pytest.mark.parametrize("is_json", [False, True])
 @pytest.mark.parametrize(("encoding", "line_end"), [("utf-8", "\n"), ("utf-16", "\r\n")])
-def test_an_export_is_rejected_wherever_it_is_cut(
-    encoding: str, line_end: str, is_json: bool
-) -> None:
+def test_a_truncated_export_is_always_rejected(encoding: str, line_end: str, is_json: bool) -> None:
     marker = END_MARKER.encode()
     pairs = {b"/a": b"a\n%b\nb\n" % marker, b"/b#": b"}}//", b"/c": marker, b"\xff": b"\xfe"}
     text = lines(pairs, is_json=is_json).decode().removesuffix("\n")
@@ -52,7 +50,7 @@ JSON = '// mine\n{"keys": {"/a": 8080, /* x */ "/b": "é\\n", "/c": "yes",}, "pr
 
 @pytest.mark.parametrize("text", [YAML, JSON])
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
-def test_files_are_read_as_people_save_them(text: str, encoding: str) -> None:
+def test_common_encodings_and_line_endings_are_accepted(text: str, encoding: str) -> None:
     for ends in ("\n", "\r\n"):
         assert load(text.replace("\n", ends).encode(encoding)) == (b"/", PAIRS, text is JSON)
 
@@ -80,7 +78,7 @@ def test_files_are_read_as_people_save_them(text: str, encoding: str) -> None:
         (b'{"keys":' * 100_000, "nested too deeply"),
     ],
 )
-def test_what_could_mean_something_else_is_refused(text: bytes, problem: str) -> None:
+def test_ambiguous_documents_are_rejected(text: bytes, problem: str) -> None:
     with pytest.raises(DocumentError) as refusal:
         load(text)
     assert problem in str(refusal.value)

@@ -1,4 +1,4 @@
-"""Keys are copied, brought back, edited and deleted, and nobody's change in between is lost."""
+"""Exporting, importing, editing and deleting keys, without losing concurrent changes."""
 
 import gc
 import json
@@ -19,7 +19,7 @@ from tests.harness.process import Member
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
-    pytest.mark.filterwarnings("ignore::DeprecationWarning"),  # of a fork beside threads
+    pytest.mark.filterwarnings("ignore::DeprecationWarning"),  # about forking while threads run
 ]
 
 Ctl = Callable[..., str]
@@ -35,7 +35,7 @@ def member(
 
 @pytest.fixture
 def ctl(member: Member, tmp_path: Path) -> Iterator[Ctl]:
-    """Run a command in an empty directory; return what it says, on stderr if it fails."""
+    """Run a command in an empty directory. Return its stdout, or its stderr if it failed."""
 
     def call(*words: str, code: int = 0, stdin: bytes = b"", **variables: str) -> str:
         environment = {"PATH": os.environ["PATH"], "ETCDCTL_ENDPOINTS": member.client_url}
@@ -48,7 +48,7 @@ def ctl(member: Member, tmp_path: Path) -> Iterator[Ctl]:
     gc.collect()
 
 
-def test_a_prefix_comes_back_from_a_file(ctl: Ctl, tmp_path: Path) -> None:
+def test_a_prefix_is_restored_from_an_export(ctl: Ctl, tmp_path: Path) -> None:
     ctl("put", "/a/1", "one")
     ctl("put", "/a/2", stdin=b"\xff\x1b[2J")
     ctl("put", "/b", "other")
@@ -72,7 +72,7 @@ def test_a_prefix_comes_back_from_a_file(ctl: Ctl, tmp_path: Path) -> None:
     assert ctl("get", "/b") == "/b\nother\n"
 
 
-def test_files_that_say_too_little_are_refused(ctl: Ctl) -> None:
+def test_incomplete_files_are_rejected(ctl: Ctl) -> None:
     refusal = ctl("import", "-", "--prune", code=128, stdin=b"keys:\n  /a: b\n")
     assert "--prune needs a file with a prefix" in refusal
     assert "invalid YAML" in ctl("import", "-", code=1, stdin=b"keys:\n  /a: [")
@@ -138,7 +138,7 @@ def test_on_a_terminal_pruning_without_an_end_marker_is_confirmed(
         assert ctl("ls", "/o") == keys
 
 
-def test_many_keys_are_written_by_as_many_as_a_server_takes(ctl: Ctl) -> None:
+def test_a_large_import_is_split_into_transactions_that_the_server_accepts(ctl: Ctl) -> None:
     keys = {f"/m/{number}": "v" * 9000 for number in range(300)}
     text = json.dumps({"prefix": "/m/", "keys": keys}).encode()
     assert ctl("import", "-", stdin=text).startswith("300 added")
@@ -147,7 +147,7 @@ def test_many_keys_are_written_by_as_many_as_a_server_takes(ctl: Ctl) -> None:
     )
 
 
-def test_a_prefix_is_what_it_was(ctl: Ctl) -> None:
+def test_a_prefix_is_rolled_back_to_a_revision(ctl: Ctl) -> None:
     lease = ctl("lease", "grant", "600").split()[1]
     for key in ("/r/1", "/r/2"):
         ctl("put", key, "old", "--lease", lease)
@@ -164,7 +164,7 @@ def test_a_prefix_is_what_it_was(ctl: Ctl) -> None:
     assert "needs --rev" in ctl("restore", "/r/", code=128)
 
 
-def test_a_key_ends_by_itself(ctl: Ctl) -> None:
+def test_a_key_is_put_with_a_ttl(ctl: Ctl) -> None:
     ctl("put", "/t", "v", "--ttl", "300")
     lease = json.loads(ctl("get", "/t", "-w", "json"))["kvs"][0]["lease"]
     assert "TTL(300s)" in ctl("lease", "timetolive", f"{lease:x}")
@@ -182,7 +182,7 @@ def test_an_editor_changes_a_value(ctl: Ctl) -> None:
     assert "set EDITOR" in ctl("edit", "/e.yml", EDITOR="/no/editor", code=1)
 
 
-def test_an_edited_text_is_kept_if_somebody_was_quicker(ctl: Ctl) -> None:
+def test_the_edited_text_is_kept_after_a_concurrent_change(ctl: Ctl) -> None:
     ctl("put", "/e", "old")
     other = f"{sys.executable} -m etcdpy.cli.etcdctl put /e other"
     refusal = ctl(
@@ -196,7 +196,7 @@ def test_an_edited_text_is_kept_if_somebody_was_quicker(ctl: Ctl) -> None:
     assert ctl("get", "/e") == "/e\nother\n"
 
 
-def test_deletion_is_shown_and_saved_first(ctl: Ctl, tmp_path: Path) -> None:
+def test_a_deletion_can_be_previewed_and_backed_up(ctl: Ctl, tmp_path: Path) -> None:
     for key in ("/d/1", "/d/2", "/e"):
         ctl("put", key, "v")
     assert ctl("del", "--prefix", "/d/", "--dry-run") == "- /d/1\n- /d/2\n2 to remove\n"
@@ -212,7 +212,7 @@ def test_deletion_is_shown_and_saved_first(ctl: Ctl, tmp_path: Path) -> None:
     assert "invalid txn request" in ctl("txn", stdin=text, code=3)
 
 
-def test_only_on_a_terminal_many_are_asked_about(ctl: Ctl, member: Member) -> None:
+def test_a_large_deletion_needs_confirmation_only_on_a_terminal(ctl: Ctl, member: Member) -> None:
     keys = {f"/q/{number:03}": "" for number in range(101)}
     text = json.dumps({"keys": keys}).encode()
     words, variables = ("del", "--prefix", "/q/"), {"ETCDCTL_ENDPOINTS": member.client_url}
@@ -230,7 +230,7 @@ def test_only_on_a_terminal_many_are_asked_about(ctl: Ctl, member: Member) -> No
     assert ctl(*words) == "101\n"
 
 
-def test_where_the_older_api_has_a_key_is_said_on_a_terminal(ctl: Ctl, member: Member) -> None:
+def test_a_key_that_exists_only_in_v2_gets_a_hint_on_a_terminal(ctl: Ctl, member: Member) -> None:
     with member.connect() as connection:
         connection.request("PUT", "/v2/keys/old", "value=1")
     code, shown = run_on_terminal(["get", "/old"], {"ETCDCTL_ENDPOINTS": member.client_url})
@@ -252,20 +252,20 @@ def test_ls_hints_at_a_v2_directory_only_on_a_terminal(ctl: Ctl, member: Member)
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
 @pytest.mark.parametrize("condition", ["", 'version("a") = "0"\r\n'])
-def test_a_transaction_is_read_as_people_save_it(condition: str, encoding: str, ctl: Ctl) -> None:
+def test_a_transaction_is_read_in_common_encodings(condition: str, encoding: str, ctl: Ctl) -> None:
     text = f"\ufeff{condition}\r\nput a ü\r\nget a\r\n\r\n\r\n"
     assert "end each of the three parts" in ctl("txn", stdin=text[:-4].encode(encoding), code=3)
     assert ctl("txn", stdin=text.encode(encoding)) == "SUCCESS\n\nOK\n\na\nü\n"
 
 
-def test_a_flag_beats_its_variable(ctl: Ctl, member: Member) -> None:
+def test_a_flag_overrides_its_variable(ctl: Ctl, member: Member) -> None:
     words = ("put", "a", "1", "--endpoints", member.client_url, "-w", "simple")
     nobody = f"127.0.0.1:{free_port()}"
     assert ctl(*words, ETCDCTL_ENDPOINTS=nobody, ETCDCTL_WRITE_OUT="json") == "OK\n"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_contexts_are_read_as_people_save_them(encoding: str, ctl: Ctl, tmp_path: Path) -> None:
+def test_contexts_are_read_in_common_encodings(encoding: str, ctl: Ctl, tmp_path: Path) -> None:
     (tmp_path / "etcdctl").mkdir()
     (tmp_path / "etcdctl" / "contexts.yml").write_text("a:\r\n  write-out: json\r\n", encoding)
     assert "header" in json.loads(ctl("get", "k", "--context=a", XDG_CONFIG_HOME=str(tmp_path)))
@@ -293,7 +293,7 @@ def test_an_error_in_a_context_names_the_file_and_the_value(
     assert value in error
 
 
-def test_etcdctl_reports_leftovers_in_variables_without_secrets(ctl: Ctl) -> None:
+def test_stray_characters_in_variables_are_reported_without_secrets(ctl: Ctl) -> None:
     variables = {
         "ETCDCTL_PASSWORD": "hunter2\r",
         "ETCDCTL_PASWORD": "hunter2",
@@ -316,6 +316,6 @@ def test_etcdctl_reports_leftovers_in_variables_without_secrets(ctl: Ctl) -> Non
         ),
     ],
 )
-def test_a_yaml_error_names_what_copying_has_added(text: str, cause: str) -> None:
+def test_a_yaml_error_names_characters_added_by_copy_and_paste(text: str, cause: str) -> None:
     with pytest.raises(DocumentError, match=cause):
         read_tree(text.encode())

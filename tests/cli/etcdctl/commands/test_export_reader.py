@@ -1,4 +1,4 @@
-"""What `export` wrote is read pair by pair, as `loading` reads it; no other file is."""
+"""Files written by `export` are streamed pair by pair; other files need the full parser."""
 
 import tempfile
 from pathlib import Path
@@ -15,7 +15,9 @@ from tests.cli.etcdctl.commands.sample_documents import DATA, KEYS, lines
 
 @given(st.dictionaries(KEYS, DATA, max_size=4), st.booleans())
 @example({b"k" * 5000: b"v", b"\xff": b"a\n b\n\nc\n", b": ": b"a\nb"}, False)
-def test_pairs_are_those_of_the_document(pairs: dict[bytes, bytes], is_json: bool) -> None:
+def test_streaming_returns_the_same_pairs_as_the_full_parser(
+    pairs: dict[bytes, bytes], is_json: bool
+) -> None:
     with tempfile.NamedTemporaryFile() as file:
         file.write(lines(pairs, is_json=is_json))
         file.flush()
@@ -42,7 +44,7 @@ WRITTEN = lines({b"/a": b"1", b"/b": b"2"}, is_json=True)
         (b'"revision"', b'"revisions"'),
     ],
 )
-def test_others_are_not(old: bytes, new: bytes, tmp_path: Path) -> None:
+def test_other_files_are_not_streamed(old: bytes, new: bytes, tmp_path: Path) -> None:
     path = tmp_path / "keys.json"
     path.write_bytes(WRITTEN)
     assert len(list(ExportFile(path))) == 2
@@ -51,8 +53,8 @@ def test_others_are_not(old: bytes, new: bytes, tmp_path: Path) -> None:
         ExportFile(path)
 
 
-def test_a_file_that_is_written_anew_meanwhile_never_seems_to_have_ended(tmp_path: Path) -> None:
-    """With --prune that would delete what it no longer has."""
+def test_a_file_that_is_rewritten_while_it_is_read_never_seems_complete(tmp_path: Path) -> None:
+    """Otherwise --prune would delete the keys that were not read."""
     path = tmp_path / "keys.json"
     path.write_bytes(WRITTEN)
     found = ExportFile(path)

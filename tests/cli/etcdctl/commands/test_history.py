@@ -1,4 +1,4 @@
-"""What a key was is told as far as it is there, on our server and on etcd."""
+"""`etcdctl` shows a key's history back to the compacted revision, on etcdpy and on etcd."""
 
 import json
 from collections.abc import Iterator
@@ -23,7 +23,7 @@ def revision_of(ctl: Etcdctl) -> int:
     return revision
 
 
-def test_revisions_are_told_with_deletions(ctl: Etcdctl) -> None:
+def test_the_history_includes_deletions(ctl: Etcdctl) -> None:
     first = revision_of(ctl) + 1
     lease = ctl.json("lease", "grant", "100", "-w", "text-json")["ID"]
     ctl("put", "told", "a\nb", f"--lease={lease}")
@@ -46,7 +46,7 @@ def test_revisions_are_told_with_deletions(ctl: Etcdctl) -> None:
     ]
 
 
-def test_what_is_compacted_is_said(ctl: Etcdctl) -> None:
+def test_a_compacted_history_is_reported(ctl: Etcdctl) -> None:
     for value in "abc":
         ctl("put", "old", value)
     last = revision_of(ctl)
@@ -59,7 +59,7 @@ def test_what_is_compacted_is_said(ctl: Etcdctl) -> None:
     assert "there is no revision" in ctl("history", "none", code=6)
 
 
-def test_values_are_compared(ctl: Etcdctl) -> None:
+def test_two_revisions_of_a_value_are_compared(ctl: Etcdctl) -> None:
     ctl("put", "text", "a\nb\n")
     first = revision_of(ctl)
     ctl("put", "text", "a\nc")

@@ -1,4 +1,4 @@
-"""Whose lease has ended while it waited gets no lock, and does not lead.
+"""A waiter whose lease has ended neither acquires the lock nor wins the election.
 
 Source: spec/v3/lessons.md, 27.
 """
@@ -24,7 +24,9 @@ def ctl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcdctl]:
 @pytest.mark.parametrize(
     ("line", "recipe"), [("lock door echo inside", "mutex"), ("elect door me", "election")]
 )
-def test_a_waiter_whose_lease_is_gone_has_no_turn(line: str, recipe: str, ctl: Etcdctl) -> None:
+def test_a_waiter_whose_lease_is_gone_does_not_acquire(
+    line: str, recipe: str, ctl: Etcdctl
+) -> None:
     ctl("put", "door/holder", "")
     words = [sys.executable, "-m", "etcdpy.cli.etcdctl", "--endpoints", ctl.member.client_url]
     pipe = subprocess.PIPE

@@ -1,4 +1,4 @@
-"""What the commands for members say of an id that begins with a zero: recordings hide the ids."""
+"""How the member commands print an ID with a leading zero. The recordings mask IDs."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""What is deleted is saved where it is looked for, or stays."""
+"""A deletion with a backup either saves the keys where the user expects them, or keeps them."""
 
 import gc
 from pathlib import Path
@@ -8,14 +8,14 @@ import pytest
 from tests.cli.etcdctl.here import run
 from tests.harness.process import Kind, Member
 
-#: Commands leave their connections to the end of the process, which is the tests' here.
+#: Commands do not close their connections, and here they run in the test process.
 pytestmark = [
     pytest.mark.filterwarnings("ignore::ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
 
 
-def test_a_backup_is_no_file_called_like_stdout(tmp_path: Path) -> None:
+def test_a_backup_to_stdout_is_not_written_to_a_file_of_that_name(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path / "member").start() as member:
         settings = {"ETCDCTL_ENDPOINTS": member.client_url}
         place = tmp_path / "empty"

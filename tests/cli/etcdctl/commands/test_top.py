@@ -113,7 +113,7 @@ def test_invalid_flags_are_rejected_before_connecting(word):
     assert (code, word.partition("=")[0] in err or "no arguments" in err) == (128, True)
 
 
-def test_a_server_without_the_report_is_named_as_such_or_skipped():
+def test_a_server_without_the_report_is_reported_or_skipped():
     with scripted({}) as older, serving(make_report()) as newer:
         code, out, err = top(older.address)
         assert (code, out) == (4, "")

@@ -1,4 +1,4 @@
-"""Tables, sizes and JSON; all else of the formats is in the recordings."""
+"""Tables, sizes and JSON. The recorded sessions cover the rest of the output formats."""
 
 import pytest
 
@@ -26,17 +26,17 @@ def test_a_table_is_framed() -> None:
     ("size", "text"),
     [(0, "0 B"), (999, "999 B"), (8192, "8.2 kB"), (20480, "20 kB"), (9_960_000, "10 MB")],
 )
-def test_sizes_are_short(size: int, text: str) -> None:
+def test_sizes_are_human_readable(size: int, text: str) -> None:
     assert size_text(size) == text
 
 
-def test_json_leaves_out_what_is_empty() -> None:
+def test_json_omits_empty_fields() -> None:
     answer = PutResponse(prev_kv=KeyValue(key=b"<a>", version=0, lease=7))
     assert to_json(answer) == b'{"prev_kv":{"key":"PGE+","lease":7}}'
     assert to_json(ResponseOp(response_put=PutResponse())) == b'{"Response":{"response_put":{}}}'
     assert to_json({"a": None, "b": [True, "<"]}) == b'{"a":null,"b":[true,"\\u003c"]}'
 
 
-def test_words_keep_what_stands_in_quotes() -> None:
+def test_splitting_a_line_keeps_quoted_text_together() -> None:
     line = r"""put "a \"b\"\n\x41\u00e9" 'c \n d' --prev-kv"""
     assert split_words(line) == [b"put", 'a "b"\nAé'.encode(), rb"c \n d", b"--prev-kv"]

@@ -1,4 +1,4 @@
-"""What Kubernetes has stored is shown as YAML, and nothing that is stored breaks it."""
+"""Kubernetes objects are shown as YAML, and no stored value can break the output."""
 
 import base64
 import json
@@ -68,8 +68,8 @@ def test_metadata_is_shown_by_name_and_the_rest_by_number() -> None:
     assert text_of(b"k8s\0" + envelope.encode()) == POD
 
 
-def test_numbers_are_those_of_kubernetes() -> None:
-    """As its API server writes them: the name is field 1, its namespace 3, labels 11."""
+def test_field_numbers_match_kubernetes() -> None:
+    """The API server writes the name as field 1, the namespace as 3 and the labels as 11."""
     metadata = (
         b"\x0a\x01n\x12\x00\x1a\x01s\x22\x00\x2a\x01u\x32\x00\x38\x00\x5a\x06\x0a\x01k\x12\x01v"
     )
@@ -91,7 +91,7 @@ def test_numbers_are_those_of_kubernetes() -> None:
         {"a": [{"b": [{"c": 1, "d": "- x"}]}, {}], "\n": "😀 é", "t": [True, "true"]},
     ],
 )
-def test_json_is_the_same_in_yaml(value: dict[str, Any]) -> None:
+def test_a_json_object_is_shown_as_equivalent_yaml(value: dict[str, Any]) -> None:
     text = text_of(json.dumps(value).encode(), b"/registry/\n\x1b[31mx")
     assert yaml.safe_load(text) == value
     assert text.replace("\n", "").isprintable()
@@ -109,11 +109,11 @@ def test_json_is_the_same_in_yaml(value: dict[str, Any]) -> None:
         b"\xff",
     ],
 )
-def test_what_is_no_object_is_said_to_be_none(value: bytes) -> None:
+def test_other_values_are_not_treated_as_objects(value: bytes) -> None:
     assert text_of(value).endswith(f"# not a Kubernetes object: {len(value)} bytes\n")
 
 
-def test_what_is_encrypted_is_said_to_be() -> None:
+def test_an_encrypted_value_is_reported_as_encrypted() -> None:
     assert "# encrypted with aescbc:v1:key1: 30 bytes" in text_of(
         b"k8s:enc:aescbc:v1:key1:\x1b\0\xffabcd"
     )

@@ -1,4 +1,4 @@
-"""What users have stored does not move a terminal's cursor; a reader may leave early."""
+"""Stored data cannot send control sequences to a terminal, and a closed pipe is harmless."""
 
 import os
 import pty
@@ -24,8 +24,8 @@ def ctl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcdctl]:
         yield ctl
 
 
-def seen(ctl: Etcdctl, *words: str) -> str:
-    """Return what a command shows on a terminal."""
+def terminal_output(ctl: Etcdctl, *words: str) -> str:
+    """Return a command's output on a terminal."""
     ours, theirs = pty.openpty()
     environment = {**os.environ, "ETCDCTL_ENDPOINTS": ctl.member.client_url}
     process = subprocess.Popen([*COMMAND, *words], stdout=theirs, env=environment)
@@ -59,18 +59,18 @@ def seen(ctl: Etcdctl, *words: str) -> str:
         "restore /k --rev 1 --dry-run",
     ],
 )
-def test_nothing_moves_the_cursor(command: str, ctl: Etcdctl) -> None:
-    text = seen(ctl, *[KEY if word == "KEY" else word for word in command.split()])
+def test_control_characters_are_escaped(command: str, ctl: Etcdctl) -> None:
+    text = terminal_output(ctl, *[KEY if word == "KEY" else word for word in command.split()])
     assert text
     assert text.translate({10: "", 13: "", 9: ""}).isprintable()
 
 
-def test_etcd_s_own_output_stays_as_it_is(ctl: Etcdctl) -> None:
-    assert SECRET in seen(ctl, "get", "--prefix", "/k").replace("\r", "")
+def test_etcd_compatible_output_is_not_escaped(ctl: Etcdctl) -> None:
+    assert SECRET in terminal_output(ctl, "get", "--prefix", "/k").replace("\r", "")
     assert SECRET in ctl("ls")
 
 
-def test_a_reader_may_leave(ctl: Etcdctl) -> None:
+def test_a_closed_pipe_is_not_an_error(ctl: Etcdctl) -> None:
     for number in range(5):
         ctl("put", f"/many/{number}", "v" * 60_000)  # more than a pipe holds
     line = f"{' '.join(COMMAND)} get --prefix /many/ | head -n 1"

@@ -1,4 +1,4 @@
-"""Clusters have names; what was typed is stronger than a context, and a default is weaker."""
+"""Named cluster contexts: explicit settings override a context, which overrides the defaults."""
 
 from pathlib import Path
 
@@ -34,7 +34,7 @@ wrong: {prefix: "1"}
         ("--context wrong", {}, 128, "prefix must be a global flag"),
     ],
 )
-def test_the_stronger_setting_counts(
+def test_settings_are_applied_in_order_of_precedence(
     words: str, variables: dict[str, str], code: int, shown: str, tmp_path: Path
 ) -> None:
     (tmp_path / "etcdctl").mkdir()
@@ -45,7 +45,7 @@ def test_the_stronger_setting_counts(
     assert (done, shown in err.decode()) == (code, True), err
 
 
-def test_words_of_the_older_api_are_known() -> None:
+def test_v2_commands_and_flags_get_a_hint() -> None:
     assert b"in v3: put" in run(["set", "a", "b"], {}, b"", "/")[2]
     flags = [f"--endpoints=127.0.0.1:{free_port()}", "--recursive"]
     assert b"in v3: --prefix" in run(["get", "a", *flags], {}, b"", "/")[2]

@@ -1,4 +1,4 @@
-"""Flags are taken, and refused, as Go's pflag does it; the texts are those of etcdctl 3.5."""
+"""Flags are parsed and rejected as by Go's pflag, with the messages of etcdctl 3.5."""
 
 import pytest
 
@@ -28,7 +28,9 @@ FLAGS = (
         ("--timeout 1m1.5s -", {"timeout": 61_500_000_000}, ["-"]),
     ],
 )
-def test_flags_stand_anywhere(words: str, given: dict[str, object], arguments: list[str]) -> None:
+def test_flags_are_accepted_in_any_position(
+    words: str, given: dict[str, object], arguments: list[str]
+) -> None:
     options, rest = parse_flags(words.split(), FLAGS)
     assert (options.given, rest) == (given, arguments)
 
@@ -51,7 +53,7 @@ def test_flags_stand_anywhere(words: str, given: dict[str, object], arguments: l
         ),
     ],
 )
-def test_others_are_refused(words: str, text: str) -> None:
+def test_invalid_flags_are_rejected(words: str, text: str) -> None:
     with pytest.raises(FlagError) as refusal:
         parse_flags(words.split(), FLAGS)
     assert str(refusal.value).startswith(text)

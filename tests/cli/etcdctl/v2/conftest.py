@@ -1,4 +1,4 @@
-"""These tests have our command in front of a member of ours."""
+"""Fixtures that run our v2 etcdctl against an etcdpy member."""
 
 import pytest
 

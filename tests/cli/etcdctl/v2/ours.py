@@ -1,4 +1,4 @@
-"""Our etcdctl for the v2 API, where the tests have etcd's."""
+"""Runs our v2 etcdctl through the interface that the conformance tests use for etcd's."""
 
 import sys
 import tempfile
@@ -10,7 +10,7 @@ from tests.conformance.etcdctl_suite import Ctl, Outcome
 
 
 class OurCtl(Ctl):
-    """Runs in this process, but for what goes on in the background."""
+    """Runs commands in this process, except for those that run in the background."""
 
     program = (sys.executable, "-m", "etcdpy.cli.etcdctl")
 

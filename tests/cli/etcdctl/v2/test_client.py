@@ -1,4 +1,4 @@
-"""Which of several servers is asked, and what is said of those that do not answer."""
+"""How the v2 client chooses among several endpoints, and how it reports their failures."""
 
 import socket
 import threading
@@ -15,7 +15,7 @@ GOOD = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nyes\r\n2;x=y\
 
 @pytest.fixture
 def serve() -> Iterator[Servers]:
-    """Make servers that answer each connection with the same bytes; none is silence."""
+    """A factory for servers that send fixed bytes on each connection, or else stay silent."""
     sockets: list[socket.socket] = []
     held: list[socket.socket] = []
 
@@ -50,7 +50,7 @@ def client_of(*endpoints: str) -> Client:
     return Client(endpoints, None, "", 0.2, is_verbose=False)
 
 
-def test_the_next_is_asked_until_one_answers_and_that_stays_first(serve: Servers) -> None:
+def test_endpoints_are_tried_in_order_and_the_working_one_is_remembered(serve: Servers) -> None:
     without_leader = serve(b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n")
     good = serve(GOOD)
     client = client_of(serve(None), without_leader, serve(b""), good)
@@ -75,12 +75,12 @@ def test_all_failures_are_named(serve: Servers) -> None:
     )
 
 
-def test_what_must_not_be_done_twice_is_asked_of_one(serve: Servers) -> None:
+def test_a_non_idempotent_request_is_not_retried(serve: Servers) -> None:
     with pytest.raises(RequestError, match=r"^EOF$"):
         client_of(serve(b""), serve(GOOD)).send(Request("PUT", "/", "", is_once=True))
 
 
-def test_an_endpoint_is_a_url() -> None:
+def test_an_endpoint_must_be_a_url() -> None:
     assert full_endpoint("localhost") == "http://localhost"
     with pytest.raises(CtlError, match="first path segment in URL cannot contain colon"):
         full_endpoint("127.0.0.1:2379")

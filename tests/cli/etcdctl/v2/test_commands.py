@@ -1,6 +1,6 @@
-"""Our commands for the v2 API do what etcdctl's do: the tests of that run here with ours.
+"""Runs the conformance tests of etcd's v2 etcdctl with ours.
 
-What both print of one long session, each in front of a new member of ours, is compared.
+It also compares the output of both for long sessions, each against a new etcdpy member.
 """
 
 import re
@@ -26,22 +26,22 @@ __all__ = ["TestCluster", "TestDirectories", "TestKeys", "TestOutput", "TestWatc
 
 pytest_plugins = ("tests.harness.plugin",)
 
-#: What etcdctl shows and ours does not: complaints of stty, one blank more for each role, a user
-#: that a new password makes.
+#: Output that only etcd's etcdctl has: errors from stty, an extra space before the roles, and a
+#: user that it creates when changing an unknown user's password.
 _ONLY_THEIRS = re.compile(r"stty: .*\n|(?<=Roles:) (?= )|^nobody\n", re.MULTILINE)
 
-#: Checking a password takes long on a machine that has much to do.
-PATIENCE = ("--timeout", "20s", "--total-timeout", "20s")
-_INDEX = re.compile(r"\[\d+\]$", re.MULTILINE)  # that user counts
+#: Checking a password is slow on a busy machine.
+LONG_TIMEOUTS = ("--timeout", "20s", "--total-timeout", "20s")
+_INDEX = re.compile(r"\[\d+\]$", re.MULTILINE)  # creating that user shifts the index
 
 
 def without_help(text: str) -> str:
-    """Return a text without the help at its end, which each has in its own words."""
+    """Return a text without the trailing help, which differs between the programs."""
     return text.partition("NAME:\n")[0]
 
 
-def test_users_have_the_rights_of_their_roles(launch_etcdpy: Launcher) -> None:
-    ctl = OurCtl(launch_etcdpy().start(), *PATIENCE)
+def test_users_have_the_permissions_of_their_roles(launch_etcdpy: Launcher) -> None:
+    ctl = OurCtl(launch_etcdpy().start(), *LONG_TIMEOUTS)
     assert ctl("user", "add", "root:pw") == "User root created\n"
     assert ctl("user", "add", "ann:pw") == "User ann created\n"
     ctl("role", "add", "reader")
@@ -66,7 +66,8 @@ def test_a_missing_argument_has_its_own_exit_code(ctl: Ctl, line: str) -> None:
 @pytest.mark.needs("etcdctl")
 def test_a_session_prints_the_same_as_with_etcdctl(launch_etcdpy: Launcher) -> None:
     theirs, ours = (
-        transcript_alone(program(launch_etcdpy().start(), *PATIENCE)) for program in (Ctl, OurCtl)
+        transcript_alone(program(launch_etcdpy().start(), *LONG_TIMEOUTS))
+        for program in (Ctl, OurCtl)
     )
     if lacks(Trait.ARGUMENTS_CODE):
         ours = [text.replace(" -> 128\n", " -> 1\n") for text in ours]
@@ -78,10 +79,10 @@ def test_a_session_prints_the_same_as_with_etcdctl(launch_etcdpy: Launcher) -> N
 @pytest.mark.needs("etcdctl")
 def test_users_are_managed_as_with_etcdctl(launch_etcdpy: Launcher) -> None:
     theirs, ours = (
-        printed(program(launch_etcdpy().start(), *PATIENCE)) for program in (Ctl, OurCtl)
+        printed(program(launch_etcdpy().start(), *LONG_TIMEOUTS)) for program in (Ctl, OurCtl)
     )
     for wanted, found in zip(theirs, ours, strict=True):
-        if not wanted.startswith("user passwd nobody"):  # makes one, and shows an empty line
+        if not wanted.startswith("user passwd nobody"):  # etcd's creates the user
             expected = without_help(_ONLY_THEIRS.sub("", wanted))
             if wanted.startswith("auth enable -> 0"):
                 expected += f"Warning: {V3_IS_OPEN}.\n"

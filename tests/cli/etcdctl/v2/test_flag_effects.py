@@ -88,7 +88,7 @@ def snapshot(tmp_path: Path) -> str:
     return str(tmp_path / "snap")
 
 
-def test_import_writes_as_many_keys_at_once_as_it_is_told(snapshot: str) -> None:
+def test_import_writes_with_the_given_concurrency(snapshot: str) -> None:
     together, paths = threading.Barrier(3, timeout=10.0), []
 
     class Handler(BaseHTTPRequestHandler):

@@ -1,4 +1,4 @@
-"""Words are flags and arguments as etcdctl 3.4.23 was seen to take them."""
+"""Flags and arguments are parsed as by etcdctl 3.4.23."""
 
 import pytest
 
@@ -29,7 +29,9 @@ def read(line: str) -> tuple[dict[str, object], list[str]]:
         ("exec-watch --after-index 3 /a -- run", {"after-index": 3}, ["/a", "run"]),
     ],
 )
-def test_flags_stand_anywhere(line: str, given: dict[str, object], arguments: list[str]) -> None:
+def test_flags_are_accepted_in_any_position(
+    line: str, given: dict[str, object], arguments: list[str]
+) -> None:
     assert read(line) == (given, arguments)
 
 
@@ -44,7 +46,7 @@ def test_flags_stand_anywhere(line: str, given: dict[str, object], arguments: li
         ("watch --after-index", "flag needs an argument: -after-index"),
     ],
 )
-def test_refusals_are_gos(line: str, refusal: str) -> None:
+def test_invalid_flags_get_gos_error_messages(line: str, refusal: str) -> None:
     with pytest.raises(FlagError) as found:
         read(line)
     assert refusal in str(found.value)

@@ -1,4 +1,4 @@
-"""The keys of a snapshot of etcd 0.4 come into a cluster."""
+"""`etcdctl import` loads the keys of an etcd 0.4 snapshot into a cluster."""
 
 import json
 from base64 import b64encode
@@ -26,7 +26,7 @@ STORE = {
 
 
 @pytest.mark.parametrize("is_of_a_server", [False, True])
-def test_keys_are_written_and_hidden_ones_where_named(
+def test_keys_are_imported_and_hidden_ones_only_if_named(
     ctl: Ctl, tmp_path: Path, is_of_a_server: bool
 ) -> None:
     data = json.dumps(STORE).encode()
@@ -43,7 +43,7 @@ def test_keys_are_written_and_hidden_ones_where_named(
     assert ctl.run("get", "/_h/k").out == "hidden\n"
 
 
-def test_what_is_no_snapshot_is_refused(ctl: Ctl, tmp_path: Path) -> None:
+def test_a_file_that_is_not_a_snapshot_is_rejected(ctl: Ctl, tmp_path: Path) -> None:
     assert "use --snap" in ctl.run("import").err
     assert "cannot read snapshot file /none" in ctl.run("import", "--snap", "/none").err
     for data in (b"", b"{}", b'{"Root":{}}', b"[]", b"12345678\n{}"):
@@ -52,7 +52,7 @@ def test_what_is_no_snapshot_is_refused(ctl: Ctl, tmp_path: Path) -> None:
         assert (done.code, "cannot recover" in done.err) == (1, True)
 
 
-def test_a_snapshot_is_rejected_wherever_it_is_cut(ctl: Ctl, tmp_path: Path) -> None:
+def test_a_truncated_snapshot_is_always_rejected(ctl: Ctl, tmp_path: Path) -> None:
     plain = json.dumps(STORE).encode()
     wrapped = b"0a1b2c3d\n" + json.dumps({"state": b64encode(plain).decode()}).encode()
     for data in (plain, wrapped):

@@ -19,7 +19,7 @@ from tests.server.backup.shipping.helpers import QUICK
 pytestmark = LEAVES_SOCKETS
 
 
-def test_a_directory_returns_with_its_hidden_keys_and_ttls(
+def test_a_directory_is_restored_with_its_hidden_keys_and_ttls(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     backup, key = tmp_path / "backup", tmp_path / "key"

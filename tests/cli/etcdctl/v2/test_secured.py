@@ -1,4 +1,4 @@
-"""Commands for the v2 API reach a member with TLS, certificates of clients, and auth on."""
+"""The v2 commands work with a member that has mutual TLS and authentication."""
 
 from dataclasses import replace
 
@@ -9,13 +9,13 @@ from tests.harness.process import Member
 __all__ = ["files", "member"]
 
 
-def test_certificates_and_password_are_shown(member: Member) -> None:
+def test_the_certificate_and_password_are_sent(member: Member) -> None:
     ctl = OurCtl(member)
     assert ctl("set", "/a", "1") == "1\n"
     assert "cluster is healthy" in ctl("cluster-health")
 
 
-def test_a_server_of_another_authority_is_not_believed(member: Member) -> None:
+def test_a_server_certificate_from_another_ca_is_rejected(member: Member) -> None:
     ctl = OurCtl(member)
     ctl.options = ()
     done = replace(ctl.run("--no-sync", "get", "/a"), out="")

@@ -1,4 +1,4 @@
-"""An etcdpy source must not be taken for etcd, whose hidden v2 keys and users are not copied."""
+"""An etcdpy source must not be mistaken for etcd, whose hidden v2 keys and users are not copied."""
 
 from contextlib import closing
 from unittest import mock

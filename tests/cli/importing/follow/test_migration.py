@@ -88,7 +88,9 @@ def assert_same(source: Member, target: Member) -> None:
 
 
 @every_source
-def test_a_followed_source_arrives_whole_and_watches_resume(source: Member, target: Member) -> None:
+def test_a_followed_source_is_copied_completely_and_watches_resume(
+    source: Member, target: Member
+) -> None:
     with Client(source.client_url) as old:
         ended, kept = (old.lease(ttl, keep_alive=False) for ttl in (500, 600))
         old.put("/a", "before", lease=ended)
@@ -210,7 +212,7 @@ def test_a_one_off_import_fails_while_a_client_writes(source: Member, target: Me
 
 @soak
 @every_source
-def test_revisions_that_come_in_fragments_arrive_whole(source: Member, target: Member) -> None:
+def test_fragmented_revisions_are_copied_completely(source: Member, target: Member) -> None:
     with Client(source.client_url) as old, following(source, target, NO_QUIET) as running:
         running.process.send_signal(signal.SIGSTOP)  # so that the source sends large batches
         for number in range(160):
@@ -322,7 +324,7 @@ def test_a_source_with_a_bumped_revision_is_followed(
 
 
 @soak
-def test_the_import_outlives_each_member_of_the_source(
+def test_the_import_survives_the_failure_of_each_source_member(
     source_kind: Kind, target: Member, tmp_path: Path
 ) -> None:
     with Cluster(source_kind, tmp_path / "cluster", 3, "--max-txn-ops=20") as cluster:

@@ -98,7 +98,7 @@ def test_v2_auth_that_is_enabled_while_following_ends_the_import(
 
 @pytest.mark.soak
 @pytest.mark.parametrize("source_kind", [ETCDPY], indirect=True)
-def test_etcdpy_hands_over_hidden_keys_binary_values_and_users(
+def test_an_etcdpy_source_provides_hidden_keys_binary_values_and_users(
     source: Member, target: Member
 ) -> None:
     source.request("PUT", "/v2/keys/_hidden?value=%FF")
