@@ -7,7 +7,7 @@ to `/app`. The value SECRET is stored under other keys, which only root may read
 from base64 import b64encode
 from collections.abc import Iterator
 
-from tests.conformance.auth_sides import ROOT, Ask, authorization, put
+from tests.conformance.auth_sides import ROOT, Request, authorization, put
 from tests.http.rawsocket import FORM_HEAD, request
 
 BOB = "bob:pw"
@@ -17,7 +17,7 @@ HIDDEN = b"/v2/keys/secret/x"
 FORGED = '{"user":"forged","password":"$2a$10$","roles":["root"]}'
 
 
-def setup_requests() -> Iterator[Ask]:
+def setup_requests() -> Iterator[Request]:
     """Yield the requests that create the test setup on a member with authentication disabled."""
     app = {"kv": {"read": ["/app/*"], "write": ["/app/*"]}}
     pub = {"kv": {"read": ["/pub", "/pub/*"], "write": ["/number"]}}
@@ -26,9 +26,9 @@ def setup_requests() -> Iterator[Ask]:
     yield put("/roles/guest", {"role": "guest", "permissions": pub})
     yield put("/users/bob", {"user": "bob", "password": "pw", "roles": ["app"]})
     for key in ("secret/x", "_hidden/x"):
-        yield Ask("PUT", f"/v2/keys/{key}", "", f"value={SECRET}", is_form=True)
-    yield Ask("PUT", "/v2/keys/pub/x", "", "value=free", is_form=True)
-    yield Ask("PUT", "/v2/keys/app/forged", "", f"value={FORGED}", is_form=True)
+        yield Request("PUT", f"/v2/keys/{key}", "", f"value={SECRET}", is_form=True)
+    yield Request("PUT", "/v2/keys/pub/x", "", "value=free", is_form=True)
+    yield Request("PUT", "/v2/keys/app/forged", "", f"value={FORGED}", is_form=True)
     yield put("/enable")
 
 
@@ -82,7 +82,7 @@ ALIASES = (
 METHODS = (b"GET", b"HEAD", b"PUT", b"POST", b"DELETE", b"OPTIONS", b"CONNECT", b"get", b"PATCH")
 
 #: Query strings that widen a request to more than one key.
-WIDER = (
+WIDER_QUERIES = (
     *("recursive=true", "wait=true&waitIndex=1", "wait=true&recursive=true&waitIndex=1"),
     *("quorum=true", "sorted=true&recursive=true", "recursive=false&recursive=true"),
     *("wait=true&quorum=true&recursive=true", "wait=true&stream=true&recursive=true"),
@@ -98,13 +98,13 @@ _BOB = authorization(BOB)
 _CODE = b64encode(ROOT.encode())
 
 #: Headers that must not authenticate the client as root.
-NO_ROOT = {
+NOT_ROOT = {
     "another user first": _BOB + _ROOT,
     "a wrong password first": authorization("root:no") + _ROOT,
     "none first": b"Authorization:\r\n" + _ROOT,
     "two in one": b"Authorization: Basic %b, Basic %b\r\n" % (b64encode(BOB.encode()), _CODE),
-    "goes on in another line": _ROOT + b" x\r\n",
-    "is the other line of another": b"X: a\r\n " + _ROOT,
+    "a continuation line": _ROOT + b" x\r\n",
+    "continues another header": b"X: a\r\n " + _ROOT,
     "for a proxy": b"Proxy-" + _ROOT,
     "an underscore": _ROOT.replace(b"Auth", b"_Auth"),
     "two blanks": _basic(b" " + _CODE),
@@ -114,11 +114,11 @@ NO_ROOT = {
     "another method": b"X-HTTP-Method-Override: OPTIONS\r\nX-Method-Override: OPTIONS\r\n",
     "another path": b"X-Original-URL: /v2/keys/pub/x\r\nX-Rewrite-URL: /v2/keys/pub/x\r\n",
     "another client": b"X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-User: root\r\n",
-    "said by a proxy": b"Remote-User: root\r\nX-Client-Cert: root\r\nForwarded: for=127.0.0.1\r\n",
+    "identity headers of a proxy": b"Remote-User: root\r\nX-Client-Cert: root\r\nForwarded: for=127.0.0.1\r\n",
     "no padding": _basic(_CODE.rstrip(b"=")),
     "more padding": _basic(_CODE + b"="),
     "bits in the padding": _basic(_CODE[:-2] + b"x="),
-    "something behind": _basic(_CODE + b";"),
+    "trailing characters": _basic(_CODE + b";"),
     "a line end within": _basic(_CODE[:4] + b"\r\n " + _CODE[4:]),
 }
 #: Unusual but harmless headers that do authenticate the client as root, as in etcd.
@@ -129,13 +129,13 @@ STILL_ROOT = {
     "on the next line": b"Authorization: Basic\r\n %b\r\n" % _CODE,
 }
 #: Credentials that are almost correct.
-NEARLY = (
+NEAR_MISSES = (
     *("root:", "root:pw:", "root:pw ", "root: pw", "root:PW", "root", ":", ":pw", "ROOT:pw"),
     *("root :pw", " root:pw", "root\0:pw", "root\n:pw", "r\u043eot:pw", "\ufeffroot:pw"),
     *("root:pw\0", "root:pw\0x", "guest:", "guest:guest", "root%00:pw", "root:pw\r\n"),
 )
 #: User names with path traversal. etcd accepts the first three as users.
-LEADING = ("./root:pw", "x/../root:pw", "../../1/app/forged:pw", "..:pw", ".:pw", "/root:pw")
+TRAVERSALS = ("./root:pw", "x/../root:pw", "../../1/app/forged:pw", "..:pw", ".:pw", "/root:pw")
 
 NUMBERS = (
     *(b"9" * 5000, b"0" * 3000 + b"5", b"18446744073709551615", b"18446744073709551616"),

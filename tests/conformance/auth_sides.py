@@ -19,7 +19,7 @@ AUTH = "/v2/auth"
 ROOT = "root:pw"
 
 
-class Ask(NamedTuple):
+class Request(NamedTuple):
     """One request. `login` is `name:password`, or a whole header value if it contains a space."""
 
     method: str
@@ -46,7 +46,7 @@ def authorization(login: str) -> bytes:
     return b"Authorization: Basic %b\r\n" % base64.b64encode(login.encode())
 
 
-def agree(pair: Pair, asked: Ask, *, half_close: bool = False) -> str:
+def same_response(pair: Pair, asked: Request, *, half_close: bool = False) -> str:
     """Assert that both servers send the same response, and return it."""
     answers = pair.ask(asked.data(), half_close=half_close)
     ours, theirs = (_with_sorted_nodes(answer) for answer in answers)
@@ -68,9 +68,9 @@ def _with_sorted_nodes(answer: str) -> str:
     return "\r\n".join([head, "", *sizes, json.dumps(listing)])
 
 
-def put(path: str, body: Any = None, login: str = "") -> Ask:
+def put(path: str, body: Any = None, login: str = "") -> Request:
     """Return a request that PUTs an object to a path of the auth API."""
-    return Ask("PUT", AUTH + path, login, None if body is None else json.dumps(body))
+    return Request("PUT", AUTH + path, login, None if body is None else json.dumps(body))
 
 
 def counters(pair: Pair) -> list[dict[str, int]]:
@@ -185,18 +185,18 @@ class World:
         granted = (*ROLES, "dangling", "guest", "root")
         self._roles = {user: chance.sample(granted, chance.randrange(3)) for user in USERS}
 
-    def setup_requests(self) -> Iterator[Ask]:
+    def setup_requests(self) -> Iterator[Request]:
         """Yield the requests that replace any earlier users and roles, and enable auth."""
         for role, rights in self._rights.items():
-            yield Ask("DELETE", f"{AUTH}/roles/{role}")
+            yield Request("DELETE", f"{AUTH}/roles/{role}")
             yield put(f"/roles/{role}", {"role": role, "permissions": {"kv": rights}})
         for user, roles in self._roles.items():
-            yield Ask("DELETE", f"{AUTH}/users/{user}")
+            yield Request("DELETE", f"{AUTH}/users/{user}")
             asked = {"user": user, "password": "pw", "roles": roles}
             yield put(f"/users/{user}", asked)
         yield put("/enable")
 
-    def random_requests(self, count: int, *, is_user: bool) -> Iterator[Ask]:
+    def random_requests(self, count: int, *, is_user: bool) -> Iterator[Request]:
         """Yield requests from guests and unknown users, or from known users with a password."""
         chance = self._chance
         for _ in range(count):
@@ -206,16 +206,16 @@ class World:
                 login = chance.choice(("", "", "", chance.choice(STRANGERS)))
             yield self._ask(login)
 
-    def _ask(self, login: str) -> Ask:
+    def _ask(self, login: str) -> Request:
         chance = self._chance
         if chance.random() < 0.15:
             method, target = chance.choice(OTHER_ROUTES)
-            return Ask(method, target, login)
+            return Request(method, target, login)
         method, option = chance.choice(VERBS), chance.choice(OPTIONS)
         target = "/v2/keys" + chance.choice(KEYS) + (option and f"?{option}")
         if method in ("PUT", "POST"):
-            return Ask(method, target, login, f"value={chance.randrange(10)}", is_form=True)
-        return Ask(method, target, login)
+            return Request(method, target, login, f"value={chance.randrange(10)}", is_form=True)
+        return Request(method, target, login)
 
 
 def compare_world(pair: Pair, seed: int, *, guests: int, users: int) -> int:
@@ -224,13 +224,13 @@ def compare_world(pair: Pair, seed: int, *, guests: int, users: int) -> int:
     world = World(chance)
     allowed = 0
     for asked in world.setup_requests():
-        agree(pair, asked)
+        same_response(pair, asked)
     try:
         for is_user, count in ((False, guests), (True, users)):
             for asked in world.random_requests(count, is_user=is_user):
                 # etcd cancels its health check if the client half-closes the connection.
-                answer = agree(pair, asked, half_close=asked.target != "/health")
+                answer = same_response(pair, asked, half_close=asked.target != "/health")
                 allowed += " 401 " not in answer.partition("\r\n")[0]
     finally:
-        agree(pair, Ask("DELETE", f"{AUTH}/enable", ROOT))
+        same_response(pair, Request("DELETE", f"{AUTH}/enable", ROOT))
     return allowed

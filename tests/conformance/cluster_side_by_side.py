@@ -56,7 +56,7 @@ _VARYING_HEADERS = ("Date", "X-Raft-Index", "X-Raft-Term", "Content-Length")
 _LISTS_BY_ID = ("/v2/members", "/v2/members/", "/members")
 
 
-class Ask(NamedTuple):
+class Request(NamedTuple):
     """The arguments of `Side.ask`."""
 
     alias: str
@@ -116,7 +116,7 @@ class Side:
         kind = answer.headers.get("content-type")
         return self.named(f"{answer.status} {kind} index={index} {answer.body.decode()}")
 
-    def ask_all(self, *random_requests: Ask) -> list[str]:
+    def ask_all(self, *random_requests: Request) -> list[str]:
         """Send several requests concurrently, since each may be slow."""
         with ThreadPoolExecutor(len(random_requests)) as pool:
             return list(pool.map(lambda ask: self.ask(*ask), random_requests))
@@ -158,9 +158,9 @@ class Sides:
 
     def ask(self, *ask: Any, **more: Any) -> str:
         """Send the same request to both clusters, and assert that the responses are equal."""
-        return self.ask_all(Ask(*ask, **more))[0]
+        return self.ask_all(Request(*ask, **more))[0]
 
-    def ask_all(self, *random_requests: Ask) -> list[str]:
+    def ask_all(self, *random_requests: Request) -> list[str]:
         """Send the same concurrent requests to both clusters, and compare the responses."""
         ours, theirs = self.both(lambda side: side.ask_all(*random_requests))
         assert ours == theirs, _difference(

@@ -49,7 +49,7 @@ def _with_raft_index(step: Step, shift: int) -> Step:
 
 # The extra headers of /members on the peer port. A joining member uses them to recognise etcdpy and
 # to inherit the default v2 quota.
-JOINERS_MARK = (
+JOIN_HEADERS = (
     f"X-Etcdpy-Cluster-Level: {LATEST}\r\nX-Etcdpy-Protocol: {PROTOCOL_VERSION}\r\n"
     "X-Etcdpy-V2-Quota: default\r\n"
 )

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from tests.conformance.normal import of_any_release
-from tests.conformance.random_requests import FACES, TRUE, Ask, Close, Generator, Open, Step
+from tests.conformance.random_requests import FACES, TRUE, Request, Close, Generator, Open, Step
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.process import Member
 from tests.harness.reference import Trait, lacks
@@ -137,7 +137,7 @@ class Stream:
 def used_stream(member: Member) -> Stream:
     """Return a connection that has served one request, since etcd rejects a long first one."""
     stream = Stream(member.client_port)
-    stream.sock.sendall(Ask("GET", b"/version").encode())
+    stream.sock.sendall(Request("GET", b"/version").encode())
     stream.read("GET")
     return stream
 
@@ -239,7 +239,7 @@ class Comparer:
     def do(self, step: Step) -> None:
         """Run one step on both servers. Raises: DifferenceError."""
         self.steps.append(step)
-        if isinstance(step, Ask):
+        if isinstance(step, Request):
             if not self._is_known_to_differ(step):
                 self._send(step)
         elif isinstance(step, Open):
@@ -267,14 +267,14 @@ class Comparer:
                 raise self._differs("counters", moved[0], moved[1])
             time.sleep(0.1)
 
-    def _is_known_to_differ(self, step: Ask) -> bool:
+    def _is_known_to_differ(self, step: Request) -> bool:
         """Return whether `step` updates a directory, which this etcd version cannot do."""
         if not (step.is_update and lacks(Trait.DIRECTORY_UPDATES)):
             return False
-        found = self._send(Ask("GET", step.target.partition(b"?")[0]))
+        found = self._send(Request("GET", step.target.partition(b"?")[0]))
         return b'"dir":true' in found.body
 
-    def _send(self, step: Ask) -> Reply:
+    def _send(self, step: Request) -> Reply:
         data = step.encode()
         replies = []
         for number, member in enumerate(self._members):
@@ -291,7 +291,7 @@ class Comparer:
         self._compare(step, replies)
         return replies[0]
 
-    def _compare(self, step: Ask | Open, replies: list[Reply]) -> None:
+    def _compare(self, step: Request | Open, replies: list[Reply]) -> None:
         path = step.target.partition(b"?")[0]
         if path in FACES:
             if path == b"/v2/stats/store" and replies[0].body.startswith(b"{"):
@@ -305,7 +305,7 @@ class Comparer:
             return
         first = _SORTED.search(step.target)
         is_sorted = first is not None and first[1] in TRUE
-        is_head = isinstance(step, Ask) and step.method == "HEAD"
+        is_head = isinstance(step, Request) and step.method == "HEAD"
         has_length = not (is_head and self._has_ttl)
         ours, theirs = (
             comparable(reply, is_sorted=is_sorted, has_length=has_length) for reply in replies
@@ -314,12 +314,12 @@ class Comparer:
             raise self._differs("answer", replies[0], replies[1])
         self._track_indexes(step, replies)
 
-    def _track_indexes(self, step: Ask | Open, replies: list[Reply]) -> None:
+    def _track_indexes(self, step: Request | Open, replies: list[Reply]) -> None:
         """Record the store index, and compare the Raft index where only our requests advance it."""
         index = replies[0].field(b"X-Etcd-Index")
         if index and index != b"0":
             self.index = int(index)
-        body = step.body or b"" if isinstance(step, Ask) else b""
+        body = step.body or b"" if isinstance(step, Request) else b""
         self._has_ttl = self._has_ttl or b"ttl=" in step.target + b"&" + body
         raft = [reply.field(b"X-Raft-Index") for reply in replies]
         if b"quorum=" in step.target or self._has_ttl:
@@ -334,7 +334,7 @@ class Comparer:
 
     def _open(self, step: Open) -> None:
         both = Both(step, [Stream(member.client_port) for member in self._members])
-        data = Ask("GET", step.target).encode()
+        data = Request("GET", step.target).encode()
         for stream in both.streams:
             stream.sock.sendall(data)
             both.replies.append(stream.read("GET", is_watch=True))

@@ -127,7 +127,7 @@ def sort_nodes(value: Any) -> bool:
     return was_sorted
 
 
-def is_sorted_asked(path: str) -> bool:
+def requests_sorting(path: str) -> bool:
     """Return whether a request asks for sorted nodes."""
     fields = parse_qsl(urlsplit(path).query, keep_blank_values=True)
     return any(k == "sorted" and v in ("1", "t", "T", "TRUE", "true", "True") for k, v in fields)

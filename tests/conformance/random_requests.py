@@ -13,7 +13,7 @@ T = TypeVar("T")
 FORM = b"Content-Type: application/x-www-form-urlencoded\r\n"
 
 
-class Ask(NamedTuple):
+class Request(NamedTuple):
     """A request on the shared connection. `headers` excludes the framing headers."""
 
     method: str
@@ -49,7 +49,7 @@ class Settle(NamedTuple):
     """Wait until the keys with short TTLs have expired on both servers."""
 
 
-Step = Ask | Open | Close | Settle
+Step = Request | Open | Close | Settle
 
 NAMES = (b"a", b"b", b"aa", b"d", b"_h", b"%C3%A9", b"x%20y", b"10", b"9", b"a%2Fb", b"%FF", b"%3C")
 NAME_WEIGHTS = (30, 25, 15, 10, 10, 2, 2, 3, 3, 2, 2, 2)
@@ -180,7 +180,7 @@ class Generator:
             self._open -= 1
             return Close(self._random.randrange(self._open + 1))
         if chance < 0.16:
-            return Ask(self._weighted(READ_METHODS), self._weighted(OTHER_ENDPOINTS))
+            return Request(self._weighted(READ_METHODS), self._weighted(OTHER_ENDPOINTS))
         return self._request(index)
 
     def _weighted(self, weights: dict[T, int]) -> T:
@@ -255,7 +255,7 @@ class Generator:
         pairs = [(b"wait", b"true"), *self._some(WATCH_CHANCES, index)]
         return Open(self._path(is_watched=True) + b"?" + self._joined(pairs))
 
-    def _request(self, index: int) -> Ask:
+    def _request(self, index: int) -> Request:
         verb = self._weighted(KEY_METHODS)
         usual = {"PUT": WRITE_CHANCES, "POST": WRITE_CHANCES, "DELETE": DELETE_CHANCES}
         chances = ODD_CHANCES | usual.get(verb, READ_CHANCES)
@@ -270,7 +270,7 @@ class Generator:
         must_exist = any(name == b"prevExist" and value in TRUE for name, value in pairs)
         return ask._replace(is_update=verb == "PUT" and must_exist)
 
-    def _placed(self, verb: str, pairs: list[tuple[bytes, bytes]]) -> Ask:
+    def _placed(self, verb: str, pairs: list[tuple[bytes, bytes]]) -> Request:
         """Put parameters into query and body, mostly where clients put them."""
         path = self._path()
         has_form = verb in ("PUT", "POST") or self._random.random() < 0.02
@@ -280,7 +280,7 @@ class Generator:
         if query or self._random.random() < 0.01:
             path += b"?" + query
         if not has_form:
-            return Ask(verb, path)
+            return Request(verb, path)
         headers = FORM if self._random.random() < 0.96 else self._random.choice(MEDIA_TYPES)
         body = self._joined(in_body)
         is_read = headers == FORM and verb in ("PUT", "POST")
@@ -291,5 +291,5 @@ class Generator:
             parts = [part for part in (body[:middle], body[middle:]) if part]
             chunks = b"".join(b"%x\r\n%b\r\n" % (len(part), part) for part in parts)
             headers += b"Transfer-Encoding: chunked\r\n"
-            return Ask(verb, path, headers, chunks + b"0\r\n\r\n")
-        return Ask(verb, path, headers, body)
+            return Request(verb, path, headers, chunks + b"0\r\n\r\n")
+        return Request(verb, path, headers, body)

@@ -72,7 +72,7 @@ class Player:
         value = normal.parse_json(data, head.headers)
         is_json = not isinstance(value, str)
         shown, is_volatile = normal.body(value, is_new=True, ahead_s=self._ahead_s)
-        is_listing = method == "GET" and not normal.is_sorted_asked(request["path"])
+        is_listing = method == "GET" and not normal.requests_sorting(request["path"])
         is_unordered = is_listing and normal.sort_nodes(shown)
         if is_json and "X-Etcd-Index" in head.headers and not data.endswith(b"}\n"):
             raise normal.NormalError(f"no newline at the end of {data!r}")

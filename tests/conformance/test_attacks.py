@@ -12,7 +12,7 @@ import pytest
 
 from tests.conformance import attacks
 from tests.conformance.attacks import BOB, HIDDEN, SECRET
-from tests.conformance.auth_sides import ROOT, Ask, agree, authorization, put
+from tests.conformance.auth_sides import ROOT, Request, agree, authorization, put
 from tests.conformance.side_by_side import Pair, normal, running_pair
 from tests.harness.client import Connection
 from tests.harness.process import Kind, Launcher, Member
@@ -67,12 +67,12 @@ def test_a_broader_query_does_not_reveal_forbidden_keys(pair: Pair) -> None:
     paths = ("", "/", "/secret", "/_hidden", "/app", "/app/")
     for login, extra in (("", ("/secret/x", "/secret/", "/_hidden/x", "/pub", "/pub/")), (BOB, ())):
         for path in (*paths, *extra):
-            for query in attacks.WIDER:
-                same_response(pair, Ask("GET", f"/v2/keys{path}?{query}", login).data())
+            for query in attacks.WIDER_QUERIES:
+                same_response(pair, Request("GET", f"/v2/keys{path}?{query}", login).data())
 
 
 def test_only_the_first_authorization_header_identifies_the_user(pair: Pair) -> None:
-    for name, headers in attacks.NO_ROOT.items():
+    for name, headers in attacks.NOT_ROOT.items():
         assert status(same_response(pair, request(b"GET", HIDDEN, headers))) == 401, name
     for name, headers in attacks.STILL_ROOT.items():
         ours, theirs = pair.ask(request(b"GET", HIDDEN, headers))
@@ -81,8 +81,8 @@ def test_only_the_first_authorization_header_identifies_the_user(pair: Pair) -> 
 
 
 def test_nearly_correct_credentials_are_rejected(pair: Pair) -> None:
-    for login in attacks.NEARLY:
-        data = Ask("GET", HIDDEN.decode(), login).data()
+    for login in attacks.NEAR_MISSES:
+        data = Request("GET", HIDDEN.decode(), login).data()
         if login.startswith(":"):  # etcd closes the connection if the name is empty
             assert exchange(pair.etcdpy.client_port, data).status == 401
         else:
@@ -91,8 +91,8 @@ def test_nearly_correct_credentials_are_rejected(pair: Pair) -> None:
 
 def test_path_traversal_in_a_user_name_matches_no_user(pair: Pair) -> None:
     """etcd treats such a name as a path, so it can mistake an ordinary key for a user."""
-    for login in attacks.LEADING:
-        data = Ask("GET", HIDDEN.decode(), login).data()
+    for login in attacks.TRAVERSALS:
+        data = Request("GET", HIDDEN.decode(), login).data()
         assert exchange(pair.etcdpy.client_port, data).status == 401, login
 
 
@@ -101,7 +101,7 @@ def test_auth_errors_do_not_reveal_whether_a_key_or_user_exists(pair: Pair) -> N
         for method in methods:
             for query in ("", "?prevExist=true", "?prevValue=x", "?wait=true"):
                 there, missing = (
-                    same_response(pair, Ask(method, f"/v2/keys/secret/{name}{query}", login).data())
+                    same_response(pair, Request(method, f"/v2/keys/secret/{name}{query}", login).data())
                     for name in ("x", "y")
                 )
                 assert there == missing
@@ -118,7 +118,7 @@ def test_public_endpoints_expose_no_keys_or_passwords(pair: Pair) -> None:
             shown = connection.request("GET", path).body
             for secret in (SECRET.encode(), b"secret/x", b"$2a$", b"bob"):
                 assert secret not in shown, path
-    users = same_response(pair, Ask("GET", "/v2/auth/users/bob", ROOT).data())
+    users = same_response(pair, Request("GET", "/v2/auth/users/bob", ROOT).data())
     assert status(users) == 200
     assert "password" not in users
 
@@ -307,7 +307,7 @@ def test_the_peer_port_serves_no_client_requests(pair: Pair) -> None:
             "/config/local/log",
             "//v2/keys/secret/x",
         ):
-            data = Ask(method, path, "", "value=1" if method == "PUT" else None, True).data()
+            data = Request(method, path, "", "value=1" if method == "PUT" else None, True).data()
             ours, theirs = pair.ask(data, is_peer=True, half_close=True)
             assert ours == theirs
             assert status(ours) in (301, 404)
@@ -320,7 +320,7 @@ def test_changing_a_user_invalidates_cached_credentials(pair: Pair) -> None:
     key = "/v2/keys/app/mallory"
 
     def ask(password: str) -> int:
-        return status(agree(pair, Ask("GET", key, f"mallory:{password}")))
+        return status(agree(pair, Request("GET", key, f"mallory:{password}")))
 
     made = {"user": "mallory", "password": "one", "roles": ["app"]}
     agree(pair, put("/users/mallory", made, ROOT))
@@ -331,11 +331,11 @@ def test_changing_a_user_invalidates_cached_credentials(pair: Pair) -> None:
         agree(pair, put("/users/mallory", {"user": "mallory", "revoke": ["app"]}, ROOT))
         assert ask("two") == 401
     finally:
-        agree(pair, Ask("DELETE", "/v2/auth/users/mallory", ROOT))
+        agree(pair, Request("DELETE", "/v2/auth/users/mallory", ROOT))
     assert ask("two") == 401
     agree(pair, put("/users/mallory", {**made, "password": "three"}, ROOT))
     assert [ask("two"), ask("three")] == [401, 404]
-    agree(pair, Ask("DELETE", "/v2/auth/users/mallory", ROOT))
+    agree(pair, Request("DELETE", "/v2/auth/users/mallory", ROOT))
 
 
 @pytest.mark.parametrize("password", ["a\0b", "p" * 72 + "x", "é\u2028\U0001f511", "a:b"])
@@ -345,11 +345,11 @@ def test_each_of_the_first_72_password_bytes_is_significant(pair: Pair, password
     agree(pair, put("/users/pass", {"user": "pass", "password": given, "roles": ["app"]}, ROOT))
     try:
         for tried in (password, *others):
-            answer = agree(pair, Ask("GET", "/v2/keys/app/none", f"pass:{tried}"))
+            answer = agree(pair, Request("GET", "/v2/keys/app/none", f"pass:{tried}"))
             is_same = tried.encode()[:72] == password.encode()[:72]
             assert status(answer) == (404 if is_same else 401), tried
     finally:
-        agree(pair, Ask("DELETE", "/v2/auth/users/pass", ROOT))
+        agree(pair, Request("DELETE", "/v2/auth/users/pass", ROOT))
 
 
 # The data directory

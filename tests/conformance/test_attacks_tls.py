@@ -36,8 +36,8 @@ SUBJECTS = {
     "a null byte at the end": ([(CN, "root\0")], ""),
     "a null byte within": ([(CN, "root\0.example")], ""),
     "capitals": ([(CN, "ROOT")], ""),
-    "a blank behind": ([(CN, "root ")], ""),
-    "a blank before": ([(CN, " root")], ""),
+    "a trailing space": ([(CN, "root ")], ""),
+    "a leading space": ([(CN, " root")], ""),
     "a line end": ([(CN, "root\n")], ""),
     "a letter that looks the same": ([(CN, "r\u043eot")], ""),
     "wide letters": ([(CN, "\uff52\uff4f\uff4f\uff54")], ""),
@@ -47,7 +47,7 @@ SUBJECTS = {
     "a pattern": ([(CN, "*")], ""),
     "a role": ([(CN, "guest")], ""),
 }
-#: Common names with path traversal, and an empty one. etcd accepts the first three as root, and
+#: Common names with path traversal, and a missing one. etcd accepts the first three as root, and
 #: closes the connection on the last.
 TRAVERSALS = {
     "a path": [(CN, "./root")],

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.conformance.auth_sides import ROOT, Ask, agree, compare_world, counters, put
+from tests.conformance.auth_sides import ROOT, Request, same_response, compare_world, counters, put
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.reference import Trait, lacks
 
@@ -24,7 +24,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 def worlds(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """Two members with a root user, on which the tests set up random permissions."""
     with running_pair(tmp_path_factory.mktemp("worlds")) as both:
-        agree(both, put("/users/root", {"user": "root", "password": "pw"}))
+        same_response(both, put("/users/root", {"user": "root", "password": "pw"}))
         yield both
 
 
@@ -44,11 +44,11 @@ def test_permission_decisions_match_etcd_for_many_seeds(worlds: Pair, seed: int)
     assert compare_world(worlds, seed, guests=300, users=300)
 
 
-def user(name: str, **fields: object) -> Ask:
+def user(name: str, **fields: object) -> Request:
     return put(f"/users/{name}", {"user": name, **fields})
 
 
-def role(name: str, **fields: object) -> Ask:
+def role(name: str, **fields: object) -> Request:
     return put(f"/roles/{name}", {"role": name, **fields})
 
 
@@ -57,19 +57,19 @@ def kv(read: list[str] | None = None, write: list[str] | None = None) -> dict[st
     return {"kv": {verb: patterns for verb, patterns in given.items() if patterns is not None}}
 
 
-def raw(path: str, body: str) -> Ask:
-    return Ask("PUT", f"/v2/auth{path}", "", body)
+def raw(path: str, body: str) -> Request:
+    return Request("PUT", f"/v2/auth{path}", "", body)
 
 
-def get(path: str, method: str = "GET") -> Ask:
-    return Ask(method, f"/v2/auth{path}")
+def get(path: str, method: str = "GET") -> Request:
+    return Request(method, f"/v2/auth{path}")
 
 
-def delete(path: str) -> Ask:
+def delete(path: str) -> Request:
     return get(path, "DELETE")
 
 
-INDEX = Ask("GET", "/v2/keys/")
+INDEX = Request("GET", "/v2/keys/")
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS", "TRACE")
 PATHS = (
     "",
@@ -297,28 +297,28 @@ WHILE_ON = [
     get("/enable", "POST"),
     delete("/users/root")._replace(login=ROOT),
     delete("/enable"),
-    Ask("PUT", "/v2/keys/bob/x", "bob:" + "b" * 72, "value=1", is_form=True),
-    Ask("PUT", "/v2/keys/q", "bob:" + "b" * 72, "value=1", is_form=True),
-    Ask("GET", "/v2/keys/bob/x", "bob:" + "b" * 72),
-    Ask("GET", "/v2/keys/bob/", ROOT),
-    Ask("GET", "/v2/keys/bob/x"),
-    Ask("POST", "/v2/members", "bob:" + "b" * 72),
-    Ask("POST", "/v2/members", ROOT),
+    Request("PUT", "/v2/keys/bob/x", "bob:" + "b" * 72, "value=1", is_form=True),
+    Request("PUT", "/v2/keys/q", "bob:" + "b" * 72, "value=1", is_form=True),
+    Request("GET", "/v2/keys/bob/x", "bob:" + "b" * 72),
+    Request("GET", "/v2/keys/bob/", ROOT),
+    Request("GET", "/v2/keys/bob/x"),
+    Request("POST", "/v2/members", "bob:" + "b" * 72),
+    Request("POST", "/v2/members", ROOT),
     user("bob", password="new")._replace(login=ROOT),
-    Ask("GET", "/v2/keys/bob/x", "bob:" + "b" * 72),
-    Ask("GET", "/v2/keys/bob/x", "bob:new"),
+    Request("GET", "/v2/keys/bob/x", "bob:" + "b" * 72),
+    Request("GET", "/v2/keys/bob/x", "bob:new"),
     user("bob", revoke=["r"])._replace(login=ROOT),
-    Ask("GET", "/v2/keys/bob/x", "bob:new"),
+    Request("GET", "/v2/keys/bob/x", "bob:new"),
     user("bob", grant=["r"])._replace(login=ROOT),
-    Ask("GET", "/v2/keys/bob/x", "bob:new"),
+    Request("GET", "/v2/keys/bob/x", "bob:new"),
     role("r", revoke=kv(["/bob/*"]))._replace(login=ROOT),
-    Ask("GET", "/v2/keys/bob/x", "bob:new"),
+    Request("GET", "/v2/keys/bob/x", "bob:new"),
     delete("/users/bob")._replace(login=ROOT),
-    Ask("GET", "/v2/keys/bob/x", "bob:new"),
+    Request("GET", "/v2/keys/bob/x", "bob:new"),
     delete("/roles/guest")._replace(login=ROOT),
-    Ask("GET", "/v2/keys/bob/x"),
-    Ask("GET", "/v2/keys/bob/x", "Basic"),
-    Ask("GET", "/v2/keys/?wait=x"),
+    Request("GET", "/v2/keys/bob/x"),
+    Request("GET", "/v2/keys/bob/x", "Basic"),
+    Request("GET", "/v2/keys/?wait=x"),
     user("root", revoke=["root"])._replace(login=ROOT),
     user("admin", password="pw", roles=["root"])._replace(login=ROOT),
     delete("/enable")._replace(login="admin:pw"),
@@ -333,11 +333,11 @@ def test_responses_and_counters_match_etcd_while_auth_is_on(pair: Pair) -> None:
     _compare(pair, WHILE_ON)
 
 
-def _compare(pair: Pair, random_requests: list[Ask]) -> None:
+def _compare(pair: Pair, random_requests: list[Request]) -> None:
     """Compare the responses and operation counters of two new members."""
     before = counters(pair)
     for asked in random_requests:
-        agree(pair, asked)
+        same_response(pair, asked)
         after = counters(pair)
         moved = [
             {name: new[name] - old[name] for name in new if new[name] != old[name]}

@@ -21,7 +21,7 @@ from tests.conformance.cluster_side_by_side import (
     FRESH_INDEX,
     MEMBERS,
     PEER_ENDPOINTS,
-    Ask,
+    Request,
     Side,
     Sides,
     assert_exits_after_removal,
@@ -150,7 +150,7 @@ def test_rates_are_shown_only_while_there_is_traffic(healthy: Sides, part: str) 
         return not has_rates(side)
 
     for side in healthy:
-        wait_until(partial(is_idle, side), RESPONSE_S, "rest")
+        wait_until(partial(is_idle, side), RESPONSE_S, "an idle cluster")
         for number in range(3):
             side[part].request("PUT", KEY, {"value": str(number)})
         assert has_rates(side)
@@ -165,7 +165,7 @@ def test_followers_fail_and_recover(sides: Sides) -> None:
     sides.each(lambda side: side["a"].kill())
     sides.assert_same_status()
     sides.ask("b", "PUT", KEY, VALUE)
-    sides.ask_all(Ask("leader", "GET", f"{KEY}?quorum=true"), Ask("b", "GET", f"{KEY}?quorum=true"))
+    sides.ask_all(Request("leader", "GET", f"{KEY}?quorum=true"), Request("b", "GET", f"{KEY}?quorum=true"))
     sides.each(lambda side: side["b"].kill())
     for side in sides:
         wait_until(partial(has_no_leader, side), RESPONSE_S, "no leader")
@@ -181,7 +181,7 @@ def test_followers_fail_and_recover(sides: Sides) -> None:
     # Three writes, and two restarted members that have published their attributes again.
     _assert_index(sides, FRESH_INDEX + 5)
     sides.assert_same_status()
-    sides.ask_all(*(Ask(part, "GET", "/v2/keys/") for part in ("leader", "a", "b")))
+    sides.ask_all(*(Request(part, "GET", "/v2/keys/") for part in ("leader", "a", "b")))
 
 
 def _assert_index(sides: Sides, index: int) -> None:
@@ -194,16 +194,16 @@ def _assert_index(sides: Sides, index: int) -> None:
 def _assert_rejected_without_a_quorum(sides: Sides) -> None:
     """Assert that local requests succeed, and that those which need a quorum time out."""
     answers = sides.ask_all(
-        Ask("leader", "GET", KEY),
-        Ask("leader", "HEAD", "/v2/keys/none"),
-        Ask("leader", "GET", f"{KEY}?quorum=true"),
-        Ask("leader", "PUT", KEY, {"value": "never"}),
-        Ask("leader", "POST", "/v2/keys/q", VALUE),
-        Ask("leader", "DELETE", KEY),
-        Ask("leader", "PUT", f"{MEMBERS}/@b", peers=["@b", *ELSEWHERE]),
-        Ask("leader", "DELETE", f"{MEMBERS}/@b"),
-        Ask("leader", "POST", MEMBERS, peers=ELSEWHERE),
-        Ask("leader", "DELETE", f"{MEMBERS}/@leader"),
+        Request("leader", "GET", KEY),
+        Request("leader", "HEAD", "/v2/keys/none"),
+        Request("leader", "GET", f"{KEY}?quorum=true"),
+        Request("leader", "PUT", KEY, {"value": "never"}),
+        Request("leader", "POST", "/v2/keys/q", VALUE),
+        Request("leader", "DELETE", KEY),
+        Request("leader", "PUT", f"{MEMBERS}/@b", peers=["@b", *ELSEWHERE]),
+        Request("leader", "DELETE", f"{MEMBERS}/@b"),
+        Request("leader", "POST", MEMBERS, peers=ELSEWHERE),
+        Request("leader", "DELETE", f"{MEMBERS}/@leader"),
     )
     assert [answer[:3] for answer in answers] == ["200", "404", *["500"] * 8]
     assert all(f'"cause":"{TIMED_OUT}"' in answer for answer in answers[2:6])
@@ -229,9 +229,9 @@ def test_a_timeout_names_the_lost_connection_as_in_etcd(tmp_path: Path) -> None:
             assert side.cluster.links is not None
             side.cluster.links.cut([(side["a"].name, side["leader"].name)], Cut.RESET)
         answers = sides.ask_all(
-            Ask("a", "PUT", KEY, VALUE),
-            Ask("a", "DELETE", "/v2/keys/none"),
-            Ask("a", "GET", f"{KEY}?quorum=true"),
+            Request("a", "PUT", KEY, VALUE),
+            Request("a", "DELETE", "/v2/keys/none"),
+            Request("a", "GET", f"{KEY}?quorum=true"),
         )
         assert all(f'"cause":"{CONNECTION_LOST}"' in answer for answer in answers)
 
@@ -345,7 +345,7 @@ def test_without_the_strict_check_members_are_added_at_once(tmp_path: Path) -> N
         for number in (1, 2):
             # A new member's ID depends on the current second, so both requests must fall into the
             # same one.
-            wait_until(lambda: time.time() % 1 < 0.1, 5.0, "the begin of a second")
+            wait_until(lambda: time.time() % 1 < 0.1, 5.0, "the start of a second")
             answer = sides.ask(
                 "a", "POST", MEMBERS, peers=[f"http://127.0.0.1:{number}", f"http://[::1]:{number}"]
             )

@@ -13,7 +13,7 @@ import pytest
 from tests.conformance.cluster_side_by_side import (
     FRESH_INDEX,
     MEMBERS,
-    Ask,
+    Request,
     Side,
     Sides,
     assert_exits_after_removal,
@@ -75,7 +75,7 @@ def start(sides: Sides, *options: str) -> None:
 
 def assert_data_is_kept(sides: Sides, *parts: str) -> None:
     """Assert that the members of both clusters have kept every key and every event."""
-    answers = sides.ask_all(*(Ask(part, "GET", path) for part in parts for path in READS))
+    answers = sides.ask_all(*(Request(part, "GET", path) for part in parts for path in READS))
     assert [answer[:3] for answer in answers] == ["200"] * len(answers)
     assert all('"value":"new"' in answers[at] for at in range(0, len(answers), len(READS)))
 

@@ -82,4 +82,4 @@ def test_scenario_of_a_guarded_follower(scenario: str, three: AuthCluster) -> No
     def is_there() -> bool:
         return all(m.request("GET", "/v2/keys/").index >= index for m in three.members)
 
-    wait_until(is_there, READY_DEADLINE_S, "all members are as far")
+    wait_until(is_there, READY_DEADLINE_S, "all members have caught up")

@@ -39,7 +39,7 @@ def listed(member: Member) -> list[dict[str, object]]:
     return members
 
 
-class Ask(NamedTuple):
+class Request(NamedTuple):
     """One request, whose last `cut` bytes are never sent."""
 
     method: bytes
@@ -58,7 +58,7 @@ class PairClient:
         self.members = (pair.etcdpy, pair.etcd)
         self._ids = [str(listed(member)[0]["id"]).encode() for member in self.members]
 
-    def __call__(self, ask: Ask) -> tuple[str, str]:
+    def __call__(self, ask: Request) -> tuple[str, str]:
         """Return the responses of etcdpy and etcd."""
         if self._keeps_quorum:
             wait_until_reconfigurable(self.members[1])
@@ -70,10 +70,10 @@ class PairClient:
 
     def listed(self) -> tuple[str, str]:
         """Return both member lists, normalised."""
-        return self(Ask(b"GET", MEMBERS))
+        return self(Request(b"GET", MEMBERS))
 
 
-def _answer(member: Member, ask: Ask) -> str:
+def _answer(member: Member, ask: Request) -> str:
     body = ask.body and ask.body.replace(b"@url", member.peer_url.encode())
     data = request(ask.method, ask.target, ask.headers, body, is_last=ask.is_last)
     half_close = not ask.is_last or ask.cut > 0
@@ -83,7 +83,7 @@ def _answer(member: Member, ask: Ask) -> str:
 
 
 @pytest.fixture(scope="module")
-def asker(pair: Pair) -> PairClient:
+def pair_client(pair: Pair) -> PairClient:
     return PairClient(pair)
 
 
@@ -130,9 +130,9 @@ TARGETS = (
 @pytest.mark.parametrize("kind", TYPES)
 @pytest.mark.parametrize(("method", "target"), [(b"POST", MEMBERS), (b"PUT", OWN)])
 def test_media_types_are_validated_as_in_etcd(
-    asker: PairClient, method: bytes, target: bytes, kind: str
+    pair_client: PairClient, method: bytes, target: bytes, kind: str
 ) -> None:
-    ours, theirs = asker(Ask(method, target, TYPES[kind], b"{}"))
+    ours, theirs = pair_client(Request(method, target, TYPES[kind], b"{}"))
     assert ours == theirs
 
 
@@ -140,9 +140,9 @@ def test_media_types_are_validated_as_in_etcd(
 @pytest.mark.parametrize("method", [b"POST", b"PUT", b"DELETE", b"HEAD", b"PATCH"])
 @pytest.mark.parametrize("headers", [JSON, b""])
 def test_paths_are_validated_as_in_etcd(
-    asker: PairClient, method: bytes, target: bytes, headers: bytes
+    pair_client: PairClient, method: bytes, target: bytes, headers: bytes
 ) -> None:
-    ours, theirs = asker(Ask(method, target, headers, b'{"peerURLs":["http://a:1/"]}'))
+    ours, theirs = pair_client(Request(method, target, headers, b'{"peerURLs":["http://a:1/"]}'))
     assert ours == theirs
 
 
@@ -171,20 +171,20 @@ BODIES = (
 @pytest.mark.parametrize("body", BODIES)
 @pytest.mark.parametrize(("method", "target"), [(b"POST", MEMBERS), (b"PUT", OWN)])
 def test_bodies_are_validated_as_in_etcd(
-    asker: PairClient, method: bytes, target: bytes, body: bytes
+    pair_client: PairClient, method: bytes, target: bytes, body: bytes
 ) -> None:
-    ours, theirs = asker(Ask(method, target, body=body))
+    ours, theirs = pair_client(Request(method, target, body=body))
     assert ours.startswith("HTTP/1.1 400 ")
     assert ours == theirs
 
 
 HEADS = {
-    "read, POST": Ask(b"POST", MEMBERS),
-    "read, PUT": Ask(b"PUT", OWN),
-    "no id": Ask(b"PUT", MEMBERS),
-    "bad id": Ask(b"PUT", MEMBERS + b"/zz"),
-    "no type": Ask(b"PUT", OWN, b""),
-    "removal": Ask(b"DELETE", MEMBERS + b"/abc"),
+    "read, POST": Request(b"POST", MEMBERS),
+    "read, PUT": Request(b"PUT", OWN),
+    "no id": Request(b"PUT", MEMBERS),
+    "bad id": Request(b"PUT", MEMBERS + b"/zz"),
+    "no type": Request(b"PUT", OWN, b""),
+    "removal": Request(b"DELETE", MEMBERS + b"/abc"),
 }
 CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n"
 EXPECTING = b"Expect: 100-continue\r\n"
@@ -203,36 +203,36 @@ WAYS = {
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("cut", [0, 1, 2])
 def test_body_framing_is_handled_as_in_etcd(
-    asker: PairClient, case: str, way: str, cut: int
+    pair_client: PairClient, case: str, way: str, cut: int
 ) -> None:
     ask = HEADS[case]
     extra, body = WAYS[way]
     if b"chunked" in extra:  # what follows the head is in `extra`, which must stay last
         extra = b"Connection: close\r\n" + extra
     ask = ask._replace(headers=ask.headers + extra, body=body, cut=cut)
-    ours, theirs = asker(ask._replace(is_last=b"chunked" not in extra))
+    ours, theirs = pair_client(ask._replace(is_last=b"chunked" not in extra))
     assert ours == theirs
 
 
 # Requests that are proposed to the cluster
 
 CHANGES = {
-    "update of nobody": (Ask(b"PUT", MEMBERS + b"/abc", body=OTHER), 404),
-    "update of id 0": (Ask(b"PUT", MEMBERS + b"/0", body=OTHER), 404),
-    "removal of nobody": (Ask(b"DELETE", MEMBERS + b"/abc"), 404),
-    "removal of the last": (Ask(b"DELETE", OWN), 500),
+    "update of nobody": (Request(b"PUT", MEMBERS + b"/abc", body=OTHER), 404),
+    "update of id 0": (Request(b"PUT", MEMBERS + b"/0", body=OTHER), 404),
+    "removal of nobody": (Request(b"DELETE", MEMBERS + b"/abc"), 404),
+    "removal of the last": (Request(b"DELETE", OWN), 500),
     "addition of a known URL": (
-        Ask(b"POST", MEMBERS, body=b'{"peerURLs":["http://other.example:1","@url"]}'),
+        Request(b"POST", MEMBERS, body=b'{"peerURLs":["http://other.example:1","@url"]}'),
         409,
     ),
-    "update to the same": (Ask(b"PUT", OWN, body=b'{"peerURLs":["@url"]}'), 204),
+    "update to the same": (Request(b"PUT", OWN, body=b'{"peerURLs":["@url"]}'), 204),
     "update to more": (
-        Ask(b"PUT", OWN, body=b'{"peerURLs":["http://z.example:1","@url","@url"]}'),
+        Request(b"PUT", OWN, body=b'{"peerURLs":["http://z.example:1","@url","@url"]}'),
         204,
     ),
-    "update to another": (Ask(b"PUT", OWN, body=OTHER), 204),
+    "update to another": (Request(b"PUT", OWN, body=OTHER), 204),
     "update by nulls": (
-        Ask(b"PUT", OWN, body=b'{"peerURLs":["@url"],"peerURLs":[null]}'),
+        Request(b"PUT", OWN, body=b'{"peerURLs":["@url"],"peerURLs":[null]}'),
         204,
     ),
 }
@@ -241,20 +241,20 @@ CHANGES = {
 @pytest.mark.parametrize("case", CHANGES)
 @pytest.mark.parametrize("is_last", [True, False])
 def test_changes_get_the_same_responses_as_from_etcd(
-    asker: PairClient, case: str, is_last: bool
+    pair_client: PairClient, case: str, is_last: bool
 ) -> None:
     ask, status = CHANGES[case]
-    ours, theirs = asker(ask._replace(is_last=is_last))
+    ours, theirs = pair_client(ask._replace(is_last=is_last))
     assert theirs.startswith(f"HTTP/1.1 {status} ")
     assert ours == theirs
-    ours_listed, theirs_listed = asker.listed()
+    ours_listed, theirs_listed = pair_client.listed()
     assert ours_listed == theirs_listed
 
 
-def test_a_response_without_a_body_keeps_an_http_1_0_connection_open(asker: PairClient) -> None:
+def test_a_response_without_a_body_keeps_an_http_1_0_connection_open(pair_client: PairClient) -> None:
     """HTTP/1.0 keep-alive requires a Content-Length, unless the response has no body."""
     answers = []
-    for member in asker.members:
+    for member in pair_client.members:
         body = b'{"peerURLs":["%b"]}' % member.peer_url.encode()
         own_id = str(listed(member)[0]["id"]).encode()
         head = b"PUT /v2/members/%b HTTP/1.0\r\nConnection: keep-alive\r\n%b" % (own_id, JSON)
@@ -268,25 +268,25 @@ def test_a_response_without_a_body_keeps_an_http_1_0_connection_open(asker: Pair
 
 
 COUNTED = (
-    Ask(b"GET", MEMBERS),
-    Ask(b"HEAD", MEMBERS),
-    Ask(b"PUT", MEMBERS),
-    Ask(b"POST", MEMBERS, b""),
-    Ask(b"POST", MEMBERS, body=b"{}"),
-    Ask(b"DELETE", OWN),
-    Ask(b"DELETE", MEMBERS + b"/abc"),
-    Ask(b"PUT", MEMBERS + b"/abc", body=OTHER),
-    Ask(b"PUT", OWN, body=OTHER),
-    Ask(b"PUT", OWN, body=b'{"peerURLs":["@url"]}'),
-    Ask(b"POST", MEMBERS, body=b'{"peerURLs":["@url"]}'),
+    Request(b"GET", MEMBERS),
+    Request(b"HEAD", MEMBERS),
+    Request(b"PUT", MEMBERS),
+    Request(b"POST", MEMBERS, b""),
+    Request(b"POST", MEMBERS, body=b"{}"),
+    Request(b"DELETE", OWN),
+    Request(b"DELETE", MEMBERS + b"/abc"),
+    Request(b"PUT", MEMBERS + b"/abc", body=OTHER),
+    Request(b"PUT", OWN, body=OTHER),
+    Request(b"PUT", OWN, body=b'{"peerURLs":["@url"]}'),
+    Request(b"POST", MEMBERS, body=b'{"peerURLs":["@url"]}'),
 )
 
 
 @pytest.mark.parametrize("ask", COUNTED, ids=range(len(COUNTED)))
-def test_changes_advance_the_counters_and_the_index_as_in_etcd(asker: PairClient, ask: Ask) -> None:
-    before = [_counted(member) for member in asker.members]
-    asker(ask)
-    after = [_counted(member) for member in asker.members]
+def test_changes_advance_the_counters_and_the_index_as_in_etcd(pair_client: PairClient, ask: Request) -> None:
+    before = [_counted(member) for member in pair_client.members]
+    pair_client(ask)
+    after = [_counted(member) for member in pair_client.members]
     ours, theirs = (
         {name: new[name] - old[name] for name in new}
         for old, new in zip(before, after, strict=True)
@@ -302,9 +302,9 @@ def _counted(member: Member) -> dict[str, int]:
     return stats | {"index": member.request("GET", "/v2/keys/").index}
 
 
-def test_a_rejected_change_is_logged_as_in_etcd(asker: PairClient) -> None:
-    asker(Ask(b"DELETE", OWN))
-    for member in asker.members:
+def test_a_rejected_change_is_logged_as_in_etcd(pair_client: PairClient) -> None:
+    pair_client(Request(b"DELETE", OWN))
+    for member in pair_client.members:
         text = member.log_text()
         assert (
             " E | etcdserver/api/v2http: error removing member "
@@ -361,12 +361,12 @@ def mutate(rng: random.Random) -> bytes:
 
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.soak
-def test_mutated_bodies_are_validated_as_in_etcd(asker: PairClient, seed: int) -> None:
+def test_mutated_bodies_are_validated_as_in_etcd(pair_client: PairClient, seed: int) -> None:
     rng = random.Random(seed)
     taken = 0
     for step in range(BODIES_PER_SEED):
         body = mutate(rng)
-        ours, theirs = asker(Ask(b"PUT", OWN, body=body))
+        ours, theirs = pair_client(Request(b"PUT", OWN, body=body))
         if SOCKET_REFUSED.search(ours) and not lacks(Trait.SOCKET_PATHS):
             continue
         if is_at_least("3.5.30") and re.search("invalid (host: ParseAddr|IP-literal)", theirs):
@@ -374,7 +374,7 @@ def test_mutated_bodies_are_validated_as_in_etcd(asker: PairClient, seed: int) -
         assert ours == theirs, f"seed {seed}, step {step}: {body!r}"
         if theirs.startswith("HTTP/1.1 204 "):
             taken += 1
-            ours, theirs = asker.listed()
+            ours, theirs = pair_client.listed()
             assert ours == theirs, f"seed {seed}, step {step}: {body!r}"
     assert taken > 0
 
@@ -386,18 +386,18 @@ def test_adding_a_member_gets_the_same_response_as_from_etcd(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     with running_pair(tmp_path_factory.mktemp("added")) as fresh:
-        asker = PairClient(fresh, keeps_quorum=False)
+        pair_client = PairClient(fresh, keeps_quorum=False)
         body = b'{"name":"x","peerURLs":["http://z.example:1","http://b.example:1"]}'
-        ours, theirs = asker(Ask(b"POST", MEMBERS + b"/anything", body=body))
+        ours, theirs = pair_client(Request(b"POST", MEMBERS + b"/anything", body=body))
         assert theirs.startswith("HTTP/1.1 201 ")
         assert ours == theirs
-        for member in asker.members:
+        for member in pair_client.members:
             added = [row for row in listed(member) if not row["name"]]
             assert [row["peerURLs"] for row in added] == [
                 ["http://b.example:1", "http://z.example:1"]
             ]
             assert [row["clientURLs"] for row in added] == [[]]
-        second = Ask(b"POST", MEMBERS, body=OTHER)
-        ours, theirs = asker(second)
+        second = Request(b"POST", MEMBERS, body=OTHER)
+        ours, theirs = pair_client(second)
         assert theirs.startswith("HTTP/1.1 500 ")
         assert ours == theirs

@@ -92,8 +92,8 @@ def test_the_peer_port_responds_as_in_etcd(pair: Pair, method: str, path: str) -
     if (method, path) == ("HEAD", "/members"):
         ours, theirs = (re.sub(r"(?<=Length: )\d+", "<length>", text) for text in (ours, theirs))
     if (method, path) == ("GET", "/members"):
-        assert differences.JOINERS_MARK in ours
-        ours = ours.replace(differences.JOINERS_MARK, "")
+        assert differences.JOIN_HEADERS in ours
+        ours = ours.replace(differences.JOIN_HEADERS, "")
     assert ours == theirs
 
 

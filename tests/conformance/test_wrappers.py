@@ -11,7 +11,7 @@ import pytest
 
 from tests.cli.etcdctl.here import run
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import Asker
+from tests.conformance.v3.rights import Caller
 from tests.harness.cluster import Cluster, request_json
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, run_to_end, wait_until
@@ -69,7 +69,7 @@ def test_compaction_defragmentation_and_backup_are_logged(kind: Kind, tmp_path: 
         Member(kind, tmp_path, "--logger=zap") as member,
         Player(member.start().client_url) as player,
     ):
-        asker = Asker(player)
+        asker = Caller(player)
         asker.ask("KV/Put", {"key": "a"})
         asker.ask("KV/Compact", {"revision": 2, "physical": True})
         asker.ask("Maintenance/Defragment", {})

@@ -12,7 +12,7 @@ from etcdpy.pb import rpc_pb2
 from etcdpy.server.v3.gateway.paths import METHODS
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.recordings import Script
-from tests.conformance.v3.rights import PASSWORD, Asker
+from tests.conformance.v3.rights import PASSWORD, Caller
 from tests.harness.client import Connection
 from tests.harness.process import Member
 from tests.integration.permissions import ANY, KEY, LEASE, ROUTES, RPCS, Needs
@@ -44,7 +44,7 @@ class AuthSetup:
         self.api = api
         self.member = member
         self.urls = {"client": member.client_url, "peer": member.peer_url, "metrics": metrics_url}
-        self.asker = Asker(player)
+        self.asker = Caller(player)
         self.tokens = self.asker.tokens
         self.issued: set[str] = set()
         self._add_v3_users() if api == "v3" else self._add_v2_users()

@@ -8,7 +8,7 @@ import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import Asker
+from tests.conformance.v3.rights import Caller
 from tests.harness.process import Kind, Member, wait_until
 
 KEY_COUNT, VALUE_BYTES = 6_000, 20_000
@@ -22,7 +22,7 @@ def test_memory_falls_although_the_remaining_keys_are_scattered(tmp_path: Path) 
 
     with Member(Kind.ETCDPY, tmp_path, "--value-cache-bytes=200000000") as member:
         with Player(member.start().client_url) as player:
-            asker = Asker(player)
+            asker = Caller(player)
             for first in range(0, KEY_COUNT, 50):
                 keys = (f"{number % 10}/{number}" for number in range(first, first + 50))
                 puts = [{"request_put": {"key": key, "value": "v" * VALUE_BYTES}} for key in keys]

@@ -13,7 +13,7 @@ import pytest
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.quota_alarm import DISARM_AFTER_S
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import Asker
+from tests.conformance.v3.rights import Caller
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import ROOT, Kind, wait_until
 from tests.harness.releases import FORMAT_4, unpack_release
@@ -46,8 +46,8 @@ class Operator:
         self.ask(member, "Auth/AuthEnable")
         self._has_auth = True
 
-    def _log_in(self, player: Player) -> Asker:
-        asker = Asker(player)
+    def _log_in(self, player: Player) -> Caller:
+        asker = Caller(player)
         if self._has_auth:
             response = rpc.AuthenticateResponse.FromString(asker.ask("Auth/Authenticate", LOGIN))
             asker.tokens["root"] = response.token

@@ -169,7 +169,7 @@ def user_requests() -> Iterator[tuple[str, dict[str, Any]]]:
     yield "Auth/RoleRevokePermission", {"role": "read-b", "key": "c"}
 
 
-class Asker:
+class Caller:
     """Makes requests as a given user."""
 
     def __init__(self, player: Player) -> None:
@@ -223,7 +223,7 @@ class Asker:
 def play(url: str) -> list[list[str]]:
     """Return the outcome of each request for each kind of user."""
     with Player(url) as player:
-        asker = Asker(player)
+        asker = Caller(player)
         asker.prepare()
         return [[asker.end(*each, who) for who in CALLERS] for each in requests()]
 

@@ -10,7 +10,7 @@ import pytest
 
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.real_etcdctl import ctl
-from tests.conformance.v3.rights import Asker
+from tests.conformance.v3.rights import Caller
 from tests.harness.process import Kind, Member
 
 DENIED = "etcdserver: permission denied"
@@ -81,7 +81,7 @@ def test_passwords_and_tokens_are_nowhere_on_the_disk(tmp_path: Path) -> None:
 def use_marked_secrets(member: Member) -> list[str]:
     """Log in with a password, use some tokens, and return their random parts."""
     with Player(member.client_url) as player:
-        asker = Asker(player)
+        asker = Caller(player)
         for name in ("root", "marked-user"):
             asker.ask("Auth/UserAdd", {"name": name, "password": "marked-secret"})
         asker.ask("Auth/UserGrantRole", {"user": "root", "role": "root"})

@@ -16,7 +16,7 @@ import pytest
 from etcdpy.pb import election_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import DEADLINE_S, Player, messages_of, start
-from tests.conformance.v3.rights import ANONYMOUS, PASSWORD, Asker
+from tests.conformance.v3.rights import ANONYMOUS, PASSWORD, Caller
 from tests.conformance.v3.scenario_groups import FOUND
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.boltfile import BoltFile
@@ -32,7 +32,7 @@ from tests.integration.nemesis import INSTALLED
 def ask(member: Member, method: str, user: str = ANONYMOUS, /, **request: Any) -> Any:
     """Return a member's response. Raises: grpc.RpcError."""
     with Player(member.client_url) as player:
-        asker = Asker(player)
+        asker = Caller(player)
         if user != ANONYMOUS:
             asker.log_in(user)
         return messages_of(method)[1].FromString(asker.ask(method, request, user))
@@ -77,7 +77,7 @@ def test_passwords_and_permissions_from_a_snapshot_take_effect(tmp_path: Path) -
     ) as cluster:
         leader, (away, other) = start(cluster).leader(), cluster.followers()
         with Player(away.client_url) as player:
-            asker = Asker(player)
+            asker = Caller(player)
             asker.prepare()
             asker.ask("KV/Put", {"key": "b"}, "writer")
             asker.ask("KV/Range", {"key": "b"}, "reader")

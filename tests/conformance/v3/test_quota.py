@@ -7,7 +7,7 @@ import pytest
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.backups import keys_of
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import ANONYMOUS, Asker
+from tests.conformance.v3.rights import ANONYMOUS, Caller
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
 
@@ -15,7 +15,7 @@ LARGE = {"key": "large", "value": "v" * 100_000}
 NO_SPACE = "8 etcdserver: mvcc: database space exceeded"
 
 
-def alarms(asker: Asker) -> list[tuple[str, int]]:
+def alarms(asker: Caller) -> list[tuple[str, int]]:
     response = rpc.AlarmResponse.FromString(asker.ask("Maintenance/Alarm", {}))
     return [(f"{one.memberID:x}", one.alarm) for one in response.alarms]
 
@@ -27,7 +27,7 @@ def test_the_smallest_quota_raises_the_alarm(kind: Kind, tmp_path: Path) -> None
         small.options = (*small.options, "--quota-backend-bytes=500000")
         cluster.start()
         with Player(roomy.client_url) as player:
-            asker = Asker(player)
+            asker = Caller(player)
             wait_until(lambda: asker.end("KV/Put", LARGE, ANONYMOUS) == NO_SPACE, 30, "the alarm")
             assert alarms(asker) == [(small.id, rpc.NOSPACE)]
             assert "message exceeded backend quota; raising alarm" in small.log_text()
@@ -40,13 +40,13 @@ def test_the_smallest_quota_raises_the_alarm(kind: Kind, tmp_path: Path) -> None
             asker.ask("KV/Compact", {"revision": keys_of(player).header.revision, "physical": True})
             with Player(small.client_url) as other:
                 keys_of(other)  # it has applied the compaction
-                Asker(other).ask("Maintenance/Defragment", {})
+                Caller(other).ask("Maintenance/Defragment", {})
             assert alarms(asker) == [], "freeing space has raised it again"
 
         small.stop()
         cluster.restart([small])  # its log still has the large values
         for member in (roomy, small, roomy):
             with Player(member.client_url) as player:
-                asker = Asker(player)
+                asker = Caller(player)
                 assert asker.end("KV/Put", {"key": "a"}, ANONYMOUS) == ""
                 assert alarms(asker) == []

@@ -68,7 +68,7 @@ def test_observing_an_election_needs_read_permission(tmp_path: Path) -> None:
         Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4") as member,
         Player(member.start().client_url) as player,
     ):
-        asker = rights.Asker(player)
+        asker = rights.Caller(player)
         asker.prepare()
         ends = [asker.end("Election/Observe", {"name": "z"}, who) for who in (rights.ANONYMOUS, "app")]
     assert ends == ["2 etcdserver: user name is empty", "2 etcdserver: permission denied"]
@@ -79,7 +79,7 @@ def test_a_watch_needs_permission_for_its_whole_range(tmp_path: Path) -> None:
         Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4") as member,
         Player(member.start().client_url) as player,
     ):
-        asker = rights.Asker(player)
+        asker = rights.Caller(player)
         asker.prepare()
         for who in rights.USERS:
             stream = player.open("Watch/Watch", (("token", asker.tokens[who]),))
@@ -95,7 +95,7 @@ def test_the_gateway_enforces_the_same_permissions(tmp_path: Path) -> None:
     paths = {target.path: f"/v3/{name}" for name, target in METHODS.items()}
     with Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4", AS_3_5) as member:
         with Player(member.start().client_url) as player:
-            asker = rights.Asker(player)
+            asker = rights.Caller(player)
             asker.prepare()
         for (method, request), row in zip(rights.requests(), expected_rows(), strict=True):
             body = MessageToDict(Script().fill(messages_of(method)[0](), request))
@@ -115,5 +115,5 @@ def test_the_real_etcd_matches_the_recording(tmp_path: Path) -> None:
     with Member(Kind.ETCD, tmp_path, "--bcrypt-cost=4") as member:
         version = json.loads(member.start().request("GET", "/version").body)["etcdserver"]
         if tuple(map(int, version.split("."))) < (3, 5, 30):
-            pytest.skip(f"etcd {version} judges some calls otherwise")
+            pytest.skip(f"etcd {version} has different permission checks")
         assert not [each for each in differences(member.client_url) if each[0][0] != STATUS]

@@ -15,7 +15,7 @@ from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.backups import keys_of, put
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import Asker
+from tests.conformance.v3.rights import Caller
 from tests.harness.bolt_writer import write
 from tests.harness.certificates import Authority
 from tests.harness.originals import find_original
@@ -38,7 +38,7 @@ def etcdctl(kind: Kind, *words: str | bytes | Path, stdin: bytes = b"") -> str:
     return done.stderr.decode()
 
 
-def enable_auth(asker: Asker) -> None:
+def enable_auth(asker: Caller) -> None:
     asker.ask("Auth/UserGrantRole", {"user": "root", "role": "root"})
     asker.ask("Auth/AuthEnable", {})
 
@@ -53,7 +53,7 @@ def test_a_certificate_is_a_public_key_and_pem_is_a_secret(
         Member(kind, tmp_path, "--bcrypt-cost=4", option) as member,
         Player(member.start().client_url) as player,
     ):
-        asker = Asker(player)
+        asker = Caller(player)
         asker.ask("Auth/UserAdd", {"name": "root", "password": "r"})
         enable_auth(asker)
         asker.log_in("root", "r")
@@ -73,7 +73,7 @@ def test_a_password_need_not_be_utf_8(kind: Kind, tmp_path: Path) -> None:
         endpoint = f"--endpoints={member.start().client_url}"
         etcdctl(kind, endpoint, "user", "add", b"root:p\xe4ss")
         with Player(member.client_url) as player:
-            enable_auth(Asker(player))
+            enable_auth(Caller(player))
         etcdctl(kind, endpoint, b"--user=root:p\xe4ss", "put", "a", "b")
         with pytest.raises(AssertionError, match="invalid user ID or password"):
             etcdctl(kind, endpoint, b"--user=root:p\xe5ss", "put", "a", "b")
@@ -87,10 +87,10 @@ def test_a_key_whose_lease_is_missing_from_a_backup_is_restored(kind: Kind, tmp_
     backup = tmp_path / "backup"
     with Member(kind, tmp_path / "old") as old, Player(old.start().client_url) as player:
         for lease in (5, 6):
-            Asker(player).ask("Lease/LeaseGrant", {"ID": lease, "TTL": 600})
+            Caller(player).ask("Lease/LeaseGrant", {"ID": lease, "TTL": 600})
         for key, lease in (("compacted", 5), ("kept", 6), ("moved", 5), ("moved", 6), ("new", 5)):
             put(player, key, "v", lease)
-        Asker(player).ask("KV/Compact", {"revision": 4, "physical": True})
+        Caller(player).ask("KV/Compact", {"revision": 4, "physical": True})
         etcdctl(kind, f"--endpoints={old.client_url}", "snapshot", "save", backup)
     with BoltFile(backup) as file:
         buckets = {name: list(file.items(name)) for name in (b"key", b"lease", b"meta")}
@@ -108,7 +108,7 @@ def test_a_key_whose_lease_is_missing_from_a_backup_is_restored(kind: Kind, tmp_
         assert log.index("restoring snapshot") < log.index("restored snapshot")
         with Player(new.start().client_url) as player:
             assert "failed to attach a lease" in log + new.log_text()
-            Asker(player).ask("Lease/LeaseRevoke", {"ID": 6})
+            Caller(player).ask("Lease/LeaseRevoke", {"ID": 6})
             left = {pair.key: pair.mod_revision for pair in keys_of(player).kvs}
             assert left == {b"compacted": 2, b"new": 6}
         assert json.loads(new.request("GET", "/health").body)["health"] == "true"

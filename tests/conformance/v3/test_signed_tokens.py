@@ -8,7 +8,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import Asker
+from tests.conformance.v3.rights import Caller
 from tests.harness.process import Kind, Member
 from tests.harness.token_keys import pems
 
@@ -34,7 +34,7 @@ def test_a_jwt_grants_its_users_permissions_until_it_is_stale(kind: Kind, tmp_pa
     with Member(kind, tmp_path, "--bcrypt-cost=4", option) as member:
         version = json.loads(member.start().request("GET", "/version").body)["etcdserver"]
         with Player(member.client_url) as player:
-            asker = Asker(player)
+            asker = Caller(player)
             for name in ("root", "ann"):
                 asker.ask("Auth/UserAdd", {"name": name, "password": "r"})
             asker.ask("Auth/UserGrantRole", {"user": "root", "role": "root"})
@@ -52,7 +52,7 @@ def test_a_member_with_only_the_public_key_issues_no_tokens(tmp_path: Path) -> N
         Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4", option) as member,
         Player(member.start().client_url) as player,
     ):
-        asker = Asker(player)
+        asker = Caller(player)
         asker.ask("Auth/UserAdd", {"name": "root", "password": "r"})
         asker.ask("Auth/UserGrantRole", {"user": "root", "role": "root"})
         asker.ask("Auth/AuthEnable", {})

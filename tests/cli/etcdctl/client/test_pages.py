@@ -66,12 +66,12 @@ def test_large_values_are_read_in_small_pages() -> None:
     assert sizes == [500, 3, 3, 3, 3, 3, 3, 2]
 
 
-@pytest.mark.parametrize(("answer_s", "calls"), [(0.0, 151), (0.05, 10)])
+@pytest.mark.parametrize(("latency_s", "calls"), [(0.0, 151), (0.05, 10)])
 def test_the_cost_of_a_listing_depends_on_its_entries_and_the_latency(
-    answer_s: float, calls: int, monkeypatch: pytest.MonkeyPatch
+    latency_s: float, calls: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With a high latency, reading through a subtree is cheaper than a request that skips it."""
-    clock = count(step=answer_s)
+    clock = count(step=latency_s)
     monkeypatch.setattr(listing, "time", SimpleNamespace(monotonic=lambda: next(clock)))
     store = Store([b"/%03d/%03d" % (one, two) for one in range(150) for two in range(300)])
     found = [name for name, _ in children(client_of(store), b"/")]

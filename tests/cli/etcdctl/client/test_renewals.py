@@ -9,7 +9,7 @@ from etcdpy.pb.messages.lease import LeaseKeepAliveResponse
 from tests.cli.etcdctl import here
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import PASSWORD, Asker
+from tests.conformance.v3.rights import PASSWORD, Caller
 from tests.harness.process import Kind, Member
 
 pytestmark = LEAVES_SOCKETS
@@ -19,7 +19,7 @@ pytestmark = LEAVES_SOCKETS
 def member(tmp_path_factory):
     with Member(Kind.ETCDPY, tmp_path_factory.mktemp("member"), "--bcrypt-cost=4") as member:
         with Player(member.start().client_url) as player:
-            Asker(player).prepare()
+            Caller(player).prepare()
         yield member
 
 
@@ -44,7 +44,7 @@ def test_renewals_continue_with_a_new_token_after_the_old_one_expires(member) ->
     keeper = LeaseKeeper(client.connect(), 1)
     assert LeaseKeepAliveResponse.read(keeper.renew()).TTL == 600
     with Player(member.client_url) as player:
-        asker = Asker(player)
+        asker = Caller(player)
         asker.log_in("root")
         asker.ask("Auth/UserChangePassword", {"name": "blind", "password": PASSWORD}, "root")
     assert LeaseKeepAliveResponse.read(keeper.renew()).TTL == 600

@@ -49,7 +49,7 @@ def test_the_server_certificate_is_verified(member: SecureMember, files: Files) 
     )
 
 
-def test_a_missing_file_or_flag_is_named(member: SecureMember, files: Files) -> None:
+def test_a_missing_client_certificate_or_https_scheme_is_explained(member: SecureMember, files: Files) -> None:
     code, text = get(member, f"--cacert={files.authority.path}")
     assert (code, "pass --cert and --key" in text) == (2, True)
     words = ["get", "k", f"--endpoints=127.0.0.1:{member.client_port}"]

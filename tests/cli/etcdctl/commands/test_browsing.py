@@ -94,7 +94,7 @@ def test_keys_and_bytes_are_counted(ctl: Etcdctl) -> None:
     assert ctl.json("du", "-w", "jsonl", "--depth=0") == {"prefix": "", "keys": 7, "bytes": 77}
 
 
-def test_a_missing_key_has_its_own_exit_code(ctl: Etcdctl) -> None:
+def test_with_must_exist_a_missing_key_has_its_own_exit_code(ctl: Etcdctl) -> None:
     assert ctl("get", "/none") == ""
     assert ctl("get", "/none", "--must-exist", code=6) == 'Error: there is no key "/none"\n'
     assert ctl("get", "/app", "--prefix", "--must-exist", "--keys-only")

@@ -72,7 +72,7 @@ def test_a_prefix_is_restored_from_an_export(ctl: Ctl, tmp_path: Path) -> None:
     assert ctl("get", "/b") == "/b\nother\n"
 
 
-def test_incomplete_files_are_rejected(ctl: Ctl) -> None:
+def test_incomplete_invalid_or_missing_files_are_rejected(ctl: Ctl) -> None:
     refusal = ctl("import", "-", "--prune", code=128, stdin=b"keys:\n  /a: b\n")
     assert "--prune needs a file with a prefix" in refusal
     assert "invalid YAML" in ctl("import", "-", code=1, stdin=b"keys:\n  /a: [")

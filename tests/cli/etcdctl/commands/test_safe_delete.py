@@ -15,7 +15,7 @@ pytestmark = [
 ]
 
 
-def test_a_backup_to_stdout_is_not_written_to_a_file_of_that_name(tmp_path: Path) -> None:
+def test_a_backup_to_stdout_is_rejected_and_nothing_is_deleted(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path / "member").start() as member:
         settings = {"ETCDCTL_ENDPOINTS": member.client_url}
         place = tmp_path / "empty"

@@ -1,4 +1,4 @@
-"""Helpers that run etcdctl and write v2 keys for the tests of `copy-v2`."""
+"""Sends v2 requests for the tests of `copy-v2`."""
 
 import json
 from typing import Any
