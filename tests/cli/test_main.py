@@ -46,7 +46,9 @@ Run = Callable[..., Outcome]
 
 
 @pytest.fixture(autouse=True)
-def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, restored_logging: None) -> None:
+def clean_environment(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, restored_logging: None
+) -> None:
     """Run in an empty directory without ETCD_* variables, and restore logging afterwards."""
     for name in [name for name in os.environ if name.startswith("ETCD")]:
         monkeypatch.delenv(name)
@@ -136,16 +138,16 @@ def test_errors_match_etcds_word_for_word(case: str, run: Run, started: list[Con
 
 def error_lines(outcome: Outcome) -> list[str]:
     """Return the lines of an error, without the version and the usage text."""
-    said: list[str] = []
+    output: list[str] = []
     for line in comparable(outcome.err_lines):
         if line == "Usage:":
-            return said
+            return output
         if line.startswith('{"level":"fatal"'):  # the plain log repeats a fatal line as JSON
             continue
         is_start = line.startswith(("I | etcdmain: ", "W | etcdmain: no data-dir"))
         if not (line.startswith("[WARNING] Deprecated") or (is_start and "Loading" not in line)):
-            said.append(line)
-    return said
+            output.append(line)
+    return output
 
 
 def test_a_bad_command_line_exits_with_2_and_prints_the_usage(run: Run) -> None:
@@ -226,12 +228,12 @@ def test_the_debug_flag_sets_the_debug_level(run: Run) -> None:
     assert logging.getLogger("etcdpy").level == logging.DEBUG
 
 
-@pytest.mark.parametrize(("refusal", "code"), [(ConfigError("why"), 1), (FatalError("why"), 1)])
+@pytest.mark.parametrize(("error", "code"), [(ConfigError("why"), 1), (FatalError("why"), 1)])
 def test_a_fatal_error_is_logged_as_one_critical_line(
-    refusal: Exception, code: int, run: Run, monkeypatch: pytest.MonkeyPatch
+    error: Exception, code: int, run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(_config: Config) -> int:
-        raise refusal
+        raise error
 
     monkeypatch.setattr(member_process, "run", fail)
     outcome = run()
@@ -292,11 +294,11 @@ def test_a_closed_pipe_causes_no_traceback() -> None:
     assert child.stdout is not None
     assert child.stderr is not None
     child.stdout.close()
-    said = child.stderr.read().decode()
+    output = child.stderr.read().decode()
     child.stderr.close()
     assert child.wait(DEADLINE_S) == 1
-    assert "Traceback" not in said
-    assert "Exception" not in said
+    assert "Traceback" not in output
+    assert "Exception" not in output
 
 
 def test_the_default_host_is_an_address_or_none() -> None:
@@ -310,18 +312,18 @@ def test_the_default_host_is_an_address_or_none() -> None:
 )
 def test_closed_standard_streams_are_not_an_error(flag: str, redirection: str) -> None:
     command = f"exec {shlex.quote(sys.executable)} -m etcdpy {flag} {redirection}"
-    done = subprocess.run(["sh", "-c", command], capture_output=True, timeout=60, check=False)
-    assert done.returncode == 0
-    assert b"Traceback" not in done.stderr
+    result = subprocess.run(["sh", "-c", command], capture_output=True, timeout=60, check=False)
+    assert result.returncode == 0
+    assert b"Traceback" not in result.stderr
 
 
 def test_a_failed_write_to_stdout_sets_the_exit_code() -> None:
     with open("/dev/full", "wb") as full:
-        done = subprocess.run(
+        result = subprocess.run(
             [sys.executable, "-m", "etcdpy", "--version"],
             stdout=full,
             stderr=subprocess.PIPE,
             timeout=60,
             check=False,
         )
-    assert (done.returncode, done.stderr) == (1, b"")
+    assert (result.returncode, result.stderr) == (1, b"")

@@ -127,8 +127,8 @@ with etcdpy.Client(url, **options) as client:
 
 def run_green(code, *arguments):
     command = [sys.executable, "-c", code, *map(str, arguments)]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (done.stdout, done.stderr) == (f"{[1000000] * 4}\n", "")
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (result.stdout, result.stderr) == (f"{[1000000] * 4}\n", "")
 
 
 @pytest.mark.parametrize("library", ["eventlet", pytest.param("gevent", marks=pytest.mark.soak)])
@@ -254,6 +254,6 @@ asyncio.run(client.close())
 @pytest.mark.soak
 def test_a_client_can_be_closed_after_its_loop(server, client, prefix):
     command = [sys.executable, "-c", ABANDONED, server.client_url, prefix]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stderr) == (0, "")
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (result.returncode, result.stderr) == (0, "")
     wait_until(lambda: not list(client.get_prefix(prefix)), WAIT_S, "the lock's expiry")

@@ -136,10 +136,10 @@ with etcdpy.Client({server.client_url!r}) as client, client.view({prefix!r}) as 
             time.sleep(0.01)
         print(view.is_stale, len(view))
 """
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, timeout=WAIT_S, check=True
     )
-    assert done.stdout == b"True 0\nFalse 1\n"
+    assert result.stdout == b"True 0\nFalse 1\n"
 
 
 def test_a_view_of_a_namespace_has_only_its_keys(server, connect, client, prefix):

@@ -114,7 +114,7 @@ NOT_ROOT = {
     "another method": b"X-HTTP-Method-Override: OPTIONS\r\nX-Method-Override: OPTIONS\r\n",
     "another path": b"X-Original-URL: /v2/keys/pub/x\r\nX-Rewrite-URL: /v2/keys/pub/x\r\n",
     "another client": b"X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-User: root\r\n",
-    "identity headers of a proxy": b"Remote-User: root\r\nX-Client-Cert: root\r\nForwarded: for=127.0.0.1\r\n",
+    "proxy headers": b"Remote-User: root\r\nX-Client-Cert: root\r\nForwarded: for=127.0.0.1\r\n",
     "no padding": _basic(_CODE.rstrip(b"=")),
     "more padding": _basic(_CODE + b"="),
     "bits in the padding": _basic(_CODE[:-2] + b"x="),

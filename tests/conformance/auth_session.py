@@ -115,9 +115,9 @@ def printed(ctl: Ctl) -> list[str]:
     (listed,) = member.request("GET", "/v2/members").json()["members"]
     lines = []
     for line in SESSION.strip().splitlines():
-        words, _, typed = line.partition(" < ")
-        done = ctl.run(*words.split(" "), stdin=typed + "\n")
-        text = f"{line} -> {done.code}\n{done.out}{done.err}"
+        args, _, typed = line.partition(" < ")
+        result = ctl.run(*args.split(" "), stdin=typed + "\n")
+        text = f"{line} -> {result.code}\n{result.out}{result.err}"
         for found, shown in (
             (member.client_url, "CLIENT"),
             (member.peer_url, "PEER"),

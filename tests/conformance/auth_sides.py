@@ -46,19 +46,19 @@ def authorization(login: str) -> bytes:
     return b"Authorization: Basic %b\r\n" % base64.b64encode(login.encode())
 
 
-def same_response(pair: Pair, asked: Request, *, half_close: bool = False) -> str:
+def compare_responses(pair: Pair, auth_request: Request, *, half_close: bool = False) -> str:
     """Assert that both servers send the same response, and return it."""
-    answers = pair.ask(asked.data(), half_close=half_close)
-    ours, theirs = (_with_sorted_nodes(answer) for answer in answers)
-    assert ours == theirs, asked
+    responses = pair.ask(auth_request.data(), half_close=half_close)
+    ours, theirs = (_with_sorted_nodes(response) for response in responses)
+    assert ours == theirs, auth_request
     return ours
 
 
-def _with_sorted_nodes(answer: str) -> str:
+def _with_sorted_nodes(response: str) -> str:
     """Return a response with its listings sorted, which neither server does by default."""
-    head, _, body = answer.partition("\r\n\r\n")
+    head, _, body = response.partition("\r\n\r\n")
     if '"nodes":[' not in body:
-        return answer
+        return response
     sizes: list[str] = []
     if "Transfer-Encoding: chunked" in head:  # a chunked body, since JSON lines do not end in CRLF
         lines = body.split("\r\n")
@@ -176,61 +176,63 @@ ROLES = ("r0", "r1", "r2")
 class World:
     """A random set of roles, users and guest permissions."""
 
-    def __init__(self, chance: random.Random) -> None:
-        self._chance = chance
-        self._rights = {
-            role: {verb: chance.sample(PATTERNS, chance.randrange(4)) for verb in ("read", "write")}
+    def __init__(self, rng: random.Random) -> None:
+        self._rng = rng
+        self._permissions = {
+            role: {verb: rng.sample(PATTERNS, rng.randrange(4)) for verb in ("read", "write")}
             for role in (*ROLES, "guest")
         }
         granted = (*ROLES, "dangling", "guest", "root")
-        self._roles = {user: chance.sample(granted, chance.randrange(3)) for user in USERS}
+        self._roles = {user: rng.sample(granted, rng.randrange(3)) for user in USERS}
 
     def setup_requests(self) -> Iterator[Request]:
         """Yield the requests that replace any earlier users and roles, and enable auth."""
-        for role, rights in self._rights.items():
+        for role, permissions in self._permissions.items():
             yield Request("DELETE", f"{AUTH}/roles/{role}")
-            yield put(f"/roles/{role}", {"role": role, "permissions": {"kv": rights}})
+            yield put(f"/roles/{role}", {"role": role, "permissions": {"kv": permissions}})
         for user, roles in self._roles.items():
             yield Request("DELETE", f"{AUTH}/users/{user}")
-            asked = {"user": user, "password": "pw", "roles": roles}
-            yield put(f"/users/{user}", asked)
+            body = {"user": user, "password": "pw", "roles": roles}
+            yield put(f"/users/{user}", body)
         yield put("/enable")
 
     def random_requests(self, count: int, *, is_user: bool) -> Iterator[Request]:
         """Yield requests from guests and unknown users, or from known users with a password."""
-        chance = self._chance
+        rng = self._rng
         for _ in range(count):
             if is_user:
-                login = chance.choice(LOGINS)
+                login = rng.choice(LOGINS)
             else:
-                login = chance.choice(("", "", "", chance.choice(STRANGERS)))
+                login = rng.choice(("", "", "", rng.choice(STRANGERS)))
             yield self._ask(login)
 
     def _ask(self, login: str) -> Request:
-        chance = self._chance
-        if chance.random() < 0.15:
-            method, target = chance.choice(OTHER_ROUTES)
+        rng = self._rng
+        if rng.random() < 0.15:
+            method, target = rng.choice(OTHER_ROUTES)
             return Request(method, target, login)
-        method, option = chance.choice(VERBS), chance.choice(OPTIONS)
-        target = "/v2/keys" + chance.choice(KEYS) + (option and f"?{option}")
+        method, option = rng.choice(VERBS), rng.choice(OPTIONS)
+        target = "/v2/keys" + rng.choice(KEYS) + (option and f"?{option}")
         if method in ("PUT", "POST"):
-            return Request(method, target, login, f"value={chance.randrange(10)}", is_form=True)
+            return Request(method, target, login, f"value={rng.randrange(10)}", is_form=True)
         return Request(method, target, login)
 
 
 def compare_world(pair: Pair, seed: int, *, guests: int, users: int) -> int:
     """Set up a world on both members, compare their responses, and count the allowed requests."""
-    chance = random.Random(seed)
-    world = World(chance)
+    rng = random.Random(seed)
+    world = World(rng)
     allowed = 0
-    for asked in world.setup_requests():
-        same_response(pair, asked)
+    for auth_request in world.setup_requests():
+        compare_responses(pair, auth_request)
     try:
         for is_user, count in ((False, guests), (True, users)):
-            for asked in world.random_requests(count, is_user=is_user):
+            for auth_request in world.random_requests(count, is_user=is_user):
                 # etcd cancels its health check if the client half-closes the connection.
-                answer = same_response(pair, asked, half_close=asked.target != "/health")
-                allowed += " 401 " not in answer.partition("\r\n")[0]
+                response = compare_responses(
+                    pair, auth_request, half_close=auth_request.target != "/health"
+                )
+                allowed += " 401 " not in response.partition("\r\n")[0]
     finally:
-        same_response(pair, Request("DELETE", f"{AUTH}/enable", ROOT))
+        compare_responses(pair, Request("DELETE", f"{AUTH}/enable", ROOT))
     return allowed

@@ -84,10 +84,10 @@ class Side:
 
     def reassign_leader(self, old: str) -> None:
         """Reassign the aliases after an election: `old` is the former leader, "a" the third."""
-        former = self.aliases.pop("leader")
+        previous = self.aliases.pop("leader")
         leader = self.cluster.leader()
         (left,) = (m for m in self.aliases.values() if m is not leader)
-        self.aliases = {"leader": leader, "a": left, old: former}
+        self.aliases = {"leader": leader, "a": left, old: previous}
 
     @property
     def running(self) -> dict[str, ClusterMember]:
@@ -108,18 +108,20 @@ class Side:
         """
         path = _ALIAS.sub(lambda match: self.aliases[match[1]].id, path)
         if peers is None:
-            answer = self.aliases[alias].request(method, path, form, RESPONSE_S)
+            response = self.aliases[alias].request(method, path, form, RESPONSE_S)
         else:
             urls = [_ALIAS.sub(lambda match: self.aliases[match[1]].peer_url, url) for url in peers]
-            answer = request_json(self.aliases[alias].client_url, method, path, {"peerURLs": urls})
-        index = answer.headers.get("x-etcd-index")
-        kind = answer.headers.get("content-type")
-        return self.named(f"{answer.status} {kind} index={index} {answer.body.decode()}")
+            response = request_json(
+                self.aliases[alias].client_url, method, path, {"peerURLs": urls}
+            )
+        index = response.headers.get("x-etcd-index")
+        kind = response.headers.get("content-type")
+        return self.named(f"{response.status} {kind} index={index} {response.body.decode()}")
 
-    def ask_all(self, *random_requests: Request) -> list[str]:
+    def ask_all(self, *requests: Request) -> list[str]:
         """Send several requests concurrently, since each may be slow."""
-        with ThreadPoolExecutor(len(random_requests)) as pool:
-            return list(pool.map(lambda ask: self.ask(*ask), random_requests))
+        with ThreadPoolExecutor(len(requests)) as pool:
+            return list(pool.map(lambda request: self.ask(*request), requests))
 
     def named(self, text: str) -> str:
         """Return `text` with each member's name, ID and URLs replaced by its alias."""
@@ -156,18 +158,15 @@ class Sides:
         """Run `action` on one cluster after the other."""
         return action(self.ours), action(self.theirs)
 
-    def ask(self, *ask: Any, **more: Any) -> str:
+    def ask(self, *request: Any, **more: Any) -> str:
         """Send the same request to both clusters, and assert that the responses are equal."""
-        return self.ask_all(Request(*ask, **more))[0]
+        return self.ask_all(Request(*request, **more))[0]
 
-    def ask_all(self, *random_requests: Request) -> list[str]:
+    def ask_all(self, *requests: Request) -> list[str]:
         """Send the same concurrent requests to both clusters, and compare the responses."""
-        ours, theirs = self.both(lambda side: side.ask_all(*random_requests))
+        ours, theirs = self.both(lambda side: side.ask_all(*requests))
         assert ours == theirs, _difference(
-            *(
-                dict(zip(map(str, random_requests), answers, strict=True))
-                for answers in (ours, theirs)
-            )
+            *(dict(zip(map(str, requests), responses, strict=True)) for responses in (ours, theirs))
         )
         return ours
 
@@ -227,8 +226,8 @@ def wait_for_index(member: ClusterMember, index: int) -> None:
     """Wait until a member's store has reached `index`."""
 
     def is_there() -> bool:
-        answer = member.probe("/v2/keys/")
-        return answer is not None and answer.index >= index
+        response = member.probe("/v2/keys/")
+        return response is not None and response.index >= index
 
     wait_until(is_there, RESPONSE_S, f"index {index} at {member.name}")
 
@@ -258,17 +257,17 @@ def _difference(ours: Mapping[str, str], theirs: Mapping[str, str]) -> str:
 
 def status_responses(side: Side) -> dict[str, str]:
     """Return the responses of all status endpoints of the running members, by alias and path."""
-    asked = [
+    targets = [
         (alias, member, path, is_peer)
         for alias, member in side.running.items()
         for is_peer, paths in ((False, CLIENT_ENDPOINTS), (True, PEER_ENDPOINTS))
         for path in paths
     ]
     with ThreadPoolExecutor(4) as pool:
-        shown = pool.map(lambda ask: show(side, *ask[1:]), asked)
+        shown = pool.map(lambda request: show(side, *request[1:]), targets)
         return {
             f"{alias}{' (peer)' if is_peer else ''}: {path}": text
-            for (alias, _, path, is_peer), text in zip(asked, shown, strict=True)
+            for (alias, _, path, is_peer), text in zip(targets, shown, strict=True)
         }
 
 
@@ -281,9 +280,9 @@ def show(
 ) -> str:
     """Return a member's normalised response to a GET, or to the raw request `data`."""
     port = member.peer_port if is_peer else member.client_port
-    asked = data or request(target=path.encode())
+    raw = data or request(target=path.encode())
     # etcd's peer port does not close before its client does.
-    return shown(side, path, exchange(port, asked, half_close=is_peer).data)
+    return shown(side, path, exchange(port, raw, half_close=is_peer).data)
 
 
 def shown(side: Side, path: str, reply: bytes) -> str:

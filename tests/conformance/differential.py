@@ -21,7 +21,15 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from tests.conformance.normal import of_any_release
-from tests.conformance.random_requests import FACES, TRUE, Request, Close, Generator, Open, Step
+from tests.conformance.random_requests import (
+    OTHER_ENDPOINTS,
+    TRUE,
+    Close,
+    Generator,
+    Open,
+    Request,
+    Step,
+)
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.process import Member
 from tests.harness.reference import Trait, lacks
@@ -293,7 +301,7 @@ class Comparer:
 
     def _compare(self, step: Request | Open, replies: list[Reply]) -> None:
         path = step.target.partition(b"?")[0]
-        if path in FACES:
+        if path in OTHER_ENDPOINTS:
             if path == b"/v2/stats/store" and replies[0].body.startswith(b"{"):
                 return  # the counters are compared at the end
             texts = [
@@ -357,8 +365,8 @@ class Comparer:
             found.append((shown, is_ended, chunks))
             stream.close()
         ours, theirs = found
-        is_alike = ours[1] == theirs[1] and len(ours[0]) == len(theirs[0])
-        if not is_alike or not all(
+        is_same = ours[1] == theirs[1] and len(ours[0]) == len(theirs[0])
+        if not is_same or not all(
             mine.is_like(its) for mine, its in zip(ours[0], theirs[0], strict=True)
         ):
             raise self._differs(f"delivered to {both.step}", ours[1:], theirs[1:])

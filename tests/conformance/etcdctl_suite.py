@@ -49,7 +49,7 @@ class Ctl:
         return [*self.program, *self.options, "--endpoints", self.member.client_url, *arguments]
 
     def run(self, *arguments: str, stdin: str = "") -> Outcome:
-        done = subprocess.run(
+        result = subprocess.run(
             self.words(*arguments),
             env=self.environment,
             input=stdin,
@@ -58,7 +58,7 @@ class Ctl:
             timeout=DEADLINE_S,
             check=False,
         )
-        return Outcome(done.returncode, done.stdout, done.stderr)
+        return Outcome(result.returncode, result.stdout, result.stderr)
 
     def __call__(self, *arguments: str) -> str:
         """Run, expect success, and return what was printed."""

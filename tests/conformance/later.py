@@ -50,13 +50,13 @@ def begin(member: Member, member_id: str) -> Distance:
     with member.connect() as connection:
         for _ in range(FRESH_INDEX):  # hidden writes, like those of a new member
             path = f"/v2/members/{member_id}"
-            answer = connection.request("PUT", path, update, {"Content-Type": "application/json"})
-            assert answer.status == 204
-    answer = member.request("GET", "/v2/keys/")
+            response = connection.request("PUT", path, update, {"Content-Type": "application/json"})
+            assert response.status == 204
+    response = member.request("GET", "/v2/keys/")
     return Distance(
-        answer.index - FRESH_INDEX,
-        int(answer.headers["x-raft-index"]) - FRESH_RAFT_INDEX,
-        int(answer.headers["x-raft-term"]) - FRESH_RAFT_TERM,
+        response.index - FRESH_INDEX,
+        int(response.headers["x-raft-index"]) - FRESH_RAFT_INDEX,
+        int(response.headers["x-raft-term"]) - FRESH_RAFT_TERM,
     )
 
 

@@ -6,13 +6,13 @@ _NUMBERS = re.compile(rb'(X-Etcd-Index: |X-Raft-Index: |"(?:modified|created)?[i
 _DATE = re.compile(rb"Date: [^\r]*")
 
 
-def shown(answer: bytes) -> list[bytes]:
+def shown(response: bytes) -> list[bytes]:
     """Return the lines of a response without the values that vary over time.
 
     Headers are sorted, because Go orders its own headers differently from forwarded ones. Chunks
     are joined, because their boundaries have no meaning.
     """
-    plain = _DATE.sub(b"Date: now", _NUMBERS.sub(rb"\g<1>0", answer))
+    plain = _DATE.sub(b"Date: now", _NUMBERS.sub(rb"\g<1>0", response))
     head, _, body = plain.partition(b"\r\n\r\n")
     if b"Transfer-Encoding: chunked" in head:
         body = re.sub(rb"(?:^|\r\n)[0-9a-f]+\r\n", b"", body)

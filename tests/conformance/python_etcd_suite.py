@@ -154,8 +154,8 @@ class TestKeys:
 
 class TestDirectories:
     def test_a_directory_is_created_listed_and_removed(self, client: Any, prefix: str) -> None:
-        made = client.write(f"{prefix}/d", None, dir=True)
-        assert (made.dir, made.value) == (True, None)
+        created = client.write(f"{prefix}/d", None, dir=True)
+        assert (created.dir, created.value) == (True, None)
         with pytest.raises(etcd.EtcdNotFile):
             client.write(f"{prefix}/d", None, dir=True)
         with pytest.raises(etcd.EtcdNotFile):

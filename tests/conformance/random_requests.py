@@ -172,14 +172,14 @@ class Generator:
         """Return the next step. `index` is the store index of the latest response."""
         if self._owed:
             return self._owed.pop(0)
-        chance = self._random.random()
-        if chance < 0.12 and self._open < OPEN_WATCHES_MAX:
+        roll = self._random.random()
+        if roll < 0.12 and self._open < OPEN_WATCHES_MAX:
             self._open += 1
             return self._watch(index)
-        if chance < 0.14 and self._open:
+        if roll < 0.14 and self._open:
             self._open -= 1
             return Close(self._random.randrange(self._open + 1))
-        if chance < 0.16:
+        if roll < 0.16:
             return Request(self._weighted(READ_METHODS), self._weighted(OTHER_ENDPOINTS))
         return self._request(index)
 
@@ -187,12 +187,12 @@ class Generator:
         return self._random.choices(list(weights), list(weights.values()))[0]
 
     def _path(self, *, is_watched: bool = False) -> bytes:
-        chance = self._random.random()
-        if is_watched and chance > 0.6:
+        roll = self._random.random()
+        if is_watched and roll > 0.6:
             return b"/v2/keys/" + self._random.choice((b"", *NAMES[:3]))
-        if chance < 0.05:
+        if roll < 0.05:
             return self._random.choice(ODD_PATHS)
-        if chance < 0.08:
+        if roll < 0.08:
             return self._random.choice((b"/v2/keys", b"/v2/keys/"))
         depth = self._random.choices((1, 2, 3, 4), (40, 35, 18, 7))[0]
         names = self._random.choices(NAMES, NAME_WEIGHTS, k=depth)
@@ -202,20 +202,20 @@ class Generator:
         return self._random.choice(BOOLS if self._random.random() < 0.97 else BAD_BOOLS)
 
     def _number(self, index: int) -> bytes:
-        chance = self._random.random()
-        if chance < 0.03:
+        roll = self._random.random()
+        if roll < 0.03:
             return self._random.choice(BAD_NUMBERS)
-        if chance < 0.1:
+        if roll < 0.1:
             return b"0"
         return b"%d" % max(1, index + 1 - int(self._random.expovariate(0.15)))
 
     def _old(self, index: int) -> bytes:
-        chance = self._random.random()
-        if chance < 0.03:
+        roll = self._random.random()
+        if roll < 0.03:
             return self._random.choice(BAD_NUMBERS)
-        if chance < 0.25:
+        if roll < 0.25:
             return b"%d" % self._random.randrange(max(1, index - 1010), index + 6)
-        if chance < 0.45:
+        if roll < 0.45:
             return b"%d" % (index + self._random.randrange(1, 8))
         return b"%d" % max(0, index + 3 - int(self._random.expovariate(0.05)))
 
@@ -231,22 +231,22 @@ class Generator:
 
     def _some(self, chances: dict[bytes, float], index: int) -> list[tuple[bytes, bytes]]:
         pairs = []
-        for name, first_chance in chances.items():
-            chance = first_chance
-            while self._random.random() < chance:
+        for name, first_probability in chances.items():
+            probability = first_probability
+            while self._random.random() < probability:
                 pairs.append((name, self._value_of(name, index)))
-                chance = AGAIN_CHANCE
+                probability = AGAIN_CHANCE
         return pairs
 
     def _value_of(self, name: bytes, index: int) -> bytes:
         pick = self._random.choice
-        chance = self._random.random()
+        roll = self._random.random()
         if name == b"value":
-            return pick(VALUES) if chance < 0.98 else b"v" * pick(LONG_VALUES_BYTES)
+            return pick(VALUES) if roll < 0.98 else b"v" * pick(LONG_VALUES_BYTES)
         if name == b"prevValue":
             return pick(PREV_VALUES)
         if name == b"ttl":
-            return pick(BAD_NUMBERS if chance < 0.04 else SHORT_TTLS if chance < 0.06 else TTLS)
+            return pick(BAD_NUMBERS if roll < 0.04 else SHORT_TTLS if roll < 0.06 else TTLS)
         if name == b"prevIndex":
             return self._number(index)
         return self._old(index) if name == b"waitIndex" else self._bool()
@@ -264,11 +264,11 @@ class Generator:
             pairs.append((b"wait", self._bool()))
         if self._random.random() < 0.02:
             pairs.append((self._random.choice((b"TTL", b"pretty", b"x", b"", b"prevvalue")), b"1"))
-        ask = self._placed(verb, pairs)
+        request = self._placed(verb, pairs)
         if any(name == b"ttl" and is_short(value) for name, value in pairs):
             self._owed.append(Settle())
         must_exist = any(name == b"prevExist" and value in TRUE for name, value in pairs)
-        return ask._replace(is_update=verb == "PUT" and must_exist)
+        return request._replace(is_update=verb == "PUT" and must_exist)
 
     def _placed(self, verb: str, pairs: list[tuple[bytes, bytes]]) -> Request:
         """Put parameters into query and body, mostly where clients put them."""

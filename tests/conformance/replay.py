@@ -55,14 +55,14 @@ class Player:
     def _play_step(self, step: Step) -> Step:
         run = _OPERATIONS[step.get("op", "request")]
         try:
-            answered = run(self, step)
+            response = run(self, step)
         except Exception as error:
             error.add_note(f"in step {step['step']} of {step['scenario']}: {step.get('request')}")
             raise
-        return {**step, "response": answered} if answered is not None else dict(step)
+        return {**step, "response": response} if response is not None else dict(step)
 
     def _request(self, step: Step) -> dict[str, Any]:
-        request, wanted = step["request"], step.get("response", {})
+        request, expected = step["request"], step.get("response", {})
         method = request["method"]
         with self._connect() as wire:
             headers = {**self._headers, **request["headers"]}
@@ -76,19 +76,19 @@ class Player:
         is_unordered = is_listing and normal.sort_nodes(shown)
         if is_json and "X-Etcd-Index" in head.headers and not data.endswith(b"}\n"):
             raise normal.NormalError(f"no newline at the end of {data!r}")
-        answer = {
+        response = {
             "status": head.status,
-            "headers": _shown_headers(head, wanted, is_volatile=is_volatile),
+            "headers": _shown_headers(head, expected, is_volatile=is_volatile),
             "body": shown,
         }
         if is_unordered:
-            answer["unordered"] = True
-        if "body_raw" in wanted:
-            answer["body_raw"] = data.decode()
-        return answer
+            response["unordered"] = True
+        if "body_raw" in expected:
+            response["body_raw"] = data.decode()
+        return response
 
     def _repeat(self, step: Step) -> dict[str, Any]:
-        request, wanted = step["request"], step.get("response", {})
+        request, expected = step["request"], step.get("response", {})
         method, path = request["method"], request["path"]
         headers = {**self._headers, **request["headers"]}
         assert step["count"] > 0
@@ -101,18 +101,18 @@ class Player:
         shown, is_volatile = normal.body(json.loads(data), is_new=True)
         return {
             "status": head.status,
-            "headers": _shown_headers(head, wanted, is_volatile=is_volatile),
+            "headers": _shown_headers(head, expected, is_volatile=is_volatile),
             "body": shown,
         }
 
     def _open_watch(self, step: Step) -> dict[str, Any]:
-        request, wanted = step["request"], step.get("response", {})
+        request, expected = step["request"], step.get("response", {})
         wire = self._connect()
         headers = {**self._headers, **request["headers"]}
         self._watches[step["id"]] = WatchReader(wire)
         wire.send(request["method"], request["path"], headers, request["body"], is_last=False)
         head = wire.read_head()
-        shown = _shown_headers(head, wanted, is_volatile=False)
+        shown = _shown_headers(head, expected, is_volatile=False)
         return {"status": head.status, "headers": shown}
 
     def _collect_watch(self, step: Step) -> dict[str, Any]:
@@ -141,12 +141,12 @@ _OPERATIONS: dict[str, Callable[[Player, Step], dict[str, Any] | None]] = {
 }
 
 
-def _shown_headers(head: Head, wanted: dict[str, Any], *, is_volatile: bool) -> dict[str, str]:
+def _shown_headers(head: Head, expected: dict[str, Any], *, is_volatile: bool) -> dict[str, str]:
     """Return the headers at the recording's level of detail."""
-    recorded = wanted.get("headers", {})
+    recorded = expected.get("headers", {})
     return normal.headers(
         head.headers,
         is_volatile=is_volatile,
         has_cors="Access-Control-Allow-Origin" in recorded,
-        has_raft=recorded.get("X-Raft-Index", "<").isdigit() or wanted.get("has_raft", False),
+        has_raft=recorded.get("X-Raft-Index", "<").isdigit() or expected.get("has_raft", False),
     )

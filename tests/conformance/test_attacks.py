@@ -12,7 +12,7 @@ import pytest
 
 from tests.conformance import attacks
 from tests.conformance.attacks import BOB, HIDDEN, SECRET
-from tests.conformance.auth_sides import ROOT, Request, agree, authorization, put
+from tests.conformance.auth_sides import ROOT, Request, authorization, compare_responses, put
 from tests.conformance.side_by_side import Pair, normal, running_pair
 from tests.harness.client import Connection
 from tests.harness.process import Kind, Launcher, Member
@@ -29,8 +29,8 @@ DEADLINE_S = 20.0
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """Two members with the setup from `attacks`, which no test changes."""
     with running_pair(tmp_path_factory.mktemp("attacks")) as both:
-        for asked in attacks.setup_requests():
-            agree(both, asked)
+        for auth_request in attacks.setup_requests():
+            compare_responses(both, auth_request)
         yield both
 
 
@@ -46,8 +46,8 @@ def same_response(pair: Pair, data: bytes) -> str:
     return ours
 
 
-def status(answer: str) -> int:
-    return int(answer.split(" ", 2)[1])
+def status(response: str) -> int:
+    return int(response.split(" ", 2)[1])
 
 
 # Bypassing the permission checks
@@ -56,9 +56,9 @@ def status(answer: str) -> int:
 @pytest.mark.parametrize("method", attacks.METHODS)
 def test_another_spelling_of_a_path_does_not_bypass_permissions(pair: Pair, method: bytes) -> None:
     for target in attacks.ALIASES:
-        answer = same_response(pair, request(method, target))
+        response = same_response(pair, request(method, target))
         if method in (b"PUT", b"POST", b"DELETE"):  # no guest may change anything under these
-            assert status(answer) in (301, 400, 401, 404, 405), target
+            assert status(response) in (301, 400, 401, 404, 405), target
         if method == b"GET":
             same_response(pair, request(method, target, authorization(BOB)))
 
@@ -101,7 +101,9 @@ def test_auth_errors_do_not_reveal_whether_a_key_or_user_exists(pair: Pair) -> N
         for method in methods:
             for query in ("", "?prevExist=true", "?prevValue=x", "?wait=true"):
                 there, missing = (
-                    same_response(pair, Request(method, f"/v2/keys/secret/{name}{query}", login).data())
+                    same_response(
+                        pair, Request(method, f"/v2/keys/secret/{name}{query}", login).data()
+                    )
                     for name in ("x", "y")
                 )
                 assert there == missing
@@ -127,15 +129,15 @@ def test_public_endpoints_expose_no_keys_or_passwords(pair: Pair) -> None:
 
 
 def test_unusual_numbers_are_parsed_or_rejected_as_in_etcd(pair: Pair) -> None:
-    answers = [status(same_response(pair, data)) for data in attacks.with_numbers()]
-    assert {200, 400, 404} <= set(answers) <= {200, 400, 404, 500}
+    responses = [status(same_response(pair, data)) for data in attacks.with_numbers()]
+    assert {200, 400, 404} <= set(responses) <= {200, 400, 404, 500}
 
 
 def test_a_request_cannot_inject_response_headers(pair: Pair) -> None:
     forged = b"%0d%0aSet-Cookie:%20a=b%0d%0a%0d%0a"
     for target in (b"/v2//keys/" + forged, b"/v2/keys/pub/" + forged, b"/none" + forged):
-        answer = same_response(pair, request(target=target))
-        assert "\r\nSet-Cookie" not in answer
+        response = same_response(pair, request(target=target))
+        assert "\r\nSet-Cookie" not in response
     lines = b"X-A: b\x0bSet-Cookie: a=b\r\n", b"Origin: http://a\rSet-Cookie: a=b\r\n"
     for headers in lines:
         assert status(same_response(pair, request(headers=headers))) == 400
@@ -145,8 +147,8 @@ def test_a_key_cannot_forge_a_log_line(launch_etcdpy: Launcher) -> None:
     """etcd logs such a key unescaped."""
     member = launch_etcdpy().start()
     with Connection(member.client_url) as connection:
-        for asked in attacks.setup_requests():
-            assert exchange(member.client_port, asked.data()).status in (200, 201)
+        for auth_request in attacks.setup_requests():
+            assert exchange(member.client_port, auth_request.data()).status in (200, 201)
         key = "x%0a2026-01-01%2000:00:00.000000%20C%20|%20raft:%20forged%c2%85forged%1b[2J"
         assert connection.request("GET", f"/v2/keys/{key}").status == 401
     (line,) = [line for line in member.wait_for_log("forged").split("\n") if "forged" in line]
@@ -205,10 +207,10 @@ def test_an_expensive_request_is_served_without_blocking_others(pair: Pair, name
                 break  # the server responded and closed before the whole request was sent
         bomb.settimeout(DEADLINE_S)
         try:
-            answer = bomb.recv(1 << 16)
+            response = bomb.recv(1 << 16)
         except ConnectionResetError:
-            answer = b"HTTP/1.1 4"
-        assert answer.startswith((b"HTTP/1.1 2", b"HTTP/1.1 3", b"HTTP/1.1 4")), answer
+            response = b"HTTP/1.1 4"
+        assert response.startswith((b"HTTP/1.1 2", b"HTTP/1.1 3", b"HTTP/1.1 4")), response
         # No stall was long enough to cause an election.
         assert other.request("GET", "/v2/keys/pub/x").headers["x-raft-term"] == term
 
@@ -282,16 +284,16 @@ def test_only_listed_hosts_and_origins_are_allowed(tmp_path: Path) -> None:
         ours, theirs = (
             stack.enter_context(Member(kind, tmp_path / kind, *lists)).start() for kind in Kind
         )
-        answers = []
+        responses = []
         for data in HOSTS:
             got, expected = (
                 normal(exchange(member.client_port, data, half_close=True).data)
                 for member in (ours, theirs)
             )
             assert got == expected, data
-            answers.append(got)
-    assert {status(answer) for answer in answers} >= {200, 404, 421}
-    assert sum("Allow-Origin" in answer for answer in answers) == 2
+            responses.append(got)
+    assert {status(response) for response in responses} >= {200, 404, 421}
+    assert sum("Allow-Origin" in response for response in responses) == 2
 
 
 def test_the_peer_port_serves_no_client_requests(pair: Pair) -> None:
@@ -320,43 +322,45 @@ def test_changing_a_user_invalidates_cached_credentials(pair: Pair) -> None:
     key = "/v2/keys/app/mallory"
 
     def ask(password: str) -> int:
-        return status(agree(pair, Request("GET", key, f"mallory:{password}")))
+        return status(compare_responses(pair, Request("GET", key, f"mallory:{password}")))
 
-    made = {"user": "mallory", "password": "one", "roles": ["app"]}
-    agree(pair, put("/users/mallory", made, ROOT))
+    created = {"user": "mallory", "password": "one", "roles": ["app"]}
+    compare_responses(pair, put("/users/mallory", created, ROOT))
     try:
         assert [ask("one"), ask("one"), ask("two")] == [404, 404, 401]
-        agree(pair, put("/users/mallory", {"user": "mallory", "password": "two"}, ROOT))
+        compare_responses(pair, put("/users/mallory", {"user": "mallory", "password": "two"}, ROOT))
         assert [ask("one"), ask("two")] == [401, 404]
-        agree(pair, put("/users/mallory", {"user": "mallory", "revoke": ["app"]}, ROOT))
+        compare_responses(pair, put("/users/mallory", {"user": "mallory", "revoke": ["app"]}, ROOT))
         assert ask("two") == 401
     finally:
-        agree(pair, Request("DELETE", "/v2/auth/users/mallory", ROOT))
+        compare_responses(pair, Request("DELETE", "/v2/auth/users/mallory", ROOT))
     assert ask("two") == 401
-    agree(pair, put("/users/mallory", {**made, "password": "three"}, ROOT))
+    compare_responses(pair, put("/users/mallory", {**created, "password": "three"}, ROOT))
     assert [ask("two"), ask("three")] == [401, 404]
-    agree(pair, Request("DELETE", "/v2/auth/users/mallory", ROOT))
+    compare_responses(pair, Request("DELETE", "/v2/auth/users/mallory", ROOT))
 
 
 @pytest.mark.parametrize("password", ["a\0b", "p" * 72 + "x", "é\u2028\U0001f511", "a:b"])
 def test_each_of_the_first_72_password_bytes_is_significant(pair: Pair, password: str) -> None:
     others = (password[:-1], password + "x", password.partition("\0")[0], password.lower() + "\0")
     given = password[:72] if lacks(Trait.LONG_PASSWORDS) else password
-    agree(pair, put("/users/pass", {"user": "pass", "password": given, "roles": ["app"]}, ROOT))
+    compare_responses(
+        pair, put("/users/pass", {"user": "pass", "password": given, "roles": ["app"]}, ROOT)
+    )
     try:
         for tried in (password, *others):
-            answer = agree(pair, Request("GET", "/v2/keys/app/none", f"pass:{tried}"))
+            response = compare_responses(pair, Request("GET", "/v2/keys/app/none", f"pass:{tried}"))
             is_same = tried.encode()[:72] == password.encode()[:72]
-            assert status(answer) == (404 if is_same else 401), tried
+            assert status(response) == (404 if is_same else 401), tried
     finally:
-        agree(pair, Request("DELETE", "/v2/auth/users/pass", ROOT))
+        compare_responses(pair, Request("DELETE", "/v2/auth/users/pass", ROOT))
 
 
 # The data directory
 
 
 def test_a_data_directory_may_be_a_symlink_and_should_be_private(tmp_path: Path) -> None:
-    said = []
+    output = []
     for kind in Kind:
         real, link, lost = (tmp_path / kind / name for name in ("real", "link", "lost"))
         real.mkdir(parents=True)
@@ -367,12 +371,12 @@ def test_a_data_directory_may_be_a_symlink_and_should_be_private(tmp_path: Path)
             member.start()
             lines = [line.partition(" W | ")[2] for line in member.log_text().splitlines()]
             (line,) = [line for line in lines if f'"{link}" exist' in line]
-            said.append(line.replace(kind, "KIND"))
+            output.append(line.replace(kind, "KIND"))
             assert all(path.stat().st_mode & 0o077 == 0 for path in real.rglob("*"))
             assert any(path.is_file() for path in real.rglob("*"))
         with Member(kind, tmp_path / kind, data_dir=lost, name="lost") as member:
             member.launch()
             assert member.wait_exit() == 1
             assert "cannot access data directory" in member.log_text()
-    assert said[0] == said[1]
-    assert '"drwxrwxrwx"' in said[0]
+    assert output[0] == output[1]
+    assert '"drwxrwxrwx"' in output[0]

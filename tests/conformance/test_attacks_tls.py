@@ -75,8 +75,8 @@ def set_up_users(member: SecureMember) -> None:
             ("roles/app", {"role": "app", "permissions": app}),
             ("roles/guest", {"role": "guest", "permissions": pub}),
         ):
-            answer = connection.request("PUT", f"/v2/auth/{path}", json.dumps(body))
-            assert answer.status in (200, 201), answer
+            response = connection.request("PUT", f"/v2/auth/{path}", json.dumps(body))
+            assert response.status in (200, 201), response
         for key, value in (("app/forged", FORGED), ("pub", "1"), ("secret", "1")):
             assert connection.request("PUT", f"/v2/keys/{key}", {"value": value}).status == 201
         assert connection.request("PUT", "/v2/auth/enable").status == 200

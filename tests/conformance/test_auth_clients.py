@@ -37,8 +37,8 @@ def test_etcdctl_prints_the_same_on_etcdpy_and_etcd(both: tuple[Member, Member])
 @pytest.mark.parametrize("command", ["user", "role", "auth"])
 def test_the_session_has_every_command(command: str) -> None:
     environment = {**os.environ, "ETCDCTL_API": "2"}
-    words = [str(ETCDCTL), command, "--help"]
-    shown = subprocess.run(words, env=environment, capture_output=True, text=True, check=True)
+    args = [str(ETCDCTL), command, "--help"]
+    shown = subprocess.run(args, env=environment, capture_output=True, text=True, check=True)
     listed = re.findall(r"^   (\w+) ", shown.stdout.partition("COMMANDS:")[2], re.MULTILINE)
     used = {
         line.split("-u ")[-1].split(" ", 1)[-1] if line.startswith("-u") else line
@@ -94,7 +94,7 @@ class Session:
 
     def role(self, name: str, **acls: str) -> None:
         one = self.role_class(self.client, name)
-        one.acls = {f"/{path}": rights for path, rights in acls.items()}
+        one.acls = {f"/{path}": permissions for path, permissions in acls.items()}
         one.write()
 
     def read_role(self, name: str) -> object:
@@ -159,10 +159,10 @@ def current_user(etcd: Any) -> Any:
             return _names(self)
 
         def _from_net(self, data: bytes) -> None:
-            told = json.loads(data)
-            roles = told.get("roles", [])
+            reported = json.loads(data)
+            roles = reported.get("roles", [])
             self.roles = [role["role"] if isinstance(role, dict) else role for role in roles or ()]
-            self.name = told.get("user")
+            self.name = reported.get("user")
 
     return User
 
@@ -181,8 +181,8 @@ def current_role(etcd: Any) -> Any:
 def _names(one: Any) -> list[str]:
     client = one.client
     path = f"{client.version_prefix}/auth/{one.entity}s"
-    told = json.loads(client.api_execute(path, client._MGET).data)
-    return [each[one.entity] for each in told[f"{one.entity}s"]]
+    reported = json.loads(client.api_execute(path, client._MGET).data)
+    return [each[one.entity] for each in reported[f"{one.entity}s"]]
 
 
 @pytest.mark.parametrize("is_current", [False, True], ids=["0.4.5", "0.5.0"])

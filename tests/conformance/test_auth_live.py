@@ -5,7 +5,14 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.conformance.auth_sides import ROOT, Request, same_response, compare_world, counters, put
+from tests.conformance.auth_sides import (
+    ROOT,
+    Request,
+    compare_responses,
+    compare_world,
+    counters,
+    put,
+)
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.reference import Trait, lacks
 
@@ -24,7 +31,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 def worlds(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """Two members with a root user, on which the tests set up random permissions."""
     with running_pair(tmp_path_factory.mktemp("worlds")) as both:
-        same_response(both, put("/users/root", {"user": "root", "password": "pw"}))
+        compare_responses(both, put("/users/root", {"user": "root", "password": "pw"}))
         yield both
 
 
@@ -333,15 +340,15 @@ def test_responses_and_counters_match_etcd_while_auth_is_on(pair: Pair) -> None:
     _compare(pair, WHILE_ON)
 
 
-def _compare(pair: Pair, random_requests: list[Request]) -> None:
+def _compare(pair: Pair, requests: list[Request]) -> None:
     """Compare the responses and operation counters of two new members."""
     before = counters(pair)
-    for asked in random_requests:
-        same_response(pair, asked)
+    for auth_request in requests:
+        compare_responses(pair, auth_request)
         after = counters(pair)
         moved = [
             {name: new[name] - old[name] for name in new if new[name] != old[name]}
             for old, new in zip(before, after, strict=True)
         ]
-        assert moved[0] == moved[1], asked
+        assert moved[0] == moved[1], auth_request
         before = after

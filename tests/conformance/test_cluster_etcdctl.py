@@ -64,8 +64,8 @@ class TestOutputOnAFollower(_etcdctl.TestOutput):
 @pytest.mark.soak
 def test_a_session_with_a_follower_prints_the_same_as_on_etcd(sides: Sides) -> None:
     ours, theirs = sides.both(lambda side: transcript(Ctl(side["a"], NO_SYNC), side.named))
-    for printed, wanted in zip(ours, theirs, strict=True):
-        assert printed == wanted
+    for printed, expected in zip(ours, theirs, strict=True):
+        assert printed == expected
 
 
 @pytest.mark.live
@@ -97,20 +97,20 @@ def test_member_commands_print_the_same_as_on_etcd(sides: Sides) -> None:
     assert manage(sides, "member", "list").out.count("name=") == 2
 
 
-def manage(sides: Sides, *words: str) -> Outcome:
+def manage(sides: Sides, *args: str) -> Outcome:
     """Run etcdctl against a follower of each cluster, compare the outputs, and return one.
 
     `@b` stands for b's ID, or for b's URL if it is the last of several arguments.
     """
-    ours, theirs = sides.both(lambda side: _shown(side, _run(side, *words)))
+    ours, theirs = sides.both(lambda side: _shown(side, _run(side, *args)))
     assert ours == theirs
     return ours
 
 
-def _run(side: Side, *words: str) -> Outcome:
-    *others, last = (_known(side, word) for word in words)
-    if words[:2] in (("member", "update"), ("member", "add")) and words[3].startswith("@"):
-        last = side[words[3][1:]].peer_url
+def _run(side: Side, *args: str) -> Outcome:
+    *others, last = (_known(side, word) for word in args)
+    if args[:2] in (("member", "update"), ("member", "add")) and args[3].startswith("@"):
+        last = side[args[3][1:]].peer_url
     return Ctl(side["a"]).run(*others, last)
 
 

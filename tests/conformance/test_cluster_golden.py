@@ -38,9 +38,9 @@ SHORT = {"a": transcript.EACH_KIND, "leader": ("expiry_of_a_directory",)}
 def cases() -> Iterator[Any]:
     """Yield each recording with each member alias."""
     for name in SCENARIOS:
-        for part in ALIASES if name != AUTH else ():
-            marks = [] if name in SHORT[part] else [pytest.mark.soak]
-            yield pytest.param(name, part, marks=marks)
+        for alias in ALIASES if name != AUTH else ():
+            marks = [] if name in SHORT[alias] else [pytest.mark.soak]
+            yield pytest.param(name, alias, marks=marks)
 
 
 @pytest.fixture(scope="module")
@@ -65,9 +65,9 @@ def play(scenario: str, member: ClusterMember) -> None:
     compare(*([later.comparable(step) for step in each] for each in (expected, found)))
 
 
-@pytest.mark.parametrize(("scenario", "part"), [*cases()])
-def test_scenario(scenario: str, part: str, three: Side) -> None:
-    member = three[part]
+@pytest.mark.parametrize(("scenario", "alias"), [*cases()])
+def test_scenario(scenario: str, alias: str, three: Side) -> None:
+    member = three[alias]
     try:
         play(scenario, member)
     finally:
@@ -76,21 +76,21 @@ def test_scenario(scenario: str, part: str, three: Side) -> None:
             wait_for_index(other, member.request("GET", "/v2/keys/").index)
 
 
-@pytest.mark.parametrize("part", ["a", LEADER])
-def test_the_auth_scenario(part: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("alias", ["a", LEADER])
+def test_the_auth_scenario(alias: str, tmp_path: Path) -> None:
     """This needs a new cluster, since creating the user and role directories raises the index."""
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
         side = Side(start_fresh(cluster))
         side.assign_aliases()
-        play(AUTH, side[part])
+        play(AUTH, side[alias])
 
 
 @pytest.mark.live
 @pytest.mark.soak
-@pytest.mark.parametrize(("seed", "part"), [(3, "leader"), (4, "a")])
+@pytest.mark.parametrize(("seed", "alias"), [(3, "leader"), (4, "a")])
 def test_random_requests_get_the_same_responses_as_from_etcd(
-    seed: int, part: str, tmp_path: Path
+    seed: int, alias: str, tmp_path: Path
 ) -> None:
     with running_clusters(tmp_path) as sides:
-        pair = ClusterPair(sides.ours[part], sides.theirs[part], sides)
+        pair = ClusterPair(sides.ours[alias], sides.theirs[alias], sides)
         run(pair, seed, step_count=150)

@@ -16,11 +16,11 @@ from pathlib import Path
 import pytest
 
 from tests.conformance.cluster_side_by_side import (
-    RESPONSE_S,
     CLIENT_ENDPOINTS,
     FRESH_INDEX,
     MEMBERS,
     PEER_ENDPOINTS,
+    RESPONSE_S,
     Request,
     Side,
     Sides,
@@ -72,14 +72,14 @@ def has_no_leader(side: Side) -> bool:
 
 
 @contextmanager
-def watching(sides: Sides, part: str) -> Iterator[Callable[[], None]]:
+def watching(sides: Sides, alias: str) -> Iterator[Callable[[], None]]:
     """Watch the key, and yield a function that asserts that both clusters sent the same event."""
-    with ExitStack() as open_ones:
+    with ExitStack() as connections:
         watches = []
         for side in sides:
-            connection = open_ones.enter_context(Connection(side[part].client_url, RESPONSE_S))
+            connection = connections.enter_context(Connection(side[alias].client_url, RESPONSE_S))
             watches.append(connection.open("GET", f"{KEY}?wait=true"))
-            open_ones.callback(watches[-1].close)
+            connections.callback(watches[-1].close)
         assert [watch.status for watch in watches] == [200, 200]
 
         def arrived() -> None:
@@ -125,14 +125,14 @@ def test_healthy_members_report_the_same_status_as_etcd(healthy: Sides) -> None:
     healthy.assert_same_status()
 
 
-@pytest.mark.parametrize("part", ["leader", "a"])
+@pytest.mark.parametrize("alias", ["leader", "a"])
 @pytest.mark.parametrize("method", ["HEAD", "PUT", "POST", "DELETE", "OPTIONS", "PATCH"])
 def test_other_http_methods_get_the_same_responses_as_from_etcd(
-    healthy: Sides, method: str, part: str
+    healthy: Sides, method: str, alias: str
 ) -> None:
     def answers(side: Side) -> list[str]:
         return [
-            show(side, side[part], path, is_peer, request(method.encode(), path.encode()))
+            show(side, side[alias], path, is_peer, request(method.encode(), path.encode()))
             for is_peer, paths in ((False, CLIENT_ENDPOINTS), (True, PEER_ENDPOINTS))
             for path in paths
         ]
@@ -141,10 +141,10 @@ def test_other_http_methods_get_the_same_responses_as_from_etcd(
     assert ours == theirs
 
 
-@pytest.mark.parametrize("part", ["leader", "a"])
-def test_rates_are_shown_only_while_there_is_traffic(healthy: Sides, part: str) -> None:
+@pytest.mark.parametrize("alias", ["leader", "a"])
+def test_rates_are_shown_only_while_there_is_traffic(healthy: Sides, alias: str) -> None:
     def has_rates(side: Side) -> bool:
-        return "PkgRate" in side[part].request("GET", "/v2/stats/self").body.decode()
+        return "PkgRate" in side[alias].request("GET", "/v2/stats/self").body.decode()
 
     def is_idle(side: Side) -> bool:
         return not has_rates(side)
@@ -152,7 +152,7 @@ def test_rates_are_shown_only_while_there_is_traffic(healthy: Sides, part: str) 
     for side in healthy:
         wait_until(partial(is_idle, side), RESPONSE_S, "an idle cluster")
         for number in range(3):
-            side[part].request("PUT", KEY, {"value": str(number)})
+            side[alias].request("PUT", KEY, {"value": str(number)})
         assert has_rates(side)
 
 
@@ -165,7 +165,9 @@ def test_followers_fail_and_recover(sides: Sides) -> None:
     sides.each(lambda side: side["a"].kill())
     sides.assert_same_status()
     sides.ask("b", "PUT", KEY, VALUE)
-    sides.ask_all(Request("leader", "GET", f"{KEY}?quorum=true"), Request("b", "GET", f"{KEY}?quorum=true"))
+    sides.ask_all(
+        Request("leader", "GET", f"{KEY}?quorum=true"), Request("b", "GET", f"{KEY}?quorum=true")
+    )
     sides.each(lambda side: side["b"].kill())
     for side in sides:
         wait_until(partial(has_no_leader, side), RESPONSE_S, "no leader")
@@ -181,7 +183,7 @@ def test_followers_fail_and_recover(sides: Sides) -> None:
     # Three writes, and two restarted members that have published their attributes again.
     _assert_index(sides, FRESH_INDEX + 5)
     sides.assert_same_status()
-    sides.ask_all(*(Request(part, "GET", "/v2/keys/") for part in ("leader", "a", "b")))
+    sides.ask_all(*(Request(alias, "GET", "/v2/keys/") for alias in ("leader", "a", "b")))
 
 
 def _assert_index(sides: Sides, index: int) -> None:
@@ -193,7 +195,7 @@ def _assert_index(sides: Sides, index: int) -> None:
 
 def _assert_rejected_without_a_quorum(sides: Sides) -> None:
     """Assert that local requests succeed, and that those which need a quorum time out."""
-    answers = sides.ask_all(
+    responses = sides.ask_all(
         Request("leader", "GET", KEY),
         Request("leader", "HEAD", "/v2/keys/none"),
         Request("leader", "GET", f"{KEY}?quorum=true"),
@@ -205,8 +207,8 @@ def _assert_rejected_without_a_quorum(sides: Sides) -> None:
         Request("leader", "POST", MEMBERS, peers=ELSEWHERE),
         Request("leader", "DELETE", f"{MEMBERS}/@leader"),
     )
-    assert [answer[:3] for answer in answers] == ["200", "404", *["500"] * 8]
-    assert all(f'"cause":"{TIMED_OUT}"' in answer for answer in answers[2:6])
+    assert [response[:3] for response in responses] == ["200", "404", *["500"] * 8]
+    assert all(f'"cause":"{TIMED_OUT}"' in response for response in responses[2:6])
 
 
 def test_a_leader_fails_and_recovers(sides: Sides) -> None:
@@ -228,20 +230,20 @@ def test_a_timeout_names_the_lost_connection_as_in_etcd(tmp_path: Path) -> None:
         for side in sides:
             assert side.cluster.links is not None
             side.cluster.links.cut([(side["a"].name, side["leader"].name)], Cut.RESET)
-        answers = sides.ask_all(
+        responses = sides.ask_all(
             Request("a", "PUT", KEY, VALUE),
             Request("a", "DELETE", "/v2/keys/none"),
             Request("a", "GET", f"{KEY}?quorum=true"),
         )
-        assert all(f'"cause":"{CONNECTION_LOST}"' in answer for answer in answers)
+        assert all(f'"cause":"{CONNECTION_LOST}"' in response for response in responses)
 
 
 @pytest.mark.soak
 def test_a_timeout_names_the_leader_failure_as_in_etcd(sides: Sides) -> None:
     """Requests that time out after the next election name the previous leader's failure."""
     sides.each(lambda side: side["leader"].send_signal(signal.SIGSTOP))
-    for answers in sides.both(_write_until_another_leads):
-        causes = {a.split('"cause":"')[1].split('"')[0] for a in answers if a.startswith("500 ")}
+    for responses in sides.both(_write_until_another_leads):
+        causes = {a.split('"cause":"')[1].split('"')[0] for a in responses if a.startswith("500 ")}
         assert LEADER_FAILED in causes
         assert causes <= {LEADER_FAILED, TIMED_OUT}
 
@@ -250,14 +252,14 @@ def _write_until_another_leads(side: Side) -> list[str]:
     with ThreadPoolExecutor(WRITES_MAX) as pool:
         writes: list[Future[str]] = []
         while len(writes) < WRITES_MAX and _leader_id(side) in (side["leader"].id, None):
-            writes += [pool.submit(side.ask, part, "PUT", KEY, VALUE) for part in ("a", "b")]
+            writes += [pool.submit(side.ask, alias, "PUT", KEY, VALUE) for alias in ("a", "b")]
             time.sleep(POLL_S)
         return [write.result() for write in writes]
 
 
 def _leader_id(side: Side) -> str | None:
-    answer = side["a"].request("GET", f"{MEMBERS}/leader")
-    return str(answer.json()["id"]) if answer.status == 200 else None
+    response = side["a"].request("GET", f"{MEMBERS}/leader")
+    return str(response.json()["id"]) if response.status == 200 else None
 
 
 # Membership changes
@@ -301,15 +303,15 @@ def _assert_updates_match(sides: Sides) -> None:
         (204, "@new", ["@new"]),
     ):
         wait_until_reconfigurable(sides.theirs["a"])
-        answer = sides.ask("a", "PUT", f"{MEMBERS}/{target}", peers=peers)
-        assert answer.startswith(f"{status} ")
+        response = sides.ask("a", "PUT", f"{MEMBERS}/{target}", peers=peers)
+        assert response.startswith(f"{status} ")
         sides.assert_same_status()
 
 
-def _remove(sides: Sides, part: str, through: str) -> None:
+def _remove(sides: Sides, alias: str, through: str) -> None:
     """Remove a member, and assert that it exits cleanly and logs the reason."""
-    sides.both(lambda side: side.cluster.remove(side[part], through=[side[through]]))
-    sides.each(lambda side: assert_exits_after_removal(side, part))
+    sides.both(lambda side: side.cluster.remove(side[alias], through=[side[through]]))
+    sides.each(lambda side: assert_exits_after_removal(side, alias))
 
 
 def _assert_removed_permanently(sides: Sides) -> None:
@@ -326,9 +328,9 @@ def test_the_strict_reconfiguration_check_matches_etcd(sides: Sides) -> None:
     sides.both(wait_until_long_connected)
     sides.each(lambda side: side["b"].kill())
     assert sides.ask("leader", "POST", MEMBERS, peers=ELSEWHERE).startswith("500 ")
-    for through, part in (("leader", "leader"), ("leader", "a"), ("a", "leader"), ("a", "a")):
-        answer = sides.ask(through, "DELETE", f"{MEMBERS}/@{part}")
-        assert answer.startswith("500 ")
+    for through, alias in (("leader", "leader"), ("leader", "a"), ("a", "leader"), ("a", "a")):
+        response = sides.ask(through, "DELETE", f"{MEMBERS}/@{alias}")
+        assert response.startswith("500 ")
     assert sides.ask("a", "DELETE", f"{MEMBERS}/@b").startswith("204 ")
     sides.assert_same_status()
     sides.each(lambda side: side["b"].launch())
@@ -346,10 +348,12 @@ def test_without_the_strict_check_members_are_added_at_once(tmp_path: Path) -> N
             # A new member's ID depends on the current second, so both requests must fall into the
             # same one.
             wait_until(lambda: time.time() % 1 < 0.1, 5.0, "the start of a second")
-            answer = sides.ask(
+            response = sides.ask(
                 "a", "POST", MEMBERS, peers=[f"http://127.0.0.1:{number}", f"http://[::1]:{number}"]
             )
-            assert re.match(r'201 application/json index=None {"id":"[0-9a-f]+","name":""', answer)
+            assert re.match(
+                r'201 application/json index=None {"id":"[0-9a-f]+","name":""', response
+            )
         assert sides.ask("b", "POST", MEMBERS, peers=["@a"]).startswith("409 ")
         _assert_index(sides, FRESH_INDEX + 2)
         sides.assert_same_status()

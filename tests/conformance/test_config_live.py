@@ -99,7 +99,7 @@ pytestmark = [
 
 def run(kind: Kind, directory: Path, flags: Sequence[str]) -> tuple[int, str, str]:
     """Return the exit code, stdout, and the first line on stderr that is not a logging warning."""
-    done = subprocess.run(
+    result = subprocess.run(
         tied_to_parent([*kind.command(), *flags]),
         env=Member(kind, directory).environment(),
         cwd=directory,
@@ -108,9 +108,9 @@ def run(kind: Kind, directory: Path, flags: Sequence[str]) -> tuple[int, str, st
         timeout=DEADLINE_S,
         check=False,
     )
-    said = comparable(as_plain(done.stderr).splitlines())
-    lines = [line for line in said if line and "[WARNING]" not in line]
-    return done.returncode, done.stdout, lines[0] if lines else ""
+    output = comparable(as_plain(result.stderr).splitlines())
+    lines = [line for line in output if line and "[WARNING]" not in line]
+    return result.returncode, result.stdout, lines[0] if lines else ""
 
 
 def test_every_flag_of_etcd_is_supported_or_listed_as_ignored(tmp_path: Path) -> None:
@@ -138,7 +138,7 @@ def test_etcds_defaults_are_accepted_and_equal_ours(
     assert len(flags) > 45
     assert main.main(flags) == 0
     # etcdpy has different defaults for these; docs/differences.md gives the reasons.
-    wanted = Config(
+    expected = Config(
         enable_v2=False,
         pre_vote=given["pre-vote"] == "true",
         logger=given["logger"],
@@ -147,7 +147,7 @@ def test_etcds_defaults_are_accepted_and_equal_ours(
             "experimental-compaction-sleep-interval", "0s"
         ),
     )
-    assert [vars(config) for config in configs] == [vars(wanted)]
+    assert [vars(config) for config in configs] == [vars(expected)]
 
 
 def test_every_flag_in_the_specification_is_accounted_for() -> None:
@@ -205,11 +205,11 @@ def test_invalid_values_get_etcds_error_messages(
     with ThreadPoolExecutor(2) as pool:
         theirs = list(pool.map(lambda line: run(Kind.ETCD, tmp_path, line), lines))
     differing = {}
-    for line, (code, _, said) in zip(lines, theirs, strict=True):
-        wanted = (code, said.rpartition(" | ")[2])
+    for line, (code, _, output) in zip(lines, theirs, strict=True):
+        expected = (code, output.rpartition(" | ")[2])
         found = run_in_process(line)
-        if found != wanted or code == 0:
-            differing[" ".join(line)] = (found, wanted)
+        if found != expected or code == 0:
+            differing[" ".join(line)] = (found, expected)
     assert not differing
 
 
@@ -238,22 +238,22 @@ def test_invalid_configurations_get_etcds_startup_errors(
     places = [f"--listen-peer-urls={anywhere}", f"--listen-client-urls={anywhere}"]
     places += ["--advertise-client-urls=http://127.0.0.1:1"]
     for flag in REJECTED_AT_STARTUP:
-        code, (*_, said) = run_to_end(Kind.ETCD, tmp_path, flag, *places)
+        code, (*_, output) = run_to_end(Kind.ETCD, tmp_path, flag, *places)
         assert code == 1
         found = io.StringIO()
         with contextlib.redirect_stderr(found):
             assert main.main([flag, *places]) == 1, flag
         ours = found.getvalue().splitlines()[-1]
-        assert ours.partition(" | ")[2] == said.partition(" | ")[2], flag
+        assert ours.partition(" | ")[2] == output.partition(" | ")[2], flag
         assert " C | " in ours
 
 
 def run_in_process(flags: list[str]) -> tuple[int, str]:
     """Run our command with `flags` in this process, and return its outcome."""
-    said = io.StringIO()
-    with contextlib.redirect_stderr(said):
+    output = io.StringIO()
+    with contextlib.redirect_stderr(output):
         code = main.main(flags)
-    lines = [line for line in said.getvalue().splitlines() if line and " W | " not in line]
+    lines = [line for line in output.getvalue().splitlines() if line and " W | " not in line]
     return code, lines[0].rpartition(" | ")[2]
 
 
@@ -335,7 +335,7 @@ class FileMember(Member):
 
 
 def test_cors_host_allowlist_and_metrics_flags_behave_as_in_etcd(tmp_path: Path) -> None:
-    answers = []
+    responses = []
     for kind in Kind:
         port = free_port()
         launcher = Launcher(kind, tmp_path / kind)
@@ -347,9 +347,9 @@ def test_cors_host_allowlist_and_metrics_flags_behave_as_in_etcd(tmp_path: Path)
         )
         with member:
             member.start()
-            answers.append([*request_with_origins_and_hosts(member), *request_metrics(port)])
-    assert answers[0] == answers[1]
-    assert {status for status, *_ in answers[0]} == {200, 404, 405, 421}
+            responses.append([*request_with_origins_and_hosts(member), *request_metrics(port)])
+    assert responses[0] == responses[1]
+    assert {status for status, *_ in responses[0]} == {200, 404, 405, 421}
 
 
 def request_with_origins_and_hosts(member: Member) -> list[tuple[int, dict[str, str], str]]:
@@ -359,13 +359,13 @@ def request_with_origins_and_hosts(member: Member) -> list[tuple[int, dict[str, 
             for host in ("good", "good:1", "GOOD", "evil.com", "evil.com:80"):
                 for origin in ("", "http://a:1", "http://A:1", "http://c:3"):
                     headers = {"Host": host} | ({"Origin": origin} if origin else {})
-                    answer = connection.request(method, "/version", headers=headers)
+                    response = connection.request(method, "/version", headers=headers)
                     kept = {
                         name: value
-                        for name, value in answer.headers.items()
+                        for name, value in response.headers.items()
                         if name.startswith(("access-control", "x-content", "content", "vary"))
                     }
-                    shown.append((answer.status, kept, of_any_release(answer.body.decode())))
+                    shown.append((response.status, kept, of_any_release(response.body.decode())))
     return shown
 
 
@@ -379,7 +379,7 @@ def request_metrics(port: int) -> list[tuple[int, dict[str, str], str]]:
             ("GET", "/version"),
             ("GET", "/v2/keys"),
         ):
-            answer = connection.request(method, path, headers={"Origin": "http://a:1"})
-            kept = {n: v for n, v in answer.headers.items() if n.startswith("access-control")}
-            shown.append((answer.status, kept, of_any_release(answer.body.decode())))
+            response = connection.request(method, path, headers={"Origin": "http://a:1"})
+            kept = {n: v for n, v in response.headers.items() if n.startswith("access-control")}
+            shown.append((response.status, kept, of_any_release(response.body.decode())))
     return shown

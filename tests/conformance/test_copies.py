@@ -54,16 +54,16 @@ def test_a_copy_of_the_directory_is_a_backup(launch_etcdpy: Launcher, tmp_path: 
 def test_etcdctl_backup_fails_as_documented(launch_etcdpy: Launcher, tmp_path: Path) -> None:
     member = launch_etcdpy().start()
     member.stop()
-    words = ["--data-dir", str(member.data_dir), "--backup-dir", str(tmp_path / "backup")]
-    done = subprocess.run(
-        [find_original("etcdctl"), "backup", *words],
+    args = ["--data-dir", str(member.data_dir), "--backup-dir", str(tmp_path / "backup")]
+    result = subprocess.run(
+        [find_original("etcdctl"), "backup", *args],
         check=False,
         capture_output=True,
         text=True,
         timeout=DEADLINE_S,
         env={"ETCDCTL_API": "2", "PATH": os.environ["PATH"]},
     )
-    assert done.returncode != 0
+    assert result.returncode != 0
     text = "member/snap: no such file or directory"
-    assert text in done.stderr
+    assert text in result.stderr
     assert text in BACKUP.read_text()

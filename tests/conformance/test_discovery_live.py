@@ -168,7 +168,7 @@ def test_a_registered_member_that_lost_its_data_gets_an_error(
     registry: Member, started: Started
 ) -> None:
     """A waiting member also logs which peers it is waiting for, until all have registered."""
-    told = []
+    reported = []
     for number, kind in enumerate(Kind):
         token = f"again/{number}"
         member = started.member(kind, *size("2")(registry, token))
@@ -178,11 +178,11 @@ def test_a_registered_member_that_lost_its_data_gets_an_error(
         shutil.rmtree(member.data_dir)
         member.launch()
         assert member.wait_exit(LOG_DEADLINE_S) == 1
-        told.append(
+        reported.append(
             [line.replace(token, "<token>") for line in [*waiting, *normalised_lines(member)]]
         )
-    assert told[0] == told[1]
-    assert any("has previously registered" in line for line in told[0])
+    assert reported[0] == reported[1]
+    assert any("has previously registered" in line for line in reported[0])
 
 
 def test_a_member_retries_until_the_registry_is_reachable(tmp_path: Path, started: Started) -> None:
@@ -201,11 +201,11 @@ def test_a_member_retries_until_the_registry_is_reachable(tmp_path: Path, starte
     for member in alone + proxied:
         wait_for_line(member, "retrying in 2s")
     for members in (alone, proxied):
-        said = [
+        output = [
             "\n".join(normalised_lines(member)).partition("retrying in 2s")[0] for member in members
         ]
-        assert said[0].replace("etcdpy", "etcd") == said[1]
-        assert "connection refused" in said[0]
+        assert output[0].replace("etcdpy", "etcd") == output[1]
+        assert "connection refused" in output[0]
     registry.start()
     for member in alone:
         member.wait_ready()
@@ -231,9 +231,9 @@ def test_three_members_form_a_cluster_and_a_fourth_finds_it_full(
     registry.start()
     if registry_kind is Kind.ETCDPY:
         kind = Kind.ETCD
-        answer = registry.request("GET", f"/new?size={SIZE}")
-        assert answer.status == 200
-        url = answer.body.decode()
+        response = registry.request("GET", f"/new?size={SIZE}")
+        assert response.status == 200
+        url = response.body.decode()
         assert url.startswith(f"{registry.client_url}{KEYS}/_etcd/registry/")
     else:
         kind = Kind.ETCDPY
@@ -250,8 +250,8 @@ def test_three_members_form_a_cluster_and_a_fourth_finds_it_full(
     assert wrote.index == 2 * SIZE + 2
     fourth = started.member(kind, "--discovery", url, EXIT, name="m4")
     assert fourth.wait_exit(LOG_DEADLINE_S) == 1
-    said = "failed to join discovery cluster (discovery: cluster is full)"
-    assert any(said in line for line in lines_of(fourth))
+    output = "failed to join discovery cluster (discovery: cluster is full)"
+    assert any(output in line for line in lines_of(fourth))
     # A member with data no longer needs the registry.
     registry.kill()
     members[0].stop()
@@ -261,8 +261,8 @@ def test_three_members_form_a_cluster_and_a_fourth_finds_it_full(
 
 def names_of_cluster(member: Member) -> list[str]:
     with Connection(member.client_url, LOG_DEADLINE_S) as connection:
-        answer = connection.request("GET", "/v2/members")
-    return sorted(listed["name"] for listed in json.loads(answer.body)["members"])
+        response = connection.request("GET", "/v2/members")
+    return sorted(listed["name"] for listed in json.loads(response.body)["members"])
 
 
 # DNS discovery
@@ -372,7 +372,7 @@ SERVER_FAILS = "a server that fails"
 def test_unusable_srv_records_get_etcds_error_messages(
     names: NameServer, started: Started, case: str
 ) -> None:
-    told = []
+    reported = []
     for kind in Kind:
         directory = started.directory / kind
         options = ("--discovery-srv", DOMAIN)
@@ -389,7 +389,7 @@ def test_unusable_srv_records_get_etcds_error_messages(
         member.launch()
         assert member.wait_exit(LOG_DEADLINE_S) == 1, member.log_tail()
         # etcd gives one reason for https and one for http; we give only the relevant one.
-        told.append([line.partition("; ")[0] for line in normalised_lines(member)])
-    ours, theirs = told
+        reported.append([line.partition("; ")[0] for line in normalised_lines(member)])
+    ours, theirs = reported
     assert ours == theirs
     assert ours

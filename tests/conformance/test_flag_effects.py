@@ -157,13 +157,13 @@ def test_the_maximum_version_and_peers_whose_address_is_not_verified(kind, tmp_p
 
 
 def test_the_proxy_timeouts_reach_its_connections(monkeypatch):
-    made = []
-    monkeypatch.setattr(v2_proxy, "Upstream", lambda _tls, timeouts, _max: made.append(timeouts))
+    created = []
+    monkeypatch.setattr(v2_proxy, "Upstream", lambda _tls, timeouts, _max: created.append(timeouts))
     config = Config(proxy_dial_timeout_ms=500, proxy_write_timeout_ms=0, proxy_read_timeout_ms=2000)
     v2_proxy._make_members(config, ClientTls(), 1)
-    assert [(each.dial_timeout_s, each.write_timeout_s, each.read_timeout_s) for each in made] == [
-        (0.5, None, 2.0)
-    ]
+    assert [
+        (each.dial_timeout_s, each.write_timeout_s, each.read_timeout_s) for each in created
+    ] == [(0.5, None, 2.0)]
 
 
 @pytest.mark.soak

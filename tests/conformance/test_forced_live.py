@@ -57,8 +57,8 @@ def lose_majority(side: Side) -> None:
     """Kill the leader and a follower, stop the third member, and give it the alias "leader"."""
     left = side["a"]
     wait_for_index(left, WRITTEN)
-    for part in ("leader", "b"):
-        side[part].kill()
+    for alias in ("leader", "b"):
+        side[alias].kill()
     left.stop()
     side.aliases = {"leader": left, "former": side["leader"], "b": side["b"]}
     side.cluster.removed += [side["former"], side["b"]]
@@ -73,11 +73,11 @@ def start(sides: Sides, *options: str) -> None:
     sides.both(lambda side: side.cluster.wait_ready())
 
 
-def assert_data_is_kept(sides: Sides, *parts: str) -> None:
+def assert_data_is_kept(sides: Sides, *aliases: str) -> None:
     """Assert that the members of both clusters have kept every key and every event."""
-    answers = sides.ask_all(*(Request(part, "GET", path) for part in parts for path in READS))
-    assert [answer[:3] for answer in answers] == ["200"] * len(answers)
-    assert all('"value":"new"' in answers[at] for at in range(0, len(answers), len(READS)))
+    responses = sides.ask_all(*(Request(alias, "GET", path) for alias in aliases for path in READS))
+    assert [response[:3] for response in responses] == ["200"] * len(responses)
+    assert all('"value":"new"' in responses[at] for at in range(0, len(responses), len(READS)))
 
 
 def assert_alone(sides: Sides, ids: tuple[str, str]) -> None:
@@ -106,8 +106,8 @@ def test_one_survivor_forms_a_new_cluster_that_others_join(sides: Sides) -> None
         assert cluster_id(side) == its_cluster
     assert_alone(sides, ids)
     assert_data_is_kept(sides, "leader")
-    answer = sides.ask("leader", "PUT", "/v2/keys/alone", {"value": "1"})
-    assert answer.startswith(f"201 application/json index={ALONE + 1} ")
+    response = sides.ask("leader", "PUT", "/v2/keys/alone", {"value": "1"})
+    assert response.startswith(f"201 application/json index={ALONE + 1} ")
 
     sides.each(lambda side: side["leader"].stop())
     start(sides)  # without the flag

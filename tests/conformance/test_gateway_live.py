@@ -76,9 +76,9 @@ def test_invalid_flags_get_etcds_error_messages() -> None:
         theirs = list(
             pool.map(run_command, ([*command(Kind.ETCD), *line.split()] for line in REFUSED))
         )
-    wanted = dict(zip(REFUSED, theirs, strict=True))
+    expected = dict(zip(REFUSED, theirs, strict=True))
     found = {line: run_our_command(line) for line in REFUSED}
-    assert found == wanted
+    assert found == expected
 
 
 @pytest.mark.parametrize(
@@ -91,15 +91,15 @@ def test_unknown_names_get_etcds_error_messages(names: NameServer, flag: str) ->
     assert ours[0] == 1
 
 
-def run_command(words: list[str]) -> tuple[int, str, str]:
-    done = subprocess.run(
-        words,
+def run_command(args: list[str]) -> tuple[int, str, str]:
+    result = subprocess.run(
+        args,
         capture_output=True,
         text=True,
         timeout=DEADLINE_S,
         check=False,
     )
-    return done.returncode, done.stdout, in_3_5_wording(ECHO.sub("", done.stderr))
+    return result.returncode, result.stdout, in_3_5_wording(ECHO.sub("", result.stderr))
 
 
 def run_our_command(line: str) -> tuple[int, str, str]:
@@ -124,11 +124,11 @@ class Gateway:
         self.port = free_port()
         self.url = f"http://127.0.0.1:{self.port}"
         self.log_path = directory / f"gateway-{kind}.log"
-        words = [*command(kind), "start", f"--listen-addr=127.0.0.1:{self.port}", *flags]
+        args = [*command(kind), "start", f"--listen-addr=127.0.0.1:{self.port}", *flags]
         environment = Member(kind, directory / kind).environment()
         with self.log_path.open("wb") as log:
             self.process = subprocess.Popen(
-                tied_to_parent(names.private(*words) if names else words),
+                tied_to_parent(names.private(*args) if names else args),
                 env=environment,
                 stdout=log,
                 stderr=log,
@@ -137,13 +137,13 @@ class Gateway:
 
     def lines(self) -> list[dict[str, Any]]:
         """Return the log lines without instance-specific details."""
-        said = [json.loads(line) for line in ECHO.sub("", self.log_path.read_text()).splitlines()]
-        for line in said:
+        output = [json.loads(line) for line in ECHO.sub("", self.log_path.read_text()).splitlines()]
+        for line in output:
             assert isinstance(line.pop("ts"), float) or self.kind is Kind.ETCD
             assert re.fullmatch(r"\w+/\w+\.\w+:\d+", line.pop("caller"))
             if self.kind is Kind.ETCD and str(line.get("interval")).endswith("ms"):
                 line["interval"] = int(line["interval"].removesuffix("ms")) / 1000
-        return said
+        return output
 
     def wait_for(self, text: str) -> None:
         def is_logged() -> bool:
@@ -237,12 +237,12 @@ def test_only_verified_srv_endpoints_are_used(tmp_path: Path, names: NameServer)
     """etcdpy requires a certificate for the domain, whereas etcd only needs to connect."""
     authority = Authority(tmp_path)
     pair = authority.issue("good", dns=(DOMAIN,), ips=("127.0.0.1",), usages=(SERVER_AUTH,))
-    stranger = authority.issue("bad", dns=("other.test",), usages=(SERVER_AUTH,))
+    outsider = authority.issue("bad", dns=("other.test",), usages=(SERVER_AUTH,))
     members = [
         SecureMember(
             Kind.ETCDPY, tmp_path / name, *one.flags(), name=name, tls=client_context(authority)
         )
-        for name, one in (("good", pair), ("bad", stranger))
+        for name, one in (("good", pair), ("bad", outsider))
     ]
     with members[0] as good, members[1] as bad:
         for member in (good, bad):

@@ -58,12 +58,12 @@ class PairClient:
         self.members = (pair.etcdpy, pair.etcd)
         self._ids = [str(listed(member)[0]["id"]).encode() for member in self.members]
 
-    def __call__(self, ask: Request) -> tuple[str, str]:
+    def __call__(self, request: Request) -> tuple[str, str]:
         """Return the responses of etcdpy and etcd."""
         if self._keeps_quorum:
             wait_until_reconfigurable(self.members[1])
         ours, theirs = (
-            _answer(member, ask._replace(target=ask.target.replace(b"@id", own_id)))
+            _answer(member, request._replace(target=request.target.replace(b"@id", own_id)))
             for member, own_id in zip(self.members, self._ids, strict=True)
         )
         return ours, theirs
@@ -205,12 +205,12 @@ WAYS = {
 def test_body_framing_is_handled_as_in_etcd(
     pair_client: PairClient, case: str, way: str, cut: int
 ) -> None:
-    ask = HEADS[case]
+    request = HEADS[case]
     extra, body = WAYS[way]
     if b"chunked" in extra:  # what follows the head is in `extra`, which must stay last
         extra = b"Connection: close\r\n" + extra
-    ask = ask._replace(headers=ask.headers + extra, body=body, cut=cut)
-    ours, theirs = pair_client(ask._replace(is_last=b"chunked" not in extra))
+    request = request._replace(headers=request.headers + extra, body=body, cut=cut)
+    ours, theirs = pair_client(request._replace(is_last=b"chunked" not in extra))
     assert ours == theirs
 
 
@@ -243,17 +243,19 @@ CHANGES = {
 def test_changes_get_the_same_responses_as_from_etcd(
     pair_client: PairClient, case: str, is_last: bool
 ) -> None:
-    ask, status = CHANGES[case]
-    ours, theirs = pair_client(ask._replace(is_last=is_last))
+    request, status = CHANGES[case]
+    ours, theirs = pair_client(request._replace(is_last=is_last))
     assert theirs.startswith(f"HTTP/1.1 {status} ")
     assert ours == theirs
     ours_listed, theirs_listed = pair_client.listed()
     assert ours_listed == theirs_listed
 
 
-def test_a_response_without_a_body_keeps_an_http_1_0_connection_open(pair_client: PairClient) -> None:
+def test_a_response_without_a_body_keeps_an_http_1_0_connection_open(
+    pair_client: PairClient,
+) -> None:
     """HTTP/1.0 keep-alive requires a Content-Length, unless the response has no body."""
-    answers = []
+    responses = []
     for member in pair_client.members:
         body = b'{"peerURLs":["%b"]}' % member.peer_url.encode()
         own_id = str(listed(member)[0]["id"]).encode()
@@ -261,8 +263,8 @@ def test_a_response_without_a_body_keeps_an_http_1_0_connection_open(pair_client
         data = head + b"Content-Length: %d\r\n\r\n%b" % (len(body), body)
         wait_until_reconfigurable(member)
         reply = exchange(member.client_port, data + b"GET /v2/members/x HTTP/1.0\r\n\r\n")
-        answers.append(normal(reply.data))
-    ours, theirs = answers
+        responses.append(normal(reply.data))
+    ours, theirs = responses
     assert theirs.count("HTTP/1.0 ") == 2
     assert ours == theirs
 
@@ -282,10 +284,12 @@ COUNTED = (
 )
 
 
-@pytest.mark.parametrize("ask", COUNTED, ids=range(len(COUNTED)))
-def test_changes_advance_the_counters_and_the_index_as_in_etcd(pair_client: PairClient, ask: Request) -> None:
+@pytest.mark.parametrize("request", COUNTED, ids=range(len(COUNTED)))
+def test_changes_advance_the_counters_and_the_index_as_in_etcd(
+    pair_client: PairClient, request: Request
+) -> None:
     before = [_counted(member) for member in pair_client.members]
-    pair_client(ask)
+    pair_client(request)
     after = [_counted(member) for member in pair_client.members]
     ours, theirs = (
         {name: new[name] - old[name] for name in new}

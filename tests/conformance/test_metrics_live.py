@@ -54,10 +54,10 @@ class Sides:
 
 
 def families_of(member: Member) -> dict[str, Metric]:
-    answer = member.request("GET", "/metrics")
-    assert answer.status == 200
-    assert answer.headers["content-type"].startswith("text/plain; version=0.0.4; charset=utf-8")
-    text = answer.body.decode()
+    response = member.request("GET", "/metrics")
+    assert response.status == 200
+    assert response.headers["content-type"].startswith("text/plain; version=0.0.4; charset=utf-8")
+    text = response.body.decode()
     types = [line.split()[2] for line in text.splitlines() if line.startswith("# TYPE ")]
     assert types == sorted(types)
     return dict(zip(types, text_string_to_metric_families(text), strict=True))
@@ -166,12 +166,12 @@ def member(
 
 
 def test_debug_vars_report_the_same_raft_status(member: Member) -> None:
-    answer = member.request("GET", "/debug/vars")
-    assert answer.headers["content-type"] == "application/json; charset=utf-8"
-    values = json.loads(answer.body)
+    response = member.request("GET", "/debug/vars")
+    assert response.headers["content-type"] == "application/json; charset=utf-8"
+    values = json.loads(response.body)
     assert list(values) == ["cmdline", "file_descriptor_limit", "memstats", "raft.status"]
-    assert answer.body.startswith(b'{\n"cmdline": ["')
-    assert answer.body.endswith(b"}\n}\n")
+    assert response.body.startswith(b'{\n"cmdline": ["')
+    assert response.body.endswith(b"}\n}\n")
     status = values["raft.status"]
     me = status["id"]
     assert list(status) == [

@@ -77,13 +77,13 @@ def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
 @pytest.fixture(scope="module")
 def proxies(member: Member, tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Proxy]]:
     """The real proxy and ours, in front of one member."""
-    made = [
+    created = [
         Proxy(kind, tmp_path_factory.mktemp("p"), [member]) for kind in (Kind.ETCD, Kind.ETCDPY)
     ]
     try:
-        yield [proxy.start() for proxy in made]
+        yield [proxy.start() for proxy in created]
     finally:
-        for proxy in made:
+        for proxy in created:
             proxy.kill()
 
 
@@ -123,12 +123,12 @@ def normalised_log(proxy: Member) -> list[str]:
 def test_readonly_mode_matches_etcds_proxy(member: Member, tmp_path: Path) -> None:
     rest = b" /v2/keys/a HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
     methods = (b"PUT", b"POST", b"DELETE", b"HEAD", b"OPTIONS", b"GET")
-    answers = []
+    responses = []
     for kind in Kind:
         with Proxy(kind, tmp_path / kind, [member], mode="readonly") as proxy:
             port = proxy.start().client_port
-            answers.append([shown(ask(port, method + rest, is_last=False)) for method in methods])
-    assert answers[0] == answers[1]
+            responses.append([shown(ask(port, method + rest, is_last=False)) for method in methods])
+    assert responses[0] == responses[1]
 
 
 def test_a_member_outage_is_reported_as_by_etcds_proxy(tmp_path: Path) -> None:

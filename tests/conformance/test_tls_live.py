@@ -178,8 +178,8 @@ def startup_error(kind: Kind, options: list[str], directory: Path) -> tuple[int,
         flags += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
     code, written = run_to_end(kind, directory, *flags)
     lines = [line for line in comparable(written) if line and "[WARNING]" not in line]
-    said = next((line for line in lines if " C | " in line or " E | " in line), lines[0])
-    return code, re.sub(r":\d{4,5}\b", ":PORT", said.rpartition(" | ")[2])
+    output = next((line for line in lines if " C | " in line or " E | " in line), lines[0])
+    return code, re.sub(r":\d{4,5}\b", ":PORT", output.rpartition(" | ")[2])
 
 
 def test_invalid_tls_settings_get_etcds_startup_errors(pairs: Pairs, tmp_path: Path) -> None:

@@ -47,8 +47,8 @@ def registrations(registry, token):
 
 def join(token, endpoints, *flags):
     """Return the coroutine with which member 0xa registers under these flags."""
-    words = [f"--discovery-token={token}", f"--discovery-endpoints={endpoints}", *flags]
-    config = Config(**sources.values_of_command_line(sources.read_command_line(words)))
+    args = [f"--discovery-token={token}", f"--discovery-endpoints={endpoints}", *flags]
+    config = Config(**sources.values_of_command_line(sources.read_command_line(args)))
     return asyncio.wait_for(join_v3_cluster(config, 0xA, OWN), 60)
 
 

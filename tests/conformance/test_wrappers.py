@@ -43,7 +43,7 @@ def wait_for(member: Member, text: str) -> None:
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.etcd_since("3.5")
 def test_the_log_shows_whether_a_member_belongs_to_its_cluster(kind: Kind, tmp_path: Path) -> None:
-    with Cluster(kind, tmp_path, 3) as cluster, Member(kind, tmp_path / "other") as stranger:
+    with Cluster(kind, tmp_path, 3) as cluster, Member(kind, tmp_path / "other") as outsider:
         healthy, gone, misplaced = cluster.members
         misplaced.options = ("--logger=zap",)
         cluster.start()
@@ -51,14 +51,14 @@ def test_the_log_shows_whether_a_member_belongs_to_its_cluster(kind: Kind, tmp_p
             wait_for(member, ESTABLISHED)
         gone.kill()
         misplaced.kill()
-        stranger.peer_port, misplaced.peer_port = misplaced.peer_port, gone.peer_port
+        outsider.peer_port, misplaced.peer_port = misplaced.peer_port, gone.peer_port
         misplaced.launch()
-        stranger.launch()
+        outsider.launch()
         wait_for(misplaced, f'"msg":"{WRONG_MEMBER}"')
         wait_for(healthy, WRONG_CLUSTER)
-        wait_for(stranger, "request cluster ID mismatch")
+        wait_for(outsider, "request cluster ID mismatch")
         assert WRONG_MEMBER not in healthy.log_path.read_text()
-        log = stranger.log_path.read_text()
+        log = outsider.log_path.read_text()
         assert not [line for line in (ESTABLISHED, WRONG_MEMBER, WRONG_CLUSTER) if line in log]
 
 
@@ -69,10 +69,10 @@ def test_compaction_defragmentation_and_backup_are_logged(kind: Kind, tmp_path: 
         Member(kind, tmp_path, "--logger=zap") as member,
         Player(member.start().client_url) as player,
     ):
-        asker = Caller(player)
-        asker.ask("KV/Put", {"key": "a"})
-        asker.ask("KV/Compact", {"revision": 2, "physical": True})
-        asker.ask("Maintenance/Defragment", {})
+        caller = Caller(player)
+        caller.ask("KV/Put", {"key": "a"})
+        caller.ask("KV/Compact", {"revision": 2, "physical": True})
+        caller.ask("Maintenance/Defragment", {})
         assert request_json(member.client_url, "POST", "/v3/maintenance/snapshot", {}).status == 200
         for line in MAINTENANCE:
             wait_for(member, f'"msg":"{line}"')
@@ -92,8 +92,8 @@ def test_pidof_and_pgrep_find_a_member_started_as_etcd(tmp_path: Path) -> None:
     with Scripted(Kind.ETCDPY, tmp_path, "--discovery-password=secret") as member:
         process = Path(f"/proc/{member.start().pid}")
         assert (process / "comm").read_text() == "etcd\n"
-        words = (process / "cmdline").read_text().replace("\0", " ").split()
-        assert words == ["etcd", *member.arguments()[2:-1], "--discovery-password=********"]
+        args = (process / "cmdline").read_text().replace("\0", " ").split()
+        assert args == ["etcd", *member.arguments()[2:-1], "--discovery-password=********"]
         assert "PYTHONPATH=" in (process / "environ").read_text()
         for command in (["pidof", "etcd"], ["pgrep", "-x", "etcd"]):
             if shutil.which(command[0]):
@@ -138,18 +138,18 @@ def test_a_restore_logs_the_members_that_it_adds(tmp_path: Path) -> None:
         save = ["--endpoints", member.start().client_url, "snapshot", "save", file]
         subprocess.run([sys.executable, "-m", "etcdpy.cli.etcdctl", *save], check=True)
     # The IDs are those of etcdutl 3.5.30.
-    words = [
+    args = [
         "snapshot",
         "restore",
         file,
         "--name=a",
         "--initial-advertise-peer-urls=http://127.0.0.1:1",
     ]
-    words.append("--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2")
-    log = run([*words, "--data-dir=plain"], {}, b"", str(tmp_path))[2].decode()
+    args.append("--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2")
+    log = run([*args, "--data-dir=plain"], {}, b"", str(tmp_path))[2].decode()
     assert "added member 43ccf13c9d84d8d2 [http://127.0.0.1:2] to cluster 3d93f952f49292c8" in log
     assert "added member 58a88bf978398f80 [http://127.0.0.1:1]" in log
-    _, lines = run_to_end(Kind.ETCDPY, tmp_path, *words, "--data-dir=json", "--logger=zap")
+    _, lines = run_to_end(Kind.ETCDPY, tmp_path, *args, "--data-dir=json", "--logger=zap")
     added = [line for line in map(json.loads, lines) if line["msg"] == "added member"]
     assert [line["added-peer-id"] for line in added] == ["43ccf13c9d84d8d2", "58a88bf978398f80"]
 

@@ -20,7 +20,7 @@ def run_pytest(directory: Path, *options: str, python: Path | None = None, **var
     if python is None:
         environment |= {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
         options += ("-p", "etcdpy_pytest")
-    done = subprocess.run(
+    result = subprocess.run(
         [python or sys.executable, "-m", "pytest", *STRICT, *options],
         cwd=directory,
         env=environment | variables,
@@ -28,8 +28,8 @@ def run_pytest(directory: Path, *options: str, python: Path | None = None, **var
         text=True,
         check=False,
     )
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
 
 
 def python_blocks(page: str) -> list[str]:

@@ -57,9 +57,9 @@ def test_a_mock_of_aiohttp_is_named_in_the_error(etcd_cluster):
 @pytest.mark.soak
 @pytest.mark.parametrize("library", GREEN)
 def test_with_green_threads_server_raises_and_etcd_uses_a_child_process(library: str) -> None:
-    done = run_python(GREEN[library] + SERVES)
-    assert done.returncode == 0, done.stderr
-    error, value = done.stdout.splitlines()
+    result = run_python(GREEN[library] + SERVES)
+    assert result.returncode == 0, result.stderr
+    error, value = result.stdout.splitlines()
     assert library in error
     assert "process=True" in error
     assert value == "b'1'"

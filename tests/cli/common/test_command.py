@@ -13,29 +13,29 @@ FLAGS = {
 }
 
 
-def invoke(words, action=lambda invocation: 0):
+def invoke(args, action=lambda invocation: 0):
     command = Command("do it", "SOURCE", "About.", "x", FLAGS, action, takes_member_flags=True)
-    return run(command, words.split(), lambda line: line.values)
+    return run(command, args.split(), lambda line: line.values)
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         "do it source --path a --path=b --dry-run --name n -data-dir=d",
         "do it --name n --path a --dry-run source --data-dir d --path b",
         "do it --data-dir d --path a --name=n --path b --dry-run=true source",
     ],
 )
-def test_the_argument_and_both_kinds_of_flags_come_in_any_order(words):
+def test_the_argument_and_both_kinds_of_flags_come_in_any_order(args):
     seen = []
-    invoke(words, seen.append)
+    invoke(args, seen.append)
     assert seen[0].argument == "source"
     assert seen[0].values == {"count": 7, "path": ("a", "b"), "dry-run": True}
     assert seen[0].load_config() == {"name": "n", "data-dir": "d"}
 
 
 @pytest.mark.parametrize(
-    ("words", "message"),
+    ("args", "message"),
     [
         ("do", "expected: etcdpy do it SOURCE"),
         ("do it", "needs one argument"),
@@ -45,8 +45,8 @@ def test_the_argument_and_both_kinds_of_flags_come_in_any_order(words):
         ("do it a --nonsense", "not defined: -nonsense"),
     ],
 )
-def test_a_bad_command_line_exits_with_2(words, message, capsys):
-    assert invoke(words) == 2
+def test_a_bad_command_line_exits_with_2(args, message, capsys):
+    assert invoke(args) == 2
     assert message in capsys.readouterr().err
 
 

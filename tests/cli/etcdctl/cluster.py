@@ -25,22 +25,22 @@ class Etcdctl:
     def __init__(self, member: Member) -> None:
         self.member = member
 
-    def __call__(self, *words: str, code: int = 0) -> str:
+    def __call__(self, *args: str, code: int = 0) -> str:
         """Run a command and check its exit code. Return its stdout, or its stderr if it failed."""
-        ended, out, err = self.run(*words)
+        ended, out, err = self.run(*args)
         assert ended == code, err
         return err.decode() if code else out.decode("utf-8", "surrogateescape")
 
-    def run(self, *words: str) -> tuple[int, bytes, bytes]:
+    def run(self, *args: str) -> tuple[int, bytes, bytes]:
         """Run a command, and return its exit code and output."""
         environment = {"ETCDCTL_ENDPOINTS": self.member.client_url, "PATH": os.environ["PATH"]}
-        done = run(words, environment, b"", "/")
+        done = run(args, environment, b"", "/")
         gc.collect()  # otherwise a later test is blamed for the socket left open
         return done
 
-    def json(self, *words: str) -> Any:
+    def json(self, *args: str) -> Any:
         """Run a command with JSON output, and return the parsed value."""
-        return json.loads(self(*words))
+        return json.loads(self(*args))
 
 
 def started(kind: Kind, factory: pytest.TempPathFactory) -> Iterator[Etcdctl]:

@@ -16,7 +16,7 @@ _STREAMS = ("stdin", "stdout", "stderr")
 
 
 def run(
-    words: Sequence[str],
+    args: Sequence[str],
     environment: Mapping[str, str],
     stdin: bytes,
     directory: str,
@@ -31,7 +31,7 @@ def run(
         try:
             with (
                 _streams(given, out, err),
-                patch.object(sys, "argv", ["etcdctl", *words]),
+                patch.object(sys, "argv", ["etcdctl", *args]),
                 patch.dict(os.environ, environment, clear=True),
             ):
                 code = main()

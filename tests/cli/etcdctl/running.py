@@ -30,11 +30,11 @@ BOTH = pytest.mark.parametrize("program", [pytest.param(OURS, id="etcdpy"), ETCD
 class Running:
     """The process and its output so far.  It is killed with its children at the end of `with`."""
 
-    def __init__(self, program, endpoints, *words, api="3", ignores_sigint=False):
+    def __init__(self, program, endpoints, *args, api="3", ignores_sigint=False):
         self._files = [tempfile.TemporaryFile() for _ in range(2)]  # noqa: SIM115
         shell = ["sh", "-c", 'trap "" INT; exec "$@"', "sh"] if ignores_sigint else []
         self.process = subprocess.Popen(
-            [*shell, *program, f"--endpoints={','.join(endpoints)}", *words],
+            [*shell, *program, f"--endpoints={','.join(endpoints)}", *args],
             env={**os.environ, "ETCDCTL_API": api},
             stdin=subprocess.DEVNULL,
             stdout=self._files[0],

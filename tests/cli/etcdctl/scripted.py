@@ -47,9 +47,9 @@ class Scripted(grpc.GenericRpcHandler):
 
         return grpc.stream_stream_rpc_method_handler(respond)
 
-    def ctl(self, *words: str, stdin: bytes = b"") -> tuple[int, str, str]:
+    def ctl(self, *args: str, stdin: bytes = b"") -> tuple[int, str, str]:
         """Run etcdctl against this server; return its exit code, stdout and stderr."""
-        code, out, err = run(words, {"ETCDCTL_ENDPOINTS": self.address}, stdin, "/")
+        code, out, err = run(args, {"ETCDCTL_ENDPOINTS": self.address}, stdin, "/")
         gc.collect()  # closes the socket, which a command leaves to the end of its process
         return code, out.decode(), err.decode()
 

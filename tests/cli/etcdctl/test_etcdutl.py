@@ -65,23 +65,23 @@ def data_dir(database: Path, tmp_path: Path) -> Path:
 
 def test_the_hash_of_a_snapshot_is_the_hash_of_its_server(ctl: Etcdctl, tmp_path: Path) -> None:
     lease, file = ctl("lease", "grant", "600").split()[1], tmp_path / "db"
-    for words in ("put a 1", "put b 1", "put a 2", "del b", f"put c 1 --lease={lease}", "del a"):
-        ctl(*words.split())
+    for args in ("put a 1", "put b 1", "put a 2", "del b", f"put c 1 --lease={lease}", "del a"):
+        ctl(*args.split())
     for compacted in (-1, 5):
         if compacted > 0:
             ctl("compaction", "--physical", str(compacted))
         ctl("snapshot", "save", str(file))
-        for asked, hashed in ((0, 7), (6, 6)):
-            checksum = ctl("endpoint", "hashkv", f"--rev={asked}").split()[-1]
+        for requested, hashed in ((0, 7), (6, 6)):
+            checksum = ctl("endpoint", "hashkv", f"--rev={requested}").split()[-1]
             shown = f"{checksum}, {hashed}, {compacted}\n"
-            assert etcdutl("hashkv", file, "--rev", asked) == (0, shown, "")
+            assert etcdutl("hashkv", file, "--rev", requested) == (0, shown, "")
     found = json.loads(etcdutl("hashkv", file, "--rev=6", "-w", "json")[1])
     assert found == {"hash": int(checksum), "hashRevision": 6, "compactRevision": 5}
     assert '"Hash revision" : 7\n' in etcdutl("hashkv", file, "-w", "fields")[1]
     assert "| COMPACT REVISION |" in etcdutl("hashkv", file, "-w", "table")[1]
-    for asked, reason in ((4, "has been compacted"), (8, "is a future revision")):
+    for requested, reason in ((4, "has been compacted"), (8, "is a future revision")):
         error = f"Error: mvcc: required revision {reason}\n"
-        assert etcdutl("hashkv", file, "--rev", asked) == (1, "", error)
+        assert etcdutl("hashkv", file, "--rev", requested) == (1, "", error)
 
 
 def test_hashkv_names_what_is_wrong_with_its_input(database: Path, tmp_path: Path) -> None:
@@ -92,22 +92,22 @@ def test_hashkv_names_what_is_wrong_with_its_input(database: Path, tmp_path: Pat
 
 
 def test_the_storage_version_is_in_json_and_fields_but_adds_no_column(database: Path) -> None:
-    words = ("snapshot", "status", database)
-    assert json.loads(etcdutl(*words, "--write-out", "json")[1])["version"] == "3.6.0"
-    assert etcdutl(*words, "-w", "fields")[1].endswith('"Version" : "3.6.0"\n')
-    assert etcdutl(*words)[1].count(", ") == 3
+    args = ("snapshot", "status", database)
+    assert json.loads(etcdutl(*args, "--write-out", "json")[1])["version"] == "3.6.0"
+    assert etcdutl(*args, "-w", "fields")[1].endswith('"Version" : "3.6.0"\n')
+    assert etcdutl(*args)[1].count(", ") == 3
 
 
 def test_check_v2store_reads_the_snapshot_and_the_log_after_it(tmp_path: Path) -> None:
     log = tmp_path / "log"
     with Member(Kind.ETCDPY, tmp_path, "--wal-dir", str(log), "--snapshot-count=20") as member:
-        words = ("check", "v2store", "--data-dir", member.data_dir, "--wal-dir", log)
+        args = ("check", "v2store", "--data-dir", member.data_dir, "--wal-dir", log)
         Etcdctl(member.start())("put", "v3", "does not count")
         node = member.request("PUT", "/v2/keys/gone", {"value": "1"}).json()["node"]
         member.request("DELETE", f"/v2/keys/gone?prevIndex={node['modifiedIndex']}")
         member.kill()
         before = contents(tmp_path)
-        assert etcdutl(*words) == CLEAN
+        assert etcdutl(*args) == CLEAN
         assert contents(tmp_path) == before
 
         member.start().request("PUT", "/v2/keys/_hidden/key", {"value": "1"})
@@ -117,13 +117,13 @@ def test_check_v2store_reads_the_snapshot_and_the_log_after_it(tmp_path: Path) -
             lambda: any(member.data_dir.glob("member/snapshots/*.snapshot")), 20.0, "a snapshot"
         )
         member.stop()
-        assert etcdutl(*words) == (1, "", f"{CUSTOM}It holds v2 keys.\n")
+        assert etcdutl(*args) == (1, "", f"{CUSTOM}It holds v2 keys.\n")
 
         member.start().request("DELETE", "/v2/keys/_hidden?recursive=true")
         flags = ["--endpoints", member.client_url]
         assert run([*flags, "role", "add", "last"], {}, b"", "/", main=v2.main)[0] == 0
         member.kill()  # no later entry has recorded that the last one is committed
-        assert etcdutl(*words) == (1, "", f"{CUSTOM}It holds v2 roles.\n")
+        assert etcdutl(*args) == (1, "", f"{CUSTOM}It holds v2 roles.\n")
 
 
 @pytest.mark.live
@@ -136,13 +136,13 @@ def test_check_v2store_prints_the_same_as_the_real_etcdutl(tmp_path: Path, has_k
         for _ in range(4 * has_key):
             member.request("PUT", "/v2/keys/a", {"value": "1"})
         member.stop()
-    words = ["check", "v2store", "--data-dir", str(member.data_dir)]
+    args = ["check", "v2store", "--data-dir", str(member.data_dir)]
     real = subprocess.run(
-        [find_original("etcdutl"), *words], capture_output=True, text=True, check=False
+        [find_original("etcdutl"), *args], capture_output=True, text=True, check=False
     )
     assert (real.returncode, real.stdout) == ((1, "") if has_key else CLEAN[:2])
     assert real.stderr.endswith(CUSTOM) == has_key
-    assert "use the etcdutl that comes with etcd" in etcdutl(*words)[2]
+    assert "use the etcdutl that comes with etcd" in etcdutl(*args)[2]
 
 
 def test_a_restored_directory_has_no_v2_content(data_dir: Path) -> None:
@@ -151,13 +151,13 @@ def test_a_restored_directory_has_no_v2_content(data_dir: Path) -> None:
 
 
 def test_migrate_explains_that_it_does_not_apply_and_changes_nothing(data_dir: Path) -> None:
-    before, words = contents(data_dir), ("migrate", "--data-dir", data_dir)
-    code, _, err = etcdutl(*words, "--target-version", "3.5", "--force")
+    before, args = contents(data_dir), ("migrate", "--data-dir", data_dir)
+    code, _, err = etcdutl(*args, "--target-version", "3.5", "--force")
     assert code == 1
     assert f"migrate does not apply to {data_dir}, even with --force" in err
     assert "To move to etcd 3.5, run `etcdctl snapshot save`" in err
     assert contents(data_dir) == before
-    assert etcdutl(*words, "--target-version=3.5.0")[0] == 128
+    assert etcdutl(*args, "--target-version=3.5.0")[0] == 128
     assert 'required flag(s) "data-dir", "target-version" not set' in etcdutl("migrate")[2]
 
 
@@ -191,13 +191,13 @@ def test_a_lock_is_awaited_until_the_timeout(
 ) -> None:
     database = data_dir.with_name("db")
     if command in ("hashkv", "snapshot status"):
-        holder, words = database.open("rb"), [database]
+        holder, args = database.open("rb"), [database]
         fcntl.flock(holder, fcntl.LOCK_EX)  # as a running etcd does
     else:
-        holder, words = DataDir.open(OsFiles(), str(data_dir)), ["--data-dir", data_dir]
-        words += ["--backup-dir", data_dir.with_name("copy")] if command == "backup" else []
+        holder, args = DataDir.open(OsFiles(), str(data_dir)), ["--data-dir", data_dir]
+        args += ["--backup-dir", data_dir.with_name("copy")] if command == "backup" else []
     with patch.object(file_lock, "time", Clock(release_s, holder.close)) as clock:
-        found, _, err = etcdutl(*command.split(), *words, *flags.split())
+        found, _, err = etcdutl(*command.split(), *args, *flags.split())
     if code:
         holder.close()
     assert (found, round(clock.now_s), "lock" in err) == (code, waited_s, bool(code))
@@ -206,10 +206,10 @@ def test_a_lock_is_awaited_until_the_timeout(
 @pytest.mark.parametrize("main", [utl.main, v2.main])
 def test_a_backup_puts_its_files_where_the_flags_say(main: object, data_dir: Path) -> None:
     first, log, second = (str(data_dir.with_name(name)) for name in ("first", "log", "second"))
-    words = ["backup", "--data-dir", str(data_dir), "--backup-dir", first, "--backup-wal-dir", log]
-    assert run([*words, "--with-v3"], {}, b"", "/", main=main) == (0, b"", b"")
-    words = ["backup", "--data-dir", first, "--wal-dir", log, "--backup-dir", second]
-    code, _, err = run([*words, "--with-v3=false"], {}, b"", "/", main=main)
+    args = ["backup", "--data-dir", str(data_dir), "--backup-dir", first, "--backup-wal-dir", log]
+    assert run([*args, "--with-v3"], {}, b"", "/", main=main) == (0, b"", b"")
+    args = ["backup", "--data-dir", first, "--wal-dir", log, "--backup-dir", second]
+    code, _, err = run([*args, "--with-v3=false"], {}, b"", "/", main=main)
     assert (code, err.startswith(b"Warning: --with-v3=false has no effect")) == (0, True)
     (copy,), (original,) = (Path(top).glob("member/log/*.segment") for top in (second, data_dir))
     assert copy.read_bytes() == original.read_bytes()
@@ -219,8 +219,8 @@ def test_a_restore_creates_the_cluster_that_its_flags_describe(database: Path) -
     def restore(name: str, *flags: str) -> tuple[int, bytes]:
         """Return the exit code, and the member and cluster ids that the directory has."""
         path = database.with_name(name)
-        words = ("snapshot", "restore", database, "--skip-hash-check", "--data-dir", path)
-        if code := etcdutl(*words, *flags)[0]:
+        args = ("snapshot", "restore", database, "--skip-hash-check", "--data-dir", path)
+        if code := etcdutl(*args, *flags)[0]:
             return code, b""
         data_dir = DataDir.open(OsFiles(), str(path))
         with closing(data_dir), closing((found := Storage.recover(data_dir)).storage):
@@ -246,14 +246,14 @@ def test_completion_leaves_descriptions_out(shell: str) -> None:
 
 
 def test_a_memory_map_size_only_warns(database: Path, tmp_path: Path) -> None:
-    words = ("snapshot", "restore", database, "--skip-hash-check", "--data-dir", tmp_path / "d")
-    code, _, err = etcdutl(*words, "--initial-memory-map-size=1024")
+    args = ("snapshot", "restore", database, "--skip-hash-check", "--data-dir", tmp_path / "d")
+    code, _, err = etcdutl(*args, "--initial-memory-map-size=1024")
     assert (code, err.startswith("Warning: --initial-memory-map-size has no effect")) == (0, True)
 
 
 @pytest.mark.parametrize("flags", ["--bump-revision=-1", f"--bump-revision={2**63 - 1}"])
 def test_a_bump_out_of_range_is_rejected(database: Path, tmp_path: Path, flags: str) -> None:
-    words = ("snapshot", "restore", database, "--skip-hash-check", "--data-dir", tmp_path / "d")
-    code, _, err = etcdutl(*words, flags, f"--mark-compacted={'=-' not in flags}")
+    args = ("snapshot", "restore", database, "--skip-hash-check", "--data-dir", tmp_path / "d")
+    code, _, err = etcdutl(*args, flags, f"--mark-compacted={'=-' not in flags}")
     assert (code, "--bump-revision must be from 0 to" in err) == (1, True)
     assert not (tmp_path / "d").exists()

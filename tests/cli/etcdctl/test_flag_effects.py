@@ -51,7 +51,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
 
 
 @pytest.mark.parametrize(
-    ("words", "method"),
+    ("args", "method"),
     [
         ("txn", "KV/Txn"),
         ("user add ann:pw", "Auth/UserAdd"),
@@ -65,9 +65,9 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Files:
         ("lease keep-alive --once 1", "Lease/LeaseKeepAlive"),
     ],
 )
-def test_a_given_timeout_ends_a_command_that_has_none_by_default(words: str, method: str) -> None:
+def test_a_given_timeout_ends_a_command_that_has_none_by_default(args: str, method: str) -> None:
     with scripted({method: [HANG]}) as server:
-        code, _, err = server.ctl(*words.split(), "--command-timeout=100ms", stdin=b"\n\n\n")
+        code, _, err = server.ctl(*args.split(), "--command-timeout=100ms", stdin=b"\n\n\n")
     assert code != 0
     assert "context deadline exceeded" in err
 
@@ -95,19 +95,19 @@ def test_endpoints_come_from_srv_records(ctl: Etcdctl, monkeypatch: pytest.Monke
         ]
 
     monkeypatch.setattr(discovery, "resolver", SimpleNamespace(resolve=resolve))
-    words = ("endpoint", "status", "--discovery-srv=ex.test")
+    args = ("endpoint", "status", "--discovery-srv=ex.test")
     found, given = f"http://localhost:{ctl.member.client_port}", ctl.member.client_url
-    assert ctl(*words, "--discovery-srv-name=blue").startswith(f"{found},")
-    assert ctl(*words).startswith(f"{given},")
-    _, out, err = ctl.run(*words, "--discovery-srv-name=blue", "--insecure-discovery=false")
+    assert ctl(*args, "--discovery-srv-name=blue").startswith(f"{found},")
+    assert ctl(*args).startswith(f"{given},")
+    _, out, err = ctl.run(*args, "--discovery-srv-name=blue", "--insecure-discovery=false")
     assert out.decode().startswith(f"{given},")
     assert err.decode() == f'ignoring discovered insecure endpoint "{found}"\n'
 
 
 @pytest.mark.soak
 def test_a_watch_shows_progress_notifications(ctl: Etcdctl) -> None:
-    words = ["watch", "k", "--progress-notify", "--endpoints", ctl.member.client_url]
-    command = tied_to_parent([sys.executable, "-m", "etcdpy.cli.etcdctl", *words])
+    args = ["watch", "k", "--progress-notify", "--endpoints", ctl.member.client_url]
+    command = tied_to_parent([sys.executable, "-m", "etcdpy.cli.etcdctl", *args])
     with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
         line = process.stdout.readline()
         process.send_signal(signal.SIGKILL)
@@ -152,8 +152,8 @@ def test_another_cluster_token_gives_a_restore_another_cluster_id(
     ctl("snapshot", "save", f"{tmp_path}/db")
     identities = []
     for number, token in enumerate("aab"):
-        words = ["snapshot", "restore", "db", f"--data-dir={number}"]
-        assert run([*words, f"--initial-cluster-token={token}"], {}, b"", str(tmp_path))[0] == 0
+        args = ["snapshot", "restore", "db", f"--data-dir={number}"]
+        assert run([*args, f"--initial-cluster-token={token}"], {}, b"", str(tmp_path))[0] == 0
         data_dir = DataDir.open(OsFiles(), f"{tmp_path}/{number}")
         with closing(data_dir), closing((found := Storage.recover(data_dir)).storage):
             identities.append(found.metadata)
@@ -186,7 +186,7 @@ def test_a_mirror_authenticates_to_its_destination(files: Files) -> None:
 def test_a_mirror_can_require_tls_with_the_system_authorities(files: Files) -> None:
     with scripted(SOURCE) as source, scripted(DESTINATION, files) as there:
         variables = {"SSL_CERT_FILE": str(files.authority.path)}
-        words = ["make-mirror", "--dest-insecure-transport=false", there.address]
-        assert run([*words, "--endpoints", source.address], variables, b"", "/")[0] == 5
+        args = ["make-mirror", "--dest-insecure-transport=false", there.address]
+        assert run([*args, "--endpoints", source.address], variables, b"", "/")[0] == 5
         gc.collect()
     assert len(there.requests["KV/Txn"]) == 1

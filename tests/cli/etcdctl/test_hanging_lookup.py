@@ -29,22 +29,22 @@ def healthy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         yield f"http://healthy.test:{member.start().client_port}"
 
 
-def run(names: NameServer, *words: str) -> subprocess.CompletedProcess[str]:
-    command = names.private(sys.executable, *words)
+def run(names: NameServer, *args: str) -> subprocess.CompletedProcess[str]:
+    command = names.private(sys.executable, *args)
     return subprocess.run(command, check=False, capture_output=True, text=True, timeout=DEADLINE_S)
 
 
 def test_etcdctl_uses_the_healthy_endpoint(names: NameServer, healthy: str) -> None:
     flags = (f"--endpoints={HANGS},{healthy}", "--command-timeout=20s")
-    done = run(names, "-m", "etcdpy.cli.etcdctl", *flags, "put", "a", "b")
-    assert (done.stdout, done.stderr) == ("OK\n", "")
+    result = run(names, "-m", "etcdpy.cli.etcdctl", *flags, "put", "a", "b")
+    assert (result.stdout, result.stderr) == ("OK\n", "")
 
 
 def test_etcdctl_times_out_and_names_the_lookup(names: NameServer) -> None:
     flags = (f"--endpoints={HANGS}", "--command-timeout=100ms")
-    done = run(names, "-m", "etcdpy.cli.etcdctl", *flags, "get", "a")
-    assert done.returncode != 0
-    assert f"{HANGS}: the DNS lookup of hangs.test timed out" in done.stderr
+    result = run(names, "-m", "etcdpy.cli.etcdctl", *flags, "get", "a")
+    assert result.returncode != 0
+    assert f"{HANGS}: the DNS lookup of hangs.test timed out" in result.stderr
 
 
 @pytest.mark.parametrize(
@@ -60,8 +60,8 @@ def test_etcdctl_times_out_and_names_the_lookup(names: NameServer) -> None:
 def test_a_python_client_uses_the_healthy_endpoint_and_exits(
     names: NameServer, healthy: str, program: str
 ) -> None:
-    done = run(names, "-c", f"import asyncio, sys, etcdpy\n{program}", HANGS, healthy)
-    assert (done.returncode, done.stderr) == (0, "")
+    result = run(names, "-c", f"import asyncio, sys, etcdpy\n{program}", HANGS, healthy)
+    assert (result.returncode, result.stderr) == (0, "")
 
 
 def test_the_v2_etcdctl_moves_on_to_the_healthy_endpoint(names: NameServer, healthy: str) -> None:
@@ -89,5 +89,5 @@ def test_a_member_reaches_a_peer_while_the_lookups_of_others_hang(
                 assert await client.find(sys.argv[1] + "/version", 20, 1000)
         uvloop.run(main())
     """
-    done = run(names, "-c", program, healthy)
-    assert (done.returncode, done.stderr) == (0, "")
+    result = run(names, "-c", program, healthy)
+    assert (result.returncode, result.stderr) == (0, "")

@@ -38,8 +38,8 @@ def command_lines(example: str) -> Iterator[tuple[str, list[str]]]:
     for line in re.sub(r"echo '[^']*' \| ", "", example).splitlines():
         if not line.startswith("#"):
             (program,) = (name for name in PROGRAMS if line.startswith(f"{name} "))
-            words = shlex.split(line.removeprefix(program))
-            yield program, list(takewhile(lambda word: word not in ("<", ">", ">>", "|"), words))
+            args = shlex.split(line.removeprefix(program))
+            yield program, list(takewhile(lambda word: word not in ("<", ">", ">>", "|"), args))
 
 
 @each_program
@@ -70,9 +70,9 @@ def test_each_example_parses_and_reaches_its_command(
     monkeypatch.setattr(etcdutl, "_load_handler", record)
     monkeypatch.setattr(v2, "load_handler", record)
     for name, example in PROGRAMS[program][2].items():
-        for used, words in command_lines(example):
+        for used, args in command_lines(example):
             module, commands, _ = PROGRAMS[used]
-            assert run(words, {}, b"", "/", module.main) == (0, b"", b""), words
+            assert run(args, {}, b"", "/", module.main) == (0, b"", b""), args
         # Earlier lines may prepare for the command; the last one runs it.
         handlers = {command.name: command.handler for command in commands}
         assert not name or reached[-1] == handlers[name]

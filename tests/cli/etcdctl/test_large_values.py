@@ -129,8 +129,8 @@ def test_a_member_that_starts_in_a_directory_without_a_lock_is_noticed(source, t
 
 def test_a_truncated_index_is_named_and_repaired(source, tmp_path: Path) -> None:
     with side(Kind.ETCDPY, tmp_path) as restored:
-        words = ("snapshot", "restore", source[0].directory / "backup.db")
-        assert etcdutl(*words, "--data-dir", restored.data_dir)[0] == 0
+        args = ("snapshot", "restore", source[0].directory / "backup.db")
+        assert etcdutl(*args, "--data-dir", restored.data_dir)[0] == 0
         (index,) = restored.data_dir.glob("member/versions/*.index")
         index.write_bytes(index.read_bytes()[:-1])
         assert state_of(restored.start()) == source[1]
@@ -138,7 +138,7 @@ def test_a_truncated_index_is_named_and_repaired(source, tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         ("hashkv",),
         ("snapshot", "status"),
@@ -147,18 +147,18 @@ def test_a_truncated_index_is_named_and_repaired(source, tmp_path: Path) -> None
     ],
     ids=" ".join,
 )
-def test_memory_does_not_grow_with_the_values(words: tuple[str, ...], tmp_path: Path) -> None:
+def test_memory_does_not_grow_with_the_values(args: tuple[str, ...], tmp_path: Path) -> None:
     """The keys have a lease that is missing, which makes a restore read the file again."""
     path, items = tmp_path / "db", []
     for at in range(2, 102):
         kv = encode_kv(b"%d" % at, bytes(200_000), created=at, modified=at, version=1, lease=at % 2)
         items.append((at.to_bytes(8) + b"_" + bytes(8), strip_tag_and_length(kv)))
     path.write_bytes(write({b"key": items}))
-    flags = ("--skip-hash-check", "--data-dir", tmp_path / "data") if "restore" in words else ()
-    etcdutl(*words, tmp_path / "missing", *flags)  # imports the command's modules
+    flags = ("--skip-hash-check", "--data-dir", tmp_path / "data") if "restore" in args else ()
+    etcdutl(*args, tmp_path / "missing", *flags)  # imports the command's modules
     tracemalloc.start()
     try:
-        assert etcdutl(*words, path, *flags)[0] == 0
+        assert etcdutl(*args, path, *flags)[0] == 0
         assert tracemalloc.get_traced_memory()[1] < 10_000_000
     finally:
         tracemalloc.stop()

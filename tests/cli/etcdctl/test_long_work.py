@@ -33,18 +33,18 @@ def member(
         yield one.start()
 
 
-def ctl(member: Member, *words: str) -> bytes:
+def ctl(member: Member, *args: str) -> bytes:
     variables = {"ETCDCTL_ENDPOINTS": member.client_url}
-    code, out, err = run(words, variables, b"", "/")
+    code, out, err = run(args, variables, b"", "/")
     gc.collect()
     assert code == 0, err
     return out
 
 
-def run_until(member: Member, state: Path, revision: int, *words: str) -> bytes:
+def run_until(member: Member, state: Path, revision: int, *args: str) -> bytes:
     """Run a command until its state file reaches `revision`, and return its output."""
     process = subprocess.Popen(
-        [sys.executable, "-m", "etcdpy.cli.etcdctl", *words, "--state", str(state)],
+        [sys.executable, "-m", "etcdpy.cli.etcdctl", *args, "--state", str(state)],
         env={**os.environ, "ETCDCTL_ENDPOINTS": member.client_url},
         stdout=subprocess.PIPE,
     )
@@ -53,7 +53,7 @@ def run_until(member: Member, state: Path, revision: int, *words: str) -> bytes:
         return state.exists() and json.loads(state.read_text())["revision"] >= revision
 
     try:
-        wait_until(has_reached, 20.0, f"{words} at revision {revision}")
+        wait_until(has_reached, 20.0, f"{args} at revision {revision}")
     finally:
         process.send_signal(signal.SIGINT)
         out, _ = process.communicate()
@@ -66,13 +66,13 @@ def revision_of(member: Member) -> int:
 
 
 def test_a_watch_resumes_where_it_stopped(member: Member, tmp_path: Path) -> None:
-    state, words = tmp_path / "state", ("watch", "--prefix", "w/")
-    assert run_until(member, state, revision_of(member), *words) == b""
+    state, args = tmp_path / "state", ("watch", "--prefix", "w/")
+    assert run_until(member, state, revision_of(member), *args) == b""
     for key in ("w/1", "w/2"):
         ctl(member, "put", key, "v")
-    assert run_until(member, state, revision_of(member), *words) == b"PUT\nw/1\nv\nPUT\nw/2\nv\n"
+    assert run_until(member, state, revision_of(member), *args) == b"PUT\nw/1\nv\nPUT\nw/2\nv\n"
     ctl(member, "del", "w/1")
-    assert run_until(member, state, revision_of(member), *words) == b"DELETE\nw/1\n\n"
+    assert run_until(member, state, revision_of(member), *args) == b"DELETE\nw/1\n\n"
     code, _, err = run(["watch", "q", f"--state={state}"], {}, b"", "/")
     assert (code, b"was saved for a different key range: w/" in err) == (1, True)
 
@@ -81,12 +81,12 @@ def test_a_mirror_deletes_what_was_deleted_while_it_was_down(
     member: Member, tmp_path: Path
 ) -> None:
     state = tmp_path / "state"
-    words = ("make-mirror", "--prefix", "m/", "--dest-prefix", "copy/", member.client_url)
+    args = ("make-mirror", "--prefix", "m/", "--dest-prefix", "copy/", member.client_url)
     for key in ("m/1", "m/2"):
         ctl(member, "put", key, "v")
-    run_until(member, state, revision_of(member), *words)
+    run_until(member, state, revision_of(member), *args)
     ctl(member, "del", "m/1")
-    run_until(member, state, revision_of(member), *words)
+    run_until(member, state, revision_of(member), *args)
     assert ctl(member, "get", "--prefix", "copy/") == b"copy/2\nv\n"
 
 
@@ -95,8 +95,8 @@ def test_a_snapshot_is_written_to_a_pipe_but_not_to_a_terminal(
 ) -> None:
     (tmp_path / "db").write_bytes(ctl(member, "snapshot", "save", "-"))
     assert ctl(member, "snapshot", "status", str(tmp_path / "db")).count(b", ") == 3
-    words, variables = ("snapshot", "save", "-"), {"ETCDCTL_ENDPOINTS": member.client_url}
-    assert "cannot write a snapshot to a terminal" in run_on_terminal(words, variables)[1]
+    args, variables = ("snapshot", "save", "-"), {"ETCDCTL_ENDPOINTS": member.client_url}
+    assert "cannot write a snapshot to a terminal" in run_on_terminal(args, variables)[1]
 
 
 @pytest.mark.parametrize(

@@ -86,7 +86,7 @@ def test_an_empty_filter_is_rejected(ours: Etcdctl) -> None:
 
 
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         "--prefix m/",
         "--prefix m/ -w json",
@@ -100,8 +100,8 @@ def test_an_empty_filter_is_rejected(ours: Etcdctl) -> None:
         "none -w json",
     ],
 )
-def test_a_stream_is_printed_as_one_response(ours: Etcdctl, words: str) -> None:
-    assert ours("get", "--stream", *words.split()) == ours("get", *words.split())
+def test_a_stream_is_printed_as_one_response(ours: Etcdctl, args: str) -> None:
+    assert ours("get", "--stream", *args.split()) == ours("get", *args.split())
 
 
 def test_a_stream_reports_the_error_of_the_server(ours: Etcdctl) -> None:
@@ -152,10 +152,10 @@ def test_new_status_fields_are_in_json_and_fields_but_add_no_column(ours: Etcdct
 
 
 def test_the_hash_revision_is_in_json_and_fields_but_adds_no_column(ours: Etcdctl) -> None:
-    words = ("endpoint", "hashkv", "--rev=4")
-    assert ours.json(*words, "-w", "json")[0]["HashKV"]["hash_revision"] == 4
-    assert '"HashRevision" : 4\n' in ours(*words, "-w", "fields")
-    assert ours(*words).count(", ") == 1
+    args = ("endpoint", "hashkv", "--rev=4")
+    assert ours.json(*args, "-w", "json")[0]["HashKV"]["hash_revision"] == 4
+    assert '"HashRevision" : 4\n' in ours(*args, "-w", "fields")
+    assert ours(*args).count(", ") == 1
 
 
 @pytest.mark.live
@@ -164,9 +164,9 @@ def test_fields_that_a_server_does_not_send_are_not_printed(real: Etcdctl) -> No
     assert "HashRevision" not in real("endpoint", "hashkv", "-w", "fields")
 
 
-@pytest.mark.parametrize("words", ["validate 3.6", "validate 3.4", "enable 3.6", "cancel"])
-def test_downgrade_explains_that_it_does_not_apply_to_etcdpy(ours: Etcdctl, words: str) -> None:
-    code, out, err = ours.run("downgrade", *words.split())
+@pytest.mark.parametrize("args", ["validate 3.6", "validate 3.4", "enable 3.6", "cancel"])
+def test_downgrade_explains_that_it_does_not_apply_to_etcdpy(ours: Etcdctl, args: str) -> None:
+    code, out, err = ours.run("downgrade", *args.split())
     assert (code, out) == (1, b"")
     assert b"downgrade does not apply to this cluster" in err
     assert b"etcdctl snapshot save" in err
@@ -181,20 +181,20 @@ def test_a_downgrade_of_the_real_etcd_is_validated(real: Etcdctl) -> None:
     assert error == "Error: etcdserver: invalid downgrade target version\n"
 
 
-@pytest.mark.parametrize("words", ["validate 3.5", "enable 3.5", "cancel"])
-def test_a_downgrade_of_etcd_3_6_is_requested(words: str) -> None:
-    action, _, version = words.partition(" ")
+@pytest.mark.parametrize("args", ["validate 3.5", "enable 3.5", "cancel"])
+def test_a_downgrade_of_etcd_3_6_is_requested(args: str) -> None:
+    action, _, version = args.partition(" ")
     with scripted({"Maintenance/Downgrade": [rpc_pb2.DowngradeResponse(version="3.6")]}) as server:
         shown = f"Downgrade {action} success, cluster version 3.6\n"
-        assert server.ctl("downgrade", *words.split()) == (0, shown, "")
-        assert json.loads(server.ctl("downgrade", *words.split(), "-wjson")[1])["version"] == "3.6"
+        assert server.ctl("downgrade", *args.split()) == (0, shown, "")
+        assert json.loads(server.ctl("downgrade", *args.split(), "-wjson")[1])["version"] == "3.6"
     request = rpc_pb2.DowngradeRequest.FromString(server.requests["Maintenance/Downgrade"][0])
     assert request == rpc_pb2.DowngradeRequest(action=action.upper(), version=version)
 
 
-@pytest.mark.parametrize("words", [["enable"], ["enable", ""], ["enable", "3.5", "x"]])
-def test_a_downgrade_needs_one_version(ours: Etcdctl, words: list[str]) -> None:
-    assert ours.run("downgrade", *words)[0] == 128
+@pytest.mark.parametrize("args", [["enable"], ["enable", ""], ["enable", "3.5", "x"]])
+def test_a_downgrade_needs_one_version(ours: Etcdctl, args: list[str]) -> None:
+    assert ours.run("downgrade", *args)[0] == 128
 
 
 def test_options_lists_the_global_flags() -> None:

@@ -43,9 +43,9 @@ STATUS = {("auth", 126), ("auth", 127)}
 ETCDCTL = find_original("etcdctl")
 
 
-def version(program: str, *words: str) -> tuple[int, ...]:
+def version(program: str, *args: str) -> tuple[int, ...]:
     """Return the version of a program, such as (3, 4, 23)."""
-    shown = subprocess.run([program, *words], capture_output=True, text=True, check=True).stdout
+    shown = subprocess.run([program, *args], capture_output=True, text=True, check=True).stdout
     (found,) = re.findall(r"(?:etcdctl version|etcd Version): (\d+)\.(\d+)\.(\d+)", shown)
     return tuple(map(int, found))
 
@@ -55,22 +55,22 @@ def differences(
 ) -> set[tuple[str, int]]:
     """Replay the sessions for this cluster size, and return the steps that differ."""
     urls = ",".join(start(cluster).client_urls)
-    words = ["--check", "--ctl", program, "--edition", expected, "--endpoint", urls]
+    args = ["--check", "--ctl", program, "--edition", expected, "--endpoint", urls]
     if utl:
-        words += ["--utl", utl]
+        args += ["--utl", utl]
     if len(cluster.members) > 1:
-        words += ["--only", "cluster"]
-    done = subprocess.run(
-        [sys.executable, PLAYER, *words],
+        args += ["--only", "cluster"]
+    result = subprocess.run(
+        [sys.executable, PLAYER, *args],
         cwd=ROOT,
         capture_output=True,
         text=True,
         check=False,
     )
-    assert "steps played" in done.stdout, done.stderr
-    print(done.stdout)
+    assert "steps played" in result.stdout, result.stderr
+    print(result.stdout)
     return {
-        (session, int(step)) for session, step in _DIFFERENT.findall(done.stdout)
+        (session, int(step)) for session, step in _DIFFERENT.findall(result.stdout)
     } - TIMING_DEPENDENT
 
 

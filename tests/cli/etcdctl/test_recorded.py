@@ -36,11 +36,11 @@ STEPS = read_steps()
 SESSIONS = list(dict.fromkeys(step["session"] for step in STEPS))
 
 
-def in_process(words: list[str], *rest: object) -> tuple[int, bytes, bytes]:
+def in_process(args: list[str], *rest: object) -> tuple[int, bytes, bytes]:
     """Run a command in this process. Its arguments still start with the program's own."""
-    if words[0] == UTL:
-        return run(words[1:], *rest, main=etcdutl.main)
-    return run(words[len(shlex.split(COMMAND)) :], *rest)
+    if args[0] == UTL:
+        return run(args[1:], *rest, main=etcdutl.main)
+    return run(args[len(shlex.split(COMMAND)) :], *rest)
 
 
 def play(session: str, endpoints: list[str]) -> None:

@@ -18,11 +18,13 @@ def run(line: str, **variables: str) -> subprocess.CompletedProcess[bytes]:
 
 @pytest.mark.parametrize("closed", ["<&-", ">&-", "2>&-", "<&- >&- 2>&-"])
 def test_a_closed_stream_is_treated_as_empty(closed: str) -> None:
-    done = run(f"{ETCDCTL} version {closed}")
+    result = run(f"{ETCDCTL} version {closed}")
     note = "" if "2>" in closed else f"etcdctl: this is the etcdctl of etcdpy {__version__}\n"
-    assert (done.returncode, done.stderr) == (0, note.encode())
+    assert (result.returncode, result.stderr) == (0, note.encode())
 
 
 def test_text_is_utf_8_in_every_locale() -> None:
-    done = run(f"{ETCDCTL} --context é count", PYTHONIOENCODING="latin-1", XDG_CONFIG_HOME="/none")
-    assert b"Error: cannot load context \xc3\xa9: " in done.stderr
+    result = run(
+        f"{ETCDCTL} --context é count", PYTHONIOENCODING="latin-1", XDG_CONFIG_HOME="/none"
+    )
+    assert b"Error: cannot load context \xc3\xa9: " in result.stderr

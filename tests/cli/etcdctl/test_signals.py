@@ -68,12 +68,12 @@ def test_an_observer_exits_with_0(program, ctl, start):
 def test_commands_without_a_clean_up_die_of_the_signal(program, command, ctl, start):
     ctl("put", "a/k", "v")
     lease = ctl("lease", "grant", "60").split()[1]
-    words = {
+    args = {
         "watch": ["--rev=1", "a/k"],
         "lease": ["keep-alive", lease],
         "make-mirror": ["--prefix=a/", "--dest-prefix=b/", ctl.member.client_url],
     }[command]
-    with start(program, command, *words, ignores_sigint=True) as running:
+    with start(program, command, *args, ignores_sigint=True) as running:
         wait_until(lambda: running.out or ctl("get", "b/k"), DEADLINE_S, "it runs")
         running.send(SIGTERM)
         assert running.end() == (-SIGTERM, "")
@@ -84,8 +84,8 @@ def test_an_interrupted_snapshot_leaves_no_file_under_its_name(program, tmp_path
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.settimeout(DEADLINE_S)
         address = f"127.0.0.1:{silent.getsockname()[1]}"
-        words = ("--command-timeout=1m", "snapshot", "save", str(tmp_path / "db"))
-        with Running(program, [address], *words) as saving, silent.accept()[0]:
+        args = ("--command-timeout=1m", "snapshot", "save", str(tmp_path / "db"))
+        with Running(program, [address], *args) as saving, silent.accept()[0]:
             saving.send(SIGTERM)
             assert saving.end()[0] == -SIGTERM
     assert not (tmp_path / "db").exists()

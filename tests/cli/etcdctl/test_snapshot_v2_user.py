@@ -17,8 +17,8 @@ def test_only_a_root_user_of_v2_is_accepted(tmp_path):
     path, audit = tmp_path / "backup.db", tmp_path / "audit.log"
     with Member(Kind.ETCDPY, tmp_path, *FAST_HASHES, f"--audit-log={audit}") as member:
         member.start()
-        for words in ("user add root:two", "user add bob:bob", "auth enable"):
-            succeed(member, *words.split(), api="2")
+        for args in ("user add root:two", "user add bob:bob", "auth enable"):
+            succeed(member, *args.split(), api="2")
         for login in ("root:wrong", "root:", "bob:bob", "nobody:two"):
             code, _, err = etcdctl(member, "snapshot", "save", path, f"--v2-user={login}")
             assert code != 0

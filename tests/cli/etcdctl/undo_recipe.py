@@ -26,7 +26,7 @@ class Operator:
 
     def run(self, command: str, *, code: int = 0) -> str:
         """Run a command, print it with its output, and return the output."""
-        done = subprocess.run(
+        result = subprocess.run(
             ["sh", "-c", command],
             cwd=self._directory,
             env=self._environment,
@@ -36,9 +36,9 @@ class Operator:
             check=False,
             timeout=DEADLINE_S,
         )
-        print(f"$ {command.strip()}\n{done.stderr}{done.stdout}")
-        assert done.returncode == code, done.stderr
-        return done.stdout + (done.stderr if code else "")
+        print(f"$ {command.strip()}\n{result.stderr}{result.stdout}")
+        assert result.returncode == code, result.stderr
+        return result.stdout + (result.stderr if code else "")
 
     def delete_prefix(self) -> int:
         """Make the mistake; return its revision."""

@@ -35,7 +35,7 @@ class Outcome(NamedTuple):
 
 
 def run_import(source: Path, new: Path, *flags: str) -> Outcome:
-    words = ["import", str(source), "--data-dir", str(new), *flags]
+    args = ["import", str(source), "--data-dir", str(new), *flags]
     with (
         redirect_stdout(io.StringIO()) as out,
         redirect_stderr(io.StringIO()) as err,
@@ -43,7 +43,7 @@ def run_import(source: Path, new: Path, *flags: str) -> Outcome:
         mock.patch.object(main.log_outputs, "setup"),  # and so do the loggers
         mock.patch.object(progress, "INTERVAL_S", math.inf),  # a slow step would write to stderr
     ):
-        code = command.run(COMMAND, words, partial(main._load, environ={}))
+        code = command.run(COMMAND, args, partial(main._load, environ={}))
     return Outcome(code, out.getvalue(), err.getvalue())
 
 

@@ -272,12 +272,12 @@ def test_a_damaged_page_is_named_and_the_import_can_be_repeated(old, new):
 
 @pytest.mark.soak
 def test_a_mutated_database_never_causes_a_traceback(old, new):
-    path, chance = old / "member/snap/db", random.Random(1)
+    path, rng = old / "member/snap/db", random.Random(1)
     whole = path.read_bytes()
     used = [offset for offset, byte in enumerate(whole) if byte and offset >= 8192]
     for _ in range(400):
         damaged = bytearray(whole)
-        damaged[chance.choice(used)] = chance.randrange(256)
+        damaged[rng.choice(used)] = rng.randrange(256)
         path.write_bytes(damaged)
         outcome = run_import(old, new)
         assert outcome.code == 0 or str(old) in outcome.err, outcome.err

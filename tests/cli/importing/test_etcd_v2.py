@@ -39,25 +39,25 @@ class Source(NamedTuple):
     entries: list[dict[int, Any]]
 
 
-def write_randomly(member: Member, chance: random.Random, count: int) -> None:
+def write_randomly(member: Member, rng: random.Random, count: int) -> None:
     with member.connect() as connection:
         index = 0
         for _ in range(count):
             options = {
-                "value": chance.choice(["", "x", "y", "%22%5C%0A%E2%80%A8"]),
+                "value": rng.choice(["", "x", "y", "%22%5C%0A%E2%80%A8"]),
                 "dir": "true",
                 "recursive": "true",
                 "ttl": "1000",
                 "refresh": "true",
-                "prevExist": chance.choice(["true", "false"]),
+                "prevExist": rng.choice(["true", "false"]),
                 "prevValue": "x",
-                "prevIndex": str(max(1, index - chance.randrange(3))),
+                "prevIndex": str(max(1, index - rng.randrange(3))),
             }
-            chosen = chance.sample(sorted(options), chance.randrange(4))
+            chosen = rng.sample(sorted(options), rng.randrange(4))
             query = "&".join(f"{name}={options[name]}" for name in chosen)
-            method = chance.choice(["PUT"] * 5 + ["DELETE", "DELETE", "POST"])
-            answer = connection.request(method, f"/v2/keys/{chance.choice(PATHS)}?{query}")
-            index = int(answer.headers.get("x-etcd-index", index))
+            method = rng.choice(["PUT"] * 5 + ["DELETE", "DELETE", "POST"])
+            response = connection.request(method, f"/v2/keys/{rng.choice(PATHS)}?{query}")
+            index = int(response.headers.get("x-etcd-index", index))
 
 
 def change_members(member: Member) -> None:
@@ -112,13 +112,13 @@ def source(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
         change_members(member)
         write_randomly(member, random.Random(1), 700)
         member.request("GET", "/v2/keys/a?quorum=true")
-        answers = [
+        responses = [
             member.request("GET", f"/v2/keys{path}?recursive=true&sorted=true") for path in LISTINGS
         ]
         assert member.request("PUT", "/v2/auth/enable").status == 200
         index = member.request("GET", "/v2/keys/").index
         member.stop()
-    listings = [without_ttls(answer.body) for answer in answers]
+    listings = [without_ttls(response.body) for response in responses]
     return Source(listings, index, read_snapshots(member.data_dir), read_log(member.data_dir))
 
 
@@ -168,18 +168,18 @@ def test_each_snapshot_equals_the_log_before_it(source: Source) -> None:
         assert list(contents(load_v2_store(data))) == list(contents(replayed))
 
 
-def mutate(data: bytes, chance: random.Random) -> bytes:
-    at = chance.randrange(len(data))
-    inserted = chance.choice([b"", b"0", b'"', b"}", b"-", chance.randbytes(1)])
-    return data[:at] + inserted + data[at + chance.choice([0, 1, 1, 7, len(data)]) :]
+def mutate(data: bytes, rng: random.Random) -> bytes:
+    at = rng.randrange(len(data))
+    inserted = rng.choice([b"", b"0", b'"', b"}", b"-", rng.randbytes(1)])
+    return data[:at] + inserted + data[at + rng.choice([0, 1, 1, 7, len(data)]) :]
 
 
 def test_damage_raises_only_value_errors(source: Source) -> None:
-    chance, data = random.Random(2), source.snapshots[min(source.snapshots)]
+    rng, data = random.Random(2), source.snapshots[min(source.snapshots)]
     places = []
     for _ in range(60):
         try:
-            load_v2_store(mutate(data, chance))
+            load_v2_store(mutate(data, rng))
         except ValueError as error:
             places.append(str(error))
     assert places
@@ -187,7 +187,7 @@ def test_damage_raises_only_value_errors(source: Source) -> None:
     tree = Tree()
     for entry in source.entries[:40] * 40:
         with suppress(ValueError):
-            replay(tree, [{**entry, 4: entry.get(4) and mutate(entry[4], chance)}])
+            replay(tree, [{**entry, 4: entry.get(4) and mutate(entry[4], rng)}])
     members.list_members(tree)
 
 

@@ -150,11 +150,11 @@ def test_an_entry_that_cannot_be_interpreted_is_named(tmp_path, entry, text):
 
 
 def test_mutated_requests_raise_only_value_errors():
-    chance, failures = random.Random(1), 0
+    rng, failures = random.Random(1), 0
     samples = [*AUTH[1:], *OLD_REVOKE[:2], NO_SPACE, request(6, NESTED_PUT), request(11, {1: {}})]
     for _ in range(3000):
-        data = bytearray(chance.choice(samples))
-        data[chance.randrange(len(data))] = chance.randrange(256)
+        data = bytearray(rng.choice(samples))
+        data[rng.randrange(len(data))] = rng.randrange(256)
         try:
             decoded = requests.decode_request(bytes(data))
             if decoded.kind not in (1100, 1103):  # bcrypt is slow

@@ -27,17 +27,17 @@ def synced(count: int, value: bytes = VALUE) -> Wal:
 
 @pytest.mark.parametrize("seed", range(30))
 def test_the_log_equals_a_list_whose_tail_later_leaders_overwrite(tmp_path, seed):
-    chance, wal, expected, term = random.Random(seed), Wal(), [], 1
+    rng, wal, expected, term = random.Random(seed), Wal(), [], 1
     for _ in range(60):
-        if chance.random() < 0.2:
+        if rng.random() < 0.2:
             term += 1
-            del expected[max(0, len(expected) - chance.randrange(8)) :]
-        if chance.random() < 0.1:
+            del expected[max(0, len(expected) - rng.randrange(8)) :]
+        if rng.random() < 0.1:
             wal.cut()
         expected.append((len(expected) + 1, term))
-        wal.entry(*expected[-1], b"x" * chance.randrange(20))
+        wal.entry(*expected[-1], b"x" * rng.randrange(20))
     wal.save(tmp_path)
-    after = chance.randrange(len(expected) + 1)
+    after = rng.randrange(len(expected) + 1)
     assert positions(tmp_path, after) == expected[after:]
     assert EtcdLog(tmp_path).last == expected[-1]
 
@@ -111,12 +111,12 @@ def test_no_flipped_bit_changes_or_drops_an_entry_without_an_error(tmp_path):
     wal.entry(3, 1, b"abc")
     wal.commit(3)
     paths = wal.save(tmp_path)
-    expected, chance = list(EtcdLog(tmp_path).entries_after(0)), random.Random(1)
+    expected, rng = list(EtcdLog(tmp_path).entries_after(0)), random.Random(1)
     for path, segment in zip(paths, wal.segments, strict=True):
         whole = path.read_bytes()
         for offset in range(len(segment)):
             damaged = bytearray(whole)
-            damaged[offset] ^= 1 << chance.randrange(8)
+            damaged[offset] ^= 1 << rng.randrange(8)
             path.write_bytes(damaged)
             try:
                 found = list(EtcdLog(tmp_path).entries_after(0))

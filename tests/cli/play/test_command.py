@@ -153,11 +153,11 @@ def test_the_help_lists_the_command_and_its_flags(capsys: pytest.CaptureFixture[
     assert {"--no-browser", "--port"} <= set(capsys.readouterr().out.split())
 
 
-@pytest.mark.parametrize("words", ["--port", "--port 65536", "--port=-1", "--host x", "extra"])
+@pytest.mark.parametrize("args", ["--port", "--port 65536", "--port=-1", "--host x", "extra"])
 def test_an_invalid_command_line_exits_with_2(
-    words: str, capsys: pytest.CaptureFixture[str]
+    args: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert command.run(words.split()) == 2
+    assert command.run(args.split()) == 2
     assert capsys.readouterr().err.endswith("See etcdpy play --help.\n")
 
 
@@ -165,15 +165,15 @@ def test_an_invalid_command_line_exits_with_2(
 def test_a_port_is_used_if_it_is_free_and_reported_if_not(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
-        done = subprocess.run(
+        result = subprocess.run(
             [*COMMAND, "--no-browser", f"--port={port}"],
             capture_output=True,
             text=True,
             timeout=DEADLINE_S,
             check=False,
         )
-    assert done.returncode == 1
-    assert done.stderr == f"Error: listen tcp 127.0.0.1:{port}: bind: address already in use\n"
+    assert result.returncode == 1
+    assert result.stderr == f"Error: listen tcp 127.0.0.1:{port}: bind: address already in use\n"
     browser = str(make_stand_in(tmp_path / "browser"))
     with playing(tmp_path / "data", "--no-browser", "--port", str(port), BROWSER=browser) as play:
         assert urlsplit(play.url).port == port
@@ -268,8 +268,8 @@ def test_concurrent_actions_are_serialized_and_lose_no_acknowledged_write(play: 
 def test_with_authentication_the_logs_name_no_keys_and_writes_need_a_token(play: Play) -> None:
     etcdctl = [sys.executable, "-m", "etcdpy.cli.etcdctl", "--endpoints", play.endpoints[0]]
     assert "/config/shop/greeting" in json.dumps(play.state())
-    for words in ("user add root:secret", "user grant-role root root", "auth enable"):
-        subprocess.run([*etcdctl, *words.split()], check=True, timeout=DEADLINE_S)
+    for args in ("user add root:secret", "user grant-role root root", "auth enable"):
+        subprocess.run([*etcdctl, *args.split()], check=True, timeout=DEADLINE_S)
     assert play.write("m1")["outcome"] == "rejected"
     assert "/config" not in json.dumps(play.state())
     token = play.send("v3/auth/authenticate", {"name": "root", "password": "secret"})[1]["token"]

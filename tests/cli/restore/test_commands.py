@@ -46,8 +46,8 @@ def restore(member: Member, url: Path, *flags: str) -> Sequence[str]:
 
 def listing(url: Path, *flags: str) -> str:
     with redirect_stdout(io.StringIO()) as output:
-        words = ["backup", "list", str(url), *flags]
-        assert command.run(list_command.COMMAND, words, pytest.fail) == 0
+        args = ["backup", "list", str(url), *flags]
+        assert command.run(list_command.COMMAND, args, pytest.fail) == 0
     return output.getvalue()
 
 
@@ -114,17 +114,17 @@ def test_a_failed_restore_starts_nothing_and_is_repeated_with_the_key(tmp_path: 
     (tmp_path / "key").write_text("k" * 32)
     source = usual_source(tmp_path / "backup", key=read_key_file(str(tmp_path / "key")))
     with Member(Kind.ETCDPY, tmp_path) as member:
-        words = ["restore", "backup", "--data-dir", member.data_dir]
-        code, _, errors = etcdpy(tmp_path, *words)
+        args = ["restore", "backup", "--data-dir", member.data_dir]
+        code, _, errors = etcdpy(tmp_path, *args)
         assert (code, "pass --backup-key-file" in errors) == (1, True)
         with pytest.raises(ServerError, match=r"(?s)exited with 1.*is incomplete"):
             member.start()
-        words += ["--to-time", "2026-03-01 00:00:41.5Z"]
-        code, output, _ = etcdpy(tmp_path, *words, ETCD_BACKUP_KEY_FILE="key")
+        args += ["--to-time", "2026-03-01 00:00:41.5Z"]
+        code, output, _ = etcdpy(tmp_path, *args, ETCD_BACKUP_KEY_FILE="key")
         assert code == 0
         assert f"Restored revision {source.revisions[41]} at 2026-03-01T00:00:41Z" in output
         assert output.endswith(f"  --timeline {FIRST} --to-index 41 --new-revision {BUMPED}\n")
-        assert "not empty" in etcdpy(tmp_path, *words)[2]
+        assert "not empty" in etcdpy(tmp_path, *args)[2]
 
 
 @pytest.mark.soak
@@ -149,8 +149,8 @@ def test_members_restored_while_the_backup_grows_form_one_cluster(tmp_path: Path
         assert "has been compacted" in etcdctl(
             first, "watch", "last", "--rev", source.revisions[51]
         )
-        answer = first.request("GET", "/v2/keys/0?wait=true&waitIndex=1000")
-        assert (answer.json()["errorCode"], answer.index > BUMPED) == (401, True)
+        response = first.request("GET", "/v2/keys/0?wait=true&waitIndex=1000")
+        assert (response.json()["errorCode"], response.index > BUMPED) == (401, True)
 
         etcdctl(first, "put", "new", "1")
         third = cluster.add().start()

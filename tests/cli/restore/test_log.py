@@ -29,8 +29,8 @@ pytestmark = pytest.mark.filterwarnings("ignore::ResourceWarning")
 @pytest.fixture
 def log(tmp_path, capsys):
     def run(prefix, *flags, code=0):
-        words = ["backup", "log", str(tmp_path), prefix, *flags]
-        assert command.run(log_command.COMMAND, words, pytest.fail) == code
+        args = ["backup", "log", str(tmp_path), prefix, *flags]
+        assert command.run(log_command.COMMAND, args, pytest.fail) == code
         output, errors = capsys.readouterr()
         return output.splitlines(), errors
 
@@ -158,8 +158,8 @@ def test_the_printed_command_undoes_a_deletion_in_each_api(tmp_path):
             assert (code, row in output) == (0, True), errors
             variable, _, line = errors.splitlines()[-1].partition("etcdctl ")
             main = {"": v3_main, "ETCDCTL_API=2": v2_main}[variable.strip()]
-            words = ["--endpoints", member.client_url, *shlex.split(line), "--yes"]
-            code, _, problems = here.run(words, {}, b"", str(tmp_path), main)
+            args = ["--endpoints", member.client_url, *shlex.split(line), "--yes"]
+            code, _, problems = here.run(args, {}, b"", str(tmp_path), main)
             assert code == 0, problems
         assert etcdctl(member, "get", "--prefix", "/app/") == "/app/a\nthree\n"
         assert member.request("GET", "/v2/keys/dir/a").json()["node"]["value"] == "two"

@@ -156,7 +156,7 @@ def restore(outcome: Outcome) -> Member:
     )
     name, data_dir = options.get("--name", "default"), Path(options["--data-dir"])
     member = Member(Kind.ETCDPY, outcome.path.parent, name=name, data_dir=data_dir)
-    done = subprocess.run(
+    result = subprocess.run(
         ["/bin/sh", "-c", outcome.restore_command],
         env=member.environment(),
         cwd=os.sep,
@@ -164,7 +164,7 @@ def restore(outcome: Outcome) -> Member:
         timeout=DEADLINE_S,
         check=False,
     )
-    assert done.returncode == 0, done.stderr
+    assert result.returncode == 0, result.stderr
     return member
 
 

@@ -171,11 +171,11 @@ def test_an_unreadable_sector_costs_only_its_own_data(
 @pytest.mark.parametrize("version", [1, 2, 3, 4, 5])
 @pytest.mark.parametrize("size", ["one", pytest.param("three", marks=pytest.mark.soak)])
 def test_directories_of_earlier_releases(tmp_path: Path, version: int, size: str) -> None:
-    answers = unpack(f"format{version}-{size}", tmp_path)
+    responses = unpack(f"format{version}-{size}", tmp_path)
     outcome = salvage(tmp_path / "m1", tmp_path / "whole.db")
     assert (outcome.code, "result: no loss found" in outcome.text) == (0, True), outcome.text
     whole = Contents.of_file(outcome.path)
-    kvs = answers.get("v3", {"now": {}})["now"].get("kvs", [])
+    kvs = responses.get("v3", {"now": {}})["now"].get("kvs", [])
     decode = base64.b64decode
     assert whole.keys == {decode(one["key"]): decode(one.get("value", "")) for one in kvs}
     assert whole.v2["/_hidden/_deeper/key"] == "not listed"

@@ -36,9 +36,9 @@ def test_without_a_domain_the_given_endpoints_are_used() -> None:
 
 def test_a_certificate_is_generated_only_if_none_is_given(tmp_path: Path) -> None:
     assert build_client_tls(Settings(data_dir=str(tmp_path))) is None
-    made = build_client_tls(Settings(data_dir=str(tmp_path), auto_tls=True))
-    assert made is not None
-    assert made.settings.cert_file == str(tmp_path / "fixtures" / "proxy" / "cert.pem")
+    created = build_client_tls(Settings(data_dir=str(tmp_path), auto_tls=True))
+    assert created is not None
+    assert created.settings.cert_file == str(tmp_path / "fixtures" / "proxy" / "cert.pem")
 
 
 def test_a_zero_value_means_the_default() -> None:

@@ -42,9 +42,9 @@ def test_the_help_shows_every_flag_and_each_has_a_setting(
 
 
 def test_flags_are_read(started: list[Settings]) -> None:
-    words = "--endpoints a:1,b:2 --namespace=x/ --resolver-prefix r --resolver-ttl 5 --auto-tls"
+    args = "--endpoints a:1,b:2 --namespace=x/ --resolver-prefix r --resolver-ttl 5 --auto-tls"
     more = "--grpc-keepalive-interval 1m --max-send-bytes 7 --max-concurrent-streams 9"
-    assert main.main(["grpc-proxy", "start", *words.split(), *more.split()]) == 0
+    assert main.main(["grpc-proxy", "start", *args.split(), *more.split()]) == 0
     expected = Settings(
         endpoints=("a:1", "b:2"),
         namespace="x/",
@@ -77,18 +77,18 @@ BAD_TLS_VERSIONS = [
 
 @pytest.mark.live
 @pytest.mark.parametrize(
-    "words",
+    "args",
     [
         *REJECTED,
         *(pytest.param(one, marks=pytest.mark.etcd_since("3.5.30")) for one in BAD_TLS_VERSIONS),
     ],
 )
 def test_invalid_flags_get_etcds_error_messages(
-    words: str, capsys: pytest.CaptureFixture[str], tmp_path: Path
+    args: str, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
-    assert main.main(["grpc-proxy", "start", *words.split()]) == 1
+    assert main.main(["grpc-proxy", "start", *args.split()]) == 1
     real = subprocess.run(
-        [str(ETCD), "grpc-proxy", "start", *words.split()],
+        [str(ETCD), "grpc-proxy", "start", *args.split()],
         capture_output=True,
         text=True,
         check=False,
@@ -99,7 +99,7 @@ def test_invalid_flags_get_etcds_error_messages(
 
 
 @pytest.mark.parametrize(
-    ("words", "reason"),
+    ("args", "reason"),
     [
         ("--experimental-leasing-prefix l", "--experimental-leasing-prefix is not supported"),
         ("--auto-tls --self-signed-cert-validity 0", "selfSignedCertValidity is invalid"),
@@ -109,9 +109,9 @@ def test_invalid_flags_get_etcds_error_messages(
     ],
 )
 def test_unusable_settings_are_rejected_with_a_message(
-    capsys: pytest.CaptureFixture[str], words: str, reason: str
+    capsys: pytest.CaptureFixture[str], args: str, reason: str
 ) -> None:
-    assert main.main(["grpc-proxy", "start", *words.split()]) == 1
+    assert main.main(["grpc-proxy", "start", *args.split()]) == 1
     assert reason in capsys.readouterr().err
 
 

@@ -56,8 +56,8 @@ def journal(tmp_path: Path) -> Iterator[Callable[[], dict[str, str]]]:
 def test_the_default_is_stderr(capsys: pytest.CaptureFixture[str]) -> None:
     log_outputs.setup("capnslog", "info", ["default"])
     log.info("x")
-    said = capsys.readouterr()
-    assert (said.out, said.err.endswith(" I | embed: x\n")) == ("", True)
+    output = capsys.readouterr()
+    assert (output.out, output.err.endswith(" I | embed: x\n")) == ("", True)
 
 
 def test_plain_lines_go_to_stdout_except_those_of_raft(
@@ -66,10 +66,10 @@ def test_plain_lines_go_to_stdout_except_those_of_raft(
     log_outputs.setup("capnslog", "info", ["stdout"])
     log.info("x")
     raft_log.info("y")
-    said = capsys.readouterr()
-    assert said.out.endswith(" I | embed: x\n")
-    assert said.err.endswith(" INFO: y\n")
-    assert len(said.out.splitlines()) == len(said.err.splitlines()) == 1
+    output = capsys.readouterr()
+    assert output.out.endswith(" I | embed: x\n")
+    assert output.err.endswith(" INFO: y\n")
+    assert len(output.out.splitlines()) == len(output.err.splitlines()) == 1
 
 
 def test_json_lines_go_to_every_output(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -78,10 +78,10 @@ def test_json_lines_go_to_every_output(tmp_path: Path, capsys: pytest.CaptureFix
     log_outputs.setup("zap", "info", ["stdout", "stderr", str(first), f"file://{second}"])
     raft_log.info("y")
     logs.finish()
-    said = capsys.readouterr()
+    output = capsys.readouterr()
     line = first.read_text()
     assert json.loads(line)["msg"] == "y"
-    assert said.out == said.err == line
+    assert output.out == output.err == line
     assert second.read_text() == "before\n" + line
 
 
@@ -115,7 +115,7 @@ def test_a_log_file_is_created_world_readable(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("logger", "names", "refusal"),
+    ("logger", "names", "error"),
     [
         (
             "capnslog",
@@ -150,11 +150,11 @@ def test_a_log_file_is_created_world_readable(tmp_path: Path) -> None:
     ],
 )
 def test_invalid_outputs_get_etcds_error_messages(
-    logger: str, names: list[str], refusal: str
+    logger: str, names: list[str], error: str
 ) -> None:
     with pytest.raises(ConfigError) as caught:
         log_outputs.setup(logger, "info", names)
-    assert str(caught.value) == refusal
+    assert str(caught.value) == error
 
 
 def test_a_missing_journal_gets_etcds_error_message(
@@ -179,9 +179,9 @@ def test_the_journal_gets_the_message_priority_and_package(
         log.log(level, "x")
         if level == logging.CRITICAL:
             assert '"level":"fatal"' in journal()["MESSAGE"]
-        told = journal()
-        assert told.pop("SYSLOG_IDENTIFIER")
-        assert told == {"MESSAGE": "x", "PRIORITY": priority, "PACKAGE": "embed"}
+        reported = journal()
+        assert reported.pop("SYSLOG_IDENTIFIER")
+        assert reported == {"MESSAGE": "x", "PRIORITY": priority, "PACKAGE": "embed"}
 
 
 def test_a_traceback_goes_to_the_journal_as_one_message(
@@ -234,8 +234,8 @@ def test_packages_have_their_own_levels(capsys: pytest.CaptureFixture[str]) -> N
     for name in ("etcdpy.embed", "etcdpy.etcdmain", "etcdpy.etcdserver"):
         for level in (logging.DEBUG, logging.INFO, logging.WARNING, logging.ERROR):
             logging.getLogger(name).log(level, "x")
-    said = [line.split(maxsplit=2)[2] for line in capsys.readouterr().err.splitlines()]
-    assert said == [
+    output = [line.split(maxsplit=2)[2] for line in capsys.readouterr().err.splitlines()]
+    assert output == [
         *(f"{letter} | embed: x" for letter in "DIWE"),
         *(f"{letter} | etcdmain: x" for letter in "WE"),
         "E | etcdserver: x",
@@ -249,8 +249,8 @@ def test_packages_that_are_not_named_keep_the_global_level(
     for name in ("etcdpy.embed", "etcdpy.etcdmain"):
         logging.getLogger(name).debug("x")
         logging.getLogger(name).info("y")
-    said = [line.split(maxsplit=2)[2] for line in capsys.readouterr().err.splitlines()]
-    assert said == ["D | embed: x", "I | embed: y", "I | etcdmain: y"]
+    output = [line.split(maxsplit=2)[2] for line in capsys.readouterr().err.splitlines()]
+    assert output == ["D | embed: x", "I | embed: y", "I | etcdmain: y"]
 
 
 @pytest.mark.parametrize(
@@ -267,11 +267,11 @@ def test_invalid_package_levels_are_reported_and_ignored(
 ) -> None:
     log_outputs.setup("capnslog", "warn", ["stderr"], text)
     log.info("x")
-    said = capsys.readouterr().err
-    assert said.endswith(
+    output = capsys.readouterr().err
+    assert output.endswith(
         f" W | embed: couldn't parse log level string: {reason}, continuing with default levels\n"
     )
-    assert len(said.splitlines()) == 1
+    assert len(output.splitlines()) == 1
 
 
 def test_setting_the_global_level_resets_the_package_levels(

@@ -31,9 +31,9 @@ def test_the_defaults_are_etcds(started: list[Settings]) -> None:
 
 
 def test_every_flag_is_read(started: list[Settings]) -> None:
-    words = "--endpoints a:1,b:2 start --endpoints=c:3 --listen-addr x:1 word --retry-delay 1m30s"
+    args = "--endpoints a:1,b:2 start --endpoints=c:3 --listen-addr x:1 word --retry-delay 1m30s"
     more = "--discovery-srv d --discovery-srv-name n --insecure-discovery --trusted-ca-file f"
-    assert main.main(["gateway", *words.split(), *more.split()]) == 0
+    assert main.main(["gateway", *args.split(), *more.split()]) == 0
     assert started == [Settings("x:1", ("a:1", "b:2", "c:3"), "d", "n", True, "f", 90.0)]
 
 
@@ -42,11 +42,11 @@ def test_arguments_after_two_dashes_are_not_flags(started: list[Settings]) -> No
     assert started == [Settings()]
 
 
-@pytest.mark.parametrize("words", [[], ["stop"], ["--help"], ["-h"]])
+@pytest.mark.parametrize("args", [[], ["stop"], ["--help"], ["-h"]])
 def test_without_a_subcommand_the_help_is_shown(
-    started: list[Settings], capsys: pytest.CaptureFixture[str], words: list[str]
+    started: list[Settings], capsys: pytest.CaptureFixture[str], args: list[str]
 ) -> None:
-    assert main.main(["gateway", *words]) == 0
+    assert main.main(["gateway", *args]) == 0
     assert "start       start the gateway" in capsys.readouterr().out
     assert not started
 
@@ -56,8 +56,8 @@ def test_a_delay_cannot_be_negative(
 ) -> None:
     """etcd would retry without a pause."""
     assert main.main(["gateway", "start", "--retry-delay=-1s"]) == 1
-    words = 'invalid argument "-1s" for "--retry-delay" flag: must not be negative'
-    assert capsys.readouterr().err.endswith(words)
+    args = 'invalid argument "-1s" for "--retry-delay" flag: must not be negative'
+    assert capsys.readouterr().err.endswith(args)
     assert not started
 
 

@@ -241,8 +241,8 @@ def test_quiet_prints_only_problems_even_if_the_replay_logs(path):
         file.unlink()
     flip(files_of(path, ".index")[0], 40)
     command = [sys.executable, "-m", "etcdpy", "verify", "--quiet", str(path)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    assert (done.returncode, done.stdout, done.stderr.count("\n")) == (1, "", 1)
+    result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert (result.returncode, result.stdout, result.stderr.count("\n")) == (1, "", 1)
 
 
 def test_a_log_that_ends_before_its_recorded_end_is_a_problem(path):

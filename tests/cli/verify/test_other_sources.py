@@ -110,8 +110,8 @@ def test_a_killed_members_directory_has_its_totals_until_its_log_is_damaged(save
 def test_a_running_member_is_not_checked(kind, tmp_path):
     with Member(kind, tmp_path, "--enable-v2") as member:
         command = [sys.executable, "-m", "etcdpy", "verify", str(member.start().data_dir)]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    assert (done.returncode, "stop" in done.stderr) == (2, True), done.stderr
+        result = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert (result.returncode, "stop" in result.stderr) == (2, True), result.stderr
 
 
 def test_values_go_to_temporary_files_and_a_failure_there_is_not_damage(tmp_path, monkeypatch):

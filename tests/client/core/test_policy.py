@@ -104,15 +104,15 @@ def test_a_given_token_is_never_replaced():
 
 @pytest.mark.parametrize("seed", range(20))
 def test_a_watch_has_no_gap_or_duplicate_across_members_that_lag(seed):
-    chance = random.Random(seed)
-    changes = sorted(chance.sample(range(11, 200), 60))
+    rng = random.Random(seed)
+    changes = sorted(rng.sample(range(11, 200), 60))
     watches, seen = watching(0), []
     watches.on_response(response(10, created=True))
     while len(seen) < len(changes):
-        start, revision = start_revision(watches), chance.randrange(1, 220)
+        start, revision = start_revision(watches), rng.randrange(1, 220)
         watches.on_response(response(revision, created=True))
         pending = [one for one in changes if start <= one <= revision]
-        while chance.random() < 0.7:  # then the stream is lost
+        while rng.random() < 0.7:  # then the stream is lost
             batch, pending = pending[:3], pending[3:]
             watches.on_response(response(revision, *batch))  # without events: progress
             seen += batch

@@ -13,19 +13,19 @@ KV = "/etcdserverpb.KV/"
 ALL = rpc.RangeRequest(key=b"\0", range_end=b"\0")
 
 
-def ctl(*words: str | Path, program: str | None = ETCDCTL) -> str:
+def ctl(*args: str | Path, program: str | None = ETCDCTL) -> str:
     """Run etcdctl and return what it prints."""
     assert program is not None
-    done = subprocess.run(
-        [program, *map(str, words)],
+    result = subprocess.run(
+        [program, *map(str, args)],
         env={"ETCDCTL_API": "3"},
         capture_output=True,
         text=True,
         timeout=DEADLINE_S,
         check=False,
     )
-    assert not done.returncode, done.stderr
-    return done.stdout
+    assert not result.returncode, result.stderr
+    return result.stdout
 
 
 def put(player: Player, key: str, value: str, lease: int = 0) -> None:

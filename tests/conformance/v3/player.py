@@ -78,15 +78,15 @@ class Player:
     ) -> bytes:
         """Make a unary call. Raises: grpc.RpcError."""
         call = self._channel.unary_unary(path, bytes, bytes)
-        answer = call(message, metadata=metadata, timeout=deadline_s)
-        assert isinstance(answer, bytes)
-        return answer
+        response = call(message, metadata=metadata, timeout=deadline_s)
+        assert isinstance(response, bytes)
+        return response
 
     def ask_at_once(self, path: str, messages: Iterable[bytes]) -> None:
         """Make calls concurrently, in any order. Raises: grpc.RpcError."""
         call = self._channel.unary_unary(path, bytes, bytes)
-        for answer in [call.future(message, timeout=DEADLINE_S) for message in messages]:
-            answer.result()
+        for response in [call.future(message, timeout=DEADLINE_S) for message in messages]:
+            response.result()
 
     def open(self, method: str, metadata: tuple[tuple[str, str], ...] = ()) -> Stream:
         """Open a streaming call."""
@@ -132,8 +132,8 @@ class Player:
         return self._delete(rpc.DeleteRangeRequest(key=b"\0", range_end=b"\0"))
 
     def _delete(self, request: rpc.DeleteRangeRequest) -> int:
-        answer = self.ask("/etcdserverpb.KV/DeleteRange", request.SerializeToString())
-        return rpc.DeleteRangeResponse.FromString(answer).header.revision
+        response = self.ask("/etcdserverpb.KV/DeleteRange", request.SerializeToString())
+        return rpc.DeleteRangeResponse.FromString(response).header.revision
 
     def _advance_revision(self) -> int:
         """Write and delete a key that no scenario uses, and return the revision.
@@ -192,10 +192,10 @@ class Player:
         """Call the standard gRPC health service, whose messages have one field each."""
         name = service.encode()
         try:
-            answer = self.ask(_HEALTH, bytes((10, len(name))) + name if name else b"")
+            response = self.ask(_HEALTH, bytes((10, len(name))) + name if name else b"")
         except grpc.RpcError as error:
             return _error(error)
-        return {"status": {1: "SERVING", 2: "NOT_SERVING"}[answer[1]]}
+        return {"status": {1: "SERVING", 2: "NOT_SERVING"}[response[1]]}
 
     def _run(self, script: Script, step: dict[str, Any]) -> dict[str, Any]:
         """Return the response to a step, in the format of the recordings."""
@@ -228,10 +228,10 @@ class Player:
             for name in failure["error"].keys() & step.get("mask", ()):
                 failure["error"][name] = "*"
             return failure
-        answer = messages_of(method)[1].FromString(data)
+        response = messages_of(method)[1].FromString(data)
         for name, place in step.get("save", {}).items():
-            script.saved[name] = _pick(answer, place)
-        return script.show(answer, step.get("mask", ()), step.get("sort", ()))
+            script.saved[name] = _pick(response, place)
+        return script.show(response, step.get("mask", ()), step.get("sort", ()))
 
 
 def _error(error: grpc.RpcError) -> dict[str, Any]:

@@ -14,7 +14,7 @@ def ctl(member: Member, *arguments: str, stdin: str = "") -> str:
     """Run etcdctl and return all that it prints."""
     assert ETCDCTL is not None
     kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
-    done = subprocess.run(
+    result = subprocess.run(
         [ETCDCTL, "--endpoints", member.client_url, *arguments],
         env={**kept, "ETCDCTL_API": "3"},
         input=stdin,
@@ -24,4 +24,4 @@ def ctl(member: Member, *arguments: str, stdin: str = "") -> str:
         timeout=DEADLINE_S,
         check=False,
     )
-    return done.stdout
+    return result.stdout

@@ -36,16 +36,16 @@ class Side(Member):
     def start_from(self, backup: Path, bump: int) -> None:
         self.kill()
         shutil.rmtree(self.data_dir)
-        words = [
+        args = [
             *("snapshot", "restore", str(backup), "--data-dir", str(self.data_dir)),
             *("--name", self.name, "--initial-advertise-peer-urls", self.peer_url),
             *("--initial-cluster", self.initial_cluster),
             *(("--bump-revision", str(bump), "--mark-compacted") if bump else ()),
         ]
         if self.kind is Kind.ETCD:
-            ctl(*words, program=ETCDUTL)
+            ctl(*args, program=ETCDUTL)
         else:
-            code, _, errors = here.run(words, {}, b"", ".", etcdutl.main)
+            code, _, errors = here.run(args, {}, b"", ".", etcdutl.main)
             assert code == 0, errors
         self.start()
 

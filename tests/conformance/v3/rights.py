@@ -176,17 +176,17 @@ class Caller:
         self._player = player
         self.tokens: dict[str, str] = {}
 
-    def ask(self, method: str, request: dict[str, Any], who: str = ANONYMOUS) -> bytes:
+    def ask(self, method: str, request: dict[str, Any], caller: str = ANONYMOUS) -> bytes:
         """Return the response. Raises: grpc.RpcError."""
         message = Script().fill(messages_of(method)[0](), request)
-        token = self.tokens.get(who)
+        token = self.tokens.get(caller)
         fields = () if token is None else (("token", token),)
         return self._player.ask(path_of(method), message.SerializeToString(), fields)
 
-    def end(self, method: str, request: dict[str, Any], who: str) -> str:
+    def end(self, method: str, request: dict[str, Any], caller: str) -> str:
         """Return a request's error, or an empty string if it succeeds."""
         try:
-            self.ask(method, request, who)
+            self.ask(method, request, caller)
         except grpc.RpcError as error:
             status: Any = error
             return f"{status.code().value[0]} {status.details()}"
@@ -198,9 +198,9 @@ class Caller:
 
     def prepare(self) -> None:
         """Create all users and roles, enable authentication, and log in."""
-        for role, rights in ROLES.items():
+        for role, permissions in ROLES.items():
             self.ask("Auth/RoleAdd", {"name": role})
-            for kind, key, end in rights:
+            for kind, key, end in permissions:
                 right = {"permType": kind, "key": key, "range_end": end}
                 self.ask("Auth/RoleGrantPermission", {"name": role, "perm": right})
         for name, roles in {**USERS, DELETED_USER: ["write-all"]}.items():
@@ -225,7 +225,7 @@ def play(url: str) -> list[list[str]]:
     with Player(url) as player:
         asker = Caller(player)
         asker.prepare()
-        return [[asker.end(*each, who) for who in CALLERS] for each in requests()]
+        return [[asker.end(*each, caller) for caller in CALLERS] for each in requests()]
 
 
 def read() -> list[list[str]]:

@@ -88,7 +88,7 @@ def differences(names: Iterable[str], url: str) -> dict[str, tuple[Any, Any]]:
 def differing(names: Iterable[str], player: Player) -> Iterator[tuple[str, tuple[Any, Any]]]:
     """Like `differences`, but with an existing player."""
     for name in names:
-        for step, answer in player.play(FOUND[name]):
-            if answer not in player.expected(step):
-                yield name, (step, answer)
+        for step, response in player.play(FOUND[name]):
+            if response not in player.expected(step):
+                yield name, (step, response)
                 break

@@ -28,10 +28,10 @@ class Stream:
         metadata: tuple[tuple[str, str], ...] = (),
     ) -> None:
         """`kinds` are the request and response classes."""
-        self.request, answer = kinds
+        self.request, response = kinds
         self._sent: queue.Queue[bytes | None] = queue.Queue()
         self._received: queue.Queue[Message | dict[str, Any]] = queue.Queue()
-        decode: Callable[[bytes], Message] = answer.FromString
+        decode: Callable[[bytes], Message] = response.FromString
         call = channel.stream_stream(path, bytes, decode)
         self._call: Any = call(iter(self._sent.get, None), metadata=metadata)
         Thread(target=self._read, args=(self._call,), daemon=True).start()
@@ -70,17 +70,17 @@ class Stream:
 
         If none was recorded, wait briefly for an unexpected one.
         """
-        heard: list[Any] = []
+        received: list[Any] = []
         expected = step["answer"]
         deadline_s = time.monotonic() + (PATIENCE_S if expected else QUIET_S)
-        while len(heard) < max(1, len(expected)):
+        while len(received) < max(1, len(expected)):
             message = self.receive(deadline_s - time.monotonic())
             if message is None:
                 break
             if isinstance(message, dict):
-                heard.append(message)
+                received.append(message)
                 break
-            heard.append(script.show(message, step.get("mask", ()), step.get("sort", ())))
+            received.append(script.show(message, step.get("mask", ()), step.get("sort", ())))
         if step.get("unordered"):
-            heard.sort(key=lambda answer: int(answer.get("watch_id", 0)))
-        return heard
+            received.sort(key=lambda response: int(response.get("watch_id", 0)))
+        return received

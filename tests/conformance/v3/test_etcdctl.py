@@ -56,8 +56,8 @@ def test_a_transaction_and_a_compaction(member: Member) -> None:
     revision = json.loads(ctl(member, "get", "lock", "-w", "json"))["header"]["revision"]
     assert ctl(member, "get", "lock", f"--rev={revision - 1}") == "lock\nme\n"
     assert ctl(member, "compact", str(revision)) == f"compacted revision {revision}\n"
-    refusal = "etcdserver: mvcc: required revision has been compacted"
-    assert refusal in ctl(member, "get", "lock", f"--rev={revision - 1}")
+    error = "etcdserver: mvcc: required revision has been compacted"
+    assert error in ctl(member, "get", "lock", f"--rev={revision - 1}")
 
 
 def test_endpoint_status_health_and_member_list(member: Member) -> None:

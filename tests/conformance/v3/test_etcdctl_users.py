@@ -81,15 +81,15 @@ def test_passwords_and_tokens_are_nowhere_on_the_disk(tmp_path: Path) -> None:
 def use_marked_secrets(member: Member) -> list[str]:
     """Log in with a password, use some tokens, and return their random parts."""
     with Player(member.client_url) as player:
-        asker = Caller(player)
+        caller = Caller(player)
         for name in ("root", "marked-user"):
-            asker.ask("Auth/UserAdd", {"name": name, "password": "marked-secret"})
-        asker.ask("Auth/UserGrantRole", {"user": "root", "role": "root"})
-        asker.ask("Auth/AuthEnable", {})
-        wrong = asker.end("Auth/Authenticate", {"name": "root", "password": "marked-wrong"}, "")
+            caller.ask("Auth/UserAdd", {"name": name, "password": "marked-secret"})
+        caller.ask("Auth/UserGrantRole", {"user": "root", "role": "root"})
+        caller.ask("Auth/AuthEnable", {})
+        wrong = caller.end("Auth/Authenticate", {"name": "root", "password": "marked-wrong"}, "")
         assert "authentication failed" in wrong
-        asker.log_in("root", "marked-secret")
-        asker.tokens["wrong"] = "marked-wrong.1"
-        assert "invalid auth token" in asker.end("KV/Put", {"key": "a"}, "wrong")
-        assert not asker.end("KV/Put", {"key": "a"}, "root")
-        return [asker.tokens["root"].partition(".")[0]]
+        caller.log_in("root", "marked-secret")
+        caller.tokens["wrong"] = "marked-wrong.1"
+        assert "invalid auth token" in caller.end("KV/Put", {"key": "a"}, "wrong")
+        assert not caller.end("KV/Put", {"key": "a"}, "root")
+        return [caller.tokens["root"].partition(".")[0]]

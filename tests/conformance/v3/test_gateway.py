@@ -33,9 +33,9 @@ def differences(url: str, scenario: Scenario) -> Iterator[tuple[Any, Any]]:
     """Yield each step whose response differs from the recording, with that response."""
     saved: dict[str, str] = {}
     for step in scenario.steps:
-        answer = ask(url, step, saved)
-        if answer not in (step["answer"], step.get("also")):
-            yield step, answer
+        response = ask(url, step, saved)
+        if response not in (step["answer"], step.get("also")):
+            yield step, response
 
 
 @pytest.mark.parametrize(
@@ -48,8 +48,8 @@ def test_json_responses_match_the_recording(name: str, tmp_path: Path) -> None:
 
 def test_the_paths_do_not_exist_if_the_gateway_is_disabled(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path, "--enable-grpc-gateway=false") as member:
-        answer = ask(member.start().client_url, {"path": "/v3/kv/range"}, {})
-    assert answer == [404, "text/plain; charset=utf-8", "404 page not found\n"]
+        response = ask(member.start().client_url, {"path": "/v3/kv/range"}, {})
+    assert response == [404, "text/plain; charset=utf-8", "404 page not found\n"]
 
 
 CREATE = '{"create_request": {"key": "YQ=="}}'
@@ -101,11 +101,11 @@ def watches_of(member: Member) -> int:
 
 def read_until(client: socket.socket, words: bytes) -> None:
     """Read until the server has sent the expected bytes."""
-    heard = b""
-    while words not in heard:
+    received = b""
+    while words not in received:
         data = client.recv(4096)
-        assert data, heard
-        heard += data
+        assert data, received
+        received += data
 
 
 def test_a_watch_ends_when_its_client_disconnects_or_half_closes(tmp_path: Path) -> None:
@@ -147,8 +147,8 @@ def test_a_truncated_body_is_rejected_with_a_message(tmp_path: Path) -> None:
         connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=_DEADLINE_S)
         connection.request("POST", "/v3/kv/range", headers={"Transfer-Encoding": "chunked"})
         connection.send(b"zz\r\n")
-        said = json.loads(connection.getresponse().read())["message"]
-        assert said == "invalid byte in chunk length"
+        output = json.loads(connection.getresponse().read())["message"]
+        assert output == "invalid byte in chunk length"
         connection.close()
 
 

@@ -25,9 +25,9 @@ ALL = {"key": "AA==", "range_end": "AA=="}
 def call(member: Member, method: str, request) -> bytes:
     with BlockingClient([member.client_url]) as client:
         path = f"/etcdserverpb.KV/{method}"
-        answer = client.call(path, request.SerializeToString(), timeout_s=DEADLINE_S)
-    assert answer.status.is_ok
-    return answer.message
+        response = client.call(path, request.SerializeToString(), timeout_s=DEADLINE_S)
+    assert response.status.is_ok
+    return response.message
 
 
 @pytest.fixture(scope="module")

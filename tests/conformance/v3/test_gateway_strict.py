@@ -265,8 +265,8 @@ def test_random_requests_have_the_same_outcome(count: int, new_pair: list[Member
             (read_id, source.choice([number, f'"{number}"'])),
             (outcome, random_transaction(source)),
         ]
-        for ask, given in cases:
-            ours, theirs = ask(etcdpy, given), ask(etcd, given)
+        for request, given in cases:
+            ours, theirs = request(etcdpy, given), request(etcd, given)
             if ours != theirs:
                 different.append((seed, given, ours, theirs))
     assert not different, "\n".join(map(ascii, different[:40]))

@@ -32,10 +32,10 @@ from tests.integration.nemesis import INSTALLED
 def ask(member: Member, method: str, user: str = ANONYMOUS, /, **request: Any) -> Any:
     """Return a member's response. Raises: grpc.RpcError."""
     with Player(member.client_url) as player:
-        asker = Caller(player)
+        caller = Caller(player)
         if user != ANONYMOUS:
-            asker.log_in(user)
-        return messages_of(method)[1].FromString(asker.ask(method, request, user))
+            caller.log_in(user)
+        return messages_of(method)[1].FromString(caller.ask(method, request, user))
 
 
 def test_a_read_that_fails_a_transaction_fails_it_on_all_members(tmp_path: Path) -> None:
@@ -77,10 +77,10 @@ def test_passwords_and_permissions_from_a_snapshot_take_effect(tmp_path: Path) -
     ) as cluster:
         leader, (away, other) = start(cluster).leader(), cluster.followers()
         with Player(away.client_url) as player:
-            asker = Caller(player)
-            asker.prepare()
-            asker.ask("KV/Put", {"key": "b"}, "writer")
-            asker.ask("KV/Range", {"key": "b"}, "reader")
+            caller = Caller(player)
+            caller.prepare()
+            caller.ask("KV/Put", {"key": "b"}, "writer")
+            caller.ask("KV/Range", {"key": "b"}, "reader")
             assert cluster.links is not None
             cluster.links.split([away.name], [leader.name, other.name], how=Cut.RESET)
             ask(leader, "Auth/UserChangePassword", "root", name="reader", password="new")
@@ -89,9 +89,9 @@ def test_passwords_and_permissions_from_a_snapshot_take_effect(tmp_path: Path) -
             write_until_compacted([leader, other])
             cluster.links.heal()
             wait_until(lambda: INSTALLED in away.log_text(), DEADLINE_S, "it has a snapshot")
-            assert "invalid auth token" in asker.end("KV/Range", {"key": "b"}, "reader")
+            assert "invalid auth token" in caller.end("KV/Range", {"key": "b"}, "reader")
             with pytest.raises(grpc.RpcError, match="authentication failed"):
-                asker.log_in("reader", PASSWORD)
+                caller.log_in("reader", PASSWORD)
         with pytest.raises(grpc.RpcError, match="permission denied"):
             ask(away, "KV/Put", "writer", key="b")
         ask(leader, "KV/Put", "writer", key="m/new")

@@ -90,18 +90,18 @@ def test_no_progress_is_reported_below_the_start_revision(player: Player, ahead:
     assert [stream.receive().watch_id for _ in range(3)] == [1, 1, 1]
     for _ in range(ahead):
         ask(player, "KV/Put", key=b"other")
-    heard: dict[int, int] = {}
+    received: dict[int, int] = {}
 
     def has_progress() -> bool:
         stream.send(PROGRESS)  # etcd drops a request while a watch is catching up
         while response := stream.receive(0.05):
-            heard.setdefault(response.watch_id, response.header.revision)
-            if {-1, 0} <= heard.keys():
+            received.setdefault(response.watch_id, response.header.revision)
+            if {-1, 0} <= received.keys():
                 return True
         return False
 
     wait_until(has_progress, DEADLINE_S, "progress is reported")
-    assert heard[-1] == heard[0] == start_revision
+    assert received[-1] == received[0] == start_revision
     stream.cancel()
 
 

@@ -41,15 +41,15 @@ def test_the_responses_of_a_member_without_a_leader(tmp_path: Path) -> None:
                 other.kill()
 
             def errors() -> list[str]:
-                answer = player.ask("/etcdserverpb.Maintenance/Status", b"")
-                return list(rpc.StatusResponse.FromString(answer).errors)
+                response = player.ask("/etcdserverpb.Maintenance/Status", b"")
+                return list(rpc.StatusResponse.FromString(response).errors)
 
             wait_until(lambda: errors() == [NO_LEADER], DEADLINE_S, "the leader is missed")
             renewing.send(rpc.LeaseKeepAliveRequest(ID=1))
             ended = {"end": {"code": "UNAVAILABLE", "message": NO_LEADER}}
             assert watching[0].receive() == ended
-            answer = player.ask("/etcdserverpb.KV/Range", SERIALIZABLE_READ)
-            assert rpc.RangeResponse.FromString(answer).count == 1
+            response = player.ask("/etcdserverpb.KV/Range", SERIALIZABLE_READ)
+            assert rpc.RangeResponse.FromString(response).count == 1
             for method, message in (("KV/Range", SERIALIZABLE_READ), ("KV/Put", PUT)):
                 assert error_of(player, method, message) == (grpc.StatusCode.UNAVAILABLE, NO_LEADER)
             with pytest.raises(grpc.RpcError) as late:  # there is no leader to accept it
@@ -67,6 +67,6 @@ def test_calls_survive_an_election(tmp_path: Path) -> None:
         with Player(follower.client_url) as player:
             player.ask("/etcdserverpb.KV/Put", PUT)
             leader.kill()
-            answer = player.ask("/etcdserverpb.KV/Range", LINEARIZABLE_READ)
-            assert rpc.RangeResponse.FromString(answer).count == 1
+            response = player.ask("/etcdserverpb.KV/Range", LINEARIZABLE_READ)
+            assert rpc.RangeResponse.FromString(response).count == 1
             player.ask("/etcdserverpb.KV/Put", PUT)

@@ -73,7 +73,7 @@ def test_a_malformed_request_gets_a_response_and_causes_no_traceback(
             assert name in SILENT or status.code not in UNANSWERED, (message, status)
         for text in odd_texts(target.request.DESCRIPTOR) if name not in SILENT else ():
             release_locks()
-            answer = ask(member.client_url, {"path": f"/v3/{name}", "body": {"text": text}}, {})
-            assert answer[1] == "application/json", text
+            response = ask(member.client_url, {"path": f"/v3/{name}", "body": {"text": text}}, {})
+            assert response[1] == "application/json", text
         assert player.empty()
     assert "Traceback" not in member.log_text()[logged:]

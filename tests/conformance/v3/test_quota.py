@@ -15,8 +15,8 @@ LARGE = {"key": "large", "value": "v" * 100_000}
 NO_SPACE = "8 etcdserver: mvcc: database space exceeded"
 
 
-def alarms(asker: Caller) -> list[tuple[str, int]]:
-    response = rpc.AlarmResponse.FromString(asker.ask("Maintenance/Alarm", {}))
+def alarms(caller: Caller) -> list[tuple[str, int]]:
+    response = rpc.AlarmResponse.FromString(caller.ask("Maintenance/Alarm", {}))
     return [(f"{one.memberID:x}", one.alarm) for one in response.alarms]
 
 
@@ -27,26 +27,28 @@ def test_the_smallest_quota_raises_the_alarm(kind: Kind, tmp_path: Path) -> None
         small.options = (*small.options, "--quota-backend-bytes=500000")
         cluster.start()
         with Player(roomy.client_url) as player:
-            asker = Caller(player)
-            wait_until(lambda: asker.end("KV/Put", LARGE, ANONYMOUS) == NO_SPACE, 30, "the alarm")
-            assert alarms(asker) == [(small.id, rpc.NOSPACE)]
+            caller = Caller(player)
+            wait_until(lambda: caller.end("KV/Put", LARGE, ANONYMOUS) == NO_SPACE, 30, "the alarm")
+            assert alarms(caller) == [(small.id, rpc.NOSPACE)]
             assert "message exceeded backend quota; raising alarm" in small.log_text()
             with Player(small.client_url) as other:
                 assert keys_of(other).kvs == keys_of(player).kvs
 
             disarm = {"action": "DEACTIVATE", "memberID": int(small.id, 16), "alarm": "NOSPACE"}
-            asker.ask("Maintenance/Alarm", disarm)
-            asker.ask("KV/DeleteRange", {"key": "large"})
-            asker.ask("KV/Compact", {"revision": keys_of(player).header.revision, "physical": True})
+            caller.ask("Maintenance/Alarm", disarm)
+            caller.ask("KV/DeleteRange", {"key": "large"})
+            caller.ask(
+                "KV/Compact", {"revision": keys_of(player).header.revision, "physical": True}
+            )
             with Player(small.client_url) as other:
                 keys_of(other)  # it has applied the compaction
                 Caller(other).ask("Maintenance/Defragment", {})
-            assert alarms(asker) == [], "freeing space has raised it again"
+            assert alarms(caller) == [], "freeing space has raised it again"
 
         small.stop()
         cluster.restart([small])  # its log still has the large values
         for member in (roomy, small, roomy):
             with Player(member.client_url) as player:
-                asker = Caller(player)
-                assert asker.end("KV/Put", {"key": "a"}, ANONYMOUS) == ""
-                assert alarms(asker) == []
+                caller = Caller(player)
+                assert caller.end("KV/Put", {"key": "a"}, ANONYMOUS) == ""
+                assert alarms(caller) == []

@@ -54,24 +54,24 @@ def test_a_chain_with_two_revision_bumps_matches_etcd_3_5_30(tmp_path: Path) -> 
             assert client.ask("Maintenance/HashKV", rpc.HashKVRequest()).hash == 3906781660
 
 
-def write(chance: Chance, real: Server, own: Server) -> None:
-    for _ in range(chance.random.choice([0, 1, 3, 12])):
-        name, request = chance.random.choice(
+def write(rng: Chance, real: Server, own: Server) -> None:
+    for _ in range(rng.random.choice([0, 1, 3, 12])):
+        name, request = rng.random.choice(
             [
-                *[("KV/Put", chance.put())] * 3,
-                ("KV/DeleteRange", chance.delete_range()),
-                ("KV/Txn", chance.txn()),
-                ("Lease/LeaseGrant", chance.grant()),
+                *[("KV/Put", rng.put())] * 3,
+                ("KV/DeleteRange", rng.delete_range()),
+                ("KV/Txn", rng.txn()),
+                ("Lease/LeaseGrant", rng.grant()),
             ]
         )
         if name == "KV/Txn":
             keep_the_original_alive(request)
         assert own.ask(name, request) == real.ask(name, request), request
-    if chance.is_so(0.3):
+    if rng.is_so(0.3):
         now = real.ask("KV/Range", everything_at(0)).header.revision
         # Never compact at 0, after which etcd's HashKV keeps returning the hash from before the
         # compaction.
-        revision = max(1, now - chance.random.randrange(3))
+        revision = max(1, now - rng.random.randrange(3))
         compaction = rpc.CompactionRequest(revision=revision, physical=True)
         assert own.ask("KV/Compact", compaction) == real.ask("KV/Compact", compaction)
 
@@ -102,20 +102,20 @@ def report_of(backup: Path) -> tuple[int, dict[bytes, bytes]]:
 @pytest.mark.needs("etcdutl")
 @pytest.mark.parametrize("seed", range(8))
 def test_a_random_chain_is_the_same_on_etcd(seed: int, tmp_path: Path) -> None:
-    chance = Chance(seed)
+    rng = Chance(seed)
     with Side(Kind.ETCD, tmp_path / "real") as real, ours(tmp_path / "own") as own:
         real.start()
         own.start()
         for step in range(5):
             with real.client() as one, own.client() as other:
-                write(chance, one, other)
-            if chance.is_so(0.5):
+                write(rng, one, other)
+            if rng.is_so(0.5):
                 own.restart_from_a_snapshot()
             assert history_of(own) == history_of(real), step
             backups = [real.save(), own.save()]
             assert report_of(backups[1]) == report_of(backups[0]), step
-            chance.random.shuffle(backups)  # each restores its own backup, or the other's
-            bump = chance.random.choice([0, 2, 1000])
+            rng.random.shuffle(backups)  # each restores its own backup, or the other's
+            bump = rng.random.choice([0, 2, 1000])
             real.start_from(backups[0], bump)
             own.start_from(backups[1], bump)
         assert history_of(own) == history_of(real)

@@ -31,9 +31,9 @@ def differences(url: str) -> list[tuple[Any, ...]]:
     """Return the callers and outcomes that differ from the recording."""
     found = rights.play(url)
     return [
-        (request, who, expected, end)
+        (request, caller, expected, end)
         for request, row, ends in zip(rights.requests(), expected_rows(), found, strict=True)
-        for who, expected, end in zip(rights.CALLERS, row, ends, strict=True)
+        for caller, expected, end in zip(rights.CALLERS, row, ends, strict=True)
         if end != expected
     ]
 
@@ -57,10 +57,10 @@ def test_the_grpc_proxy_enforces_the_same_permissions(tmp_path: Path) -> None:
 
 
 def test_no_method_is_left_out() -> None:
-    asked = {method for method, _ in rights.requests()} | {"Election/Observe"}
+    requested = {method for method, _ in rights.requests()} | {"Election/Observe"}
     for scenario in scenarios("auth-rights", "auth-admin"):
-        asked |= {step["method"] for step in scenario.steps if "method" in step}
-    assert {target.path for target in METHODS.values()} - set(map(path_of, asked)) == set()
+        requested |= {step["method"] for step in scenario.steps if "method" in step}
+    assert {target.path for target in METHODS.values()} - set(map(path_of, requested)) == set()
 
 
 def test_observing_an_election_needs_read_permission(tmp_path: Path) -> None:
@@ -70,7 +70,10 @@ def test_observing_an_election_needs_read_permission(tmp_path: Path) -> None:
     ):
         asker = rights.Caller(player)
         asker.prepare()
-        ends = [asker.end("Election/Observe", {"name": "z"}, who) for who in (rights.ANONYMOUS, "app")]
+        ends = [
+            asker.end("Election/Observe", {"name": "z"}, caller)
+            for caller in (rights.ANONYMOUS, "app")
+        ]
     assert ends == ["2 etcdserver: user name is empty", "2 etcdserver: permission denied"]
 
 
@@ -81,13 +84,13 @@ def test_a_watch_needs_permission_for_its_whole_range(tmp_path: Path) -> None:
     ):
         asker = rights.Caller(player)
         asker.prepare()
-        for who in rights.USERS:
-            stream = player.open("Watch/Watch", (("token", asker.tokens[who]),))
+        for caller in rights.USERS:
+            stream = player.open("Watch/Watch", (("token", asker.tokens[caller]),))
             for key, end in rights.RANGES:
                 keys = {"key": key, "range_end": end}
                 stream.send(Script().fill(rpc.WatchRequest(), {"create_request": keys}))
-                is_refused = bool(asker.end("KV/Range", keys, who))
-                assert stream.receive().canceled == is_refused, (who, keys)
+                is_rejected = bool(asker.end("KV/Range", keys, caller))
+                assert stream.receive().canceled == is_rejected, (caller, keys)
             stream.cancel()
 
 
@@ -99,14 +102,14 @@ def test_the_gateway_enforces_the_same_permissions(tmp_path: Path) -> None:
             asker.prepare()
         for (method, request), row in zip(rights.requests(), expected_rows(), strict=True):
             body = MessageToDict(Script().fill(messages_of(method)[0](), request))
-            for who in (rights.ANONYMOUS, rights.BAD_TOKEN, "root", "both"):
-                headers = {"Authorization": asker.tokens[who]} if who in asker.tokens else {}
+            for caller in (rights.ANONYMOUS, rights.BAD_TOKEN, "root", "both"):
+                headers = {"Authorization": asker.tokens[caller]} if caller in asker.tokens else {}
                 step = {"path": paths[path_of(method)], "body": body, "headers": headers}
-                status, _, said = ask(member.client_url, step, {})
-                if status != 200 and isinstance(said, list):  # a stream
-                    said = said[0]["error"]
-                end = "" if status == 200 else f"{said['code']} {said['message']}"
-                assert end == row[rights.CALLERS.index(who)], (method, request, who)
+                status, _, output = ask(member.client_url, step, {})
+                if status != 200 and isinstance(output, list):  # a stream
+                    output = output[0]["error"]
+                end = "" if status == 200 else f"{output['code']} {output['message']}"
+                assert end == row[rights.CALLERS.index(caller)], (method, request, caller)
 
 
 @pytest.mark.live

@@ -26,21 +26,21 @@ pytestmark = pytest.mark.parametrize(
 )
 
 
-def etcdctl(kind: Kind, *words: str | bytes | Path, stdin: bytes = b"") -> str:
+def etcdctl(kind: Kind, *args: str | bytes | Path, stdin: bytes = b"") -> str:
     """Run that server's etcdctl, which must succeed, and return its stderr."""
     ours = [sys.executable, "-m", "etcdpy.cli.etcdctl"]
     program = ours if kind is Kind.ETCDPY else [find_original("etcdctl")]
     environment = {**os.environ, "PYTHONPATH": str(ROOT), "PYTHONIOENCODING": "utf-8:strict"}
-    done = subprocess.run(
-        [*program, *words], input=stdin, env=environment, capture_output=True, check=False
+    result = subprocess.run(
+        [*program, *args], input=stdin, env=environment, capture_output=True, check=False
     )
-    assert done.returncode == 0, done.stderr
-    return done.stderr.decode()
+    assert result.returncode == 0, result.stderr
+    return result.stderr.decode()
 
 
-def enable_auth(asker: Caller) -> None:
-    asker.ask("Auth/UserGrantRole", {"user": "root", "role": "root"})
-    asker.ask("Auth/AuthEnable", {})
+def enable_auth(caller: Caller) -> None:
+    caller.ask("Auth/UserGrantRole", {"user": "root", "role": "root"})
+    caller.ask("Auth/AuthEnable", {})
 
 
 @pytest.mark.parametrize("method", ["ES256", "HS256"])
@@ -53,12 +53,12 @@ def test_a_certificate_is_a_public_key_and_pem_is_a_secret(
         Member(kind, tmp_path, "--bcrypt-cost=4", option) as member,
         Player(member.start().client_url) as player,
     ):
-        asker = Caller(player)
-        asker.ask("Auth/UserAdd", {"name": "root", "password": "r"})
-        enable_auth(asker)
-        asker.log_in("root", "r")
-        assert asker.end("KV/Put", {"key": "a"}, "root") == ""
-        login = asker.ask("Auth/Authenticate", {"name": "root", "password": "r"})
+        caller = Caller(player)
+        caller.ask("Auth/UserAdd", {"name": "root", "password": "r"})
+        enable_auth(caller)
+        caller.log_in("root", "r")
+        assert caller.end("KV/Put", {"key": "a"}, "root") == ""
+        login = caller.ask("Auth/Authenticate", {"name": "root", "password": "r"})
     token = rpc.AuthenticateResponse.FromString(login).token
     if method == "ES256":
         key = x509.load_pem_x509_certificate(pair.cert.read_bytes()).public_key()

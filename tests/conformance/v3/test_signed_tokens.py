@@ -41,7 +41,7 @@ def test_a_jwt_grants_its_users_permissions_until_it_is_stale(kind: Kind, tmp_pa
             asker.ask("Auth/AuthEnable", {})
             for name in ("root", "ann"):
                 asker.log_in(name)
-            found = [(who, *rest, asker.end(*rest, who)) for who, *rest, _ in STEPS]
+            found = [(caller, *rest, asker.end(*rest, caller)) for caller, *rest, _ in STEPS]
     assert found == list(STEPS), version
 
 
@@ -52,9 +52,9 @@ def test_a_member_with_only_the_public_key_issues_no_tokens(tmp_path: Path) -> N
         Member(Kind.ETCDPY, tmp_path, "--bcrypt-cost=4", option) as member,
         Player(member.start().client_url) as player,
     ):
-        asker = Caller(player)
-        asker.ask("Auth/UserAdd", {"name": "root", "password": "r"})
-        asker.ask("Auth/UserGrantRole", {"user": "root", "role": "root"})
-        asker.ask("Auth/AuthEnable", {})
+        caller = Caller(player)
+        caller.ask("Auth/UserAdd", {"name": "root", "password": "r"})
+        caller.ask("Auth/UserGrantRole", {"user": "root", "role": "root"})
+        caller.ask("Auth/AuthEnable", {})
         with pytest.raises(grpc.RpcError, match="token signing attempted with verify-only key"):
-            asker.log_in("root")
+            caller.log_in("root")

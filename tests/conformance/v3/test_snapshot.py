@@ -35,8 +35,8 @@ def put_pairs(player: Player, is_over: Event) -> Iterator[int]:
 
 
 def hash_of(player: Player) -> int:
-    answer = player.ask("/etcdserverpb.Maintenance/HashKV", b"")
-    return rpc.HashKVResponse.FromString(answer).hash
+    response = player.ask("/etcdserverpb.Maintenance/HashKV", b"")
+    return rpc.HashKVResponse.FromString(response).hash
 
 
 class Restored(Member):
@@ -44,16 +44,16 @@ class Restored(Member):
 
     def restore(self, backup: Path) -> None:
         shutil.rmtree(self.directory / "data", ignore_errors=True)
-        words = (
+        args = (
             *("snapshot", "restore", str(backup), "--data-dir", str(self.directory / "data")),
             *("--name", self.name, "--initial-advertise-peer-urls", self.advertised_peer_url),
             *("--initial-cluster", self.initial_cluster),
         )
         if self.kind is Kind.ETCD:
-            ctl(*words, program=ETCDUTL)
+            ctl(*args, program=ETCDUTL)
         else:
             subprocess.run(
-                [*self.kind.command(), *words],
+                [*self.kind.command(), *args],
                 env=self.environment(),
                 check=True,
                 capture_output=True,
@@ -113,6 +113,6 @@ def test_each_server_restores_the_others_backup(
         there = list(keys_of(player).kvs), list(keys_of(player, 40).kvs), hash_of(player)
         assert there == shown
         left = rpc.LeaseTimeToLiveRequest(ID=-7).SerializeToString()
-        answer = player.ask("/etcdserverpb.Lease/LeaseTimeToLive", left)
-        assert rpc.LeaseTimeToLiveResponse.FromString(answer).grantedTTL == 600
+        response = player.ask("/etcdserverpb.Lease/LeaseTimeToLive", left)
+        assert rpc.LeaseTimeToLiveResponse.FromString(response).grantedTTL == 600
         player.ask(f"{KV}DeleteRange", rpc.DeleteRangeRequest(key=b"k4").SerializeToString())

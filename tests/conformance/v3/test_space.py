@@ -44,7 +44,7 @@ def test_the_guide_recovers_a_full_store(kind: Kind, tmp_path: Path) -> None:
         url = member.start().client_url
         assert ETCDCTL is not None
         programs = f"{Path(ETCDCTL).parent}{os.pathsep}{os.environ['PATH']}"
-        done = subprocess.run(
+        result = subprocess.run(
             ["sh", "-c", GUIDE],
             env={**os.environ, "PATH": programs, "ETCDCTL_API": "3", "ETCDCTL_ENDPOINTS": url},
             capture_output=True,
@@ -52,6 +52,6 @@ def test_the_guide_recovers_a_full_store(kind: Kind, tmp_path: Path) -> None:
             check=True,
             timeout=60,
         )
-        assert "etcdserver: mvcc: database space exceeded" in done.stderr
-        assert PRINTED.fullmatch(done.stdout.translate(ASCII_BORDERS)), done.stdout
+        assert "etcdserver: mvcc: database space exceeded" in result.stderr
+        assert PRINTED.fullmatch(result.stdout.translate(ASCII_BORDERS)), result.stdout
         assert member.request("GET", "/health").status == 200

@@ -57,7 +57,7 @@ def test_a_refused_connection_is_explained_at_the_timeout(
 
 
 @pytest.mark.parametrize(
-    ("words", "code"),
+    ("args", "code"),
     [
         ("get k", NO_CONNECTION),
         ("lease grant 10", NO_CONNECTION),
@@ -70,12 +70,12 @@ def test_a_refused_connection_is_explained_at_the_timeout(
         ("get", BAD_ARGUMENTS),
     ],
 )
-def test_an_unreachable_server_has_its_own_exit_code(words: str, code: int, tmp_path: Path) -> None:
+def test_an_unreachable_server_has_its_own_exit_code(args: str, code: int, tmp_path: Path) -> None:
     unreachable = {
         "ETCDCTL_ENDPOINTS": f"127.0.0.1:{free_port()}",
         "ETCDCTL_COMMAND_TIMEOUT": "50ms",
     }
-    assert run(words.split(), unreachable, b"", str(tmp_path))[0] == code
+    assert run(args.split(), unreachable, b"", str(tmp_path))[0] == code
 
 
 def test_a_call_waits_for_a_server_that_starts(tmp_path: Path) -> None:
@@ -83,9 +83,9 @@ def test_a_call_waits_for_a_server_that_starts(tmp_path: Path) -> None:
         url = member.client_url
         waiting = Client([url], SecurityConfig(False, None, "", ""), 20.0, ChannelOptions())
         with ThreadPoolExecutor() as pool:
-            answer = pool.submit(waiting.call, "KV/Range", KEY, RangeResponse)
+            response = pool.submit(waiting.call, "KV/Range", KEY, RangeResponse)
             member.start()
-            assert answer.result().header.revision
+            assert response.result().header.revision
         waiting.close()
 
 
@@ -104,7 +104,7 @@ def test_a_server_that_closes_immediately_is_reported() -> None:
         closer.start()
         endpoint = f"--endpoints=127.0.0.1:{server.getsockname()[1]}"
         for _ in range(3):  # the close races with the client's first write
-            done = subprocess.run(
+            result = subprocess.run(
                 [
                     sys.executable,
                     "-m",
@@ -117,7 +117,10 @@ def test_a_server_that_closes_immediately_is_reported() -> None:
                 capture_output=True,
                 check=False,
             )
-            assert (done.returncode, b"closed immediately" in done.stderr) == (NO_CONNECTION, True)
+            assert (result.returncode, b"closed immediately" in result.stderr) == (
+                NO_CONNECTION,
+                True,
+            )
         server.shutdown(socket.SHUT_RDWR)
         closer.join()
 

@@ -25,8 +25,8 @@ from tests.server.proxy.v2.serving import ScriptedMember, read_head
 pytestmark = LEAVES_SOCKETS
 
 
-def ctl(address, *words):
-    code, _, err = here.run([f"--endpoints={address}", *words], {}, b"", "/")
+def ctl(address, *args):
+    code, _, err = here.run([f"--endpoints={address}", *args], {}, b"", "/")
     return code, err.decode()
 
 
@@ -34,16 +34,16 @@ def ctl(address, *words):
 def test_a_command_waits_for_a_server_that_is_starting(program, tmp_path):
     with Member(Kind.ETCDPY, tmp_path) as member:
         # A busy machine may need more than the default timeouts to start a member.
-        words = ("--dial-timeout=40s", "--command-timeout=40s", "--user=a:b", "put", "a", "b")
-        with Running(program, [member.client_url], *words) as put:
+        args = ("--dial-timeout=40s", "--command-timeout=40s", "--user=a:b", "put", "a", "b")
+        with Running(program, [member.client_url], *args) as put:
             member.start()
             assert (*put.end(), put.out) == (0, "", "OK\n")
 
 
 @BOTH
 def test_a_dial_timeout_of_0_is_no_limit(program):
-    words = ("--dial-timeout=0", "put", "a", "b")
-    with Scripted() as server, Running(program, [server.address], *words) as put:
+    args = ("--dial-timeout=0", "put", "a", "b")
+    with Scripted() as server, Running(program, [server.address], *args) as put:
         assert put.end() == (0, "")
 
 
@@ -51,8 +51,8 @@ def test_the_dial_timeout_ends_an_attempt_and_another_follows():
     with socket.create_server(("127.0.0.1", 0)) as silent, ExitStack() as stack:
         silent.settimeout(DEADLINE_S / 4)  # less than an attempt takes with --dial-timeout=0
         url = f"https://127.0.0.1:{silent.getsockname()[1]}"
-        words = ("--dial-timeout=50ms", "--command-timeout=1m", "get", "a")
-        with Running(OURS, [url], *words) as get:
+        args = ("--dial-timeout=50ms", "--command-timeout=1m", "get", "a")
+        with Running(OURS, [url], *args) as get:
             for _ in range(4):
                 stack.enter_context(silent.accept()[0])
             assert get.process.poll() is None
@@ -80,9 +80,9 @@ def test_message_sizes_are_limited():
 @pytest.mark.parametrize("user", [[], ["--user=ignored"]])
 def test_a_jwt_is_sent_as_it_is_and_never_replaced(user):
     with Scripted((Code.UNAUTHENTICATED, "etcdserver: invalid auth token")) as server:
-        words = ("--auth-jwt-token=a.b.c", *user, "get", "k")
-        assert ctl(server.address, *words) == (FAILED, "Error: etcdserver: invalid auth token\n")
-        assert ctl(server.address, *words) == (0, "")
+        args = ("--auth-jwt-token=a.b.c", *user, "get", "k")
+        assert ctl(server.address, *args) == (FAILED, "Error: etcdserver: invalid auth token\n")
+        assert ctl(server.address, *args) == (0, "")
         assert [head.token for head in server.heads] == [b"a.b.c"] * 2
 
 
@@ -90,8 +90,8 @@ def test_a_new_connection_gets_past_a_hanging_member_behind_a_load_balancer():
     with socket.create_server(("127.0.0.1", 0)) as balancer:
         balancer.settimeout(DEADLINE_S / 4)  # less than the first attempt may stay pending
         address = f"127.0.0.1:{balancer.getsockname()[1]}"
-        words = ("--dial-timeout=500ms", "--command-timeout=1m", "put", "a", "b")
-        with Running(OURS, [address], *words), balancer.accept()[0], balancer.accept()[0] as second:
+        args = ("--dial-timeout=500ms", "--command-timeout=1m", "put", "a", "b")
+        with Running(OURS, [address], *args), balancer.accept()[0], balancer.accept()[0] as second:
             second.settimeout(DEADLINE_S)
             second.sendall(frames.settings({}))
             received = b""

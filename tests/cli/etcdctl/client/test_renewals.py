@@ -25,8 +25,8 @@ def member(tmp_path_factory):
 
 def ctl(member, line, user=""):
     login = [f"--user={user}:{PASSWORD}"] if user else []
-    words = [f"--endpoints={member.client_url}", *login, *line.split()]
-    code, out, err = here.run(words, {}, b"", str(member.directory))
+    args = [f"--endpoints={member.client_url}", *login, *line.split()]
+    code, out, err = here.run(args, {}, b"", str(member.directory))
     return code, (out + err).decode()
 
 
@@ -44,9 +44,9 @@ def test_renewals_continue_with_a_new_token_after_the_old_one_expires(member) ->
     keeper = LeaseKeeper(client.connect(), 1)
     assert LeaseKeepAliveResponse.read(keeper.renew()).TTL == 600
     with Player(member.client_url) as player:
-        asker = Caller(player)
-        asker.log_in("root")
-        asker.ask("Auth/UserChangePassword", {"name": "blind", "password": PASSWORD}, "root")
+        caller = Caller(player)
+        caller.log_in("root")
+        caller.ask("Auth/UserChangePassword", {"name": "blind", "password": PASSWORD}, "root")
     assert LeaseKeepAliveResponse.read(keeper.renew()).TTL == 600
     client.close()
 

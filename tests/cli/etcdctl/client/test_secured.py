@@ -31,8 +31,8 @@ def member(files: Files, tmp_path_factory: pytest.TempPathFactory) -> Iterator[S
 
 def get(member: SecureMember, *flags: str | Path) -> tuple[int, str]:
     """Get a key, and return the exit code and stderr."""
-    words = ["get", "k", f"--endpoints={member.client_url}"]
-    code, _, err = run([*words, *map(str, flags)], {"PATH": os.environ["PATH"]}, b"", "/")
+    args = ["get", "k", f"--endpoints={member.client_url}"]
+    code, _, err = run([*args, *map(str, flags)], {"PATH": os.environ["PATH"]}, b"", "/")
     gc.collect()  # otherwise a later test is blamed for the socket left open
     return code, err.decode()
 
@@ -49,11 +49,13 @@ def test_the_server_certificate_is_verified(member: SecureMember, files: Files) 
     )
 
 
-def test_a_missing_client_certificate_or_https_scheme_is_explained(member: SecureMember, files: Files) -> None:
+def test_a_missing_client_certificate_or_https_scheme_is_explained(
+    member: SecureMember, files: Files
+) -> None:
     code, text = get(member, f"--cacert={files.authority.path}")
     assert (code, "pass --cert and --key" in text) == (2, True)
-    words = ["get", "k", f"--endpoints=127.0.0.1:{member.client_port}"]
-    code, _, err = run(words, {}, b"", "/")
+    args = ["get", "k", f"--endpoints=127.0.0.1:{member.client_port}"]
+    code, _, err = run(args, {}, b"", "/")
     assert (code, b"requires TLS: use https://" in err) == (2, True)
     gc.collect()
 

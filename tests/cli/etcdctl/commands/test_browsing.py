@@ -41,12 +41,12 @@ def ctl(
 
 
 def test_json_is_readable(ctl: Etcdctl) -> None:
-    answer = ctl.json("get", "/bin", "/m", "-w", "text-json")
-    assert [one.get("value", one.get("value_base64")) for one in answer["kvs"]] == [
+    response = ctl.json("get", "/bin", "/m", "-w", "text-json")
+    assert [one.get("value", one.get("value_base64")) for one in response["kvs"]] == [
         "/w==",
         KEYS["/lines"],
     ]
-    assert int(answer["header"]["cluster_id"], 16)
+    assert int(response["header"]["cluster_id"], 16)
     lease = ctl.json("lease", "grant", "100", "-w", "text-json")["ID"]
     ctl("put", "/leased", "v", f"--lease={lease}")
     found = [json.loads(line) for line in ctl("get", "/leased", "-w", "jsonl").splitlines()]

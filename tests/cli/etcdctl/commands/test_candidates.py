@@ -35,7 +35,7 @@ def member(
 
 
 @pytest.mark.parametrize(
-    ("words", "found"),
+    ("args", "found"),
     [
         ("pu", "put"),
         ("endpoint h", "hashkv health"),
@@ -49,8 +49,8 @@ def member(
         ("--user alice get /", ""),  # this would prompt for the password
     ],
 )
-def test_a_partial_command_line_is_completed(words: str, found: str, member: Member) -> None:
-    command = ["completion", "words", "--no-descriptions", "--", *words.split(" ")]
+def test_a_partial_command_line_is_completed(args: str, found: str, member: Member) -> None:
+    command = ["completion", "words", "--no-descriptions", "--", *args.split(" ")]
     code, out, _ = run(command, {"ETCDCTL_ENDPOINTS": member.client_url}, b"", "/")
     gc.collect()
     assert (code, out.decode().split()) == (0, found.split())
@@ -66,7 +66,7 @@ def test_the_bash_script_uses_the_candidates(member: Member, tmp_path: Path) -> 
         f"etcdctl --endpoints=:{free_port()} get /",
     )
     script = 'source <(etcdctl completion bash); for COMP_LINE in "$@"; do COMP_POINT=99; _etcdctl;'
-    done = subprocess.run(
+    result = subprocess.run(
         ["bash", "-c", script + ' echo "${COMPREPLY[*]}"; done', "bash", *lines],
         env={
             "PATH": f"{tmp_path}:{os.environ['PATH']}",
@@ -77,4 +77,4 @@ def test_the_bash_script_uses_the_candidates(member: Member, tmp_path: Path) -> 
         text=True,
         check=False,
     )
-    assert done.stdout == "/app/a\\ b /app/db/ /app/x:1\n1\n\n"
+    assert result.stdout == "/app/a\\ b /app/db/ /app/x:1\n1\n\n"

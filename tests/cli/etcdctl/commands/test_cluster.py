@@ -17,8 +17,8 @@ from tests.harness.process import wait_until
 from tests.harness.top import HOSTILE, make_report, serving
 
 
-def cluster(endpoints, *words):
-    code, out, err = run(["cluster", *words], {"ETCDCTL_ENDPOINTS": endpoints}, b"", "/")
+def cluster(endpoints, *args):
+    code, out, err = run(["cluster", *args], {"ETCDCTL_ENDPOINTS": endpoints}, b"", "/")
     return code, out.decode(), err.decode()
 
 
@@ -47,12 +47,12 @@ def test_a_cluster_grows_and_shrinks_and_the_status_explains_each_step(tmp_path)
 
         fourth.kill()
         wait_for_status(url, f"Start or reconnect {fourth.name}")
-        for words, error in (
+        for args, error in (
             (("2", fourth.name, "typo"), "so name 2 of them to remove for size 2, not 1"),
             (("2", second.name, third.name), "only 1 of the 2 remaining voters would be connected"),
             (("10",), "from 1 to 9"),
         ):
-            code, out, err = cluster(url, "resize", *words)
+            code, out, err = cluster(url, "resize", *args)
             assert (code, out) == (1, "")
             assert error in err
 
@@ -72,16 +72,16 @@ def test_a_cluster_grows_and_shrinks_and_the_status_explains_each_step(tmp_path)
 @pytest.mark.soak
 def test_shrinking_removes_the_leader_and_the_only_endpoint_and_promotes_no_standby(tmp_path):
     with HealingCluster(tmp_path, 3, size=3) as members:
-        leader, (asked, kept) = members.start().leader(), members.followers()
+        leader, (queried, kept) = members.start().leader(), members.followers()
         standby = members.launch_another()
-        wait_for_status(asked.client_url, "ready to take over")
+        wait_for_status(queried.client_url, "ready to take over")
         standby.kill()
-        wait_for_status(asked.client_url, "not connected")
+        wait_for_status(queried.client_url, "not connected")
         standby.launch()
-        wait_for_status(asked.client_url, "ready to take over")
-        code, out, err = cluster(asked.client_url, "resize", "1", asked.name, leader.id)
+        wait_for_status(queried.client_url, "ready to take over")
+        code, out, err = cluster(queried.client_url, "resize", "1", queried.name, leader.id)
         assert code == 0, err
-        assert [line.split()[1] for line in out.splitlines()[1:]] == [leader.name, asked.name]
+        assert [line.split()[1] for line in out.splitlines()[1:]] == [leader.name, queried.name]
         members.wait_for_voters([kept])
         wait_for_status(kept.client_url, "size 1, 1 voting", "standby")
         assert keys_of(kept) == KEYS
@@ -130,8 +130,8 @@ def test_resizing_needs_a_size_and_the_feature_level(settings, error):
 
 def test_etcd_and_older_releases_get_a_hint():
     with scripted({"Cluster/MemberList": [rpc_pb2.MemberListResponse()]}) as server:
-        for words, hint in ((["status"], "endpoint status"), (["resize", "3"], "member add")):
-            code, _, err = cluster(server.address, *words)
+        for args, hint in ((["status"], "endpoint status"), (["resize", "3"], "member add")):
+            code, _, err = cluster(server.address, *args)
             assert code == 4
             assert hint in err
     with serving(make_report()) as server:
@@ -139,9 +139,9 @@ def test_etcd_and_older_releases_get_a_hint():
         assert server.requests[ACTIVITY_PATH]
 
 
-@pytest.mark.parametrize("words", [["resize"], ["resize", "three"], ["status", "m1"]])
-def test_invalid_arguments_are_rejected(words):
-    assert cluster("", *words)[0] == 128
+@pytest.mark.parametrize("args", [["resize"], ["resize", "three"], ["status", "m1"]])
+def test_invalid_arguments_are_rejected(args):
+    assert cluster("", *args)[0] == 128
 
 
 @pytest.mark.parametrize("value", [HOSTILE, None, -1, [HOSTILE], {"a": HOSTILE}])

@@ -79,6 +79,6 @@ def test_common_encodings_and_line_endings_are_accepted(text: str, encoding: str
     ],
 )
 def test_ambiguous_documents_are_rejected(text: bytes, problem: str) -> None:
-    with pytest.raises(DocumentError) as refusal:
+    with pytest.raises(DocumentError) as error:
         load(text)
-    assert problem in str(refusal.value)
+    assert problem in str(error.value)

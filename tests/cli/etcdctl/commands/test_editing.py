@@ -73,8 +73,8 @@ def test_a_prefix_is_restored_from_an_export(ctl: Ctl, tmp_path: Path) -> None:
 
 
 def test_incomplete_invalid_or_missing_files_are_rejected(ctl: Ctl) -> None:
-    refusal = ctl("import", "-", "--prune", code=128, stdin=b"keys:\n  /a: b\n")
-    assert "--prune needs a file with a prefix" in refusal
+    error = ctl("import", "-", "--prune", code=128, stdin=b"keys:\n  /a: b\n")
+    assert "--prune needs a file with a prefix" in error
     assert "invalid YAML" in ctl("import", "-", code=1, stdin=b"keys:\n  /a: [")
     assert "no-file: no such file" in ctl("import", "no-file", code=1)
 
@@ -131,9 +131,9 @@ def test_on_a_terminal_pruning_without_an_end_marker_is_confirmed(
 ) -> None:
     (tmp_path / "f").write_text(BY_HAND)
     ctl("put", "/o/2", "two")
-    words = ["--endpoints", member.client_url, "import", str(tmp_path / "f"), "--prune"]
+    args = ["--endpoints", member.client_url, "import", str(tmp_path / "f"), "--prune"]
     for answer, code, keys in ((b"\n", 1, "/o/2\n"), (b"y\n", 0, "/o/1\n")):
-        done, shown = run_on_terminal(words, {}, answer)
+        done, shown = run_on_terminal(args, {}, answer)
         assert (done, "--prune deletes 1 keys" in shown) == (code, True)
         assert ctl("ls", "/o") == keys
 
@@ -185,11 +185,11 @@ def test_an_editor_changes_a_value(ctl: Ctl) -> None:
 def test_the_edited_text_is_kept_after_a_concurrent_change(ctl: Ctl) -> None:
     ctl("put", "/e", "old")
     other = f"{sys.executable} -m etcdpy.cli.etcdctl put /e other"
-    refusal = ctl(
+    error = ctl(
         "edit", "/e", EDITOR=f"sh -c 'echo mine >$0; {other}'", PYTHONPATH=os.getcwd(), code=1
     )
-    assert "/e was modified concurrently" in refusal
-    path = Path(refusal.partition("kept in ")[2].partition("\n")[0])
+    assert "/e was modified concurrently" in error
+    path = Path(error.partition("kept in ")[2].partition("\n")[0])
     assert path.read_text() == "mine\n"
     path.unlink()
     path.parent.rmdir()
@@ -215,19 +215,19 @@ def test_a_deletion_can_be_previewed_and_backed_up(ctl: Ctl, tmp_path: Path) -> 
 def test_a_large_deletion_needs_confirmation_only_on_a_terminal(ctl: Ctl, member: Member) -> None:
     keys = {f"/q/{number:03}": "" for number in range(101)}
     text = json.dumps({"keys": keys}).encode()
-    words, variables = ("del", "--prefix", "/q/"), {"ETCDCTL_ENDPOINTS": member.client_url}
+    args, variables = ("del", "--prefix", "/q/"), {"ETCDCTL_ENDPOINTS": member.client_url}
     ctl("import", "-", stdin=text)
-    code, shown = run_on_terminal(words, variables, b"n\n")
+    code, shown = run_on_terminal(args, variables, b"n\n")
     assert (code, "This deletes 101 keys" in shown, "nothing was deleted" in shown) == (
         1,
         True,
         True,
     )
-    assert run_on_terminal(words, variables, b"y\n")[1].endswith("\n101\n")
+    assert run_on_terminal(args, variables, b"y\n")[1].endswith("\n101\n")
     ctl("import", "-", stdin=text)
-    assert run_on_terminal([*words, "--yes"], variables) == (0, "101\n")
+    assert run_on_terminal([*args, "--yes"], variables) == (0, "101\n")
     ctl("import", "-", stdin=text)
-    assert ctl(*words) == "101\n"
+    assert ctl(*args) == "101\n"
 
 
 def test_a_key_that_exists_only_in_v2_gets_a_hint_on_a_terminal(ctl: Ctl, member: Member) -> None:
@@ -259,9 +259,9 @@ def test_a_transaction_is_read_in_common_encodings(condition: str, encoding: str
 
 
 def test_a_flag_overrides_its_variable(ctl: Ctl, member: Member) -> None:
-    words = ("put", "a", "1", "--endpoints", member.client_url, "-w", "simple")
+    args = ("put", "a", "1", "--endpoints", member.client_url, "-w", "simple")
     nobody = f"127.0.0.1:{free_port()}"
-    assert ctl(*words, ETCDCTL_ENDPOINTS=nobody, ETCDCTL_WRITE_OUT="json") == "OK\n"
+    assert ctl(*args, ETCDCTL_ENDPOINTS=nobody, ETCDCTL_WRITE_OUT="json") == "OK\n"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

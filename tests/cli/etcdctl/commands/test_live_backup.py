@@ -59,8 +59,8 @@ def test_a_copy_made_under_load_has_every_earlier_write(level: int, tmp_path: Pa
             for copy in (tmp_path / "first", tmp_path / "second"):
                 copy.mkdir()  # as kubespray does
                 copies[copy] = revisions[-1] - 1
-                words = ["backup", "--data-dir", str(member.data_dir), "--backup-dir", str(copy)]
-                command = [sys.executable, "-m", "etcdpy.cli.etcdctl", *words]
+                args = ["backup", "--data-dir", str(member.data_dir), "--backup-dir", str(copy)]
+                command = [sys.executable, "-m", "etcdpy.cli.etcdctl", *args]
                 subprocess.run(command, env={**os.environ, "ETCDCTL_API": "2"}, check=True)
         finally:
             stop.set()

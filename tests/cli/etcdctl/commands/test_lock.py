@@ -28,14 +28,14 @@ def test_a_waiter_whose_lease_is_gone_does_not_acquire(
     line: str, recipe: str, ctl: Etcdctl
 ) -> None:
     ctl("put", "door/holder", "")
-    words = [sys.executable, "-m", "etcdpy.cli.etcdctl", "--endpoints", ctl.member.client_url]
+    args = [sys.executable, "-m", "etcdpy.cli.etcdctl", "--endpoints", ctl.member.client_url]
     pipe = subprocess.PIPE
-    with subprocess.Popen([*words, *line.split()], stdout=pipe, stderr=pipe, text=True) as waiter:
+    with subprocess.Popen([*args, *line.split()], stdout=pipe, stderr=pipe, text=True) as waiter:
         try:
             wait_until(lambda: ctl("count", "door/") == "2\n", DEADLINE_S, "it waits")
             ctl("lease", "revoke", ctl("lease", "list").split()[-1])
             ctl("del", "door/holder")
-            said = waiter.communicate(timeout=DEADLINE_S)
+            output = waiter.communicate(timeout=DEADLINE_S)
         finally:
             waiter.kill()
-    assert (waiter.returncode, *said) == (1, "", f"Error: {recipe}: session is expired\n")
+    assert (waiter.returncode, *output) == (1, "", f"Error: {recipe}: session is expired\n")

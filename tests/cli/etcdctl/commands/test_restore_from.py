@@ -35,8 +35,8 @@ def ctl(
 
 def put(ctl: Etcdctl, key: str, value: str | bytes, *flags: str) -> None:
     data = value.encode() if isinstance(value, str) else value
-    words = ["--endpoints", ctl.member.client_url, "put", key, *flags]
-    assert run(words, {}, data, "/")[0] == 0
+    args = ["--endpoints", ctl.member.client_url, "put", key, *flags]
+    assert run(args, {}, data, "/")[0] == 0
 
 
 def stored(ctl: Etcdctl, prefix: str) -> dict[str, tuple[str, bool]]:
@@ -48,25 +48,25 @@ def stored(ctl: Etcdctl, prefix: str) -> dict[str, tuple[str, bool]]:
 def test_only_missing_keys_return_unless_overwrite_is_given(ctl: Etcdctl, tmp_path: Path) -> None:
     for key in ("/a/changed", "/a/gone\x1b", "/a/same", "/a0"):
         put(ctl, key, "old\n")
-    words = ("restore", "/a/", "--from", save(ctl, tmp_path))
+    args = ("restore", "/a/", "--from", save(ctl, tmp_path))
     ctl("del", "/a/gone", "--prefix")
     ctl("del", "/a0")
     put(ctl, "/a/changed", "new\x1b\n")
     put(ctl, "/a/later", "new")
 
-    lines = ctl(*words, "--dry-run").splitlines()
+    lines = ctl(*args, "--dry-run").splitlines()
     assert lines[0] == "! /a/changed: skipped: it exists and differs; --overwrite replaces it"
     assert lines[1] == "+ /a/gone\\x1b"
     assert lines[3:] == ["1 to add, 0 to change, 1 unchanged, 1 skipped"]
-    assert ctl(*words).splitlines() == [*lines, "1 added, 0 changed, 1 unchanged, 1 skipped"]
+    assert ctl(*args).splitlines() == [*lines, "1 added, 0 changed, 1 unchanged, 1 skipped"]
     assert stored(ctl, "/a/")["/a/changed"][0] == "new\x1b\n"
 
-    shown = ctl(*words, "--overwrite")
+    shown = ctl(*args, "--overwrite")
     assert "    -new\\x1b\n    +old\n" in shown
     assert shown.endswith("0 added, 1 changed, 2 unchanged, 0 skipped\n")
     old = dict.fromkeys(("/a/changed", "/a/gone\x1b", "/a/same"), ("old\n", False))
     assert stored(ctl, "/a") == {**old, "/a/later": ("new", False)}
-    assert "no key has this prefix" in ctl("restore", "/typo/", *words[2:], code=1)
+    assert "no key has this prefix" in ctl("restore", "/typo/", *args[2:], code=1)
 
 
 def test_a_key_keeps_its_lease_or_is_skipped(
@@ -107,7 +107,7 @@ def test_batches_fit_the_limits_and_an_interrupted_restore_can_be_repeated(
 ) -> None:
     for number in range(14):
         put(ctl, f"/m/{number:02}", "x" * (9000 if number > 9 else 1))
-    before, words = stored(ctl, "/m/"), ("restore", "/m/", "--from", save(ctl, tmp_path))
+    before, args = stored(ctl, "/m/"), ("restore", "/m/", "--from", save(ctl, tmp_path))
     ctl("del", "/m/", "--prefix")
     try_batch = restore_v3.try_batch
 
@@ -118,11 +118,11 @@ def test_batches_fit_the_limits_and_an_interrupted_restore_can_be_repeated(
 
     with monkeypatch.context() as patch:
         patch.setattr(restore_v3, "try_batch", fail_later)
-        code, out, _ = ctl.run(*words)
+        code, out, _ = ctl.run(*args)
     assert (code, out.splitlines()[-1]) == (1, b"7 added, 0 changed, 0 unchanged, 0 skipped")
-    code, out, _ = ctl.run(*words, "--max-request-bytes=5000")
+    code, out, _ = ctl.run(*args, "--max-request-bytes=5000")
     assert (code, out.count(b"it exceeds --max-request-bytes")) == (1, 4)
-    assert ctl(*words).endswith("4 added, 0 changed, 10 unchanged, 0 skipped\n")
+    assert ctl(*args).endswith("4 added, 0 changed, 10 unchanged, 0 skipped\n")
     assert stored(ctl, "/m/") == before
 
 
@@ -168,15 +168,15 @@ def test_a_terminal_is_asked_and_a_signal_leaves_no_files(tmp_path: Path) -> Non
         ctl, temporary = Etcdctl(member.start()), tmp_path / "tmp"
         temporary.mkdir()
         put(ctl, "/t/key", "v")
-        words = ("restore", "/t/", "--from", save(ctl, tmp_path))
+        args = ("restore", "/t/", "--from", save(ctl, tmp_path))
         ctl("del", "/t/key")
         variables = {"ETCDCTL_ENDPOINTS": member.client_url, "TMPDIR": str(temporary)}
-        code, shown = run_on_terminal(words, variables, b"n\n")
+        code, shown = run_on_terminal(args, variables, b"n\n")
         assert (code, shown.index("+ /t/key") < shown.index("Continue?")) == (1, True)
 
         ours, theirs = pty.openpty()
         with subprocess.Popen(
-            [*OURS, *words], env=os.environ | variables, stdin=theirs, stdout=theirs, stderr=theirs
+            [*OURS, *args], env=os.environ | variables, stdin=theirs, stdout=theirs, stderr=theirs
         ) as process:
             os.close(theirs)
             wait_until(lambda: b"?" in os.read(ours, 65536), DEADLINE_S, "the question")
@@ -185,5 +185,5 @@ def test_a_terminal_is_asked_and_a_signal_leaves_no_files(tmp_path: Path) -> Non
         os.close(ours)
         assert (list(temporary.iterdir()), stored(ctl, "/t/")) == ([], {})
 
-        code, shown = run_on_terminal([*words, "--yes"], variables)
+        code, shown = run_on_terminal([*args, "--yes"], variables)
         assert (code, "Continue?" in shown, list(stored(ctl, "/t/"))) == (0, False, ["/t/key"])

@@ -42,9 +42,9 @@ def test_an_interrupted_save_keeps_the_previous_backup(tmp_path: Path) -> None:
 
     def save(fault: str, operation: int) -> subprocess.CompletedProcess[str]:
         backup.write_bytes(b"previous")
-        words = ["--endpoints", member.client_url, "snapshot", "save", str(backup)]
+        args = ["--endpoints", member.client_url, "snapshot", "save", str(backup)]
         return subprocess.run(
-            [sys.executable, "-c", PROGRAM, fault, str(operation), *words],
+            [sys.executable, "-c", PROGRAM, fault, str(operation), *args],
             env=member.environment(),
             capture_output=True,
             text=True,
@@ -60,16 +60,16 @@ def test_an_interrupted_save_keeps_the_previous_backup(tmp_path: Path) -> None:
         assert operations[renamed - 2 :] == ["write", "fsync", "rename", "open", "fsync"]
         for operation in range(len(operations)):
             for fault in ("kill", "full"):
-                done = save(fault, operation)
-                assert done.returncode != 0
-                assert "Snapshot saved" not in done.stdout
+                result = save(fault, operation)
+                assert result.returncode != 0
+                assert "Snapshot saved" not in result.stdout
                 if operation <= renamed:
                     assert backup.read_bytes() == b"previous"
                 else:
                     check_digest(backup)
                 if fault == "full":
-                    assert "no space left on device" in done.stderr.lower()
-                    assert "Traceback" not in done.stderr
+                    assert "no space left on device" in result.stderr.lower()
+                    assert "Traceback" not in result.stderr
         assert save("none", 1000).returncode == 0
         check_digest(backup)
         assert sorted(path.name for path in tmp_path.iterdir()) == ["backup.db", "member"]

@@ -29,12 +29,12 @@ from tests.harness.top import HOSTILE, make_report, response_of, serving, top
 class Terminal:
     """`etcdctl top` on a pseudo-terminal, in a process group of its own."""
 
-    def __init__(self, address, *words, **environment):
+    def __init__(self, address, *args, **environment):
         self._master, self._slave = pty.openpty()
         self._resize(24, 100)
         self.first_mode, self.output = self.mode, b""
         self.process = subprocess.Popen(
-            [*OURS, f"--endpoints={address}", "top", *words],
+            [*OURS, f"--endpoints={address}", "top", *args],
             env={**os.environ, "TERM": "xterm", "NO_COLOR": "", **environment},
             stdin=self._slave,
             stdout=self._slave,
@@ -86,8 +86,8 @@ class Terminal:
 
 
 @contextmanager
-def on_terminal(report, *words, **environment):
-    with serving(report) as server, closing(Terminal(server.address, *words, **environment)) as tty:
+def on_terminal(report, *args, **environment):
+    with serving(report) as server, closing(Terminal(server.address, *args, **environment)) as tty:
         yield tty, server
 
 
@@ -220,8 +220,8 @@ def test_quitting_does_not_wait_for_a_server_that_hangs():
 def test_it_fails_over_and_logs_in_again(fault):
     with EtcdCluster(users={"root": "secret", "ann": "first"}) as cluster:
         first, second = cluster.followers
-        words = ("--user=ann:first", "top", "-w", "json", "--interval=200ms")
-        with Running(OURS, [first.client_url, second.client_url], *words) as running:
+        args = ("--user=ann:first", "top", "-w", "json", "--interval=200ms")
+        with Running(OURS, [first.client_url, second.client_url], *args) as running:
             running.wait_for('"v3_user":"ann"')
             report = json.loads(running.out.splitlines()[0])
             ids = {member["name"]: member["id"] for member in report["members"]}

@@ -60,14 +60,14 @@ def test_a_short_table_leaves_its_lines_to_the_other():
 
 
 def test_a_field_of_any_type_renders_as_printable_text():
-    chance = random.Random(35)
+    rng = random.Random(35)
     values = [None, True, -1, 10**400, 1e300, HOSTILE, [], [1], {}, [{"name": []}], "x" * 5000]
     for _ in range(150):
         report = copy.deepcopy(make_report(rows_count=1))
         rows = [report[name][0] for name in ("members", "clients", "prefixes", "alarms")]
         for row in (*rows, report["totals"], report["backup"], report):
-            row[chance.choice(list(row))] = chance.choice(values)
-        height = chance.randrange(30)
-        lines = render_screen(report, "bytes", chance.randrange(1, 100), height)
+            row[rng.choice(list(row))] = rng.choice(values)
+        height = rng.randrange(30)
+        lines = render_screen(report, "bytes", rng.randrange(1, 100), height)
         assert len(lines) <= height
         assert all(line.text.isprintable() for line in lines + render_text(report, "bytes"))

@@ -31,8 +31,8 @@ def test_sizes_are_human_readable(size: int, text: str) -> None:
 
 
 def test_json_omits_empty_fields() -> None:
-    answer = PutResponse(prev_kv=KeyValue(key=b"<a>", version=0, lease=7))
-    assert to_json(answer) == b'{"prev_kv":{"key":"PGE+","lease":7}}'
+    response = PutResponse(prev_kv=KeyValue(key=b"<a>", version=0, lease=7))
+    assert to_json(response) == b'{"prev_kv":{"key":"PGE+","lease":7}}'
     assert to_json(ResponseOp(response_put=PutResponse())) == b'{"Response":{"response_put":{}}}'
     assert to_json({"a": None, "b": [True, "<"]}) == b'{"a":null,"b":[true,"\\u003c"]}'
 

@@ -24,11 +24,11 @@ def ctl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcdctl]:
         yield ctl
 
 
-def terminal_output(ctl: Etcdctl, *words: str) -> str:
+def terminal_output(ctl: Etcdctl, *args: str) -> str:
     """Return a command's output on a terminal."""
     ours, theirs = pty.openpty()
     environment = {**os.environ, "ETCDCTL_ENDPOINTS": ctl.member.client_url}
-    process = subprocess.Popen([*COMMAND, *words], stdout=theirs, env=environment)
+    process = subprocess.Popen([*COMMAND, *args], stdout=theirs, env=environment)
     os.close(theirs)
     parts = []
     try:
@@ -75,5 +75,5 @@ def test_a_closed_pipe_is_not_an_error(ctl: Etcdctl) -> None:
         ctl("put", f"/many/{number}", "v" * 60_000)  # more than a pipe holds
     line = f"{' '.join(COMMAND)} get --prefix /many/ | head -n 1"
     environment = {**os.environ, "ETCDCTL_ENDPOINTS": ctl.member.client_url}
-    done = subprocess.run(line, shell=True, env=environment, capture_output=True, check=True)
-    assert (done.stdout, done.stderr) == (b"/many/0\n", b"")
+    result = subprocess.run(line, shell=True, env=environment, capture_output=True, check=True)
+    assert (result.stdout, result.stderr) == (b"/many/0\n", b"")

@@ -17,7 +17,7 @@ wrong: {prefix: "1"}
 
 
 @pytest.mark.parametrize(
-    ("words", "variables", "code", "shown"),
+    ("args", "variables", "code", "shown"),
     [
         ("--context prod", {}, 1, "ETCDCTL_ENDPOINTS=[one.invalid:1,two.invalid:1]"),
         ("", {"CONTEXT": "prod"}, 1, "ETCDCTL_ENDPOINTS=[one.invalid:1,two.invalid:1]"),
@@ -35,13 +35,13 @@ wrong: {prefix: "1"}
     ],
 )
 def test_settings_are_applied_in_order_of_precedence(
-    words: str, variables: dict[str, str], code: int, shown: str, tmp_path: Path
+    args: str, variables: dict[str, str], code: int, shown: str, tmp_path: Path
 ) -> None:
     (tmp_path / "etcdctl").mkdir()
     (tmp_path / "etcdctl" / "contexts.yml").write_text(FILE)
     environment = {f"ETCDCTL_{name}": text for name, text in variables.items()}
     environment["XDG_CONFIG_HOME"] = str(tmp_path)
-    done, _, err = run(["get", "k", "--debug", *words.split()], environment, b"", "/")
+    done, _, err = run(["get", "k", "--debug", *args.split()], environment, b"", "/")
     assert (done, shown in err.decode()) == (code, True), err
 
 

@@ -16,7 +16,7 @@ FLAGS = (
 
 
 @pytest.mark.parametrize(
-    ("words", "given", "arguments"),
+    ("args", "given", "arguments"),
     [
         ("a --rev 5 b", {"rev": 5}, ["a", "b"]),
         ("--rev=0x10 --prefix=false", {"rev": 16, "prefix": False}, []),
@@ -29,14 +29,14 @@ FLAGS = (
     ],
 )
 def test_flags_are_accepted_in_any_position(
-    words: str, given: dict[str, object], arguments: list[str]
+    args: str, given: dict[str, object], arguments: list[str]
 ) -> None:
-    options, rest = parse_flags(words.split(), FLAGS)
+    options, rest = parse_flags(args.split(), FLAGS)
     assert (options.given, rest) == (given, arguments)
 
 
 @pytest.mark.parametrize(
-    ("words", "text"),
+    ("args", "text"),
     [
         ("--bogus", "unknown flag: --bogus"),
         ("-5", "unknown shorthand flag: '5' in -5"),
@@ -53,7 +53,7 @@ def test_flags_are_accepted_in_any_position(
         ),
     ],
 )
-def test_invalid_flags_are_rejected(words: str, text: str) -> None:
-    with pytest.raises(FlagError) as refusal:
-        parse_flags(words.split(), FLAGS)
-    assert str(refusal.value).startswith(text)
+def test_invalid_flags_are_rejected(args: str, text: str) -> None:
+    with pytest.raises(FlagError) as error:
+        parse_flags(args.split(), FLAGS)
+    assert str(error.value).startswith(text)

@@ -40,9 +40,9 @@ def ctl(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Etcdctl]:
     gc.collect()  # or a later test is blamed for the sockets that the commands left open
 
 
-def hint_for(words: str) -> tuple[str, str]:
+def hint_for(args: str) -> tuple[str, str]:
     """Return the text of the hint, and its shell command if it has one."""
-    code, _, err = run(words.split(), {}, b"", "/")
+    code, _, err = run(args.split(), {}, b"", "/")
     text, example = err.decode().splitlines()[:2]
     assert code != 0
     assert "belongs to the v2 API" in text
@@ -55,8 +55,8 @@ def follow(ctl: Etcdctl, example: str, **values: str) -> str:
         example = example.replace(name, value)
     source, _, command = example.rpartition(" | ")
     stdin = subprocess.check_output(["sh", "-c", source]) if source else b""
-    program, *words = shlex.split(command)
-    code, out, err = run(words, {"ETCDCTL_ENDPOINTS": ctl.member.client_url}, stdin, "/")
+    program, *args = shlex.split(command)
+    code, out, err = run(args, {"ETCDCTL_ENDPOINTS": ctl.member.client_url}, stdin, "/")
     assert (program, code) == ("etcdctl", 0), err
     return out.decode()
 
@@ -136,14 +136,14 @@ def test_the_suggested_watch_ignores_siblings(
     ctl: Etcdctl, tmp_path: Path, typed: str, key: str
 ) -> None:
     example = hint_for(typed)[1].replace("KEY", "/app").replace("DIRECTORY", "/app")
-    _, *words = example.replace("COMMAND", "true").split()
+    _, *args = example.replace("COMMAND", "true").split()
     command = [
         sys.executable,
         "-m",
         "etcdpy.cli.etcdctl",
         "--endpoints",
         ctl.member.client_url,
-        *words,
+        *args,
     ]
     output = tmp_path / "output"
 

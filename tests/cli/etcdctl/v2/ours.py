@@ -15,8 +15,8 @@ class OurCtl(Ctl):
     program = (sys.executable, "-m", "etcdpy.cli.etcdctl")
 
     def run(self, *arguments: str, stdin: str = "") -> Outcome:
-        words = self.words(*arguments)[len(self.program) :]
-        code, *written = run(words, self.environment, stdin.encode(), tempfile.gettempdir(), main)
+        args = self.words(*arguments)[len(self.program) :]
+        code, *written = run(args, self.environment, stdin.encode(), tempfile.gettempdir(), main)
         return Outcome(code, *(text.decode("utf-8", "surrogateescape") for text in written))
 
 

@@ -71,8 +71,8 @@ def test_a_session_prints_the_same_as_with_etcdctl(launch_etcdpy: Launcher) -> N
     )
     if lacks(Trait.ARGUMENTS_CODE):
         ours = [text.replace(" -> 128\n", " -> 1\n") for text in ours]
-    for wanted, found in zip(theirs, ours, strict=True):
-        assert without_help(found) == without_help(wanted)
+    for expected, found in zip(theirs, ours, strict=True):
+        assert without_help(found) == without_help(expected)
 
 
 @pytest.mark.soak

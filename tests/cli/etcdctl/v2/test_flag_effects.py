@@ -23,8 +23,8 @@ from tests.harness.secure import Files, SecureMember
 pytest_plugins = ("tests.harness.plugin",)
 
 
-def v2(*words: str) -> tuple[int, str, str]:
-    code, out, err = run(words, {}, b"", "/", main)
+def v2(*args: str) -> tuple[int, str, str]:
+    code, out, err = run(args, {}, b"", "/", main)
     return code, out.decode(), err.decode()
 
 
@@ -50,10 +50,10 @@ def test_srv_records_without_tls_need_insecure_discovery(
         ]
 
     monkeypatch.setattr(discovery, "resolver", SimpleNamespace(resolve=resolve))
-    words = ("--debug", "--no-sync", "--discovery-srv", "ex.test")
+    args = ("--debug", "--no-sync", "--discovery-srv", "ex.test")
     found = f"Cluster-Endpoints: http://localhost:{ctl.member.client_port}\n"
-    assert found in ctl.run(*words, "--insecure-discovery", "ls").err
-    assert f"Cluster-Endpoints: {ctl.member.client_url}\n" in ctl.run(*words, "ls").err
+    assert found in ctl.run(*args, "--insecure-discovery", "ls").err
+    assert f"Cluster-Endpoints: {ctl.member.client_url}\n" in ctl.run(*args, "ls").err
 
 
 @pytest.mark.soak
@@ -108,7 +108,7 @@ def test_import_writes_with_the_given_concurrency(snapshot: str) -> None:
 
 
 def test_import_fails_if_a_writer_fails_or_there_is_none(snapshot: str) -> None:
-    words = ("--no-sync", f"--endpoints=http://127.0.0.1:{free_port()}", "import", "--snap")
-    code, out, err = v2(*words, snapshot)
+    args = ("--no-sync", f"--endpoints=http://127.0.0.1:{free_port()}", "import", "--snap")
+    code, out, err = v2(*args, snapshot)
     assert (code, out, "connection refused" in err) == (4, "", True)
-    assert v2(*words, snapshot, "-c", "0") == (1, "", "-c must be at least 1, got 0\n")
+    assert v2(*args, snapshot, "-c", "0") == (1, "", "-c must be at least 1, got 0\n")

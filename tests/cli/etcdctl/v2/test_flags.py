@@ -8,9 +8,9 @@ from etcdpy.cli.etcdctl.v2.flags import in_order, parse
 
 
 def read(line: str) -> tuple[dict[str, object], list[str]]:
-    name, *words = line.split()
+    name, *args = line.split()
     (command,) = (one for one in COMMANDS if one.name == name)
-    options, arguments = parse(in_order(words, command.flags), command.flags)
+    options, arguments = parse(in_order(args, command.flags), command.flags)
     return options.given, arguments
 
 
@@ -36,7 +36,7 @@ def test_flags_are_accepted_in_any_position(
 
 
 @pytest.mark.parametrize(
-    ("line", "refusal"),
+    ("line", "error"),
     [
         ("set --bogus /a 1", "flag provided but not defined: -bogus"),
         ("set /a 1 --ttl", 'invalid value "/a" for flag -ttl: parse error'),
@@ -46,7 +46,7 @@ def test_flags_are_accepted_in_any_position(
         ("watch --after-index", "flag needs an argument: -after-index"),
     ],
 )
-def test_invalid_flags_get_gos_error_messages(line: str, refusal: str) -> None:
+def test_invalid_flags_get_gos_error_messages(line: str, error: str) -> None:
     with pytest.raises(FlagError) as found:
         read(line)
-    assert refusal in str(found.value)
+    assert error in str(found.value)

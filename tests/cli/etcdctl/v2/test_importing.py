@@ -38,8 +38,8 @@ def test_keys_are_imported_and_hidden_ones_only_if_named(
     assert ctl.run("import", "--snap", f"{tmp_path}/s").out == "finished importing 2 keys\n"
     assert ctl.run("get", "/a/b").out == "ü\n"
     assert "TTL: 0" not in ctl.run("-o", "extended", "get", "/a/old").out
-    done = ctl.run("import", "--snap", f"{tmp_path}/s", "--hidden", "/_h")
-    assert done.out == "finished importing 3 keys\n"
+    result = ctl.run("import", "--snap", f"{tmp_path}/s", "--hidden", "/_h")
+    assert result.out == "finished importing 3 keys\n"
     assert ctl.run("get", "/_h/k").out == "hidden\n"
 
 
@@ -48,8 +48,8 @@ def test_a_file_that_is_not_a_snapshot_is_rejected(ctl: Ctl, tmp_path: Path) -> 
     assert "cannot read snapshot file /none" in ctl.run("import", "--snap", "/none").err
     for data in (b"", b"{}", b'{"Root":{}}', b"[]", b"12345678\n{}"):
         (tmp_path / "s").write_bytes(data)
-        done = ctl.run("import", "--snap", f"{tmp_path}/s")
-        assert (done.code, "cannot recover" in done.err) == (1, True)
+        result = ctl.run("import", "--snap", f"{tmp_path}/s")
+        assert (result.code, "cannot recover" in result.err) == (1, True)
 
 
 def test_a_truncated_snapshot_is_always_rejected(ctl: Ctl, tmp_path: Path) -> None:

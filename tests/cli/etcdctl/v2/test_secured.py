@@ -18,6 +18,6 @@ def test_the_certificate_and_password_are_sent(member: Member) -> None:
 def test_a_server_certificate_from_another_ca_is_rejected(member: Member) -> None:
     ctl = OurCtl(member)
     ctl.options = ()
-    done = replace(ctl.run("--no-sync", "get", "/a"), out="")
-    assert done.code == 4
-    assert "error #0: x509: certificate signed by unknown authority" in done.err
+    result = replace(ctl.run("--no-sync", "get", "/a"), out="")
+    assert result.code == 4
+    assert "error #0: x509: certificate signed by unknown authority" in result.err

@@ -69,8 +69,8 @@ class Import:
         self.request_switch()
 
         def is_decided() -> bool:
-            is_refused = self.output.count(NOT_SWITCHED) > refusal_count
-            return is_refused or self.process.poll() is not None
+            is_rejected = self.output.count(NOT_SWITCHED) > refusal_count
+            return is_rejected or self.process.poll() is not None
 
         wait_until(is_decided, DEADLINE_S, "the switch")
         assert self.process.poll() == 0, self.output

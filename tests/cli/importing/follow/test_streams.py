@@ -103,7 +103,7 @@ def test_a_damaged_snapshot_is_reported_and_leaves_no_file(
 
 
 @pytest.mark.parametrize(
-    ("words", "text"),
+    ("args", "text"),
     [
         ("some.etcd --follow", "--follow needs the URL of a running cluster"),
         ("some.etcd --user=root:a", "--user needs the URL of a running cluster"),
@@ -116,10 +116,10 @@ def test_a_damaged_snapshot_is_reported_and_leaves_no_file(
     ],
 )
 def test_invalid_flags_are_usage_errors(
-    words: str, text: str, capsys: pytest.CaptureFixture[str]
+    args: str, text: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def load(_: object) -> Any:
         raise AssertionError("the settings are not needed")
 
-    assert run(COMMAND, ["import", *words.split()], load) == 2
+    assert run(COMMAND, ["import", *args.split()], load) == 2
     assert text in capsys.readouterr().err
