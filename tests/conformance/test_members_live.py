@@ -284,12 +284,12 @@ COUNTED = (
 )
 
 
-@pytest.mark.parametrize("request", COUNTED, ids=range(len(COUNTED)))
+@pytest.mark.parametrize("change", COUNTED, ids=range(len(COUNTED)))
 def test_changes_advance_the_counters_and_the_index_as_in_etcd(
-    pair_client: PairClient, request: Request
+    pair_client: PairClient, change: Request
 ) -> None:
     before = [_counted(member) for member in pair_client.members]
-    pair_client(request)
+    pair_client(change)
     after = [_counted(member) for member in pair_client.members]
     ours, theirs = (
         {name: new[name] - old[name] for name in new}
