@@ -1,4 +1,7 @@
-"""Shared utilities: errors, Go-compatible parsing and formatting, logging and URLs.
+"""Shared utilities: errors, logging, background tasks, timers and version numbers.
+
+`go` parses and formats text as Go does, `system` wraps the operating system, and `bolt` reads and
+writes etcd's database files.
 
 Every package may import this one, and it imports no other etcdpy package.
 """

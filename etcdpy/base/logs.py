@@ -3,8 +3,8 @@
 Components call the standard `logging.getLogger(...)` and know nothing about formats. Each logger is
 named after the etcd package that operators know: `etcdpy.pkg.osutil` appears as `pkg/osutil`.
 Scripts wait for the exact text of some lines (spec/v2/cluster.md section 6), so the caller owns the
-message and this module only formats it. `log_outputs` chooses the destinations, and `background`
-keeps writes from blocking. Nothing here may raise: logging must never stop a member.
+message and this module only formats it. `cli.serve.log_outputs` chooses the destinations, and
+`log_writer` keeps writes from blocking. Nothing here may raise: logging must never stop a member.
 Source: spec/v2/config.md section 8, spec/v2/observability.md section 6.
 """
 
@@ -237,7 +237,7 @@ def dropped_count() -> int:
 def finish() -> None:
     """Flush all log output. Call this before the process exits.
 
-    Waits at most `background.STALL_TIMEOUT_S` for an output that accepts no data.
+    Waits at most `log_writer.STALL_TIMEOUT_S` for an output that accepts no data.
     """
     for stream in _streams():
         log_writer.finish(stream)

@@ -1,7 +1,8 @@
 """The etcd version that a member reports to its clients (`--reported-version`).
 
 Clients choose features by it, and kubeadm rejects old ones. It is local to one member: it is never
-sent to a peer, written to the log or stored in a backup, so members may report different versions.
+sent to a peer, written to the log or stored in a snapshot file, so members may report different
+versions.
 Source: spec/v3/newer-releases.md.
 """
 

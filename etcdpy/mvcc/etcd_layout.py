@@ -1,7 +1,7 @@
 """The history in etcd's storage layout: one entry per version, by revision and sub-revision.
 
-HashKV is a checksum of these entries, and a backup contains them all. Both are generated in pieces
-of about one slice of work. A slice that produces no output yields an empty piece.
+HashKV is a checksum of these entries, and a snapshot file contains them all. Both are generated in
+pieces of about one slice of work. A slice that produces no output yields an empty piece.
 Source: spec/v3/cluster-maintenance.md, "Hash, HashKV"; spec/v3/snapshot-file.md section 3.
 """
 

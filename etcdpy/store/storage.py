@@ -50,7 +50,7 @@ class Recovered(NamedTuple):
 
 
 class Storage:
-    """The log, the hard state and the snapshots of one member; see `interfaces.Storage`."""
+    """The log, the hard state and the snapshots of one member: Raft's `Storage` interface."""
 
     def __init__(
         self, wal: Wal, snapshots: Snapshots, meta: SnapshotMeta, log: Replay, limits: Limits

@@ -1,9 +1,9 @@
-"""The clients' part of the tree as snapshot rows, frozen at one index, for a backup file.
+"""The clients' part of the tree as rows, frozen at one index, for `etcdctl snapshot save`.
 
-A member's own snapshot (`snapshot_content`) holds the state at its last row, and only one can be in
-progress. A backup must hold the state at its start, like the v3 data beside it, and is read twice.
-The rows have the same format, so `snapshot_restore` reads them. The membership and the other
-directories that describe the cluster are left out.
+A Raft snapshot (`snapshot_content`) holds the state at its last row, and only one can be in
+progress. A saved file must hold the state at its start, like the v3 data beside it, and its rows
+are read twice. They have the same format, so `snapshot_restore` reads them. The membership and the
+other directories that describe the cluster are left out.
 """
 
 from collections.abc import Iterator
@@ -19,7 +19,7 @@ _AUTH_ROOT: Final = b"/2"
 
 
 class TooManyChangesError(Exception):
-    """So much has changed that the tree has discarded the old values that a backup needs."""
+    """So much has changed that the tree has discarded the old values that a snapshot file needs."""
 
 
 def has_v2_data(tree: Tree) -> bool:

@@ -135,9 +135,9 @@ def forget_cluster(tree: Tree) -> None:
 def record_bumped_revision(tree: Tree, revision: int) -> None:
     """Store `bumped_revision` during a restore, without an event or an index increment.
 
-    etcd keeps an empty entry at that revision permanently, and HashKV and backups include it. The
-    revision is kept in the v2 store because older releases preserve unknown v2 keys in their
-    snapshots.
+    etcd keeps an empty entry at that revision permanently, and HashKV and snapshot files include
+    it. The revision is kept in the v2 store because older releases preserve unknown v2 keys in
+    their snapshots.
     """
     parent = tree.find_node(CLUSTER_ROOT)
     assert parent is not None

@@ -6,5 +6,6 @@ and cluster IDs, and `versions` maintains the cluster version. `first_election`,
 and `handover` shorten the time without a leader. `timeout_causes` explains request timeouts, and
 `clocks` provides the wall clock and monitors clock drift. `stuck_apply` moves leadership away
 from a member that cannot apply entries. `admission` decides when an empty store may take part.
-`full_disks` tracks whether a quorum has disk space.
+`full_disks` tracks whether a quorum has disk space, and `journal` records what a member does by
+itself.
 """

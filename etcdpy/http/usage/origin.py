@@ -104,7 +104,7 @@ class Origin:
         self.v2_users = v2_users
         self.v3_users = v3_users
         self.is_internal = is_internal
-        self.audit_fields = b""  # a cache for `audit.fields.client`
+        self.audit_fields = b""  # a cache for `server.audit.fields.client`
         name = (certificate_name or address).encode("utf-8", "surrogateescape")
         self.account = Account(make_client(CERTIFICATE if certificate_name else ADDRESS, name))
 

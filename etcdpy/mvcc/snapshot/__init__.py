@@ -4,6 +4,6 @@ rows      the kinds of rows, and those for leases, users and alarms
 capture   writes the rows
 restorer  reads the rows
 loading   rebuilds the index from the version files that the rows name
-builder   builds a store from whole versions, for a backup or a snapshot in the old format
+builder   builds a store from whole versions, for a snapshot file or a snapshot in the old format
 shipping  encodes and validates the versions that accompany a snapshot to another member
 """

@@ -36,7 +36,7 @@ from etcdpy.store.storage import Storage
 def outgoing_versions(
     directory: VersionDirectory, storage: Storage, reader: SnapshotReader
 ) -> Iterator[Iterator[Shipment]]:
-    """Implements `snapshot_stream.OpenVersions`. The files stay on disk during the block.
+    """Implements the transport's `OpenVersions`. The files stay on disk during the block.
 
     Raises: PeerConnectionError if the snapshot is not the newest or a version is unreadable;
         FatalError for other damage.

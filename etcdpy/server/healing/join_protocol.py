@@ -90,7 +90,7 @@ class JoinResponse(NamedTuple):
     member_id: int = 0
     cluster_id: int = 0
     members: tuple[Member, ...] = ()  # only IDs and peer URLs are sent
-    has_v2_quota: bool = True  # as in `bootstrap.Identity`
+    has_v2_quota: bool = True  # as in `server.bootstrap.bootstrap.Identity`
     request: JoinRequest | None = None  # the responder's own, with `Verdict.JOINER`
 
     def encode(self) -> bytes:

@@ -75,7 +75,7 @@ def v2_caller(call: Call) -> Caller:
 
 
 class _V2Source:
-    """Implements `snapshot.V2Source`. It uses local state, because a backup needs no quorum."""
+    """Implements the Snapshot method's `V2Source` from local state, so it needs no quorum."""
 
     def __init__(self, v2: Backend) -> None:
         self._v2 = v2

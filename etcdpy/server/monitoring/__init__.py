@@ -1,1 +1,4 @@
-"""Operational endpoints shared by both APIs: health, version, metrics and debug variables."""
+"""Operational endpoints shared by both APIs: health, version, metrics and debug variables.
+
+`report` builds the activity report for `etcdctl top` and the web console.
+"""

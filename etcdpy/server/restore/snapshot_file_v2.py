@@ -1,4 +1,4 @@
-"""Reads the v2 store from a backup file. `server.v3.maintenance.v2_bucket` describes the format."""
+"""Reads the v2 store from a snapshot file. `server.v3.maintenance.v2_bucket` has the format."""
 
 import hashlib
 import json
@@ -29,10 +29,10 @@ _INVALID: Final = (ValueError, TypeError, RecursionError, ContentError, msgpack.
 
 
 class SavedV2(NamedTuple):
-    """The v2 store of a backup.
+    """The v2 store of a snapshot file.
 
-    `is_omitted`: the caller that saved the backup was not allowed to read it, so `tree` is empty.
-    `is_stale`: etcd was restored from the original backup and has carried the bucket along, so it
+    `is_omitted`: the caller that saved the file was not allowed to read it, so `tree` is empty.
+    `is_stale`: etcd was restored from the original file and has carried the bucket along, so it
     is older than the v3 data.
     """
 
@@ -68,7 +68,7 @@ class SavedV2(NamedTuple):
 
 
 def read_v2(file: BoltFile) -> SavedV2 | None:
-    """Return the v2 store in a backup, or None if the file has no bucket for it.
+    """Return the v2 store in a snapshot file, or None if the file has no bucket for it.
 
     Raises: OSError; ValueError, which names the bucket and the key.
     """

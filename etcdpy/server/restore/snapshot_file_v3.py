@@ -1,4 +1,4 @@
-"""Builds the v3 store from a backup of etcd or etcdpy, in one sequential pass.
+"""Builds the v3 store from a snapshot file of etcd or etcdpy, in one sequential pass.
 
 Values go to the engine as they are read, so memory holds little more than the key index.
 Source: spec/v3/snapshot-file.md section 3.
@@ -31,7 +31,7 @@ log = logging.getLogger("etcdpy.snapshot")
 
 KEY_BUCKET: Final = b"key"
 _REVISION: Final = struct.Struct(">qxq")
-#: The exceptions that reading an invalid backup can raise.
+#: The exceptions that reading an invalid snapshot file can raise.
 INVALID_SNAPSHOT_ERRORS: Final = (
     OSError,
     LookupError,
@@ -51,7 +51,7 @@ class RestoredStore(NamedTuple):
 
 
 class SnapshotFileReader:
-    """Reads the store in a backup. The methods raise any of `INVALID_SNAPSHOT_ERRORS`."""
+    """Reads the store in a snapshot file. The methods raise any of `INVALID_SNAPSHOT_ERRORS`."""
 
     def __init__(self, file: BoltFile, index: int, bump: int = 0) -> None:
         """`index` is the Raft index to record for the restored leases and users.
@@ -63,12 +63,12 @@ class SnapshotFileReader:
         self._compacted = last_revision(file) + bump if bump else compact_revision(file)
         self._bumped = self._compacted if bump else 0
         self._leases = [_lease_of(value, index) for _, value in file.items(b"lease")]
-        # The live keys whose lease is not in the backup, with the places of their last versions.
+        # The live keys whose lease is not in the file, with the places of their last versions.
         self._orphans: dict[bytes, bytes] = {}
 
     @property
     def orphans(self) -> Collection[bytes]:
-        """The keys that `read` has stored without their lease, because the backup lacks it."""
+        """The keys that `read` has stored without their lease, because the file lacks it."""
         return self._orphans.keys()
 
     def read(
@@ -76,7 +76,7 @@ class SnapshotFileReader:
     ) -> RestoredStore:
         """Build the store. Without `write`, all versions stay in memory.
 
-        A backup rarely has a key whose lease is missing, so such keys are only searched for once
+        A file rarely has a key whose lease is missing, so such keys are only searched for once
         the store has turned out to be inconsistent. It is then built again, in a new engine.
         """
         builder, revision = self._load(new_engine(), write)
@@ -162,7 +162,7 @@ def last_revision(file: BoltFile) -> int:
     """Return the newest revision, to which `--bump-revision` is added.
 
     As in etcd, it is 0 if nothing was ever written. It is never below the compacted revision: etcd
-    3.4 and earlier can save a backup that has no entry at the compacted revision. Adding the bump
+    3.4 and earlier can save a file that has no entry at the compacted revision. Adding the bump
     to the last entry's revision could then reuse revision numbers.
     """
     place, compacted = file.find_last_key(KEY_BUCKET), compact_revision(file)
@@ -171,7 +171,7 @@ def last_revision(file: BoltFile) -> int:
 
 
 def _without_lease(version: bytes) -> bytes:
-    """Return a version without its lease, which is missing from the backup, and log that.
+    """Return a version without its lease, which is missing from the snapshot file, and log that.
 
     As in etcd, the key stays until it is deleted. etcd also keeps showing the lease's ID, but
     etcdpy's store never refers to a lease that does not exist.

@@ -254,7 +254,7 @@ class Lessor:
         end_s, checkpoint_s = self._ends[lease], self._backend.times.checkpoint_s
         is_long = checkpoint_s > 0 and end_s - now_s > checkpoint_s
         next_s = now_s + checkpoint_s if is_long else end_s
-        # Leases restored from a backup share one index, so the ID breaks ties.
+        # Leases restored from a snapshot file share one index, so the ID breaks ties.
         heappush(self._queue, (next_s, lease.granted_index, lease.id, lease))
         return is_long
 

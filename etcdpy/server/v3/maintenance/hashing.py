@@ -136,7 +136,7 @@ def _hash_keys(context: ServiceContext, call: Call, requested: int) -> _Work:
 
 
 def _hash_all(context: ServiceContext, call: Call) -> _Work:
-    """Respond to Hash: cover the contents of a backup, except for the Raft index and term."""
+    """Respond to Hash: cover the contents of a snapshot file, except the Raft index and term."""
     yield from context.kv_machine.end_sweep()
     store, checksum = context.kv_machine.store, 0
     revision, pinned = store.revision, store.pin_changes()

@@ -1,4 +1,4 @@
-"""The modules that only a backup or a hash needs, each imported on first use."""
+"""The modules that only a snapshot file or a hash needs, each imported on first use."""
 
 from typing import TYPE_CHECKING
 

@@ -1,4 +1,4 @@
-"""The Snapshot method, which streams a backup as an etcd database file followed by its SHA-256.
+"""The Snapshot method, which streams the state as an etcd database file followed by its SHA-256.
 
 The file is generated in slices as fast as the client reads it. The history that it needs stays
 pinned meanwhile, and other requests are still served. A client that stops reading may therefore
@@ -44,8 +44,8 @@ log = logging.getLogger("etcdpy.v3rpc")
 MESSAGE_BYTES: Final = 32 * 1024
 #: Generation pauses once this much is waiting for the client. Less would mean more, smaller writes.
 WAITING_BYTES_MAX: Final = 256 * 1024
-#: A backup is aborted if its client has not read the waiting data within this time, and the history
-#: that it pins could otherwise be freed.
+#: A transfer is aborted if its client has not read the waiting data within this time, and the
+#: history that it pins could otherwise be freed.
 STALL_S: Final = 300.0
 
 _STALLED: Final = "snapshot aborted: the client stopped reading, which delayed a compaction"
@@ -70,9 +70,9 @@ class V2Source(Protocol):
 
 
 class Snapshot(Method):
-    """Streams a backup of this member's state."""
+    """Streams a snapshot file of this member's state."""
 
-    is_endless = True  # shutdown does not wait for a backup to finish
+    is_endless = True  # shutdown does not wait for the transfer to finish
 
     def __init__(self, context: ServiceContext, loop: Loop) -> None:
         self._context = context
@@ -183,7 +183,7 @@ class _SnapshotJob:
 
     def close(self) -> None:
         """Stop generating the file and unpin the history."""
-        self._work.close()  # the generator refers to this object and holds pages of the backup
+        self._work.close()  # the generator refers to this object and holds pages of the file
         self.is_blocked = False
         if self._v2_check is not None:
             self._v2_check.cancel()

@@ -1,4 +1,4 @@
-"""The bucket of a backup file that holds the v2 store. etcd keeps it without reading it.
+"""The bucket of a snapshot file that holds the v2 store. etcd keeps it without reading it.
 
     info        JSON: the fields of `V2Info`
     rows/NUMBER the rows of `tree.frozen_rows` as one msgpack stream, cut into pieces of equal size
