@@ -12,7 +12,11 @@ The main object is `server.Server`. Members and proxies subclass it:
 requests or error responses by etcd's rules, without I/O. `target`, `form` and `body_buffer` read
 the path, the parameters and the body, and `wire` encodes the response. `grpc` serves HTTP/2
 connections, whose wire format is in `http2`. `stream` turns the HTTP/2 requests that are not gRPC
-into exchanges.
+into exchanges. `tls` builds the TLS contexts, and `usage` counts and limits each client's requests.
+
+`server`, `connection`, `stream` and `exchange` refer to each other, as do a gRPC `Call` and its
+collaborators. The imports that close these circles are only for type checking. They name concrete
+classes because compiled code calls those directly, and every request takes these paths.
 
 Backpressure has asyncio's names at every layer. When a client stops reading, the connection sets
 `is_writing_paused` and calls `pause_writing` on the producer of the response, and later

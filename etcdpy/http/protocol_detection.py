@@ -5,14 +5,27 @@ connection passes through here only if it has negotiated HTTP/2.
 """
 
 import asyncio
-from typing import TYPE_CHECKING, cast
+from typing import Protocol, cast
 
 from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.http2.frames import PREFACE
-from etcdpy.http.limit_tracking import Limit
+from etcdpy.http.limit_tracking import Limit, LimitCounts, Limits
 
-if TYPE_CHECKING:
-    from etcdpy.http.server import Server
+
+class DetectorOwner(Protocol):
+    """What a detector needs of `server.Server`, which imports this module."""
+
+    limits: Limits
+    reached: LimitCounts
+
+    def connection_made(self, connection: "ProtocolDetector") -> None:
+        """Register a new connection."""
+
+    def connection_lost(self, connection: "ProtocolDetector") -> None:
+        """Unregister a closed connection."""
+
+    def hand_over(self, connection: "ProtocolDetector", data: bytes, *, is_http2: bool) -> None:
+        """Switch a connection to its protocol and pass it `data`."""
 
 
 class ProtocolDetector(asyncio.Protocol):
@@ -24,7 +37,7 @@ class ProtocolDetector(asyncio.Protocol):
     has_pending_request = False
 
     def __init__(
-        self, owner: "Server", loop: asyncio.AbstractEventLoop, info: ConnectionInfo
+        self, owner: DetectorOwner, loop: asyncio.AbstractEventLoop, info: ConnectionInfo
     ) -> None:
         self._owner = owner
         self._loop = loop

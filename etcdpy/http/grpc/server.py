@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from time import monotonic
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.grpc.deadlines import Deadlines
@@ -24,9 +24,6 @@ from etcdpy.http.limit_tracking import Limit, LimitCounts, Limits
 from etcdpy.http.slow_log import SlowLog
 from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.http.usage.usage import Usage
-
-if TYPE_CHECKING:
-    from etcdpy.http.grpc.connection import Connection
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
@@ -64,11 +61,28 @@ class ConnectionOwner(Protocol):
     limits: Limits
     reached: LimitCounts
 
-    def connection_made(self, connection: "Connection") -> None:
-        """Register a new connection."""
+    def connection_made(self, connection: Any) -> None:
+        """Register a new `connection.Connection`."""
 
-    def connection_lost(self, connection: "Connection") -> None:
+    def connection_lost(self, connection: Any) -> None:
         """Unregister a closed connection."""
+
+
+class MonitoredConnection(Protocol):
+    """What the shared timers need of a `connection.Connection`, which imports this module."""
+
+    has_received: bool
+    idle_checks: int
+
+    @property
+    def has_partial_message(self) -> bool:
+        """Whether part of a request message has arrived."""
+
+    def abort_if_stalled(self) -> bool:
+        """Close the connection if such a message has made no progress; return whether it did."""
+
+    def send_ping(self) -> None:
+        """Ping the client, and close the connection unless it responds in time."""
 
 
 def _can_be_slow(method: Method) -> bool:
@@ -138,7 +152,7 @@ class GrpcServer:
         self._grpc_sent_bytes = 0
         self.clock = clock
         self.deadlines = Deadlines(loop.call_later, clock)
-        self._connections: set[Connection] = set()
+        self._connections: set[MonitoredConnection] = set()
         self._is_idle_check_due = False
         self._is_stall_check_due = False
         self._due: list[Sender] = []
@@ -164,13 +178,13 @@ class GrpcServer:
             metrics.part_meter = meter if policy.counts_parts else None
             metrics.request_meter = meter if is_stream or own_limiter is not None else None
 
-    def connection_made(self, connection: "Connection") -> None:
+    def connection_made(self, connection: MonitoredConnection) -> None:
         """Register a new connection."""
         self._connections.add(connection)
         self._schedule_idle_check()
         self.owner.connection_made(connection)
 
-    def connection_lost(self, connection: "Connection") -> None:
+    def connection_lost(self, connection: MonitoredConnection) -> None:
         """Unregister a closed connection."""
         self._connections.discard(connection)
         self.owner.connection_lost(connection)
