@@ -111,7 +111,8 @@ def load_v2_store(data: bytes) -> Tree:
         superseded = _find_superseded(scanner) if b"\\ufffd" in data else set()
         node_count = 0
         for node in _without(scanner.nodes(), superseded):
-            restorer.feed((NODE, node.depth, *node[3:]))
+            indexes = (node.modified_index, node.created_index)
+            restorer.feed((NODE, node.depth, node.name, node.value, *indexes, node.expiration_ns))
             node_count += 1
         rest = scanner.rest()
         index = rest["CurrentIndex"]

@@ -195,7 +195,8 @@ class Verifier:
             kind = row[0]
             self._counts[kind] += 1 if kind in (START, END, PAUSE) else len(row[1])
             if kind == START:
-                self._first, self._revision = row[2], row[2] - 1
+                _, _, first = row
+                self._first, self._revision = first, first - 1
             elif kind == CHANGES:
                 self._check_changes(row[1])
             elif kind == VERSIONS and self._has_replaced_versions:

@@ -34,12 +34,14 @@ class LegacyRows:
     def feed(self, row: Sequence[Any]) -> None:
         """Take a row other than START and END."""
         if row[0] == VERSIONS:
-            self._hold_versions(row[1], row[2])
+            versions, sub_revisions = row[1], row[2]
+            self._hold_versions(versions, sub_revisions)
         elif row[0] == CHANGES:
             self._add_held_versions()
-            for version in row[1]:
+            changes = row[1]
+            for version in changes:
                 self._builder.add_change(version)
-            self._change_count += len(row[1])
+            self._change_count += len(changes)
         else:
             self._builder.state.feed(row)
 

@@ -110,10 +110,13 @@ def decode_segment(content: bytes, info: SegmentInfo) -> Segment:
     """Decode a segment, and check it against its name. Raises: ValueError."""
     revision, marks, rows = _unpack(content, (int, tuple, tuple))
     for index, row in enumerate(rows, info.first):
-        if not _has_types(row, (int, int, int, bytes)) or row[2] not in _ENTRY_KINDS:
+        if not _has_types(row, (int, int, int, bytes)):
             raise ValueError(f"entry {index} is malformed")
-        if row[1] != index:
-            raise ValueError(f"entry {row[1]} is in the place of entry {index}")
+        _term, stored_index, kind, _data = row
+        if kind not in _ENTRY_KINDS:
+            raise ValueError(f"entry {index} is malformed")
+        if stored_index != index:
+            raise ValueError(f"entry {stored_index} is in the place of entry {index}")
     if len(rows) != info.last - info.first + 1:
         raise ValueError(f"it ends at entry {info.first + len(rows) - 1}, not at {info.last}")
     if not all(_has_types(mark, (int, int)) for mark in marks) or list(marks) != sorted(marks):

@@ -112,7 +112,8 @@ def _v3_rows(reader: SnapshotReader) -> Iterator[tuple[int, SnapshotRow]]:
 def _read_timeline(reader: SnapshotReader, position: int) -> Timeline | None:
     """Return the history around the dropped change, or None if the dropped row held users."""
     rows = _v3_rows(reader)
-    timeline = Timeline(next(row[2] for _, row in rows if row[0] == kinds.START))
+    _, _, first = next(row for _, row in rows if row[0] == kinds.START)
+    timeline = Timeline(first)
     records: list[SnapshotRow] = []
     change_count = 0
     for block, row in rows:
@@ -129,8 +130,10 @@ def _read_timeline(reader: SnapshotReader, position: int) -> Timeline | None:
             records += row[1]
         elif kind == kinds.ALARMS:
             timeline.store.alarms.load(row[1])
-        elif kind == kinds.END and row[4] == change_count:
-            return None
+        elif kind == kinds.END:
+            _, _revision, _compacted, _version_count, expected_change_count, *_ = row
+            if expected_change_count == change_count:
+                return None
     timeline.store.users = users_of(records)
     return timeline
 
