@@ -141,9 +141,6 @@ class Machine(Commands[C], Protocol[C]):
     def capture(self, level: int, /) -> Capture:
         """Start an incremental snapshot of the state, in the format of a feature level."""
 
-    def restorer(self) -> Restorer:
-        """Return a restorer, which builds a new state without touching this machine."""
-
     def replace(self, state: Any, /) -> None:
         """Switch to `state`, built by a restorer. Watchers are either notified or disconnected.
 

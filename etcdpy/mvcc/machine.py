@@ -24,7 +24,6 @@ from etcdpy.mvcc.legacy.capture import LegacyCapture
 from etcdpy.mvcc.metrics import Metrics
 from etcdpy.mvcc.results import AlarmResult, PutResult, Result
 from etcdpy.mvcc.snapshot.capture import Capture
-from etcdpy.mvcc.snapshot.restorer import Restorer
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.txn import check_put, delete_range, is_plain_put, put, transact
 from etcdpy.mvcc.watch.hub import WatchHub
@@ -239,9 +238,6 @@ class KVStateMachine:
         if level < V3_ENGINE:
             return LegacyCapture(self.store, self.sweeper, level)
         return Capture(self.store, self.sweeper, level)
-
-    def restorer(self) -> Restorer:
-        return Restorer()
 
     def replace(self, state: Store, /) -> None:
         """Switch to a store restored from a snapshot, and move all watchers over to it."""

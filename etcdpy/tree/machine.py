@@ -72,10 +72,6 @@ class TreeMachine:
         """Start an incremental snapshot of the tree. Its format is the same at every level."""
         return Capture(self.tree)
 
-    def restorer(self) -> Restorer:
-        """Return a restorer that builds a tree from snapshot rows."""
-        return ClusterRestorer()
-
     def replace(self, state: Tree, /) -> None:
         """Replace the tree's state with `state`, a later version of the same tree."""
         missed = replace_state(self.tree, state)

@@ -26,6 +26,7 @@ from etcdpy.server.v3.maintenance.snapshot_file import buckets_of
 from etcdpy.store.datadir import DataDir
 from etcdpy.store.storage import Storage
 from etcdpy.store.wal import Limits
+from etcdpy.tree.machine import ClusterRestorer, TreeMachine
 from tests.mvcc.disk import MemoryDisk
 from tests.store.simulated_files import SimulatedFiles
 
@@ -58,9 +59,9 @@ def _new_files() -> SimulatedFiles:
     return SimulatedFiles(Random(0), page_bytes=1 << 16)
 
 
-def restarted(machine: Any) -> Any:
-    """Return the state that a restart reads from a new snapshot of a machine without files."""
-    return _restart(_new_files(), machine, LATEST, machine.restorer)
+def restarted(machine: TreeMachine) -> Any:
+    """Return the tree that a restart reads from a new snapshot of the v2 state machine."""
+    return _restart(_new_files(), machine, LATEST, ClusterRestorer)
 
 
 def restarted_in_both_formats(keys: KVStateMachine) -> Iterator[Store]:

@@ -91,9 +91,6 @@ class Ledger:
     def capture(self, _level: int, /) -> "LedgerCapture":
         return LedgerCapture(lambda: self.notes)
 
-    def restorer(self) -> "LedgerRestorer":
-        return LedgerRestorer()
-
     def replace(self, state: Notes, /) -> None:
         self.notes = state
         self._in_progress = None

@@ -17,6 +17,7 @@ from etcdpy.mvcc.auth.users import Login
 from etcdpy.mvcc.command import LEASE_GRANT, LEASE_REVOKE, USERS, Command
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.mvcc.snapshot.restorer import Restorer
 from etcdpy.pb import errors
 from etcdpy.pb.base import Request
 from etcdpy.pb.errors import ErrorKind, V3Error
@@ -257,7 +258,7 @@ def test_what_a_later_release_adds_is_written_anew_without_it() -> None:
     ids=repr,
 )
 def test_what_are_no_users_is_refused(records: list[Any]) -> None:
-    restorer = KVStateMachine().restorer()
+    restorer = Restorer()
     restorer.feed((0, 1, 2))
     restorer.feed((6, records))
     with pytest.raises(ContentError):

@@ -12,6 +12,7 @@ from etcdpy.mvcc import command
 from etcdpy.mvcc.encoded_kv import encode_kv, new_tombstone
 from etcdpy.mvcc.legacy.capture import CHANGES_LEFT_MAX, ROW_BYTES_MAX
 from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.mvcc.snapshot.restorer import Restorer
 from etcdpy.mvcc.snapshot.rows import (
     CHANGES,
     END,
@@ -53,7 +54,7 @@ def rows_of(session: Session, meanwhile: Callable[[], None] = lambda: None) -> l
 
 def restored(rows: list[Row]) -> KVStateMachine:
     keys = KVStateMachine()
-    restorer = keys.restorer()
+    restorer = Restorer()
     for row in rows:
         restorer.feed(row)
     keys.replace(restorer.finish())

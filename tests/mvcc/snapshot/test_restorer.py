@@ -17,6 +17,7 @@ from etcdpy.mvcc.engine import batch
 from etcdpy.mvcc.engine.scanning import read_batches, read_blocks
 from etcdpy.mvcc.engine.version_file import versions_name
 from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.mvcc.snapshot.restorer import Restorer
 from etcdpy.mvcc.snapshot.rows import END, FILE, PAUSE, START, TOTALS, Totals, read_file_row
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.mvcc.disk import DamageError, MemoryDisk
@@ -178,7 +179,7 @@ def test_an_impossible_first_revision_is_rejected(first: int) -> None:
 
 
 def test_a_restorer_without_a_disk_rejects_a_manifest() -> None:
-    restorer = KVStateMachine().restorer()
+    restorer = Restorer()
     with pytest.raises(ContentError, match="not available"):  # noqa: PT012
         for row in Saved().rows:
             restorer.feed(row)

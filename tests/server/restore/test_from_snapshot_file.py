@@ -16,6 +16,7 @@ from etcdpy.mvcc import command
 from etcdpy.mvcc.compaction import compact
 from etcdpy.mvcc.etcd_layout import stored_entries, stored_sizes
 from etcdpy.mvcc.machine import KVStateMachine
+from etcdpy.mvcc.snapshot.restorer import Restorer
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import WorkBudget
 from etcdpy.server.restore.snapshot_file_v3 import INVALID_SNAPSHOT_ERRORS, SnapshotFileReader
@@ -139,7 +140,7 @@ def test_a_snapshot_after_a_bump_keeps_the_restored_revision(seed: int, tmp_path
     restored = versions_at(keys.store, bumped)
     session.write(command.DELETE_RANGE, b"\x0a\x01\0\x12\x01\0")
     session.write(command.PUT, b"\x0a\x01a")
-    capture, restorer = keys.capture(V3_ALARMS), again.restorer()
+    capture, restorer = keys.capture(V3_ALARMS), Restorer()
     for row in (*capture.live_rows(), *capture.final_rows(), *capture.closing_rows()):
         restorer.feed(row)
     again.replace(restorer.finish())
