@@ -17,9 +17,9 @@ from tests.harness.client import Connection
 from tests.harness.process import Member
 from tests.integration.permissions import ANY, KEY, LEASE, ROUTES, RPCS, Needs
 
-#: Root is last, because what it is allowed to do may revoke the lease or disable authentication.
+#: Root is last, because its requests may revoke the lease or disable authentication.
 CALLERS = ANONYMOUS, PLAIN, PERMITTED, ROOT = "anonymous", "plain", "permitted", "root"
-#: Who is accepted, by the API that has authentication enabled; all are for what is not listed.
+#: The accepted callers, by the API with authentication. Unlisted requirements accept everyone.
 ACCEPTED = {
     "v3": {
         Needs.USER: [PLAIN, PERMITTED, ROOT],
@@ -72,11 +72,11 @@ class AuthSetup:
 
     def _put(self, path, body) -> None:
         with Connection(self.member.client_url) as connection:
-            answer = connection.request("PUT", path, json.dumps(body))
-        assert answer.status in (200, 201), answer
+            response = connection.request("PUT", path, json.dumps(body))
+        assert response.status in (200, 201), response
 
     def enable(self) -> None:
-        """Enable authentication, which is off."""
+        """Enable authentication. It must be disabled before."""
         if self.api == "v2":
             self._put("/v2/auth/enable", None)
             return
@@ -98,7 +98,10 @@ class AuthSetup:
         return ACCEPTED[self.api].get(needs, list(CALLERS))
 
     def mismatches(self, paths, call) -> list[tuple[object, ...]]:
-        """Return the RPCs that accept other callers than declared; `call` returns the error."""
+        """Return the RPCs whose accepted callers differ from the declaration.
+
+        `call` makes one call and returns its error.
+        """
         script, found = Script(), []
         script.saved["peer_url"] = self.member.peer_url
         for path in paths:

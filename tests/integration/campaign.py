@@ -1,7 +1,7 @@
-"""A round of mixed faults under load, from one seed: found, harm, bring back, stop, judge, restore.
+"""One round of a fault campaign: bootstrap, inject faults under load, recover, check, restore.
 
-The seed decides what is drawn, not the timing.  `Tally` is what a round has shown, and rounds add
-up.
+The seed determines the random choices, but not the timing. A `Tally` counts what a round has
+covered, and the tallies of several rounds can be added.
 """
 
 import random
@@ -19,11 +19,10 @@ from etcdpy.server.settings.flags.member import DEFAULT_CATCH_UP_COUNT
 from tests.harness.client import HttpResponse
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind, wait_until
-from tests.integration import judge, nemesis, recovered, revisions
-from tests.integration.ending import Ending, Sizes
+from tests.integration import nemesis, recovered, revisions, v2_checker
 from tests.integration.flood import Flood
 from tests.integration.nemesis import INSTALLED, Fault, Nemesis
-from tests.integration.record import Record
+from tests.integration.round_ending import Ending, Sizes
 from tests.integration.sessions import (
     PAUSE_S,
     QUEUE,
@@ -34,6 +33,7 @@ from tests.integration.sessions import (
     seen_of,
     start_sessions,
 )
+from tests.integration.v2_record import Record
 from tests.integration.v3_leases import LeaseSession, count_held, start_lease_sessions
 from tests.integration.v3_sessions import KeysSession, read_all, start_keys_sessions, write_end
 from tests.integration.v3_watches import KeysWatch, start_keys_watches
@@ -45,20 +45,20 @@ from tests.sizes.writes import Reach
 FAST = ("--heartbeat-interval", "50", "--election-timeout", "500")
 SETTLE_DEADLINE_S = 60.0
 JOIN_DEADLINE_S = 30.0
-#: How long nothing must change for a cluster to be at rest.
+#: A cluster is idle once nothing has changed for this long.
 REST_S = 0.5
 TRACEBACK = "Traceback (most recent call last)"
 TRACE_LINES = 40
 END_KEY = b"/k/end"
 #: Two such values fit in one request: a pair of v3, or a value and its `prevValue` in v2.
 PADDING = Padding(0.02, 512 * 1024)
-#: The largest total that a round of the campaign draws; few can afford the large ones.
+#: The largest total size that a round may choose. Large totals are too slow to use often.
 TOTALS_BYTES = (4 << 20, 16 << 20, 16 << 20, 128 << 20)
 
 
 @dataclass(frozen=True, slots=True)
 class Strike:
-    """Some faults together, for how long, and how much peace before it."""
+    """A set of simultaneous faults, their duration, and the fault-free time before them."""
 
     faults: tuple[Fault, ...]
     hold_s: float
@@ -67,45 +67,47 @@ class Strike:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What one round is to do."""
+    """What one round does."""
 
     label: str  # the seed of everything
     size: int
     options: tuple[str, ...]
     snapshot_count: int
-    sessions: int  # of v2; of v3 there are half as many, and one for leases
+    sessions: int  # v2 sessions; v3 gets half as many, and one for leases
     strikes: tuple[Strike, ...]
-    awaits_v3: bool = True  # before the first strike: else the level may be raised amid faults
+    # Wait before the first strike, or the feature level may rise during faults.
+    awaits_v3: bool = True
     has_leases: bool = True
-    work_min: int = 0  # after the faults, clients go on until `Clients.work_count` is this much
-    pause_s: float = PAUSE_S  # the longest between two requests of a session
-    tail_count: int = DEFAULT_CATCH_UP_COUNT  # what of the log its options keep behind a snapshot
+    work_min: int = 0  # after the faults, clients continue until `Clients.work_count` reaches this
+    pause_s: float = PAUSE_S  # the longest pause between two requests of a session
+    # The log entries that `options` retain before a snapshot.
+    tail_count: int = DEFAULT_CATCH_UP_COUNT
     padding: Padding = NO_PADDING  # of the sessions' values, during the faults
     sizes: Sizes | None = None  # of the writes before a final restart and restore; etcdpy only
 
 
 @dataclass(slots=True)
 class Tally:
-    """What rounds have shown."""
+    """Counts of what rounds have covered."""
 
     rounds: int = 0
     seconds: float = 0.0
     faults: Counter[str] = field(default_factory=Counter)
     outcomes: Counter[str] = field(default_factory=Counter)
-    events: int = 0  # that watches were told
-    gaps: int = 0  # times that a watch was told 401
+    events: int = 0  # received by watches
+    gaps: int = 0  # times that a watch received error 401
     v3_events: int = 0
-    v3_gaps: int = 0  # times that a watch was told of a compaction
+    v3_gaps: int = 0  # times that a watch was cancelled by a compaction
     leases: int = 0
     terms: int = 0
-    installs: int = 0  # snapshots that running members took over from others
+    installs: int = 0  # snapshots that running members installed from a leader
     digests: int = 0  # rounds whose members' directories recovered to one digest
     keys: int = 0  # whose histories were found linearizable
     restores: int = 0  # rounds whose members restarted, and whose backup restored, unchanged
     lost: int = 0
 
     def add(self, other: "Tally") -> None:
-        """Count what another one has shown."""
+        """Add the counts of another tally."""
         for name in self.__slots__:
             setattr(self, name, getattr(self, name) + getattr(other, name))
 
@@ -126,8 +128,8 @@ class Tally:
         )
 
 
-class Broken(AssertionError):
-    """A round showed what may not be."""
+class RoundFailedError(AssertionError):
+    """A round has found a violated guarantee."""
 
 
 def draw_plan(label: str, strikes: int, kind: Kind = Kind.ETCDPY) -> Plan:
@@ -169,7 +171,7 @@ def _draw_strike(source: random.Random, kind: Kind) -> Strike:
 
 
 def run_round(kind: Kind, directory: Path, plan: Plan) -> Tally:
-    """Carry out `plan` on a new cluster.  Raises: Broken saying what was wrong, or ServerError."""
+    """Run `plan` on a new cluster. Raises: RoundFailedError, or ServerError."""
     options = plan.options
     with (
         Clients() as clients,
@@ -185,9 +187,9 @@ def run_round(kind: Kind, directory: Path, plan: Plan) -> Tally:
 
 
 class Clients:
-    """The threads of one round.  As a context, they end with it, also when the round has failed.
+    """The client threads of one round. Leaving the block stops them, even after a failure.
 
-    Whoever went on would ask the next cluster, and write into it.
+    A client that kept running would write to the next round's cluster.
     """
 
     def __init__(self) -> None:
@@ -198,7 +200,7 @@ class Clients:
         self.keys_watches: list[KeysWatch] = []
 
     def start(self, targets: Targets, names: Sequence[str], plan: Plan) -> None:
-        """Begin to ask the members at `targets`; one watch stays at each of `names`."""
+        """Start the clients on `targets`, with one watch pinned to each member in `names`."""
         self.watches += start_watches(self.record, targets, names, plan.label)
         self.sessions += start_sessions(
             self.record, targets, plan.sessions, plan.label, plan.pause_s, padding=plan.padding
@@ -224,11 +226,11 @@ class Clients:
             self.record.outcomes["acknowledged"],
             self.revisions.outcomes["v3 acknowledged"],
             sum(len(watch.seen) for watch in self.watches),
-            sum(len(told.events) for told in self.revisions.watches),
+            sum(len(received.events) for received in self.revisions.watches),
         )
 
     def end_sessions(self) -> None:
-        """Ask no more, and wait for the last answers."""
+        """Stop sending requests, and wait for the last responses."""
         self.record.ending.set()
         _join(self.sessions)
 
@@ -254,7 +256,7 @@ def _join(threads: Iterable[Thread]) -> None:
 
 
 class Round:
-    """One round on a running cluster: `run` it, or harm the cluster between `begin` and `end`."""
+    """One round on a running cluster. Call `run`, or inject faults between `begin` and `end`."""
 
     def __init__(self, cluster: Cluster, plan: Plan, clients: Clients) -> None:
         self._cluster = cluster
@@ -266,14 +268,14 @@ class Round:
         self._fault_counts: Counter[Fault] = Counter()
 
     def run(self) -> Tally:
-        """Harm the cluster as planned while clients use it, then judge."""
+        """Inject the planned faults while clients use the cluster, then check the history."""
         plan, source = self._plan, random.Random(self._plan.label)
         harm = Nemesis(self._cluster, source, self._record, plan.snapshot_count, plan.tail_count)
         self._floods, self._fault_counts = harm.floods, harm.counts
         self.begin()
         if self._plan.awaits_v3:
-            told = self._clients.revisions.outcomes
-            wait_until(lambda: told["v3 acknowledged"] > 0, SETTLE_DEADLINE_S, "v3 is served")
+            received = self._clients.revisions.outcomes
+            wait_until(lambda: received["v3 acknowledged"] > 0, SETTLE_DEADLINE_S, "v3 is served")
         for strike in self._plan.strikes:
             time.sleep(strike.peace_s)
             harm.strike(strike.faults, strike.hold_s)
@@ -282,26 +284,26 @@ class Round:
         return self.end()
 
     def begin(self) -> None:
-        """Have clients use the cluster from now on."""
+        """Start the clients."""
         names = [member.name for member in self._cluster.members]
         self._clients.start(self._targets, names, self._plan)
 
     def end(self) -> Tally:
-        """End clients and cluster, and judge.  Raises: Broken saying what was wrong."""
+        """Stop the clients and the cluster, and check the history. Raises: RoundFailedError."""
         clients = self._clients
         clients.end_sessions()
         index, found = self._settle(clients.watches)
         self._settle_v3()
-        term = rest(self._cluster)
-        judge.read_back(self._record.history, index, found)
+        term = wait_until_idle(self._cluster)
+        v2_checker.read_back(self._record.history, index, found)
         read_all(clients.revisions, self._cluster.leader().client_url)
         if self._plan.sizes is None:
-            return self._judge(clients.watches, term)
+            return self._check_history(clients.watches, term)
         ending = Ending(self._cluster, self._plan.sizes, self._plan.label)
         ending.write()
-        tally = self._judge(clients.watches, rest(self._cluster))
+        tally = self._check_history(clients.watches, wait_until_idle(self._cluster))
         if faults := ending.find_faults():
-            raise Broken("\n".join(faults))
+            raise RoundFailedError("\n".join(faults))
         tally.restores, tally.seconds = 1, time.monotonic() - self._began_s
         return tally
 
@@ -311,7 +313,7 @@ class Round:
     # The last writes
 
     def _settle(self, watches: Sequence[Watch]) -> tuple[int, dict[bytes, Seen]]:
-        """Leave nothing that expires, have the watches see the end, and read everything."""
+        """Delete the expiring keys, let the watches catch up, and read everything."""
         self._delete_expiring()
         self._write(Ask.SET, END_KEY, b"end", "PUT", END_KEY.decode())
         last = self._write(Ask.CREATE, QUEUE + b"/last", b"last", "POST", QUEUE.decode())
@@ -325,13 +327,13 @@ class Round:
         return answer.index, dict(_as_history_keys(files))
 
     def _settle_v3(self) -> None:
-        """Wait for the leases to end, and for the watches to hear of it and of a last write."""
+        """Wait until the leases have expired, and the watches have seen that and a last write."""
         url, clients = self._cluster.leader().client_url, self._clients
         wait_until(lambda: count_held(url) == 0, SETTLE_DEADLINE_S, "all leases have ended")
         last = write_end(clients.revisions, url)
         for watch in clients.keys_watches:
             wait_until(
-                partial(watch.has_heard, last), SETTLE_DEADLINE_S, f"{watch.name} heard {last}"
+                partial(watch.has_received, last), SETTLE_DEADLINE_S, f"{watch.name} heard {last}"
             )
             watch.ending.set()
 
@@ -341,7 +343,7 @@ class Round:
                 self._write(Ask.DELETE, key.encode(), None, "DELETE", key)
 
     def _write(self, ask: Ask, key: bytes, value: bytes | None, method: str, path: str) -> int:
-        """Carry out a write that the record knows of; return its index."""
+        """Make a write and record it; return its index."""
         operation = self._record.call(ask, key, value)
         form = None if value is None else {"value": value.decode()}
         leader = self._cluster.leader()
@@ -353,20 +355,20 @@ class Round:
     def _read_all(self) -> HttpResponse:
         return self._cluster.request_any("GET", "/v2/keys/?recursive=true&quorum=true")
 
-    # The judgement
+    # The checks
 
-    def _judge(self, watches: Sequence[Watch], term: int) -> Tally:
+    def _check_history(self, watches: Sequence[Watch], term: int) -> Tally:
         record, cluster = self._record, self._cluster
         faults = [*record.faults, *self._end_and_recover()]
-        _join([*watches, *self._clients.keys_watches])  # whose members have ended
-        faults += judge.find_faults(record.history, watches, record.local_reads)
+        _join([*watches, *self._clients.keys_watches])  # their members were stopped
+        faults += v2_checker.find_faults(record.history, watches, record.local_reads)
         faults += revisions.find_faults(self._clients.revisions)
-        lost = judge.find_lost(record.history)
+        lost = v2_checker.find_lost(record.history)
         logs = {m.name: m.log_path.read_text(errors="replace") for m in cluster.all}
         faults += [f"{name}: {first_trace(logs[name])}" for name in logs if TRACEBACK in logs[name]]
         if faults or lost:
-            shown = [*lost, *faults][: judge.FAULTS_MAX]
-            raise Broken(f"{len(lost)} lost, {len(faults)} faults:\n" + "\n".join(shown))
+            shown = [*lost, *faults][: v2_checker.FAULTS_MAX]
+            raise RoundFailedError(f"{len(lost)} lost, {len(faults)} faults:\n" + "\n".join(shown))
         outcomes = record.outcomes + self._clients.revisions.outcomes
         outcomes["acknowledged"] += sum(flood.acknowledged for flood in self._floods)
         return Tally(
@@ -376,8 +378,8 @@ class Round:
             outcomes=outcomes,
             events=sum(len(watch.seen) for watch in watches),
             gaps=sum(len(watch.gaps) for watch in watches),
-            v3_events=sum(len(told.events) for told in self._clients.revisions.watches),
-            v3_gaps=sum(len(told.gaps) for told in self._clients.revisions.watches),
+            v3_events=sum(len(received.events) for received in self._clients.revisions.watches),
+            v3_gaps=sum(len(received.gaps) for received in self._clients.revisions.watches),
             leases=len(self._clients.revisions.held_until_s),
             terms=term,
             installs=sum(log.count(INSTALLED) for log in logs.values()),
@@ -386,7 +388,9 @@ class Round:
         )
 
     def _end_and_recover(self) -> list[str]:
-        """Kill all members; return what is wrong with what their directories recover to."""
+        """Kill all members, and return the faults in the state that their directories recover
+        to.
+        """
         cluster = self._cluster
         applied = max(header(member, "x-raft-index") for member in cluster.members)
         for member in cluster.members:
@@ -396,10 +400,10 @@ class Round:
         return recovered.find_faults({m.name: m.data_dir for m in cluster.members}, applied)
 
 
-def rest(cluster: Cluster) -> int:
-    """Wait until all members show the same tree and nothing moves; return the term.
+def wait_until_idle(cluster: Cluster) -> int:
+    """Wait until all members have the same tree and nothing changes; return the term.
 
-    Raises: ServerError when they don't.
+    Raises: ServerError at the deadline.
     """
 
     def state(member: ClusterMember) -> tuple[str, str, bytes] | None:
@@ -408,24 +412,24 @@ def rest(cluster: Cluster) -> int:
             return None
         return answer.headers["x-raft-index"], answer.headers["x-etcd-index"], answer.body
 
-    def is_at_rest() -> bool:
+    def is_idle() -> bool:
         first = [state(member) for member in cluster.members]
         if None in first or len(set(first)) > 1:
             return False
         time.sleep(REST_S)
         return [state(member) for member in cluster.members] == first
 
-    wait_until(is_at_rest, SETTLE_DEADLINE_S, "all members at rest with equal trees")
+    wait_until(is_idle, SETTLE_DEADLINE_S, "all members at rest with equal trees")
     return max(header(member, "x-raft-term") for member in cluster.members)
 
 
 def header(member: ClusterMember, name: str) -> int:
-    """Return a number that a member shows with every answer about keys."""
+    """Return a numeric header of the member's key responses."""
     return int(member.request("GET", "/v2/keys/").headers[name])
 
 
 def flood_faults(floods: Sequence[Flood], files: dict[str, dict[str, Any]]) -> list[str]:
-    """Return which acknowledged writes of floods are not there."""
+    """Return the acknowledged flood writes that are missing."""
     faults = []
     for flood in floods:
         for key, (index, value) in flood.last.items():
@@ -455,7 +459,7 @@ def _files(top: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
 
 
 def _as_history_keys(files: dict[str, dict[str, Any]]) -> list[tuple[bytes, Seen]]:
-    """Return what is there under the keys that the history has: a child of the queue by value."""
+    """Return the tree under the history's key names, in which a queue child is named by value."""
     queue = QUEUE.decode() + "/"
     return [
         (

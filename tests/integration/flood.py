@@ -1,7 +1,7 @@
-"""Many writes in a short time, of which nothing acknowledged may be lost either.
+"""A burst of v2 writes, none of which may be lost once it is acknowledged.
 
-Each connection writes one key of its own, one write after the other, so that the highest index that
-it was told is what the key must show at the least.
+Each connection writes its own key sequentially, so the key's index must be at least the highest one
+that was acknowledged.
 """
 
 import http.client
@@ -14,13 +14,13 @@ from tests.harness.client import Connection, NotSentError
 
 CONNECTIONS = 24
 TRIES_MAX = 50
-#: What was lost with its leader is refused after six seconds: another member is asked sooner.
-PATIENCE_S = 2.0
+#: A write that is lost with its leader fails only after six seconds, so retry elsewhere sooner.
+TIMEOUT_S = 2.0
 FOLDER = "/f"
 
 
 class _Writer(threading.Thread):
-    """One connection: writes its share, through another member when one fails."""
+    """One connection that sends its share of the writes, and changes member after a failure."""
 
     def __init__(
         self, urls: Sequence[str], number: int, count: int, label: str, padding: str
@@ -41,7 +41,7 @@ class _Writer(threading.Thread):
             if self.acknowledged >= self._count or self.is_given_up:
                 return
             url = self._urls[(self._number + attempt) % len(self._urls)]
-            with Connection(url, PATIENCE_S) as connection:
+            with Connection(url, TIMEOUT_S) as connection:
                 try:
                     while self.acknowledged < self._count and not self.is_given_up:
                         self._write(connection, attempt)
@@ -50,17 +50,17 @@ class _Writer(threading.Thread):
 
     def _write(self, connection: Connection, attempt: int) -> None:
         value = f"{attempt}.{self.acknowledged}{self._padding}"
-        answer = connection.request("PUT", f"/v2/keys{self.key}", {"value": value})
-        if answer.status not in (200, 201):
-            raise ConnectionError(answer.status)
+        response = connection.request("PUT", f"/v2/keys{self.key}", {"value": value})
+        if response.status not in (200, 201):
+            raise ConnectionError(response.status)
         self.acknowledged += 1
-        self.index, self.value = answer.json()["node"]["modifiedIndex"], value
+        self.index, self.value = response.json()["node"]["modifiedIndex"], value
 
 
 class Flood:
-    """`count` writes through the members at `urls`; as a context, done at its end.
+    """Sends `count` writes to the members at `urls`. Leaving the block waits for all of them.
 
-    `label` makes the keys its own; each value is at least `size_bytes` long.
+    `label` makes the keys unique. Each value is at least `size_bytes` long.
     """
 
     def __init__(self, urls: Sequence[str], count: int, label: str, size_bytes: int = 0) -> None:
@@ -69,7 +69,7 @@ class Flood:
 
     @property
     def acknowledged(self) -> int:
-        """How many writes were."""
+        """The number of acknowledged writes."""
         return sum(writer.acknowledged for writer in self._writers)
 
     @property

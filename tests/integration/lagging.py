@@ -7,7 +7,7 @@ from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.link_proxy import Cut
 from tests.harness.links import isolation
 
-#: With a short tail a follower need not miss much.
+#: A short log tail, so that a follower soon needs a snapshot.
 TAIL_COUNT = 300
 SHORT_TAIL = ("--experimental-snapshot-catchup-entries", str(TAIL_COUNT))
 DEADLINE_S = 60.0
@@ -16,8 +16,8 @@ INSTALLED = "finished applying incoming snapshot"
 RECEIVING = "receiving database snapshot"
 
 
-class Writing(threading.Thread):
-    """One connection's share of many requests, each answered with the same status."""
+class RequestSender(threading.Thread):
+    """A thread that sends its share of the requests, and checks each status."""
 
     def __init__(self, url: str, path: str, count: int, status: tuple[int, ...]) -> None:
         super().__init__(daemon=True)
@@ -28,16 +28,16 @@ class Writing(threading.Thread):
     def run(self) -> None:
         with Connection(self._url, DEADLINE_S) as connection:
             for _ in range(self._count):
-                answer = connection.request("PUT", self._path, {"value": "x"})
-                if answer.status not in self._status:
-                    self.problem = repr(answer)
+                response = connection.request("PUT", self._path, {"value": "x"})
+                if response.status not in self._status:
+                    self.problem = repr(response)
                     return
 
 
 def write_many(member: ClusterMember, path: str, count: int, *status: int) -> None:
-    """Have `count` requests go through the log, through many connections."""
+    """Send `count` requests through the Raft log, over many connections."""
     share = -(-count // CONNECTIONS)
-    writers = [Writing(member.client_url, path, share, status) for _ in range(CONNECTIONS)]
+    writers = [RequestSender(member.client_url, path, share, status) for _ in range(CONNECTIONS)]
     for writer in writers:
         writer.join(DEADLINE_S)
         assert not writer.is_alive()
@@ -46,13 +46,13 @@ def write_many(member: ClusterMember, path: str, count: int, *status: int) -> No
 
 def put(member: ClusterMember, key: str, value: str) -> int:
     """Write and return the index."""
-    answer = member.request("PUT", f"/v2/keys{key}", {"value": value}, DEADLINE_S)
-    assert answer.status in (200, 201), answer
-    return answer.index
+    response = member.request("PUT", f"/v2/keys{key}", {"value": value}, DEADLINE_S)
+    assert response.status in (200, 201), response
+    return response.index
 
 
 def cut_off(cluster: Cluster) -> tuple[ClusterMember, ClusterMember]:
-    """Cut a follower's links, so that nothing waits in them; return the leader and it."""
+    """Reset a follower's links, so that nothing is queued in them; return (leader, follower)."""
     assert cluster.links is not None
     leader = cluster.leader()
     follower = cluster.followers()[0]

@@ -1,8 +1,8 @@
-"""Writers that remember what they were told: the load of the durability tests.
+"""The v2 writers of the durability tests, which record the outcome of each write.
 
-Each writer keeps every write that was acknowledged, with what the answer said, and every write
-whose outcome nobody knows because the connection broke after it was sent.  A refused write (404,
-412) is neither: it changed nothing.
+A writer keeps each acknowledged write with its response, and each write whose outcome is unknown
+because the connection broke after it was sent. A rejected write (404, 412) changed nothing and is
+not kept.
 """
 
 import http.client
@@ -20,7 +20,7 @@ QUEUE = "/q"
 
 
 class Action(StrEnum):
-    """What a write does, and how often it is drawn."""
+    """The kind of a write."""
 
     SET = "set"
     CREATE = "create"
@@ -50,7 +50,7 @@ class Write:
     key: str  # for APPEND: of the child, once acknowledged; else the directory
     value: str | None  # None for DELETE
     index: int | None
-    file: File | None = None  # what the acknowledgement showed; None for DELETE and unknown
+    file: File | None = None  # from the response; None for DELETE and for an unknown outcome
 
 
 def parse_file(node: dict[str, Any]) -> File:
@@ -59,7 +59,7 @@ def parse_file(node: dict[str, Any]) -> File:
 
 
 class Writer(threading.Thread):
-    """One connection that writes until it breaks, which it may do once `ending` is set."""
+    """Writes on one connection until it breaks, which is expected once `ending` is set."""
 
     def __init__(self, url: str, name: str, seed: str, ending: threading.Event) -> None:
         super().__init__(name=name, daemon=True)
@@ -67,7 +67,7 @@ class Writer(threading.Thread):
         self.faults: list[str] = []
         self._connection = Connection(url)
         self._random = random.Random(seed)
-        self._ending = ending  # set just before the member is ended
+        self._ending = ending  # set just before the member is stopped
         self._count = 0
         self._index = 0
         self._own_keys: list[str] = []
@@ -112,10 +112,10 @@ class Writer(threading.Thread):
 
     def _increment(self) -> None:
         key = f"/n/{self._random.randrange(COUNTERS)}"
-        answer = self._connection.request("GET", f"/v2/keys{key}")
-        if answer.status != 200:
-            raise ConnectionError(f"GET {key}: {answer.status} {answer.body!r}")
-        node = answer.json()["node"]
+        response = self._connection.request("GET", f"/v2/keys{key}")
+        if response.status != 200:
+            raise ConnectionError(f"GET {key}: {response.status} {response.body!r}")
+        node = response.json()["node"]
         following = str(int(node["value"]) + 1)
         self._send(Action.CAS, "PUT", key, following, {"prevIndex": str(node["modifiedIndex"])})
 
@@ -124,24 +124,26 @@ class Writer(threading.Thread):
     ) -> None:
         body = None if value is None else {"value": value, **form}
         try:
-            answer = self._connection.request(method, f"/v2/keys{key}", body)
+            response = self._connection.request(method, f"/v2/keys{key}", body)
         except (OSError, http.client.HTTPException):
             self.writes.append(Write(action, key, value, None))
             raise
-        self._take(action, key, value, answer)
+        self._record_response(action, key, value, response)
 
-    def _take(self, action: Action, key: str, value: str | None, answer: HttpResponse) -> None:
-        if answer.status in (404, 412):
+    def _record_response(
+        self, action: Action, key: str, value: str | None, response: HttpResponse
+    ) -> None:
+        if response.status in (404, 412):
             return
-        if answer.status not in (200, 201):
-            # A member that is told to stop may say so; what becomes of the write is then unknown.
+        if response.status not in (200, 201):
+            # A member that is stopping may return an error, which leaves the outcome unknown.
             self.writes.append(Write(action, key, value, None))
-            raise ConnectionError(f"{action} {key}: {answer.status} {answer.body!r}")
-        node = answer.json()["node"]
+            raise ConnectionError(f"{action} {key}: {response.status} {response.body!r}")
+        node = response.json()["node"]
         index = int(node["modifiedIndex"])
-        if not self._index < index <= answer.index:
+        if not self._index < index <= response.index:
             self.faults.append(
-                f"{self.name}: {action} {key} got index {index}, header {answer.index},"
+                f"{self.name}: {action} {key} got index {index}, header {response.index},"
                 f" after {self._index}"
             )
         self._index = index

@@ -1,8 +1,8 @@
-"""What harms a cluster: each fault is a context that begins it, and undoes of it what can wait.
+"""Injects faults into a cluster. Each fault is a context manager that starts and undoes it.
 
-`strike` holds some faults for a while and then brings the cluster back: healed, running, with a
-leader and an acknowledged write, within a deadline.  What a fault hits is drawn from the source
-it is given; a member that ends without having been ended is a fault of its own.
+`strike` holds some faults for a while, and then waits until the cluster is healed, has a leader and
+acknowledges a write. The targets are drawn from the given random source. A member that exits
+unexpectedly fails the test.
 """
 
 import random
@@ -19,18 +19,18 @@ from tests.harness.links import between
 from tests.harness.metrics import raft_metric
 from tests.harness.process import ServerError, wait_until
 from tests.integration.flood import Flood
-from tests.integration.record import Record
+from tests.integration.v2_record import Record
 
 RECOVERY_DEADLINE_S = 60.0
 INSTALLED = "finished applying incoming snapshot"
-#: The writes around the end of a leader, and after how many of them it comes.
+#: The number of writes while a busy leader is killed, and how many of them precede the kill.
 BUSY_COUNT, BUSY_BEFORE = 600, (50, 400)
 FLOOD_SIZES_BYTES = (0, 0, 5000)
 CLOCK_JUMP_S = 3600.0
 
 
 class Fault(StrEnum):
-    """What happens."""
+    """The kinds of fault."""
 
     KILL_ONE = "kill one"
     KILL_LEADER = "kill leader"
@@ -57,10 +57,10 @@ class Fault(StrEnum):
     CLOCKS = "clock jump"
 
 
-#: What real etcd can't take part in: its clock is not ours to move, and its watchers miss what a
-#: follower gets by snapshot.
+#: Not for the real etcd: we cannot move its clock, and its watchers miss the changes that a
+#: follower receives in a snapshot.
 ONLY_ETCDPY = frozenset({Fault.HOLD_BACK, Fault.CLOCKS})
-#: What needs a cluster that makes progress.
+#: Faults that need a cluster that makes progress.
 NEEDS_PROGRESS = frozenset(
     {
         Fault.KILL_BUSY,
@@ -71,14 +71,14 @@ NEEDS_PROGRESS = frozenset(
         Fault.RESIZE,
     }
 )
-#: What needs one that is fast.
+#: Faults that need a fast cluster.
 NEEDS_SPEED = frozenset({Fault.KILL_BUSY, Fault.HOLD_BACK})
-#: What can go on beside anything, but for SLOW beside those.
+#: Faults that can be combined with any other, except SLOW with those in `NEEDS_SPEED`.
 MILD = frozenset({Fault.SLOW, Fault.CLOCKS})
 
 
 class Nemesis:
-    """The faults of one cluster; `counts` says how often each happened."""
+    """Injects faults into one cluster. `counts` says how often each was injected."""
 
     def __init__(
         self,
@@ -88,7 +88,7 @@ class Nemesis:
         snapshot_count: int,
         tail_count: int,
     ) -> None:
-        """The last two are how many entries make a snapshot due, and stay in the log behind it."""
+        """A snapshot is due every `snapshot_count` entries, and retains `tail_count` of them."""
         assert cluster.links is not None
         self.counts: Counter[Fault] = Counter()
         self.floods: list[Flood] = []
@@ -98,9 +98,9 @@ class Nemesis:
         self._record = record
         self._snapshot_count = snapshot_count
         self._tail_count = tail_count
-        self._down: set[str] = set()  # names of members that were ended
-        self._stopped: set[str] = set()  # names of members that stand still
-        # How often each that must be given a snapshot had been given one before.
+        self._down: set[str] = set()  # names of the killed members
+        self._stopped: set[str] = set()  # names of the paused members
+        # For each member that must receive a snapshot, how many it had installed before.
         self._behind: dict[ClusterMember, int] = {}
         self._faults: dict[Fault, Callable[[], AbstractContextManager[None]]] = {
             Fault.KILL_ONE: lambda: self._kill(self._some(1)),
@@ -115,11 +115,11 @@ class Nemesis:
             Fault.SPLIT: lambda: self._split(self._some(self._minority)),
             Fault.LEADER_IN_MINORITY: self._put_leader_in_minority,
             Fault.ISOLATE_EACH: self._isolate_each,
-            Fault.ONE_WAY_FROM_LEADER: self._silence_leader,
-            Fault.ONE_WAY_TO_LEADER: self._deafen_leader,
+            Fault.ONE_WAY_FROM_LEADER: self._cut_from_leader,
+            Fault.ONE_WAY_TO_LEADER: self._cut_to_leader,
             Fault.ONE_WAY: self._cut_one_way,
             Fault.SLOW: self._slow_down,
-            Fault.LOSSY: self._lose,
+            Fault.LOSSY: self._lose_packets,
             Fault.ROLLING_RESTART: self._restart_one_by_one,
             Fault.REPLACE: self._replace,
             Fault.HOLD_BACK: self._hold_back,
@@ -129,9 +129,9 @@ class Nemesis:
         }
 
     def strike(self, faults: Sequence[Fault], hold_s: float) -> None:
-        """Have `faults` happen together for `hold_s`, then bring the cluster back.
+        """Inject `faults` together for `hold_s`, then recover the cluster.
 
-        Raises: ServerError when it does not come back.
+        Raises: ServerError if it does not recover.
         """
         with ExitStack() as stack:
             for fault in faults:
@@ -141,10 +141,10 @@ class Nemesis:
         self.recover()
 
     def recover(self) -> None:
-        """Undo all faults and wait for a cluster in which every member serves and writes count."""
+        """Undo all faults, and wait until every member serves and a write is acknowledged."""
         self._links.heal()
         for member in self._cluster.members:
-            self._go_on(member)
+            self._resume(member)
             member.move_clock(0)
         self.check_alive()
         for member in self._cluster.members:
@@ -155,16 +155,16 @@ class Nemesis:
             self._await_write(member)
         for member, before in self._behind.items():
             if member in self._cluster.members and _installs(member) == before:
-                self._record.blame(f"{member.name} has what the others had forgotten")
+                self._record.add_fault(f"{member.name} has what the others had forgotten")
         self._behind.clear()
 
     def check_alive(self) -> None:
-        """Raises: ServerError if a member ended that nobody ended."""
+        """Raises: ServerError if a member has exited unexpectedly."""
         for member in self._cluster.members:
             if not member.is_running and member.name not in self._down:
                 raise ServerError(f"{member.name} ended by itself\n{self._cluster.log_tail()}")
 
-    # Whom
+    # Choosing the targets
 
     @property
     def _majority(self) -> int:
@@ -179,17 +179,19 @@ class Nemesis:
         return self._random.sample(running, min(count, len(running)))
 
     def _leader(self) -> ClusterMember:
-        """Return the leader, anybody if there is none just now."""
-        anybody = self._anybody()  # drawn in any case: later choices must not depend on it
-        return self._cluster.find_leader() or anybody
+        """Return the leader, or a random member if there is none."""
+        fallback = (
+            self._any_member()
+        )  # always drawn, so that later choices do not depend on the timing
+        return self._cluster.find_leader() or fallback
 
-    def _anybody(self) -> ClusterMember:
+    def _any_member(self) -> ClusterMember:
         return self._random.choice(self._cluster.running or self._cluster.members)
 
     def _others(self, *members: ClusterMember) -> list[str]:
         return [m.name for m in self._cluster.members if m not in members]
 
-    def _how(self) -> Cut:
+    def _draw_cut(self) -> Cut:
         return self._random.choice(list(Cut))
 
     # Processes
@@ -204,7 +206,7 @@ class Nemesis:
 
     @contextmanager
     def _kill_busy_leader(self) -> Iterator[None]:
-        """The leader ends amid large batches, through whichever member they came."""
+        """Kill the leader during large batches of writes that arrive through any member."""
         leader, before = self._leader(), self._random.randrange(*BUSY_BEFORE)
         with self._flood(self._cluster.client_urls, BUSY_COUNT) as flood:
             wait_until(lambda: flood.acknowledged >= before, RECOVERY_DEADLINE_S, "a busy leader")
@@ -219,9 +221,9 @@ class Nemesis:
 
     @contextmanager
     def _flap(self) -> Iterator[None]:
-        """Members end, some of them while they start."""
+        """Kill members repeatedly, sometimes during their start-up."""
         for _ in range(self._random.randrange(3, 7)):
-            member = self._anybody()
+            member = self._any_member()
             self._end(member)
             time.sleep(self._random.uniform(0.0, 0.3))
             self._launch(member)
@@ -245,9 +247,9 @@ class Nemesis:
                 member.send_signal(signal.SIGSTOP)
         yield
         for member in members:
-            self._go_on(member)
+            self._resume(member)
 
-    def _go_on(self, member: ClusterMember) -> None:
+    def _resume(self, member: ClusterMember) -> None:
         if member.name in self._stopped:
             self._stopped.discard(member.name)
             if member.is_running:
@@ -259,7 +261,7 @@ class Nemesis:
             self._down.add(member.name)
             code = member.stop(signal.SIGTERM)
             if code != -signal.SIGTERM:
-                self._record.blame(f"{member.name} ended with {code} on SIGTERM")
+                self._record.add_fault(f"{member.name} ended with {code} on SIGTERM")
             self._launch(member)
             member.wait_ready(RECOVERY_DEADLINE_S)
         yield
@@ -276,12 +278,12 @@ class Nemesis:
     def _rules(self, pairs: Sequence[Pair], rule: Rule) -> Iterator[None]:
         self._links.set_rules(dict.fromkeys(pairs, rule))
         yield
-        # Another fault may have put its own in the place of some.
+        # Another fault may have replaced some of these rules.
         left = [pair for pair in pairs if self._links.rule(*pair) is rule]
         self._links.set_rules(dict.fromkeys(left, Rule()))
 
     def _cut(self, pairs: Sequence[Pair]) -> AbstractContextManager[None]:
-        return self._rules(pairs, Rule(cut=self._how()))
+        return self._rules(pairs, Rule(cut=self._draw_cut()))
 
     def _split(self, side: Sequence[ClusterMember]) -> AbstractContextManager[None]:
         return self._cut(between([m.name for m in side], self._others(*side)))
@@ -294,11 +296,11 @@ class Nemesis:
     def _isolate_each(self) -> AbstractContextManager[None]:
         return self._cut(between(*([name] for name in self._others())))
 
-    def _silence_leader(self) -> AbstractContextManager[None]:
+    def _cut_from_leader(self) -> AbstractContextManager[None]:
         leader = self._leader()
         return self._cut([(leader.name, name) for name in self._some_of(self._others(leader))])
 
-    def _deafen_leader(self) -> AbstractContextManager[None]:
+    def _cut_to_leader(self) -> AbstractContextManager[None]:
         leader = self._leader()
         return self._cut([(name, leader.name) for name in self._some_of(self._others(leader))])
 
@@ -314,7 +316,7 @@ class Nemesis:
         rule = Rule(delay_s=delay_s, jitter_s=delay_s, bytes_s=self._random.choice([0, 1 << 20]))
         return self._rules(between(*([name] for name in self._others())), rule)
 
-    def _lose(self) -> AbstractContextManager[None]:
+    def _lose_packets(self) -> AbstractContextManager[None]:
         rule = Rule(loss=self._random.uniform(0.005, 0.1), reset=self._random.uniform(0, 0.02))
         return self._rules(between(*([name] for name in self._others())), rule)
 
@@ -322,30 +324,30 @@ class Nemesis:
 
     @contextmanager
     def _replace(self) -> Iterator[None]:
-        """A disk is lost: the member is removed and a new one takes its place."""
-        self._cluster.replace(self._anybody())
+        """Simulate a lost disk: remove the member, and add a new one."""
+        self._cluster.replace(self._any_member())
         yield
 
     @contextmanager
     def _hold_back(self) -> Iterator[None]:
-        """A member misses more than the others keep for it, and comes back, maybe by bad links.
+        """Make a member lag until it needs a snapshot, and bring it back, maybe over bad links.
 
-        One that was only out of reach may still find the better part of it on its way to it.
+        A member that was only cut off may still receive most of the entries from queued data.
         """
-        held = self._anybody()
+        held = self._any_member()
         is_killed = self._random.choice([True, False, False])
         ways = [self._kill] if is_killed else [self._pause, self._split]
-        troubles = [nullcontext, self._slow_down, self._lose]
+        troubles = [nullcontext, self._slow_down, self._lose_packets]
         with ExitStack() as trouble:
             with self._random.choice(ways)([held]):
-                self._let_forget([m for m in self._cluster.running if m is not held])
+                self._write_until_compacted([m for m in self._cluster.running if m is not held])
                 if is_killed:
                     self._behind[held] = _installs(held)
                 trouble.enter_context(self._random.choice(troubles)())
             yield
 
-    def _let_forget(self, members: Sequence[ClusterMember]) -> None:
-        """Write until none of `members` has an entry that there is now."""
+    def _write_until_compacted(self, members: Sequence[ClusterMember]) -> None:
+        """Write until all `members` have compacted the entries that they have now."""
         last = raft_metric(self._cluster.leader(), "log_last_index")
         count = self._tail_count + 2 * self._snapshot_count
         while min(raft_metric(m, "log_first_index") for m in members) <= last:
@@ -355,15 +357,15 @@ class Nemesis:
 
     @contextmanager
     def _churn(self) -> Iterator[None]:
-        """One more member, another address for one, and any one of them less."""
+        """Add a member, change one member's address, and remove a random member."""
         self._join()
-        self._cluster.move(self._anybody())
+        self._cluster.move(self._any_member())
         self._remove(self._random.choice(self._cluster.members))
         yield
 
     @contextmanager
     def _resize(self) -> Iterator[None]:
-        """Two more members, one after the other, and any two less."""
+        """Add two members in turn, and remove two random members."""
         for _ in range(2):
             self._join()
         for _ in range(2):
@@ -371,7 +373,7 @@ class Nemesis:
         yield
 
     def _join(self) -> None:
-        """Add a member, which may end once while it starts."""
+        """Add a member, and maybe kill it once during its start-up."""
         joining = self._cluster.add()
         self._launch(joining)
         if self._random.random() < 0.5:
@@ -381,7 +383,7 @@ class Nemesis:
         joining.wait_ready(RECOVERY_DEADLINE_S)
 
     def _remove(self, leaving: ClusterMember) -> None:
-        """Remove a member, which hears of it at once, or when it is back, and ends by itself."""
+        """Remove a member. It exits by itself, either at once or when it is back."""
         remaining = [member for member in self._cluster.members if member is not leaving]
         ways: list[Callable[[], AbstractContextManager[None]]] = [
             nullcontext,
@@ -395,21 +397,21 @@ class Nemesis:
             self._cluster.remove(leaving, through=self._random.sample(remaining, len(remaining)))
         code = leaving.wait_exit(RECOVERY_DEADLINE_S)
         if code != 0:
-            self._record.blame(f"{leaving.name} was removed and ended with {code}")
+            self._record.add_fault(f"{leaving.name} was removed and ended with {code}")
 
     def _await_write(self, member: ClusterMember) -> None:
-        """Wait until a write through `member` is acknowledged; what was lost is refused late."""
+        """Wait until a write through `member` is acknowledged, without waiting for lost ones."""
 
         def is_acknowledged() -> bool:
             form = {"value": member.name}
-            answer = member.try_request("PUT", "/v2/keys/alive", form, deadline_s=2.0)
-            return answer is not None and answer.status in (200, 201)
+            response = member.try_request("PUT", "/v2/keys/alive", form, deadline_s=2.0)
+            return response is not None and response.status in (200, 201)
 
         wait_until(is_acknowledged, RECOVERY_DEADLINE_S, f"a write through {member.name}")
 
 
 def _installs(member: ClusterMember) -> int:
-    """Return how many snapshots of others it has taken over."""
+    """Return how many snapshots the member has installed."""
     if not member.log_path.exists():
         return 0
     return member.log_path.read_text(errors="replace").count(INSTALLED)

@@ -9,23 +9,23 @@ DEADLINE_S = 10.0
 
 
 def open_stream(member: Member, identity: Identity, to: int) -> tuple[socket.socket, bytes]:
-    """Dial a member's stream as a peer does; return the socket and the answer's head."""
+    """Open a peer stream to a member; return the socket and the response headers."""
     path = f"{STREAM_PATH}/{identity.member_id:x}"
     lines = [f"GET {path} HTTP/1.1", "Host: x", "Connection: Upgrade", "Upgrade: etcdpy-peer"]
     lines += [f"{name}: {value}" for name, value in handshake_headers(identity, to).items()]
     sock = socket.create_connection(("127.0.0.1", member.peer_port), timeout=DEADLINE_S)
     sock.sendall("\r\n".join([*lines, "", ""]).encode())
-    answer = b""
-    while b"\r\n\r\n" not in answer:
+    response = b""
+    while b"\r\n\r\n" not in response:
         data = sock.recv(4096)
         if not data:
             break
-        answer += data
-    return sock, answer
+        response += data
+    return sock, response
 
 
-def seed_of(answer: bytes) -> int:
-    for line in answer.decode().split("\r\n"):
+def seed_of(response: bytes) -> int:
+    for line in response.decode().split("\r\n"):
         if line.lower().startswith(STREAM_SEED.lower()):
             return int(line.partition(":")[2], 16)
-    raise AssertionError(answer)
+    raise AssertionError(response)

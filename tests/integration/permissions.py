@@ -1,7 +1,7 @@
 """The permission that each HTTP route and each RPC needs; docs/security.md describes them.
 
 `test_permissions.py` fails for a route or RPC that is not declared here, and checks each
-declaration against running members.  Each comes with a request that does no harm when accepted.
+declaration against running members. Each has a request that is harmless if accepted.
 """
 
 from enum import Enum
@@ -115,7 +115,7 @@ RPCS = {
     "/etcdpy.Maintenance/ApiStatus": [Rpc(Needs.NOTHING, {})],
 }
 
-#: Stands for all methods, in a route that leaves it to its handler which ones there are.
+#: Stands for all methods, in a route whose handler checks the method itself.
 ANY = "*"
 _GET = {"GET": Needs.NOTHING}
 _METRICS = {

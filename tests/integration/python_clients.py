@@ -24,9 +24,9 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
-from tests.integration.campaign import SETTLE_DEADLINE_S, Broken, Plan
+from tests.integration.campaign import SETTLE_DEADLINE_S, Plan, RoundFailedError
 from tests.integration.nemesis import Nemesis
-from tests.integration.record import Record
+from tests.integration.v2_record import Record
 
 PREFIX = b"/python/"
 LOCK, COUNTER, PLAIN, END = (PREFIX + name for name in (b"lock", b"counter", b"plain", b"end"))
@@ -190,7 +190,7 @@ def _never_failing() -> Iterator[None]:
     try:
         yield
     except etcdpy.Error as error:
-        raise Broken(f"an established watch has failed: {error!r}") from error
+        raise RoundFailedError(f"an established watch has failed: {error!r}") from error
 
 
 def _next_revision(changes: Sequence[Change]) -> int:
@@ -204,7 +204,7 @@ def _record(changes: list[Change], event: etcdpy.Event | None) -> None:
 
 
 def run_round(kind: Kind, directory: Path, plan: Plan) -> Counter[str]:
-    """Run the faults of `plan` on a new cluster, and return what happened. Raises: Broken."""
+    """Run the faults of `plan` on a new cluster; return the tally. Raises: RoundFailedError."""
     options, seed = plan.options, plan.label
     with Cluster(kind, directory, plan.size, *options, links=True, clocks=True, seed=seed) as c:
         try:
@@ -246,7 +246,7 @@ def _run(cluster: Cluster, plan: Plan) -> Counter[str]:
     for watcher in watchers:
         watcher.result()
     if faults := list(find_faults(observed, history)):
-        raise Broken(f"{len(faults)} faults:\n" + "\n".join(faults[:FAULTS_MAX]))
+        raise RoundFailedError(f"{len(faults)} faults:\n" + "\n".join(faults[:FAULTS_MAX]))
     tally = Counter(observed.errors)
     tally["rounds"], tally["faults"] = 1, nemesis.counts.total()
     tally["events per watch"] = len(history)
@@ -284,7 +284,7 @@ def replay(url: str) -> list[Change]:
                 history.append(Change(event.kv.mod_revision, event.kv.key, value))
                 if event.kv.key == END:
                     return history
-    raise Broken(f"the history could not be read: {stream.status}")
+    raise RoundFailedError(f"the history could not be read: {stream.status}")
 
 
 def find_faults(observed: Observed, history: Sequence[Change]) -> Iterator[str]:

@@ -1,7 +1,7 @@
-"""What the data directory of a stopped etcdpy member recovers to, up to a chosen entry of the log.
+"""Replays a stopped etcdpy member's data directory up to a chosen log entry.
 
-It takes the way of a restart, so that what two directories recover to can be compared at the same
-applied index, whatever each of them holds beyond it.
+It uses the same code as a restart. Two directories can thus be compared at the same applied index,
+whatever later entries they hold.
 """
 
 import asyncio
@@ -26,9 +26,9 @@ _ALL_BYTES = 1 << 62
 
 
 def find_faults(directories: Mapping[str, Path], applied: int) -> list[str]:
-    """Return why members' directories don't all recover to one digest after the entry `applied`.
+    """Return the reasons why the directories do not recover to one digest at entry `applied`.
 
-    One that cannot show that state is at fault, whatever the others show.
+    A directory that cannot reach that state is always reported.
     """
     digests, faults = {}, []
     for name, path in directories.items():
@@ -42,7 +42,7 @@ def find_faults(directories: Mapping[str, Path], applied: int) -> list[str]:
 
 
 def digest_at(path: Path, applied: int) -> str:
-    """Return the digests of all machines in hex after the entry `applied`, which was committed.
+    """Return the hex digests of all state machines after the committed entry `applied`.
 
     Raises: LookupError when the directory does not hold that entry, or only a later state.
     """

@@ -1,8 +1,8 @@
-"""What clients of v3 asked and were told under faults, and what must hold of it: by revision.
+"""Records the v3 requests and responses of a fault campaign, and checks them by revision.
 
-Every answer names the revision at which it was true, and every change has one of its own.  So the
-order of all is known and nothing has to be searched: what an answer shows of a key is what the last
-change up to its revision has left, and revisions agree with real time.
+Every response has a revision, and every change creates a new one, so the order is known without a
+search. A response must show each key as the last change up to its revision left it, and the
+revisions must agree with real time.
 """
 
 import threading
@@ -14,12 +14,12 @@ from enum import StrEnum
 from typing import NamedTuple
 
 NEVER = 1 << 62
-#: Of a store that nobody has written to.
+#: The revision of an empty store.
 FIRST_REVISION = 1
 
 
-class Ask(StrEnum):
-    """What is asked of v3."""
+class RequestKind(StrEnum):
+    """The kinds of v3 request."""
 
     PUT = "put"
     SWAP = "put if unchanged"
@@ -32,22 +32,22 @@ class Ask(StrEnum):
     COMPACT = "compact"
 
 
-WRITES = frozenset({Ask.PUT, Ask.SWAP, Ask.PAIR, Ask.DELETE})
-#: What the values of a pair end with.
+WRITES = frozenset({RequestKind.PUT, RequestKind.SWAP, RequestKind.PAIR, RequestKind.DELETE})
+#: The suffixes of the two values of a pair.
 HALVES = (b"&0", b"&1")
 
 
 class Version(NamedTuple):
-    """A key as an answer shows it; no value is sent twice."""
+    """A key's state in a response. Each value is sent only once."""
 
     value: bytes
     modified: int
     created: int
-    changes: int  # since it was not there: `version` in the API
+    changes: int  # `version` in the API: the writes since the key was created
 
 
-class Sight(NamedTuple):
-    """What stood under a key at a revision, None for nothing."""
+class Observation(NamedTuple):
+    """A key's state at a revision. `found` is None if it did not exist."""
 
     key: bytes
     revision: int
@@ -55,20 +55,20 @@ class Sight(NamedTuple):
 
 
 class Event(NamedTuple):
-    """What a watch was told: `left` is None for a removal, `before` where it was not told."""
+    """A watch event. `left` is None for a deletion, and `before` if there was no `prev_kv`."""
 
     key: bytes
     revision: int
     left: Version | None
     before: Version | None
-    heard_s: float  # by the clock of `time.monotonic`
+    received_s: float  # from `time.monotonic`
 
 
 @dataclass(slots=True, eq=False)
-class Watched:
-    """What one watch of everything was told of the revisions in [began, expected).
+class WatchLog:
+    """The events that one watch of all keys received for the revisions [began, expected).
 
-    `gaps` are the [low, high) that it was told are compacted.
+    `gaps` are the [low, high) ranges that were reported as compacted.
     """
 
     name: str
@@ -80,25 +80,25 @@ class Watched:
 
 @dataclass(slots=True, eq=False)
 class Call:
-    """One request; without an answer it may have taken effect at any time after it was made."""
+    """One request. Without a response, it may have taken effect at any time after it was sent."""
 
-    ask: Ask
+    ask: RequestKind
     key: bytes
-    value: bytes | None  # of a put, the first one's of a pair
-    at: int  # the revision that it names, where it does
-    member: str  # whose own state is asked for, empty where it is the cluster's
+    value: bytes | None  # of a put, or of the first key of a pair
+    at: int  # the revision in the request, if any
+    member: str  # the member of a serializable read; otherwise empty
     called: int
     other: bytes = b""  # the second key of a pair
     returned: int = NEVER
-    revision: int = 0  # that the answer names, 0 without one
+    revision: int = 0  # the revision of the response; 0 without one
     has_changed: bool = False
-    sights: tuple[Sight, ...] = ()
+    observations: tuple[Observation, ...] = ()
 
 
 class History:
-    """The calls of one run, by all threads: noted before they are sent and after they are read.
+    """The calls of all threads, recorded before each is sent and after its response is read.
 
-    `faults` are what may not be whatever the faults, in sentences.
+    `faults` describes the violations that no injected fault can excuse.
     """
 
     def __init__(self) -> None:
@@ -106,19 +106,19 @@ class History:
         self.outcomes: Counter[str] = Counter()
         self.faults: list[str] = []
         self.first_revision = FIRST_REVISION  # before the first call
-        self.revision = FIRST_REVISION  # the newest that anybody was told
-        self.watches: list[Watched] = []
-        #: The further gRPC statuses that this run's faults explain. Nothing was done after them.
+        self.revision = FIRST_REVISION  # the highest in any response
+        self.watches: list[WatchLog] = []
+        #: Additional gRPC statuses that this run's faults explain. Such a request had no effect.
         self.rejections: set[tuple[int, str]] = set()
-        #: By key that hangs on a lease of its own: until when it has to be there at least.
+        #: For each key with its own lease, the time until which it must exist.
         self.held_until_s: dict[bytes, float] = {}
-        self._changed: dict[bytes, int] = {}  # all keys; when each was changed last, as far as seen
+        self._changed: dict[bytes, int] = {}  # for every key, its last observed change
         self._stamp = 0
         self._lock = threading.Lock()
 
     def call(
         self,
-        ask: Ask,
+        ask: RequestKind,
         key: bytes,
         value: bytes | None = None,
         at: int = 0,
@@ -126,7 +126,7 @@ class History:
         member: str = "",
         other: bytes = b"",
     ) -> Call:
-        """Note a call that is about to be sent."""
+        """Record a call that is about to be sent."""
         with self._lock:
             self._stamp += 1
             call = Call(ask, key, value, at, member, self._stamp, other)
@@ -137,85 +137,92 @@ class History:
                 self._changed.setdefault(other, 0)
             return call
 
-    def answer(
-        self, call: Call, revision: int, sights: Sequence[Sight], *, has_changed: bool = False
+    def record_response(
+        self,
+        call: Call,
+        revision: int,
+        observations: Sequence[Observation],
+        *,
+        has_changed: bool = False,
     ) -> None:
-        """Note an answer that has been read."""
+        """Record a response."""
         with self._lock:
             self._stamp += 1
             call.returned, call.revision = self._stamp, revision
-            call.sights, call.has_changed = tuple(sights), has_changed
+            call.observations, call.has_changed = tuple(observations), has_changed
             self.outcomes["v3 acknowledged"] += 1
             self.revision = max(self.revision, revision)
-            for sight in sights:
-                if sight.key in self._changed:
-                    self._changed[sight.key] = sight.found.modified if sight.found else 0
+            for observation in observations:
+                if observation.key in self._changed:
+                    self._changed[observation.key] = (
+                        observation.found.modified if observation.found else 0
+                    )
 
     def lose(self) -> None:
-        """Note that a call will have no answer."""
+        """Record that a call got no response."""
         with self._lock:
             self.outcomes["v3 unknown"] += 1
 
     def withdraw(self, call: Call) -> None:
-        """Note that nothing was done of a call."""
+        """Record that a call had no effect."""
         with self._lock:
             self.outcomes["v3 refused"] += 1
             self.calls.remove(call)
 
     def hold(self, key: bytes, until_s: float) -> None:
-        """Note until when a key's lease lasts at least."""
+        """Record the earliest time at which a key's lease may expire."""
         with self._lock:
             self.held_until_s[key] = until_s
 
-    def blame(self, fault: str) -> None:
-        """Note a fault."""
+    def add_fault(self, fault: str) -> None:
+        """Record a violation."""
         with self._lock:
             self.faults.append(fault)
 
     def keys_below(self, folder: bytes) -> list[bytes]:
-        """Return all keys that anybody has set or tried to."""
+        """Return the keys in `folder` that any client has tried to write."""
         with self._lock:
             return [key for key in self._changed if key.startswith(folder)]
 
     def changed_at(self, key: bytes) -> int:
-        """Return when a key was changed last as far as anybody saw, 0 for one that is not there."""
+        """Return the revision of a key's last observed change, or 0 if it does not exist."""
         with self._lock:
             return self._changed.get(key, 0)
 
 
-#: By key, what each of its changes has left, ascending by revision.
+#: For each key, its state after each change, ascending by revision.
 Changes = dict[bytes, dict[int, Version | None]]
 
 
 def find_faults(history: History) -> list[str]:
-    """Return what is wrong, in sentences; a write that was lost is missing in a later answer."""
+    """Return a description of each violation. A lost write is missing from a later response."""
     calls, faults = history.calls, list(history.faults)
     changes = _gather(calls, history.watches, faults)
     return [
         *faults,
-        *_sight_faults(history, changes),
+        *_observation_faults(history, changes),
         *_version_faults(changes),
         *_count_faults(history, changes),
         *_time_faults(calls, changes),
-        *_half_faults(calls, changes),
+        *_atomicity_faults(calls, changes),
         *watch_faults(history, changes),
     ]
 
 
-def _gather(calls: Sequence[Call], watches: Sequence[Watched], faults: list[str]) -> Changes:
-    """Return all changes that anybody was told of; add to `faults` what was told in two ways."""
+def _gather(calls: Sequence[Call], watches: Sequence[WatchLog], faults: list[str]) -> Changes:
+    """Return all observed changes, and add conflicting reports to `faults`."""
     changes: Changes = {}
     makers: dict[int, Call] = {}
     for call in calls:
         if call.has_changed and makers.setdefault(call.revision, call) is not call:
             faults.append(f"{call} has the revision of {makers[call.revision]}")
-        for sight in call.sights:
-            found, revision = sight.found, sight.revision
+        for observation in call.observations:
+            found, revision = observation.found, observation.revision
             if found is not None:
                 revision = found.modified
             elif not call.has_changed or revision != call.revision:
                 continue
-            known = changes.setdefault(sight.key, {}).setdefault(revision, found)
+            known = changes.setdefault(observation.key, {}).setdefault(revision, found)
             if known != found:
                 faults.append(f"{call} shows {found}, others {known}")
     for watch in watches:
@@ -228,39 +235,41 @@ def _gather(calls: Sequence[Call], watches: Sequence[Watched], faults: list[str]
     return {key: dict(sorted(found.items())) for key, found in changes.items()}
 
 
-def _sight_faults(history: History, changes: Changes) -> Iterator[str]:
-    """Yield answers that don't show what the last change had left.
+def _observation_faults(history: History, changes: Changes) -> Iterator[str]:
+    """Yield the responses that differ from the state after the key's last change.
 
-    Where something is gone and nobody was told so, a deletion without an answer has done it, once,
-    or the end of its lease.
+    A key may disappear without an observed event only through the expiry of its lease, or once for
+    each deletion that got no response.
     """
     calls = history.calls
     revisions = {key: list(found) for key, found in changes.items()}
-    unknown = Counter(c.key for c in calls if c.ask is Ask.DELETE and not c.revision)
+    unknown = Counter(c.key for c in calls if c.ask is RequestKind.DELETE and not c.revision)
     unknown.update(history.held_until_s)
     gone: dict[bytes, set[int]] = {}
-    shown: list[tuple[Call | str, Sight]] = [(c, sight) for c in calls for sight in c.sights]
+    shown: list[tuple[Call | str, Observation]] = [
+        (c, observation) for c in calls for observation in c.observations
+    ]
     shown += [
-        (watch.name, Sight(event.key, event.revision - 1, event.before))
+        (watch.name, Observation(event.key, event.revision - 1, event.before))
         for watch in history.watches
         for event in watch.events
         if event.before is not None
     ]
-    for who, sight in shown:
-        known = revisions.get(sight.key, [])
-        at = bisect_right(known, sight.revision)
-        last = changes[sight.key][known[at - 1]] if at else None
-        if sight.found == last:
+    for origin, observation in shown:
+        known = revisions.get(observation.key, [])
+        at = bisect_right(known, observation.revision)
+        last = changes[observation.key][known[at - 1]] if at else None
+        if observation.found == last:
             continue
-        if sight.found is None and last is not None:
-            gone.setdefault(sight.key, set()).add(last.modified)
-            if len(gone[sight.key]) <= unknown[sight.key]:
+        if observation.found is None and last is not None:
+            gone.setdefault(observation.key, set()).add(last.modified)
+            if len(gone[observation.key]) <= unknown[observation.key]:
                 continue
-        yield f"{who} shows {sight}, the last change before has left {last}"
+        yield f"{origin} shows {observation}, the last change before has left {last}"
 
 
 def _version_faults(changes: Changes) -> Iterator[str]:
-    """Yield values that were set twice, and versions that can't follow the one before."""
+    """Yield values that were written twice, and versions that cannot follow the previous one."""
     first: dict[bytes, int] = {}
     for key, found in changes.items():
         before: Version | None = None
@@ -282,9 +291,9 @@ def _can_follow(version: Version, before: Version | None) -> bool:
 
 
 def _count_faults(history: History, changes: Changes) -> Iterator[str]:
-    """Yield that one revision was made by two, or by nobody."""
+    """Yield the revisions that two requests created, or that no request created."""
     calls = history.calls
-    revisions: dict[int, set[bytes]] = {}  # who has made it: a value's first part, or a removal
+    revisions: dict[int, set[bytes]] = {}  # its origin: the first part of a value, or a deletion
     for key, found in changes.items():
         for revision, version in found.items():
             maker = b"no " + key if version is None else version.value.partition(b"&")[0]
@@ -300,11 +309,11 @@ def _count_faults(history: History, changes: Changes) -> Iterator[str]:
 
 
 def _time_faults(calls: Sequence[Call], changes: Changes) -> Iterator[str]:
-    """Yield answers, and changes, of a revision below one that was known before the call."""
+    """Yield responses and changes with a lower revision than was known before the call."""
     made = {v.value: v.modified for found in changes.values() for v in found.values() if v}
     steps = [(call.called, call) for call in calls] + [(call.returned, call) for call in calls]
     steps.sort(key=lambda step: step[0])
-    newest: dict[str, int] = {}  # by whose state it is
+    newest: dict[str, int] = {}  # by the member that was read
     for stamp, call in steps:
         known = newest.get(call.member, FIRST_REVISION)
         if stamp != call.called:
@@ -316,34 +325,36 @@ def _time_faults(calls: Sequence[Call], changes: Changes) -> Iterator[str]:
             yield f"{call} is of revision {revision}, {known} was known before it"
 
 
-def _half_faults(calls: Sequence[Call], changes: Changes) -> Iterator[str]:
-    """Yield pairs that were not put at once: at two revisions, or one of them without the other."""
+def _atomicity_faults(calls: Sequence[Call], changes: Changes) -> Iterator[str]:
+    """Yield the pairs that were written at two revisions, or only in part."""
     made = {v.value: v.modified for found in changes.values() for v in found.values() if v}
-    sights: dict[bytes, list[Sight]] = {}
+    observations: dict[bytes, list[Observation]] = {}
     for call in calls:
-        for sight in call.sights:
-            sights.setdefault(sight.key, []).append(sight)
+        for observation in call.observations:
+            observations.setdefault(observation.key, []).append(observation)
     for call in calls:
-        if call.ask is not Ask.PAIR or call.value is None:
+        if call.ask is not RequestKind.PAIR or call.value is None:
             continue
         values = {call.key: call.value, call.other: call.value.replace(*HALVES)}
         revision = max(made.get(value, 0) for value in values.values())
         for key, value in values.items():
             if revision and made.get(value, revision) != revision:
                 yield f"{call} was made at {made[value]} and at {revision}"
-            elif revision and value not in made and _is_older(sights.get(key, ()), revision):
+            elif revision and value not in made and _is_older(observations.get(key, ()), revision):
                 yield f"{call} has changed one key at {revision}, and not {key!r}"
 
 
-def _is_older(sights: Iterable[Sight], revision: int) -> bool:
-    """Tell whether a key was shown as it was before `revision`, at or after that."""
-    found = (sight.found for sight in sights if sight.revision >= revision)
+def _is_older(observations: Iterable[Observation], revision: int) -> bool:
+    """Return whether a read at or after `revision` returned an earlier state of the key."""
+    found = (observation.found for observation in observations if observation.revision >= revision)
     return any(version is not None and version.modified < revision for version in found)
 
 
 def watch_faults(history: History, changes: Changes) -> Iterator[str]:
-    """Yield what watches missed or heard too often, and leases that have ended early."""
-    compacted = max((call.at for call in history.calls if call.ask is Ask.COMPACT), default=0)
+    """Yield the events that watches missed or received twice, and leases that expired early."""
+    compacted = max(
+        (call.at for call in history.calls if call.ask is RequestKind.COMPACT), default=0
+    )
     truth = sorted((revision, key) for key, found in changes.items() for revision in found)
     for watch in history.watches:
         yield from (f"{watch.name}: {g} were not compacted" for g in watch.gaps if g[1] > compacted)
@@ -353,11 +364,11 @@ def watch_faults(history: History, changes: Changes) -> Iterator[str]:
             if watch.began <= revision < watch.expected
             and not any(low <= revision < high for low, high in watch.gaps)
         ]
-        heard = sorted((event.revision, event.key) for event in watch.events)
-        if heard != wanted:
-            missed = sorted(set(wanted) - set(heard))
-            yield f"{watch.name} missed {len(missed)}: {missed[:3]}; {len(heard)} heard"
+        received = sorted((event.revision, event.key) for event in watch.events)
+        if received != wanted:
+            missed = sorted(set(wanted) - set(received))
+            yield f"{watch.name} missed {len(missed)}: {missed[:3]}; {len(received)} heard"
         for event in watch.events:
-            early_s = history.held_until_s.get(event.key, 0.0) - event.heard_s
+            early_s = history.held_until_s.get(event.key, 0.0) - event.received_s
             if event.left is None and early_s > 0:
                 yield f"{watch.name}: the lease of {event.key!r} has ended {early_s:.3f} s early"

@@ -1,7 +1,7 @@
-"""Clients of a cluster under faults: each asks any member anything, and writes it all down.
+"""The v2 clients of a fault campaign, which send random requests and record the results.
 
-They survive errors and time-outs, as clients should: what was not answered is left unknown in the
-record.  Only an answer that the API does not have for such a request is a fault at once.
+They tolerate errors and timeouts, and record such a request as having an unknown outcome. Only a
+response that the API does not allow for the request is an immediate violation.
 """
 
 import http.client
@@ -12,15 +12,15 @@ from typing import Any, NamedTuple
 
 from etcdpy.base.error_texts import COMPARE_FAILED, KEY_EXISTS, KEY_NOT_FOUND, RAFT_INTERNAL
 from tests.harness.client import Connection, HttpResponse, NotSentError
-from tests.integration.record import LocalRead, Record
+from tests.integration.v2_record import LocalRead, Record
 from tests.simulation.history import Answer, Ask, Operation, Seen
 from tests.sizes.draws import NO_PADDING, Padding
 
 QUEUE = b"/q"
-#: How long a client waits, and how often: shorter and longer than members do.
-PATIENCE_S = {0.5: 5, 2.0: 4, 9.0: 1}
+#: The client timeouts and their weights. Some are shorter than the members' own, some longer.
+TIMEOUTS_S = {0.5: 5, 2.0: 4, 9.0: 1}
 PAUSE_S = 0.02
-REFUSALS = {KEY_NOT_FOUND: 404, COMPARE_FAILED: 412, KEY_EXISTS: 412}
+REJECTIONS = {KEY_NOT_FOUND: 404, COMPARE_FAILED: 412, KEY_EXISTS: 412}
 
 WEIGHTS: dict[Ask | str, int] = {
     Ask.GET: 5,
@@ -36,7 +36,7 @@ WEIGHTS: dict[Ask | str, int] = {
 
 
 class Target(NamedTuple):
-    """Where a request may go."""
+    """A member to which requests can be sent."""
 
     name: str
     url: str
@@ -73,7 +73,7 @@ class Session(threading.Thread):
             while not self._record.ending.wait(self._random.random() * self._pause_s):
                 self._act()
         finally:
-            self._leave()
+            self._disconnect()
 
     def _act(self) -> None:
         self._choose_member()
@@ -87,16 +87,16 @@ class Session(threading.Thread):
             self._send(operation, "POST", f"/v2/keys{QUEUE.decode()}", {"value": value.decode()})
         else:
             assert isinstance(what, Ask)
-            self._ask(what, key)
+            self._run_operation(what, key)
 
     def _choose_member(self) -> None:
         if self._connection is None or self._random.random() < 0.1:
-            self._leave()
+            self._disconnect()
             self._target = self._random.choice(self._targets())
-            (patience_s,) = self._random.choices(list(PATIENCE_S), list(PATIENCE_S.values()))
+            (patience_s,) = self._random.choices(list(TIMEOUTS_S), list(TIMEOUTS_S.values()))
             self._connection = Connection(self._target.url, patience_s)
 
-    def _leave(self) -> None:
+    def _disconnect(self) -> None:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
@@ -105,9 +105,9 @@ class Session(threading.Thread):
         self._count += 1
         return self._padding.apply(self._random, f"{self.name}.{self._count}".encode())
 
-    # What the cluster orders
+    # Linearizable operations
 
-    def _ask(self, ask: Ask, key: bytes) -> None:
+    def _run_operation(self, ask: Ask, key: bytes) -> None:
         seen = self._record.last_seen(key)
         if seen is None and ask in (Ask.SWAP, Ask.COMPARE_DELETE):
             ask = Ask.GET
@@ -147,31 +147,31 @@ class Session(threading.Thread):
             answer = self._connection.request(method, path, form)
         except NotSentError:
             self._record.withdraw(operation)
-            self._leave()
+            self._disconnect()
         except (OSError, http.client.HTTPException):
             self._record.lose()
-            self._leave()
+            self._disconnect()
         else:
-            self._take(operation, answer)
+            self._record_response(operation, answer)
 
-    def _take(self, operation: Operation, answer: HttpResponse) -> None:
+    def _record_response(self, operation: Operation, answer: HttpResponse) -> None:
         if answer.status in self._record.rejections:
             self._record.withdraw(operation)
-            self._leave()
+            self._disconnect()
             return
         try:
             known = parse(operation, answer)
         except (ValueError, KeyError, TypeError):
-            self._record.blame(f"{self._target} answered {operation} with {answer}")
-            self._leave()
+            self._record.add_fault(f"{self._target} answered {operation} with {answer}")
+            self._disconnect()
             return
         if known is None:
             self._record.lose()
-            self._leave()
+            self._disconnect()
         else:
             self._record.answer(operation, known)
 
-    # What one member shows
+    # Local reads
 
     def _read_locally(self, key: bytes) -> None:
         assert self._connection is not None
@@ -182,30 +182,30 @@ class Session(threading.Thread):
             answer = self._connection.request("GET", f"/v2/keys{key.decode()}")
         except (NotSentError, OSError, http.client.HTTPException):
             self._record.lose()
-            self._leave()
+            self._disconnect()
             return
         if answer.status == 200:
             node = seen_of(answer.json()["node"])
         elif answer.status == 404:
             node = None
         elif answer.status in self._record.rejections:
-            self._leave()
+            self._disconnect()
             return
         else:
-            self._record.blame(f"{self._target} answered a plain GET with {answer}")
+            self._record.add_fault(f"{self._target} answered a plain GET with {answer}")
             return
         self._record.read_locally(LocalRead(member, key, answer.index, node), floor)
 
 
 def seen_of(node: dict[str, Any]) -> Seen:
-    """Return what a node of the API shows."""
+    """Convert a node of the API to the history's representation."""
     return Seen(node["value"].encode(), node["modifiedIndex"], node["createdIndex"])
 
 
 def parse(operation: Operation, answer: HttpResponse) -> Answer | None:
-    """Return what the API says, None where it says that it does not know.
+    """Return the result of an operation, or None if its outcome is unknown.
 
-    Raises: ValueError, KeyError or TypeError for what it can't say to this.
+    Raises: ValueError, KeyError or TypeError for a response that is invalid for the operation.
     """
     body = answer.json()
     if answer.status in (200, 201):
@@ -222,7 +222,7 @@ def parse(operation: Operation, answer: HttpResponse) -> Answer | None:
     code = int(body["errorCode"])
     if code == RAFT_INTERNAL and answer.status == 500:
         return None
-    if REFUSALS.get(code) != answer.status:
+    if REJECTIONS.get(code) != answer.status:
         raise ValueError(body)
     return Answer(code, int(body["index"]))
 

@@ -1,6 +1,6 @@
 """A member that has lost its disk, or was restored alone, never takes part under its old ID.
 
-Each test goes on with the remedy in the manual, and ends with all acknowledged writes.
+Each test then applies the manual's remedy, and ends with all acknowledged writes.
 """
 
 import shutil
@@ -67,7 +67,7 @@ def wipe(member: ClusterMember) -> None:
 
 
 def start_only(cluster: Cluster, *members: ClusterMember) -> None:
-    """Found the cluster with some of its initial members."""
+    """Bootstrap the cluster with only some of its initial members."""
     for member in cluster.members:
         member.peers = [f"{one.name}={one.advertised_peer_url}" for one in cluster.members]
     cluster.restart(members)
@@ -114,12 +114,12 @@ def save_snapshot(member: ClusterMember, path: Path) -> Path:
 
 def restore(member: ClusterMember, snapshot: Path) -> None:
     wipe(member)
-    words = [
+    arguments = [
         *("snapshot", "restore", snapshot, "--name", member.name, "--data-dir", member.data_dir),
         *("--initial-advertise-peer-urls", member.peer_url),
         *("--initial-cluster", member.initial_cluster),
     ]
-    subprocess.run([*member.kind.command(), *words], check=True, capture_output=True)
+    subprocess.run([*member.kind.command(), *arguments], check=True, capture_output=True)
 
 
 def test_a_wiped_member_and_a_lagging_one_do_not_serve(cluster: Cluster) -> None:
@@ -146,12 +146,13 @@ def test_a_wiped_member_and_a_lagging_one_do_not_serve(cluster: Cluster) -> None
     assert [keys_of(member) for member in cluster.members] == [KEYS] * 3
 
 
-def test_a_wiped_first_member_does_not_found_a_second_cluster(grown: Cluster) -> None:
+def test_a_wiped_first_member_does_not_bootstrap_a_second_cluster(grown: Cluster) -> None:
     a, b, _ = grown.members
     wipe(a)
     grown.leader()
     term = header(b, "x-raft-term")
-    a.constants[LISTEN_MS] = 60_000  # it ends at the first dial, which a busy machine may delay
+    # It exits at the first connection, which a busy machine may delay.
+    a.constants[LISTEN_MS] = 60_000
 
     a.launch()
     check_rejected(a)
@@ -199,7 +200,7 @@ def test_a_member_that_is_restored_alone_is_rejected(cluster: Cluster, tmp_path:
 
     b.launch()
     b.wait_for_log("store ID mismatch")
-    for member in (a, c):  # a new leader has forgotten how far the member had come
+    for member in (a, c):  # a new leader does not know the member's earlier progress
         member.kill()
     cluster.restart([a, c])
     a.wait_for_log("store ID mismatch")
@@ -269,7 +270,7 @@ def test_a_joining_member_resumes_its_admission_after_a_restart(grown: Cluster) 
 
 
 @pytest.mark.parametrize("old_count", [1, 2])
-def test_a_cluster_can_be_founded_together_with_the_previous_release(
+def test_a_cluster_can_be_bootstrapped_together_with_the_previous_release(
     cluster: Cluster, old_count: int
 ) -> None:
     old = unpack_release(FORMAT_5)

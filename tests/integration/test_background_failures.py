@@ -1,4 +1,4 @@
-"""A bug in a member's background work ends the member; a bug in one request does not."""
+"""A bug in a member's background work stops the member, but a bug in one request does not."""
 
 import socket
 from contextlib import suppress

@@ -33,16 +33,16 @@ def source(tmp_path_factory) -> Iterator[Member]:
     with Member(Kind.ETCDPY, tmp_path_factory.mktemp("source"), *FAST_HASHES) as member:
         member.start()
         lease = succeed(member, "lease", "grant", "9000").split()[1]
-        for words in (
+        for arguments in (
             *("put a 1", "put b 2", "put a 3", "del b", "compaction 3", f"put c 4 --lease={lease}"),
             *("role add reader", "role grant-permission reader read a", "user add root:three"),
         ):
-            succeed(member, *words.split())
+            succeed(member, *arguments.split())
         for query in ("d/k?value=v", "d/_hidden?value=h", "brief?value=t&ttl=9000", "e?dir=true"):
             assert member.request("PUT", f"/v2/keys/{query}").status == 201
         assert member.request("POST", "/v2/keys/queue", {"value": "x" * 300_000}).status == 201
-        for words in ("user add root:two", "user add bob:bob", "auth enable"):
-            succeed(member, *words.split(), api="2")
+        for arguments in ("user add root:two", "user add bob:bob", "auth enable"):
+            succeed(member, *arguments.split(), api="2")
         succeed(member, "--user=root:two", "auth", "enable")
         yield member
 
@@ -59,7 +59,7 @@ def file_in(body: bytes) -> bytes:
     return b"".join(b64decode(json.loads(line)["result"]["blob"]) for line in body.splitlines())
 
 
-def restore_words(member: Member, path: Path) -> list[str]:
+def restore_arguments(member: Member, path: Path) -> list[str]:
     return [
         *("snapshot", "restore", str(path), f"--data-dir={member.data_dir}"),
         *(f"--name={member.name}", f"--initial-cluster={member.initial_cluster}"),
@@ -68,14 +68,14 @@ def restore_words(member: Member, path: Path) -> list[str]:
 
 
 def restore(member: Member, path: Path) -> str:
-    code, _, log = etcdctl(member, *restore_words(member, path))
+    code, _, log = etcdctl(member, *restore_arguments(member, path))
     assert code == 0, log
     return log
 
 
 def v3_state(member: Member) -> list[object]:
-    def show(words: str) -> object:
-        return json.loads(succeed(member, V3_ROOT, "-w=json", *words.split()))
+    def show(arguments: str) -> object:
+        return json.loads(succeed(member, V3_ROOT, "-w=json", *arguments.split()))
 
     history = [show(f"get a z --rev={revision}")["kvs"] for revision in range(3, 7)]
     (lease,) = show("lease list")["leases"]
@@ -89,9 +89,9 @@ def v3_state(member: Member) -> list[object]:
 
 def v2_state(member: Member) -> list[object]:
     def get(path: str, login: str = "root:two") -> object:
-        answer = http(member, "GET", f"/v2/{path}", authorization=basic(login))
+        response = http(member, "GET", f"/v2/{path}", authorization=basic(login))
         hook = lambda node: {**node, "ttl": None, "index": None}  # noqa: E731
-        return answer.status, json.loads(answer.body, object_hook=hook)
+        return response.status, json.loads(response.body, object_hook=hook)
 
     paths = "keys/?recursive=true&sorted=true", "keys/d/_hidden", "keys/d/k?wait=true&waitIndex=1"
     return [*map(get, (*paths, "auth/users", "auth/roles")), get("auth/users", "bob:bob")]
@@ -110,8 +110,10 @@ def test_a_restore_brings_back_both_apis(source, backup, tmp_path):
 
 @pytest.mark.parametrize("line", ["3.4", "3.5"])
 def test_etcd_serves_a_backup_and_it_comes_back_equal(source, backup, tmp_path, line):
-    def run(program: str, *words: object) -> str:
-        return subprocess.check_output([program, *map(str, words)], env={}, text=True, timeout=60)
+    def run(program: str, *arguments: object) -> str:
+        return subprocess.check_output(
+            [program, *map(str, arguments)], env={}, text=True, timeout=60
+        )
 
     again = tmp_path / "again.db"
     with preferring(line), Member(Kind.ETCD, tmp_path / "etcd") as etcd:
@@ -121,7 +123,7 @@ def test_etcd_serves_a_backup_and_it_comes_back_equal(source, backup, tmp_path, 
         utl = ctl if line == "3.4" else find_original("etcdutl")
         status = "snapshot", "status", backup, "-w=json"
         assert json.loads(run(utl, *status)) == json.loads(succeed(source, *status))
-        run(utl, *restore_words(etcd, backup))
+        run(utl, *restore_arguments(etcd, backup))
         assert v3_state(etcd.start()) == v3_state(source)
         run(ctl, f"--endpoints={etcd.client_url}", V3_ROOT, "defrag")
         run(ctl, f"--endpoints={etcd.client_url}", V3_ROOT, "snapshot", "save", again)
@@ -135,17 +137,17 @@ def test_etcd_serves_a_backup_and_it_comes_back_equal(source, backup, tmp_path, 
 def test_the_former_release_restores_the_v3_data(source, backup, tmp_path):
     with Member(Kind.ETCDPY, tmp_path / "old") as old:
         old.sources = unpack_release(FORMAT_4)
-        words = [sys.executable, "-m", "etcdpy", *restore_words(old, backup)]
-        subprocess.run(words, env=old.environment(), cwd=tmp_path, check=True, timeout=60)
+        arguments = [sys.executable, "-m", "etcdpy", *restore_arguments(old, backup)]
+        subprocess.run(arguments, env=old.environment(), cwd=tmp_path, check=True, timeout=60)
         assert v3_state(old.start()) == v3_state(source)
 
 
 @pytest.mark.soak
 def test_the_former_release_serves_both_apis_after_a_restore_to_its_level(source, backup, tmp_path):
     with Member(Kind.ETCDPY, tmp_path / "old") as old:
-        words = [sys.executable, "-m", "etcdpy", *restore_words(old, backup)]
+        arguments = [sys.executable, "-m", "etcdpy", *restore_arguments(old, backup)]
         subprocess.run(
-            [*words, "--max-feature-level=4"], env=old.environment(), check=True, timeout=60
+            [*arguments, "--max-feature-level=4"], env=old.environment(), check=True, timeout=60
         )
         old.sources = unpack_release(FORMAT_4)
         assert v2_state(old.start()) == v2_state(source)
@@ -156,8 +158,8 @@ def test_the_gateway_takes_the_credentials_of_both_apis(source, tmp_path):
     token = http(source, "POST", "/v3/auth/authenticate", login).json()["token"]
     headers = {"Authorization": token, "Grpc-Metadata-V2-Authorization": basic("root:two")}
     with source.connect() as connection:
-        answer = connection.request("POST", "/v3/maintenance/snapshot", "{}", headers)
-    (tmp_path / "backup.db").write_bytes(file_in(answer.body))
+        response = connection.request("POST", "/v3/maintenance/snapshot", "{}", headers)
+    (tmp_path / "backup.db").write_bytes(file_in(response.body))
     assert not read_saved_v2(tmp_path / "backup.db").is_omitted
 
 
@@ -183,8 +185,8 @@ def test_each_client_can_pass_v2s_credentials(tmp_path, caplog):
     with Member(Kind.ETCDPY, tmp_path, *FAST_HASHES) as member:
         succeed(member.start(), "snapshot", "save", path)
         assert read_saved_v2(path) is None
-        for words in ("user add root:two", "auth enable"):
-            succeed(member, *words.split(), api="2")
+        for arguments in ("user add root:two", "auth enable"):
+            succeed(member, *arguments.split(), api="2")
         for login, is_omitted in (({}, True), ({"user": "root", "password": "two"}, False)):
             flags = [f"--{name}={value}" for name, value in login.items()]
             code, _, err = etcdctl(member, *flags, "snapshot", "save", path)
@@ -196,8 +198,8 @@ def test_each_client_can_pass_v2s_credentials(tmp_path, caplog):
                 is_omitted,
             ) * 2
             header = basic("root:two") if login else ""
-            answer = http(member, "POST", "/v3/maintenance/snapshot", {}, header)
-            path.write_bytes(file_in(answer.body))
+            response = http(member, "POST", "/v3/maintenance/snapshot", {}, header)
+            path.write_bytes(file_in(response.body))
             assert read_saved_v2(path).is_omitted == is_omitted
 
 

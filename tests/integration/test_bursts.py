@@ -1,6 +1,6 @@
 """Bursts on one connection at full size, with real clients, against etcdpy and etcd.
 
-`pytest -s` prints the time and the server's peak memory of each case.  The same thresholds are
+`pytest -s` prints the time and the server's peak memory of each case. The same thresholds are
 crossed cheaply in `tests/http/grpc/test_bursts.py` and `tests/server/v3/watch/test_memory.py`.
 """
 
@@ -68,8 +68,8 @@ def slow_link(server: Member) -> Iterator[int]:
 
 def run_go(program: Path, port: int, case: str, count: int, size: int = 1) -> dict[str, int]:
     """Return how many calls ended with each result."""
-    words = [str(program), f"127.0.0.1:{port}", case, str(count), str(size)]
-    output = subprocess.run(words, check=True, capture_output=True).stdout
+    arguments = [str(program), f"127.0.0.1:{port}", case, str(count), str(size)]
+    output = subprocess.run(arguments, check=True, capture_output=True).stdout
     return dict(json.loads(output))
 
 
@@ -123,9 +123,9 @@ def test_h2load(launch: Launcher, tmp_path: Path, path: str, count: int) -> None
     request = put_request(MB) if path == PUT else rpc.RangeRequest(key=b"key").SerializeToString()
     (tmp_path / "body").write_bytes(pack(request))
     with slow_link(server) as port, measured(server, 350 * MB):
-        words = ["h2load", f"-n{count}", f"-m{count}", "-d", str(tmp_path / "body")]
-        words += ["-H", "content-type: application/grpc", f"http://127.0.0.1:{port}{path}"]
-        output = subprocess.run(words, check=True, capture_output=True, text=True).stdout
+        arguments = ["h2load", f"-n{count}", f"-m{count}", "-d", str(tmp_path / "body")]
+        arguments += ["-H", "content-type: application/grpc", f"http://127.0.0.1:{port}{path}"]
+        output = subprocess.run(arguments, check=True, capture_output=True, text=True).stdout
         assert f" {count} succeeded" in output
     # h2load does not look at the gRPC status.
     metrics = server.request("GET", "/metrics").body.decode().splitlines()
@@ -153,7 +153,7 @@ def test_through_the_grpc_proxy(
 
 
 def test_watchers_that_do_not_read(launch: Launcher) -> None:
-    """Sixty streams on six connections each stall in a batch of history of their own."""
+    """Sixty streams on six connections each stall in a different batch of history."""
     server = launch().start()
     run_grpcio(server.client_port, PUT, put_request(100_000), 300)
     create = {"key": b"key", "start_revision": 2}

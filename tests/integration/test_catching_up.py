@@ -1,7 +1,7 @@
-"""A member that gets a snapshot while clients write: the log goes on where the snapshot ends.
+"""A member that receives a snapshot during writes continues with the log after it.
 
-The snapshot is held up until more was written, and snapshotted, than the leader keeps for a member
-that lags: without what it keeps for this one, the next snapshot would be due.
+The transfer is delayed until the leader has written and snapshotted more than it normally retains.
+The leader must keep the log for this member, or a second snapshot would be needed.
 """
 
 import re
@@ -26,7 +26,7 @@ from tests.integration.lagging import (
 
 SNAPSHOT_COUNT = 200
 OPTIONS = ("--snapshot-count", str(SNAPSHOT_COUNT), *SHORT_TAIL)
-#: A snapshot can come when twice as much was written as it is due after.
+#: A snapshot may be taken as late as twice the snapshot count.
 PAST_THE_TAIL = TAIL_COUNT + 2 * SNAPSHOT_COUNT + 200
 #: The snapshot stays below `snapshot_taking.SMALL_BYTES`, so the entry count alone makes one due.
 BIG_COUNT = 32
@@ -53,9 +53,15 @@ def test_one_snapshot_is_enough_however_much_is_written_meanwhile(cluster: Clust
     cluster.links.heal()
     cluster.links.set_rules({(leader.name, follower.name): SLOW})
     wait_until(lambda: RECEIVING in follower.log_text(), DEADLINE_S, "a snapshot on its way")
-    wait_until(lambda: found(leader, SENDING) > 0, DEADLINE_S, "the leader logs the transfer")
+    wait_until(
+        lambda: last_logged_index(leader, SENDING) > 0, DEADLINE_S, "the leader logs the transfer"
+    )
     write_many(leader, "/v2/keys/meanwhile", PAST_THE_TAIL, 200, 201)
-    wait_until(lambda: found(leader, SAVED) > found(leader, SENDING), DEADLINE_S, "a new snapshot")
+    wait_until(
+        lambda: last_logged_index(leader, SAVED) > last_logged_index(leader, SENDING),
+        DEADLINE_S,
+        "a new snapshot",
+    )
     cluster.links.heal()
     last = put(leader, "/last", "written")
     wait_until(
@@ -64,9 +70,13 @@ def test_one_snapshot_is_enough_however_much_is_written_meanwhile(cluster: Clust
     assert leader.wait_for_log(SENT).count(SENT) == 1
     assert follower.wait_for_log(INSTALLED).count(INSTALLED) == 1
     write_many(leader, "/v2/keys/after", 600, 200, 201)  # one more snapshot
-    wait_until(lambda: found(leader, COMPACTED) > found(leader, SENDING), DEADLINE_S, "compaction")
+    wait_until(
+        lambda: last_logged_index(leader, COMPACTED) > last_logged_index(leader, SENDING),
+        DEADLINE_S,
+        "compaction",
+    )
 
 
-def found(member: ClusterMember, pattern: re.Pattern[str]) -> int:
-    """Return the last index that the member's log tells so, or 0."""
+def last_logged_index(member: ClusterMember, pattern: re.Pattern[str]) -> int:
+    """Return the last index that `pattern` matches in the member's log, or 0."""
     return int([0, *pattern.findall(member.log_text())][-1])

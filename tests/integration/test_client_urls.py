@@ -1,4 +1,4 @@
-"""Every URL that is for clients is served by a running member."""
+"""A running member serves every configured client URL."""
 
 from pathlib import Path
 
@@ -7,7 +7,7 @@ from tests.harness.ports import free_port
 from tests.harness.process import Kind, Launcher
 
 
-def test_a_member_serves_clients_at_the_urls_for_http_too(tmp_path: Path) -> None:
+def test_a_member_also_serves_its_client_http_urls(tmp_path: Path) -> None:
     url = f"http://127.0.0.1:{free_port()}"
     launcher = Launcher(Kind.ETCDPY, tmp_path)
     with launcher(f"--listen-client-http-urls={url}", "--socket-reuse-port") as member:

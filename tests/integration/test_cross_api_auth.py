@@ -25,20 +25,20 @@ def members_of(member):
 
 
 @pytest.fixture(scope="module")
-def v3_guarded(tmp_path_factory) -> Iterator[Member]:
+def with_v3_auth(tmp_path_factory) -> Iterator[Member]:
     with Member(Kind.ETCDPY, tmp_path_factory.mktemp("v3"), *FAST_HASHES) as member:
         member.start()
-        for words in ("user add root:three", "user add bob:bob", "auth enable"):
-            succeed(member, *words.split())
+        for arguments in ("user add root:three", "user add bob:bob", "auth enable"):
+            succeed(member, *arguments.split())
         yield member
 
 
 @pytest.fixture(scope="module")
-def v2_guarded(tmp_path_factory) -> Iterator[Member]:
+def with_v2_auth(tmp_path_factory) -> Iterator[Member]:
     with Member(Kind.ETCDPY, tmp_path_factory.mktemp("v2"), *FAST_HASHES) as member:
         member.start()
-        for words in ("user add root:two", "user add bob:bob", "auth enable"):
-            succeed(member, *words.split(), api="2")
+        for arguments in ("user add root:two", "user add bob:bob", "auth enable"):
+            succeed(member, *arguments.split(), api="2")
         yield member
 
 
@@ -47,8 +47,8 @@ def token_of(member, name, password):
     return http(member, "POST", "/v3/auth/authenticate", login).json()["token"]
 
 
-def test_v3_auth_guards_the_cluster_wide_routes_of_v2(v3_guarded):
-    member = v3_guarded
+def test_v3_auth_guards_the_cluster_wide_routes_of_v2(with_v3_auth):
+    member = with_v3_auth
     before = members_of(member)
     own = f"/v2/members/{before[0]['id']}"
     requests = [
@@ -64,16 +64,16 @@ def test_v3_auth_guards_the_cluster_wide_routes_of_v2(v3_guarded):
     others = ["", basic("bob:bob"), basic("root:wrong"), token_of(member, "bob", "bob"), "a.99999"]
     for request in requests:
         for authorization in others:
-            answer = http(member, *request, authorization)
-            assert answer.status == 401, (request, authorization)
-            assert NEEDS_V3_ROOT in answer.json()["message"]
+            response = http(member, *request, authorization)
+            assert response.status == 401, (request, authorization)
+            assert NEEDS_V3_ROOT in response.json()["message"]
     assert members_of(member) == before
     assert http(member, "GET", "/v2/auth/enable").json() == {"enabled": False}
     assert member.request("PUT", "/v2/keys/open", {"value": "1"}).status == 201
 
 
-def test_v3_root_uses_them_by_password_or_token(v3_guarded):
-    member = v3_guarded
+def test_v3_root_can_use_the_v2_routes_with_a_password_or_token(with_v3_auth):
+    member = with_v3_auth
     own = f"/v2/members/{members_of(member)[0]['id']}"
     token = token_of(member, "root", "three")
     for authorization in (basic("root:three"), token, f"Bearer {token}"):
@@ -83,8 +83,8 @@ def test_v3_root_uses_them_by_password_or_token(v3_guarded):
         )
 
 
-def test_v2_auth_guards_the_cluster_wide_methods_of_v3(v2_guarded):
-    member = v2_guarded
+def test_v2_auth_guards_the_cluster_wide_methods_of_v3(with_v2_auth):
+    member = with_v2_auth
     before = members_of(member)
     own = before[0]["id"]
     commands = [
@@ -98,24 +98,24 @@ def test_v2_auth_guards_the_cluster_wide_methods_of_v3(v2_guarded):
         "auth enable",
     ]
     attempts = [*commands, f"--user=bob:bob {commands[0]}", f"--user=root:wrong {commands[0]}"]
-    for words in attempts:
-        code, _, err = etcdctl(member, *words.split())
-        assert (code, NEEDS_V2_ROOT in err) == (1, True), (words, err)
+    for arguments in attempts:
+        code, _, err = etcdctl(member, *arguments.split())
+        assert (code, NEEDS_V2_ROOT in err) == (1, True), (arguments, err)
     for path, body in (
         ("/v3/maintenance/alarm", {"action": "ACTIVATE", "alarm": "CORRUPT", "memberID": 1}),
         ("/v3/maintenance/downgrade", {"version": "3.4"}),
         ("/v3/cluster/member/add", {"peerURLs": [UNUSED_URL]}),
     ):
-        answer = http(member, "POST", path, body)
-        assert (answer.status, NEEDS_V2_ROOT in answer.json()["message"]) == (403, True)
+        response = http(member, "POST", path, body)
+        assert (response.status, NEEDS_V2_ROOT in response.json()["message"]) == (403, True)
     assert http(member, *LOG_LEVEL).status == 401
     assert members_of(member) == before
-    for words in ("put k v", "member list", "alarm list", "auth status", "endpoint status"):
-        succeed(member, *words.split())
+    for arguments in ("put k v", "member list", "alarm list", "auth status", "endpoint status"):
+        succeed(member, *arguments.split())
 
 
-def test_v2_root_uses_them_by_password(v2_guarded):
-    member, root = v2_guarded, "--user=root:two"
+def test_v2_root_can_use_the_v3_methods_with_a_password(with_v2_auth):
+    member, root = with_v2_auth, "--user=root:two"
     added = succeed(member, root, "member", "add", "m", "--learner", f"--peer-urls={UNUSED_URL}")
     assert len(members_of(member)) == 2
     succeed(member, root, "member", "remove", added.split()[1])
@@ -124,10 +124,10 @@ def test_v2_root_uses_them_by_password(v2_guarded):
     assert http(member, "POST", "/v3/auth/user/list", {}, basic("root:two")).status == 200
 
 
-def test_v3_root_enables_v2_auth_and_each_api_then_has_its_own_root(v3_guarded):
-    member = v3_guarded
-    for words in ("user add root:two", "auth enable"):
-        succeed(member, "--username=root:three", *words.split(), api="2")
+def test_v3_root_enables_v2_auth_and_each_api_then_has_its_own_root(with_v3_auth):
+    member = with_v3_auth
+    for arguments in ("user add root:two", "auth enable"):
+        succeed(member, "--username=root:three", *arguments.split(), api="2")
     try:
         revoke = ("role", "revoke", "guest", "--path", "/*", "--readwrite")
         succeed(member, "--username=root:two", *revoke, api="2")
@@ -141,35 +141,35 @@ def test_v3_root_enables_v2_auth_and_each_api_then_has_its_own_root(v3_guarded):
         succeed(member, "--username=root:two", "auth", "disable", api="2")
 
 
-def test_v2_root_enables_v3_auth(v2_guarded):
-    member = v2_guarded
-    for words in ("user add root:three", "auth enable"):
-        succeed(member, "--user=root:two", *words.split())
+def test_v2_root_enables_v3_auth(with_v2_auth):
+    member = with_v2_auth
+    for arguments in ("user add root:three", "auth enable"):
+        succeed(member, "--user=root:two", *arguments.split())
     assert etcdctl(member, "get", "k")[0] != 0
     succeed(member, "--user=root:three", "auth", "disable")
 
 
-def test_a_client_certificate_stands_for_root_in_both_directions(tmp_path):
+def test_a_client_certificate_identifies_root_in_both_directions(tmp_path):
     files = Files.make(tmp_path)
     pairs = {name: files.authority.issue(name, name) for name in ("root", "bob")}
     ca = files.authority.path
 
-    def ctl(name, api, words):
+    def ctl(name, api, arguments):
         cert, key = pairs[name].cert, pairs[name].key
         flags = {
             "2": (f"--ca-file={ca}", f"--cert-file={cert}", f"--key-file={key}"),
             "3": (f"--cacert={ca}", f"--cert={cert}", f"--key={key}"),
         }
-        return etcdctl(member, *flags[api], *words.split(), api=api)
+        return etcdctl(member, *flags[api], *arguments.split(), api=api)
 
     tls = client_context(files.authority, pairs["root"])
     with SecureMember(Kind.ETCDPY, tmp_path, *files.flags(), *FAST_HASHES, tls=tls) as member:
         member.start()
-        for first, second, refusal in (("3", "2", NEEDS_V3_ROOT), ("2", "3", NEEDS_V2_ROOT)):
+        for first, second, rejection in (("3", "2", NEEDS_V3_ROOT), ("2", "3", NEEDS_V2_ROOT)):
             if first == "3":
                 assert ctl("root", first, "user add root:pw")[0] == 0
             assert ctl("root", first, "auth enable")[0] == 0
-            assert refusal in ctl("bob", second, "auth enable")[2]
+            assert rejection in ctl("bob", second, "auth enable")[2]
             assert http(member, *LOG_LEVEL).status == 204
             if second == "2":
                 assert ctl("root", second, "user add root:pw")[0] == 0

@@ -20,7 +20,7 @@ REASONS = {ANONYMOUS: "unauthenticated", PLAIN: "permission_denied"}
 
 
 @pytest.fixture(scope="module", params=["v3", "v2"])
-def guarded(request, tmp_path_factory) -> Iterator[AuthSetup]:
+def auth_setup(request, tmp_path_factory) -> Iterator[AuthSetup]:
     directory = tmp_path_factory.mktemp(request.param)
     (directory / PRIVATE).mkdir()
     metrics_url = f"http://127.0.0.1:{free_port()}"
@@ -38,20 +38,20 @@ def guarded(request, tmp_path_factory) -> Iterator[AuthSetup]:
 
 
 @pytest.fixture(scope="module")
-def audited(guarded: AuthSetup) -> Audited:
-    return Audited(guarded.member.client_url, guarded.member.directory / "audit.log")
+def audited(auth_setup: AuthSetup) -> Audited:
+    return Audited(auth_setup.member.client_url, auth_setup.member.directory / "audit.log")
 
 
-def test_every_denied_rpc_has_its_reason(guarded: AuthSetup, audited: Audited) -> None:
+def test_every_denied_rpc_has_its_reason(auth_setup: AuthSetup, audited: Audited) -> None:
     script, expected = Script(), []
-    script.saved["peer_url"] = guarded.member.peer_url
+    script.saved["peer_url"] = auth_setup.member.peer_url
     audited.take()
     with grpc.insecure_channel(audited.address) as channel:
         for path, cases in RPCS.items():
             for needs, fields in cases:
                 request = script.fill(REQUESTS.get(path, rpc_pb2.StatusRequest)(), fields)
-                for caller in (one for one in REASONS if one not in guarded.expected(needs)):
-                    metadata = tuple(guarded.headers(caller).items())
+                for caller in (one for one in REASONS if one not in auth_setup.expected(needs)):
+                    metadata = tuple(auth_setup.headers(caller).items())
                     call = channel.unary_stream(path)(
                         request.SerializeToString(), metadata=metadata, timeout=DEADLINE_S
                     )
@@ -64,26 +64,26 @@ def test_every_denied_rpc_has_its_reason(guarded: AuthSetup, audited: Audited) -
     assert [(line["operation"], line.get("reason")) for line in audited.take()] == expected
 
 
-def test_every_denied_route_has_its_reason(guarded: AuthSetup, audited: Audited) -> None:
+def test_every_denied_route_has_its_reason(auth_setup: AuthSetup, audited: Audited) -> None:
     audited.take()
     denied = [
         (method, path, caller)
         for port, method, path, needs in http_requests()
         for caller in REASONS
-        if port == "client" and caller not in guarded.expected(needs)
+        if port == "client" and caller not in auth_setup.expected(needs)
     ]
     for method, path, caller in denied:
-        assert audited.send(method, path, "", guarded.tokens.get(caller, ""))[0] == 401
+        assert audited.send(method, path, "", auth_setup.tokens.get(caller, ""))[0] == 401
     found = [(*one, line.get("reason")) for one, line in zip(denied, audited.take(), strict=True)]
     assert found == [(*one, REASONS[one[2]]) for one in denied]
 
 
-def test_no_anonymous_route_shows_private_settings(guarded: AuthSetup) -> None:
+def test_no_anonymous_route_shows_private_settings(auth_setup: AuthSetup) -> None:
     for port, method, path, needs in http_requests():
         if needs is Needs.NOTHING and method == "GET":
-            with Connection(guarded.urls[port]) as connection:
+            with Connection(auth_setup.urls[port]) as connection:
                 assert PRIVATE.encode() not in connection.request(method, path).body, path
     assert (
         "--audit-log-rejection-rate=0"
-        in guarded.member.request("GET", "/debug/vars").json()["cmdline"]
+        in auth_setup.member.request("GET", "/debug/vars").json()["cmdline"]
     )

@@ -1,8 +1,8 @@
-"""A disk that is full, cut short or rotten, under a whole process.
+"""A member process on a full disk, or with truncated or corrupted files.
 
-The one line that ends the member names the file; with the disk repaired nothing that was
-acknowledged is missing.  How each byte and each operation fails is tests/store; here it is that
-the process as a whole says so, ends with 1 and comes back.
+The fatal log line names the file, and no acknowledged write is missing once the disk is repaired.
+tests/store covers each byte and each operation. These tests check that the whole process reports
+the failure, exits with 1 and recovers.
 """
 
 import contextlib
@@ -17,7 +17,7 @@ import pytest
 from etcdpy.store.record import FILE_HEADER, header_crc
 from tests.harness.client import Connection, NotSentError
 from tests.harness.process import Launcher, Limits, Member, ServerError
-from tests.integration.check import Tree, read_tree
+from tests.integration.durability_checker import Tree, read_tree
 from tests.integration.storage.full_disks import QUICK, assert_writes_resume, assert_writes_stop
 
 pytest_plugins = ("tests.harness.plugin",)
@@ -27,22 +27,22 @@ LIMIT_BYTES = 2_000_000
 
 
 def fill(member: Member) -> dict[str, int]:
-    """Write until the member ends; return the index that each acknowledged key was given."""
+    """Write until the member exits; return the index of each acknowledged key."""
     acked: dict[str, int] = {}
     with (
         Connection(member.client_url) as connection,
         contextlib.suppress(NotSentError, OSError, http.client.HTTPException),
     ):
         for i in range(10 * LIMIT_BYTES // len(BIG_VALUE)):
-            answer = connection.request("PUT", f"/v2/keys/k{i}", {"value": BIG_VALUE})
-            if answer.status != 201:
+            response = connection.request("PUT", f"/v2/keys/k{i}", {"value": BIG_VALUE})
+            if response.status != 201:
                 break
-            acked[f"/k{i}"] = answer.index
+            acked[f"/k{i}"] = response.index
     return acked
 
 
 def critical_line(member: Member) -> str:
-    """Return the one line that says why the member ended, checking that it is the only one."""
+    """Return the fatal log line, and check that there is only one."""
     assert member.wait_exit() == 1
     log = member.log_text()
     assert "Traceback" not in log
@@ -51,21 +51,21 @@ def critical_line(member: Member) -> str:
     return lines[0]
 
 
-def refusal(member: Member) -> str:
-    """Start a member that must refuse to; return the line that says why."""
+def start_failure(member: Member) -> str:
+    """Start a member that must fail to start, and return its fatal log line."""
     with pytest.raises(ServerError):
         member.start()
     return critical_line(member)
 
 
 def assert_all_there(member: Member, acked: dict[str, int]) -> None:
-    """Every acknowledged key is there; one more may be, whose answer never came."""
+    """Check that every acknowledged key exists. One unacknowledged key may exist too."""
     files = read_tree(member.client_url).files
     assert {key: files[key].modified for key in acked} == acked
     assert len(files) <= len(acked) + 1
 
 
-def test_a_failing_write_ends_the_member_and_loses_nothing(launch_etcdpy: Launcher) -> None:
+def test_a_failed_write_stops_the_member_and_loses_nothing(launch_etcdpy: Launcher) -> None:
     member = launch_etcdpy(limits=Limits(file_size_bytes=LIMIT_BYTES)).start()
     acked = fill(member)
     assert acked
@@ -77,7 +77,7 @@ def test_a_failing_write_ends_the_member_and_loses_nothing(launch_etcdpy: Launch
 
 @pytest.fixture
 def tiny_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of 2 MB; only where this process may mount one."""
+    """A file system of 2 MB. Skips the test if this process may not mount one."""
     place = tmp_path / "disk"
     place.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", f"size={LIMIT_BYTES}", "tmpfs", str(place)]
@@ -97,7 +97,7 @@ def test_a_disk_smaller_than_the_reserve_rejects_writes_until_it_grows(
     assert_writes_resume(member)
 
 
-def test_a_disk_without_room_for_a_start_is_a_refusal(
+def test_a_member_does_not_start_on_a_disk_without_room(
     launch_etcdpy: Launcher, tiny_disk: Path
 ) -> None:
     (tiny_disk / "ballast").write_bytes(bytes(LIMIT_BYTES - 20 * 4096))
@@ -105,14 +105,14 @@ def test_a_disk_without_room_for_a_start_is_a_refusal(
         while True:
             rest.write(bytes(512))
     member = launch_etcdpy(data_dir=tiny_disk / "data")
-    assert "no space left on device" in refusal(member)
+    assert "no space left on device" in start_failure(member)
     (tiny_disk / "ballast").unlink()
     member.start()
 
 
 @pytest.fixture
 def stopped(launch_etcdpy: Launcher) -> tuple[Member, Tree]:
-    """A member that was killed after some writes, and what it held."""
+    """A member that was killed after some writes, and its data."""
     member = launch_etcdpy().start()
     for i in range(40):
         member.request("PUT", f"/v2/keys/k{i}", {"value": str(i) * 50})
@@ -126,7 +126,7 @@ def last_segment(member: Member) -> Path:
 
 
 def written(path: Path) -> bytes:
-    """Return a segment without the zeros that wait for the next frames."""
+    """Return a segment's content without the preallocated zeros."""
     return path.read_bytes().rstrip(b"\0")
 
 
@@ -139,7 +139,7 @@ def test_a_damaged_byte_stops_the_start_with_file_and_offset(stopped: tuple[Memb
     for place in (0.0, 0.01, 0.4, 0.75):
         offset = int(size * place)
         path.write_bytes(whole[:offset] + bytes([whole[offset] ^ 0x11]) + whole[offset + 1 :])
-        line = refusal(member)
+        line = start_failure(member)
         assert str(path) in line, place
         assert "offset" in line, place
     path.write_bytes(whole)
@@ -150,7 +150,7 @@ def test_a_damaged_byte_stops_the_start_with_file_and_offset(stopped: tuple[Memb
     ("cut_bytes", "has_zeros"),
     [(1, True), pytest.param(20, True, marks=pytest.mark.soak), (60, False)],
 )
-def test_a_torn_end_is_cut_and_said(
+def test_a_torn_end_is_truncated_and_logged(
     stopped: tuple[Member, Tree], cut_bytes: int, has_zeros: bool
 ) -> None:
     member, tree = stopped
@@ -168,7 +168,7 @@ def test_a_torn_end_is_cut_and_said(
     assert set(after.files) == {*found.files, "/after"}
 
 
-def test_garbage_after_the_end_is_cut_and_said(stopped: tuple[Member, Tree]) -> None:
+def test_garbage_after_the_end_is_truncated_and_logged(stopped: tuple[Member, Tree]) -> None:
     member, tree = stopped
     path = last_segment(member)
     path.write_bytes(path.read_bytes() + b"garbage" * 100)
@@ -176,30 +176,30 @@ def test_garbage_after_the_end_is_cut_and_said(stopped: tuple[Member, Tree]) -> 
     member.wait_for_log(str(path))
 
 
-def test_a_later_format_is_refused(stopped: tuple[Member, Tree]) -> None:
+def test_a_later_format_is_rejected(stopped: tuple[Member, Tree]) -> None:
     member, _ = stopped
     path = last_segment(member)
     whole = path.read_bytes()
     magic, _, length, _ = FILE_HEADER.unpack_from(whole)
     rest = whole[FILE_HEADER.size :]
     path.write_bytes(FILE_HEADER.pack(magic, 99, length, header_crc(99, rest[:length])) + rest)
-    line = refusal(member)
+    line = start_failure(member)
     assert str(path) in line
     assert "99" in line
 
 
-def test_a_lost_log_is_refused_and_not_begun_anew(stopped: tuple[Member, Tree]) -> None:
+def test_a_missing_log_is_an_error_and_is_not_recreated(stopped: tuple[Member, Tree]) -> None:
     member, tree = stopped
     path = last_segment(member)
     whole = path.read_bytes()
     path.unlink()
-    assert str(member.data_dir) in refusal(member)
+    assert str(member.data_dir) in start_failure(member)
     path.write_bytes(whole)
     assert read_tree(member.start().client_url) == Tree(tree.index + 1, tree.files)
 
 
-def test_a_rotten_snapshot_is_said_and_nothing_is_lost(launch_etcdpy: Launcher) -> None:
-    """Either the log reaches back far enough to do without it, or the start is refused."""
+def test_a_corrupt_snapshot_is_logged_and_nothing_is_lost(launch_etcdpy: Launcher) -> None:
+    """Either the log reaches back far enough to replace it, or the member does not start."""
     member = launch_etcdpy("--snapshot-count", "10").start()
     for i in range(60):
         member.request("PUT", f"/v2/keys/k{i}", {"value": str(i) * 50})

@@ -1,6 +1,7 @@
-"""kill -9 and SIGTERM under load: what was acknowledged is there, once, with its index or revision.
+"""After kill -9 or SIGTERM under load, each acknowledged write exists once, at its index.
 
-Writes of v3 leave v2's index as it was: each of its steps is accounted for.
+This covers v2 indexes and v3 revisions. v3 writes must not change the v2 index, and every increment
+of that index is accounted for.
 
 ETCDPY_SEED replays the choices of a failed run (not its timing); ETCDPY_SOAK_ROUNDS is the number
 of rounds of the soak.
@@ -19,7 +20,7 @@ import pytest
 from tests.harness.client import Connection, query
 from tests.harness.process import Kind, Launcher, Member, wait_until
 from tests.integration import revisions
-from tests.integration.check import Tree, find_faults, read_tree
+from tests.integration.durability_checker import Tree, find_faults, read_tree
 from tests.integration.load import COUNTERS, Action, Write, start_writers
 from tests.integration.revisions import History
 from tests.integration.sessions import Target
@@ -32,7 +33,7 @@ V3_SESSIONS = 3
 LOAD_S = (0.1, 0.8)
 JOIN_DEADLINE_S = 20.0
 HISTORY = 1000
-# Small enough for several snapshots in one round, and none at all.
+# From several snapshots per round to none at all.
 SNAPSHOT_COUNTS = (20, 100, 700, 100_000)
 ROUNDS_PER_DATA_DIR = 20
 SOAK_ROUNDS = int(os.environ.get("ETCDPY_SOAK_ROUNDS", "200"))
@@ -40,7 +41,7 @@ SOAK_ROUNDS = int(os.environ.get("ETCDPY_SOAK_ROUNDS", "200"))
 
 @dataclass(frozen=True, slots=True)
 class Round:
-    """What one round is to do, drawn from the seed."""
+    """What one round does, drawn from the seed."""
 
     label: str
     load_s: float
@@ -66,10 +67,10 @@ def make_counters(member: Member) -> None:
         assert member.request("PUT", f"/v2/keys/n/{i}", {"value": "0"}).status == 201
 
 
-def write_until_ended(member: Member, plan: Round, history: History) -> list[Write]:
-    """Load the member, end it in the middle, and return what the writers of v2 know.
+def write_until_stopped(member: Member, plan: Round, history: History) -> list[Write]:
+    """Stop the member under load, and return the v2 writes.
 
-    `history` gets what those of v3 do.
+    The v3 writes are recorded in `history`.
     """
     ending = threading.Event()
     target = Target(member.name, member.client_url)
@@ -93,8 +94,8 @@ def write_until_ended(member: Member, plan: Round, history: History) -> list[Wri
     return [write for writer in writers for write in writer.writes]
 
 
-def come_back(member: Member, plan: Round) -> range:
-    """Start the member again, perhaps with a crash on the way; return how often it may count."""
+def restart(member: Member, plan: Round) -> range:
+    """Restart the member, maybe with a crash during start-up; return the number of starts."""
     if plan.crash_while_starting_s is None:
         start(member, plan.snapshot_count)
         return range(1, 2)
@@ -106,7 +107,7 @@ def come_back(member: Member, plan: Round) -> range:
 
 
 def check_history(member: Member, writes: list[Write], index: int, source: random.Random) -> None:
-    """Read some acknowledged writes back as the events that a watcher would have been told."""
+    """Read some acknowledged writes back as watch events."""
     recent = [w for w in writes if w.index is not None and w.index > index - HISTORY + 50]
     with Connection(member.client_url) as connection:
         for write in source.sample(recent, min(10, len(recent))):
@@ -117,15 +118,15 @@ def check_history(member: Member, writes: list[Write], index: int, source: rando
 
 
 def run_rounds(member: Member, seed: str, rounds: int) -> None:
-    """Run `rounds` rounds on one data directory; what one round left is where the next begins."""
+    """Run `rounds` consecutive rounds on one data directory."""
     source = random.Random(seed)
     start(member, source.choice(SNAPSHOT_COUNTS))
     make_counters(member)
     before, history = read_tree(member.client_url), History()
     for number in range(rounds):
         plan = draw_round(f"{seed}.{number}", source)
-        writes = write_until_ended(member, plan, history)
-        restarts = come_back(member, plan)
+        writes = write_until_stopped(member, plan, history)
+        restarts = restart(member, plan)
         after = read_tree(member.client_url)
         read_all(history, member.client_url)
         faults = find_faults(before, writes, after, restarts) + revisions.find_faults(history)
@@ -168,8 +169,8 @@ LONE_WRITES = [
 ]
 
 
-def test_a_lone_write_is_on_disk_when_it_is_answered(launch: Launcher) -> None:
-    """Nothing comes after the write that could carry it to the disk before the kill."""
+def test_a_single_write_is_on_disk_when_it_is_acknowledged(launch: Launcher) -> None:
+    """No later write can flush it to the disk before the kill."""
     member = launch().start()
     for restarts, (method, target, form) in enumerate(LONE_WRITES):
         answer = member.request(method, target, form)

@@ -1,6 +1,6 @@
-"""When the leader goes, told to end or killed, clients do not wait for an election time-out.
+"""When the leader is stopped or killed, clients do not have to wait for an election timeout.
 
-It is so long here that what comes in time came by the hand-over, or by the early pre-vote.
+The timeout is so long here that a timely write proves a leadership transfer or an early pre-vote.
 """
 
 import re
@@ -12,9 +12,9 @@ from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import Kind, wait_until
 
 ELECTION_S = 25
-#: A small part of the time-out, and much more than the two ways take.
+#: Far less than the election timeout, and far more than either mechanism needs.
 DEADLINE_S = 8.0
-#: For one of the writes, which the next one can overtake.
+#: For one attempt to write. A later attempt may overtake it.
 WRITE_DEADLINE_S = 1.0
 OPTIONS = (f"--election-timeout={ELECTION_S * 1000}", "--strict-reconfig-check=false")
 EARLY = re.compile(r"lost the connection to leader (\w+): starting an election")
@@ -22,7 +22,7 @@ EARLY = re.compile(r"lost the connection to leader (\w+): starting an election")
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """Three members.  Who founds alone leads at once; three founders would wait for an election."""
+    """A cluster grown from one member to three, which avoids waiting for the first election."""
     with Cluster(Kind.ETCDPY, tmp_path_factory.mktemp("failover"), 1, *OPTIONS) as growing:
         growing.start()
         for _ in range(2):
@@ -33,7 +33,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 @pytest.fixture
 def leader(cluster: Cluster) -> ClusterMember:
-    """Who leads, to be ended; all are there, also who was ended before."""
+    """The current leader, after restarting any member that an earlier test stopped."""
     cluster.restart()
     return cluster.leader()
 
@@ -45,30 +45,32 @@ def early_elections(cluster: Cluster, of: ClusterMember) -> int:
 
 
 def write_in_time(members: list[ClusterMember]) -> None:
-    """Write through any of the members, well within the election time-out."""
+    """Write through any of the members, well within the election timeout."""
 
     def is_written() -> bool:
         answers = [
             member.try_request("PUT", "/v2/keys/a", {"value": "1"}, WRITE_DEADLINE_S)
             for member in members
         ]
-        return any(answer is not None and answer.status < 300 for answer in answers)
+        return any(response is not None and response.status < 300 for response in answers)
 
     wait_until(is_written, DEADLINE_S, "a write after the leader's end")
 
 
-def test_a_leader_that_is_told_to_end_hands_over(cluster: Cluster, leader: ClusterMember) -> None:
+def test_a_leader_that_is_stopped_transfers_leadership(
+    cluster: Cluster, leader: ClusterMember
+) -> None:
     others = cluster.followers()
     before = early_elections(cluster, leader)
     leader.stop()
     write_in_time(others)
-    said = re.search(
+    logged = re.search(
         rf"{leader.id} finished leadership transfer from {leader.id} to (\w+) \(took [\d.]+ms\)",
         leader.log_text(),
     )
-    assert said, leader.log_tail()
-    assert cluster.leader().id == said[1]
-    assert early_elections(cluster, leader) == before  # nobody had to find out
+    assert logged, leader.log_tail()
+    assert cluster.leader().id == logged[1]
+    assert early_elections(cluster, leader) == before  # no follower had to detect the exit
 
 
 def test_a_leader_that_is_killed_is_replaced_at_once(

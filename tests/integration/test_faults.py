@@ -1,7 +1,7 @@
-"""A loaded cluster keeps every promise under each kind of fault, and under many of them mixed.
+"""A cluster under load keeps its guarantees under each fault, and under combinations of them.
 
-ETCDPY_SEED replays the choices of a failed run, not its timing; of a round of the campaign, whose
-label is `SEED.NUMBER`, that round alone.  ETCDPY_SOAK_S is how long the campaign goes on.
+ETCDPY_SEED replays the choices of a failed run, but not its timing. A label `SEED.NUMBER` replays
+just that round of the campaign. ETCDPY_SOAK_S is the duration of the campaign.
 """
 
 import itertools
@@ -26,13 +26,13 @@ from tests.integration.campaign import (
     draw_plan,
     run_round,
 )
-from tests.integration.ending import Sizes
 from tests.integration.nemesis import Fault
+from tests.integration.round_ending import Sizes
 from tests.integration.sessions import Target
 from tests.sizes.writes import Reach
 
 HOLD_S = 0.8
-#: Clients that rest more than those of the campaign: they, not the faults, take the time.
+#: Longer pauses than in the campaign, because the clients use more CPU time than the faults.
 SHORT_PAUSE_S = 0.15
 SNAPSHOT_COUNT, TAIL_COUNT = 150, 150
 OPTIONS = (*FAST, "--strict-reconfig-check=false", "--snapshot-count", str(SNAPSHOT_COUNT))
@@ -40,7 +40,7 @@ SHORT_SIZES = Sizes(2, Reach(256 * 1024, 2 << 20, key_count=1_024, request_count
 
 ENDS = [Fault.KILL_ALL, Fault.KILL_BUSY, Fault.FLAP]
 ONE_WAY = [Fault.ONE_WAY, Fault.ONE_WAY_FROM_LEADER, Fault.ONE_WAY_TO_LEADER]
-#: Faults that one cluster meets one after the other; a group more is three more starts of a member.
+#: Each group runs on one cluster, one fault after another. Every group costs three member starts.
 GROUPS: dict[str, tuple[int, list[Fault]]] = {
     "kills": (3, [Fault.KILL_ONE, Fault.KILL_LEADER, Fault.KILL_MAJORITY, *ENDS]),
     "pauses": (3, [Fault.PAUSE_ONE, Fault.PAUSE_LEADER, Fault.PAUSE_MAJORITY, Fault.CLOCKS]),
@@ -51,7 +51,7 @@ GROUPS: dict[str, tuple[int, list[Fault]]] = {
     "from-one": (1, [Fault.RESIZE]),
     "five": (5, [Fault.KILL_MAJORITY, Fault.LEADER_IN_MINORITY]),
 }
-#: Every fault is in another group too.
+#: Each of these faults is also in another group.
 LONG = {"five"}
 
 
@@ -63,12 +63,12 @@ def short_plan(seed: str, size: int, faults: Sequence[Fault]) -> Plan:
 
 
 def with_short_tail(plan: Plan) -> Plan:
-    """Return a plan, for etcdpy only, by which who is held back need not miss as much."""
+    """Return a plan (etcdpy only) in which a lagging member needs a snapshot sooner."""
     tail = ("--experimental-snapshot-catchup-entries", str(TAIL_COUNT))
     return replace(plan, options=(*plan.options, *tail), tail_count=TAIL_COUNT)
 
 
-def test_every_fault_has_its_turn() -> None:
+def test_every_fault_is_in_a_group() -> None:
     short = [faults for name, (_, faults) in GROUPS.items() if name not in LONG]
     assert {fault for faults in short for fault in faults} == set(Fault)
 
@@ -77,7 +77,7 @@ def test_every_fault_has_its_turn() -> None:
     "group",
     [pytest.param(name, marks=[pytest.mark.soak] if name in LONG else []) for name in GROUPS],
 )
-def test_promises_are_kept(tmp_path: Path, group: str) -> None:
+def test_guarantees_hold(tmp_path: Path, group: str) -> None:
     seed = draw_seed()
     with reporting_seed(seed):
         plan = with_short_tail(short_plan(seed, *GROUPS[group]))
@@ -90,10 +90,10 @@ def test_promises_are_kept(tmp_path: Path, group: str) -> None:
         assert tally.restores == 1, tally
 
 
-def test_the_clients_of_a_failed_round_end_with_it() -> None:
-    nobody = [Target("m1", f"http://127.0.0.1:{free_port()}")]
+def test_the_clients_of_a_failed_round_are_stopped() -> None:
+    unreachable = [Target("m1", f"http://127.0.0.1:{free_port()}")]
     clients = Clients()
-    clients.start(lambda: nobody, ["m1"], short_plan("0", 1, []))
+    clients.start(lambda: unreachable, ["m1"], short_plan("0", 1, []))
     wait_until(lambda: clients.record.outcomes["unsent"] > 0, 10, "a request")
     with pytest.raises(ZeroDivisionError), clients:
         raise ZeroDivisionError
@@ -109,17 +109,18 @@ def test_the_reference_passes_the_same_test(tmp_path: Path) -> None:
     faults = [Fault.KILL_ALL, Fault.LEADER_IN_MINORITY, Fault.ONE_WAY_TO_LEADER, Fault.REPLACE]
     seed = draw_seed()
     with reporting_seed(seed):
-        # Its leases can end early: a former leader renews what the next one does not know of.
+        # etcd's leases can expire early: a former leader accepts renewals that the new one never
+        # sees.
         plan = replace(short_plan(seed, 3, faults), has_leases=False)
         run_round(Kind.ETCD, tmp_path, plan)
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(SOAK_S + ROUND_DEADLINE_S)
-def test_promises_are_kept_in_a_long_campaign(
+def test_guarantees_hold_in_a_long_campaign(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
-    """Rounds on one new cluster after the other until the time is up."""
+    """Run rounds, each on a new cluster, until the time is up."""
     seed = draw_seed()
     record_property("tally", f"ETCDPY_SEED={seed}: {run_campaign(tmp_path, seed)}")
 

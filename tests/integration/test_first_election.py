@@ -1,4 +1,4 @@
-"""Founders that find each other do not wait for a whole election time-out; unless told to."""
+"""By default, initial members that are connected do not wait for a full election timeout."""
 
 from pathlib import Path
 
@@ -11,11 +11,11 @@ HURRIED = "fast-forwarding 8 ticks (election ticks 10)"
 
 
 @pytest.mark.parametrize("is_hurried", [True, False])
-def test_the_first_election_is_hurried_once_a_majority_is_connected(
+def test_the_first_election_starts_early_once_a_majority_is_connected(
     tmp_path: Path, is_hurried: bool
 ) -> None:
     flag = f"--initial-election-tick-advance={str(is_hurried).lower()}"
-    # So long that nobody can be elected before the others are connected.
+    # Long enough that no member is elected before the others are connected.
     times = ["--heartbeat-interval=300", "--election-timeout=3000"]
     with Cluster(Kind.ETCDPY, tmp_path, 3, flag, *times) as cluster:
         cluster.start()

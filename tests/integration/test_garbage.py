@@ -1,6 +1,6 @@
-"""Every kind of request, ended in every way, leaves nothing for the garbage collector.
+"""No request leaves work for the garbage collector, however it ends.
 
-Servers run with the collector nearly off, so a reference cycle per request is a memory leak.  Here
+Servers run with the collector nearly off, so a reference cycle per request is a memory leak. Here
 it is off altogether, in a real member and a real gRPC proxy.
 """
 
@@ -35,7 +35,7 @@ DEADLINE_S = 30.0
 #: Leases: the first holds the lock and leads the election named `taken`.
 HOLDER, WAITER = 1, 2
 LARGE = b"v" * 1_000_000
-#: More than the buffers of a socket take, so that a client that does not read blocks the server.
+#: Larger than the socket buffers, so that a client that does not read blocks the server.
 LARGE_KEYS = 6
 
 
@@ -73,7 +73,7 @@ class SecureCensus(Census, SecureMember):
 
 
 class Rpc(NamedTuple):
-    """A kind of call.  One that `waits` has no end of its own within the test."""
+    """A kind of call. One that `waits` does not finish by itself during the test."""
 
     path: str
     gateway: str
@@ -161,9 +161,9 @@ class Servers(NamedTuple):
 
 def _call(member: Member, kind: Rpc) -> bytes:
     with BlockingClient([member.client_url]) as client:
-        answer = client.call(kind.path, kind.request.SerializeToString(), timeout_s=DEADLINE_S)
-    assert answer.status.is_ok, answer.status
-    return answer.message
+        response = client.call(kind.path, kind.request.SerializeToString(), timeout_s=DEADLINE_S)
+    assert response.status.is_ok, response.status
+    return response.message
 
 
 @pytest.fixture(scope="module")
@@ -214,14 +214,14 @@ ENDINGS = ("completed", "error", "cancelled", "deadline", "closed", "reset", "le
 
 
 def _by_grpc(server: Member, kind: Rpc, ending: str) -> None:
-    """Make a call and end it.  Unless it is completed, the client takes only its first bytes."""
+    """Make a call and end it. Unless it completes, the client reads only the first bytes."""
     connection = ClientConnection("localhost", is_tls=False, size_max=1 << 30)
     call = connection.begin(kind.path, [], 0.05 if ending == "deadline" else None)
     message = kind.request.SerializeToString()
     if kind.takes_many or ending != "error":
         connection.send(call, message, is_last=not kind.takes_many or ending == "completed")
     if ending == "error":
-        connection.send(call, b"\x0a\x05", is_last=True)  # a field that is cut short
+        connection.send(call, b"\x0a\x05", is_last=True)  # a truncated field
     is_read_to_end = ending == "error" or (ending == "completed" and not kind.waits)
     with _connect(server) as sock:
 
@@ -270,7 +270,7 @@ def _wait_for_bytes(sock: socket.socket) -> None:
 
 
 def _cases(endings: Sequence[str]) -> list[object]:
-    """Return each kind with each ending; those that differ little from others are for the soak."""
+    """Return each kind of call with each ending. Near duplicates are marked `soak`."""
     return [
         pytest.param(name, ending, marks=[] if _is_usual(name, ending) else [pytest.mark.soak])
         for name in RPCS
@@ -310,7 +310,7 @@ def _request(method: str, path: str, body: bytes = b"", *headers: str) -> bytes:
 
 
 def _end_http(sock: socket.socket, ending: str, *, waits: bool) -> bytes:
-    """End a request that was sent; return the beginning of its response, if that was read."""
+    """End a request that was sent; return the start of its response, if that was read."""
     if ending in ("left at once", "body cut"):
         return b""
     first = sock.recv(100)

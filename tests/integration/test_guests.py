@@ -1,7 +1,8 @@
-"""What a guest says to a running member, well-formed and wrong: no member ends or stays down.
+"""Well-formed but invalid messages from a guest neither crash a member nor block its restart.
 
-A guest is who knows the cluster's id and is no member here.  It may be one that was added a moment
-ago, so it is heard; what of its word is taken stands in etcdpy.cluster.peers.validation.
+A guest is a peer that knows the cluster ID but is not in the member list. It may be a member that
+was just added, so its messages are read. `etcdpy.cluster.peers.validation` decides which of them
+are accepted.
 """
 
 import contextlib
@@ -54,15 +55,15 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 class Guest:
-    """Speaks to one member, on a new stream whenever that ends the last one."""
+    """Sends messages to one member, and reconnects whenever the member closes the stream."""
 
     def __init__(self, member: ClusterMember) -> None:
-        answer = member.request("GET", "/v2/keys/")
+        response = member.request("GET", "/v2/keys/")
         self.member = member
         self.to = int(member.id, 16)
-        self.term = int(answer.headers["x-raft-term"])
-        self.index = int(answer.headers["x-raft-index"])
-        cluster_id = int(answer.headers["x-etcd-cluster-id"], 16)
+        self.term = int(response.headers["x-raft-term"])
+        self.index = int(response.headers["x-raft-index"])
+        cluster_id = int(response.headers["x-etcd-cluster-id"], 16)
         port = f"http://127.0.0.1:{member.peer_port}"
         self.identity = Identity(
             cluster_id, GUEST_ID, PEER_VERSION, (port,), LATEST, store_id=b"guest"
@@ -70,23 +71,23 @@ class Guest:
         self._open()
 
     def _open(self) -> None:
-        self._socket, answer = open_stream(self.member, self.identity, self.to)
-        self._encoder = FrameEncoder(seed_of(answer))
+        self._socket, response = open_stream(self.member, self.identity, self.to)
+        self._encoder = FrameEncoder(seed_of(response))
 
-    def say(self, message: Message) -> bool:
-        """Return whether the member goes on to listen; if not there is a new stream."""
+    def send(self, message: Message) -> bool:
+        """Send a message; return whether the stream stayed open. If not, reconnect."""
         payload = encode_messages([message])
         data = self._encoder.encode(FrameKind.MESSAGES, payload) + payload
         ping = b"\x01" * 8
         self._socket.sendall(data + self._encoder.encode(FrameKind.PING, ping) + ping)
-        is_heard = self._hears_pong()
-        if not is_heard:
+        has_pong = self._receives_pong()
+        if not has_pong:
             self._socket.close()
             self._open()
-        return is_heard
+        return has_pong
 
-    def _hears_pong(self) -> bool:
-        """Read what the member says up to its answer to a ping, or to the end."""
+    def _receives_pong(self) -> bool:
+        """Read until the member responds to a ping or closes the stream."""
         reader = self._socket.makefile("rb")
         with reader, contextlib.suppress(ConnectionError):
             while head := reader.read(HEADER_BYTES):
@@ -104,14 +105,14 @@ class Guest:
 
 
 def check_all_live(cluster: Cluster) -> None:
-    """Check that the cluster takes writes, now and after a restart of all, and has the first."""
+    """Check that the cluster accepts writes and has its first key, also after a full restart."""
     check_writes(cluster)
     for member in cluster.members:
         member.kill()
     cluster.restart(cluster.members)
     check_writes(cluster)
-    answer = cluster.members[0].request("GET", "/v2/keys/before?quorum=true")
-    assert answer.json()["node"]["value"] == "kept"
+    response = cluster.members[0].request("GET", "/v2/keys/before?quorum=true")
+    assert response.json()["node"]["value"] == "kept"
     assert not any("Traceback" in member.log_text() for member in cluster.members)
 
 
@@ -128,12 +129,12 @@ Case = Callable[[Guest], Message]
 
 
 def case(kind: MessageKind, later: int = 0, **fields: Any) -> Case:
-    """Return a message of the guest's to the leader, of its term or a later one."""
+    """Return a builder for a message to the leader, in the leader's term or a later one."""
 
-    def say(guest: Guest) -> Message:
+    def send(guest: Guest) -> Message:
         return Message(kind, guest.to, GUEST_ID, guest.term + later, **fields)
 
-    return say
+    return send
 
 
 def append_of_garbage(guest: Guest) -> Message:
@@ -162,10 +163,10 @@ def test_an_invalid_peer_message_closes_only_its_stream(steady: Cluster) -> None
     leader = steady.leader()
     leader.request("PUT", "/v2/keys/before", {"value": "kept"})
     terms = set()
-    for name, say in CASES.items():
+    for name, send in CASES.items():
         with Guest(leader) as guest:
             terms.add(guest.term)
-            assert not guest.say(say(guest)), name
+            assert not guest.send(send(guest)), name
         assert steady.leader() is leader, name
     assert len(terms) == 1
     check_all_live(steady)
@@ -177,7 +178,7 @@ def test_an_invalid_peer_message_closes_only_its_stream(steady: Cluster) -> None
 def test_random_guest_messages_cannot_crash_a_member_or_block_its_restart(
     cluster: Cluster, seed: int
 ) -> None:
-    """But for entries and snapshots of a later term: whoever leads may replace what is there."""
+    """Entries and snapshots of a later term are excluded, since a leader may overwrite the log."""
     source = random.Random(seed)
     cluster.leader().request("PUT", "/v2/keys/before", {"value": "kept"})
     kinds = [k for k in MessageKind if k not in (MessageKind.SNAPSHOT, MessageKind.APPEND)]
@@ -185,15 +186,15 @@ def test_random_guest_messages_cannot_crash_a_member_or_block_its_restart(
         with Guest(member) as guest:
             stranger = UnknownPeer(source, GUEST_ID, guest.to, ConfState((guest.to,)), [b"garbage"])
             for _ in range(MESSAGES):
-                guest.say(stranger.random_message(source.choice(kinds), guest.term, guest.index))
+                guest.send(stranger.random_message(source.choice(kinds), guest.term, guest.index))
                 append = stranger.random_message(MessageKind.APPEND, guest.term, guest.index)
                 if append.entries:
-                    guest.say(append)
+                    guest.send(append)
     check_all_live(cluster)
 
 
 def snapshot_of(guest: Guest, term: int, rows: Sequence[Any]) -> bytes:
-    """Return the body of a snapshot with good checksums, as msgpack packs the rows."""
+    """Return a snapshot body with valid checksums and these msgpack rows."""
     meta = SnapshotMeta(10**6, 1, ConfState((guest.to,)))
     head = encode_messages([Message(MessageKind.SNAPSHOT, guest.to, GUEST_ID, term, snapshot=meta)])
     packed = b"".join(map(msgpack.packb, rows))
@@ -212,7 +213,7 @@ def test_invalid_snapshots_from_a_guest_peer_are_rejected(steady: Cluster) -> No
     snapshots = follower.data_dir / "member/snapshots"
     before = sorted(snapshots.iterdir())
     with Guest(follower) as guest:
-        for later, status, complaint in (
+        for later, status, error_text in (
             (0, 400, "claims to lead"),
             (-1, 409, "but the current term is"),
             (1, 400, "snapshot of the tree is damaged at row 1"),
@@ -222,8 +223,8 @@ def test_invalid_snapshots_from_a_guest_peer_are_rejected(steady: Cluster) -> No
             connection.request(
                 "POST", SNAPSHOT_PATH, body, handshake_headers(guest.identity, guest.to)
             )
-            answer = connection.getresponse()
-            assert (answer.status, complaint in answer.read().decode()) == (status, True)
+            response = connection.getresponse()
+            assert (response.status, error_text in response.read().decode()) == (status, True)
             connection.close()
     assert sorted(snapshots.iterdir()) == before
     check_all_live(steady)

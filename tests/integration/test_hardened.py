@@ -12,11 +12,11 @@ import pytest
 from tests.harness.process import ROOT, Kind, Member, wait_until
 from tests.harness.seccomp import filtered, service_calls
 
-#: The lines that `service_calls` stands for.
+#: The lines of the unit that `service_calls` emulates.
 FILTER = ["@system-service", "~@privileged @resources"]
 #: What `ProcSubset=pid` and `UMask=0077` do.
 CONFINE = 'mount -t proc -o subset=pid proc /proc && umask 0077 && exec "$@"'
-FIGURES = ("resident_memory_bytes", "virtual_memory_bytes", "start_time_seconds", "open_fds")
+METRIC_NAMES = ("resident_memory_bytes", "virtual_memory_bytes", "start_time_seconds", "open_fds")
 
 
 class HardenedMember(Member):
@@ -50,7 +50,7 @@ def test_a_member_works_under_the_hardening_of_the_documented_unit(tmp_path: Pat
         member.start()
         assert member.request("PUT", "/v2/keys/a", {"value": "1"}).status == 201
         metrics = member.request("GET", "/metrics").body.decode()
-        assert [name for name in FIGURES if f"\nprocess_{name} " not in metrics] == []
+        assert [name for name in METRIC_NAMES if f"\nprocess_{name} " not in metrics] == []
         assert member.stop() == -signal.SIGTERM
 
 

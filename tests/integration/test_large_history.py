@@ -18,7 +18,7 @@ FLAGS = (
 )
 
 
-def ask(player: Player, method: str, **fields: Any) -> Any:
+def call(player: Player, method: str, **fields: Any) -> Any:
     request, response = messages_of(method)
     return response.FromString(player.ask(path_of(method), request(**fields).SerializeToString()))
 
@@ -31,9 +31,9 @@ def write_history(member: Member) -> int:
     """Write the history, wait for a snapshot of it, and return the last revision."""
     with Player(member.client_url) as player:
         for revision in range(2, 2 + LARGE_COUNT):
-            ask(player, "KV/Put", key=b"large", value=value_at(revision))
+            call(player, "KV/Put", key=b"large", value=value_at(revision))
         for _ in range(SMALL_COUNT):
-            last = ask(player, "KV/Put", key=b"small").header.revision
+            last = call(player, "KV/Put", key=b"small").header.revision
     member.wait_for_log("saved snapshot at index", deadline_s=60)
     return last
 
@@ -41,7 +41,7 @@ def write_history(member: Member) -> int:
 def assert_readable(member: Member, first: int) -> None:
     with Player(member.client_url) as player:
         for revision in (first, first + 1, 1 + LARGE_COUNT):
-            (found,) = ask(player, "KV/Range", key=b"large", revision=revision).kvs
+            (found,) = call(player, "KV/Range", key=b"large", revision=revision).kvs
             assert found.value == value_at(revision)
 
 
@@ -54,6 +54,6 @@ def test_a_member_runs_without_the_optional_names(tmp_path: Path) -> None:
         member.kill()
         assert_readable(member.start(), 2)
         with Player(member.client_url) as player:
-            assert ask(player, "Maintenance/HashKV").hash
+            assert call(player, "Maintenance/HashKV").hash
         assert member.stop() < 0
         assert "Traceback" not in member.log_path.read_text()

@@ -1,4 +1,4 @@
-"""Snapshots keep rows as large as a block, and directories where dc9be8a lost one open whole."""
+"""Snapshots keep rows as large as a block, and directories where dc9be8a lost one recover it."""
 
 import subprocess
 import sys
@@ -34,8 +34,8 @@ def contents(member):
     return keys.header.revision, list(keys.kvs), hashed.hash
 
 
-def run(sources, *words):
-    subprocess.run([sys.executable, "-m", *words], cwd=sources, check=True, capture_output=True)
+def run(sources, *arguments):
+    subprocess.run([sys.executable, "-m", *arguments], cwd=sources, check=True, capture_output=True)
 
 
 @pytest.mark.parametrize("size", [BLOCK_BYTES - 100, BLOCK_BYTES, 1 << 20])
@@ -57,7 +57,9 @@ def test_large_values_survive_a_snapshot_and_a_restart(tmp_path: Path, size: int
         pytest.param(300, ("--max-wals", "3"), "repaired snapshot", marks=pytest.mark.soak),
     ],
 )
-def test_a_directory_that_lost_a_value_opens_whole(tmp_path, release, count, options, line):
+def test_a_directory_whose_snapshot_lost_a_value_opens_with_all_data(
+    tmp_path, release, count, options, line
+):
     with Member(Kind.ETCDPY, tmp_path, *options) as member:
         member.sources = release
         put(member.start(), count, 1 << 20)

@@ -1,4 +1,4 @@
-"""A learner copies the log without a vote, and gets one once it has nearly all of it.
+"""A learner replicates the log without voting, and can be promoted once it has caught up.
 
 Source: spec/v3/cluster-maintenance.md section 1.
 """
@@ -20,12 +20,14 @@ NOT_FOR_LEARNERS = "etcdserver: rpc not supported for learner"
 
 def read(player: Player, *, is_local: bool) -> bytes:
     request = rpc.RangeRequest(key=b"a", serializable=is_local)
-    answer = player.ask("/etcdserverpb.KV/Range", request.SerializeToString())
-    found = rpc.RangeResponse.FromString(answer).kvs
+    response = player.ask("/etcdserverpb.KV/Range", request.SerializeToString())
+    found = rpc.RangeResponse.FromString(response).kvs
     return found[0].value if found else b""
 
 
-def test_a_learner_reads_for_itself_and_is_promoted_through_a_follower(tmp_path: Path) -> None:
+def test_a_learner_serves_serializable_reads_and_is_promoted_through_a_follower(
+    tmp_path: Path,
+) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 2, "--strict-reconfig-check=false", steady=True) as cluster:
         start(cluster).leader()
         follower = cluster.followers()[0]
@@ -44,16 +46,17 @@ def test_a_learner_reads_for_itself_and_is_promoted_through_a_follower(tmp_path:
                 wait_until(lambda: not promote(player, member_id), DEADLINE_S, "it is promoted")
                 assert promote(player, member_id) == "etcdserver: can only promote a learner member"
                 wait_until(lambda: _can_vote(own), DEADLINE_S, "it knows that it has a vote")
-            cluster.leader().kill()  # two of three are left only if the third one counts
+            # The two remaining members have a quorum only if the promoted one votes.
+            cluster.leader().kill()
             assert cluster.leader()
 
 
 def _can_vote(player: Player) -> bool:
-    answer = player.ask("/etcdserverpb.Maintenance/Status", b"")
-    return not rpc.StatusResponse.FromString(answer).isLearner
+    response = player.ask("/etcdserverpb.Maintenance/Status", b"")
+    return not rpc.StatusResponse.FromString(response).isLearner
 
 
-def test_leadership_is_moved_by_the_leader_alone(tmp_path: Path) -> None:
+def test_only_the_leader_can_transfer_leadership(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, steady=True) as cluster:
         leader, follower = start(cluster).leader(), cluster.followers()[0]
         request = rpc.MoveLeaderRequest(targetID=int(follower.id, 16)).SerializeToString()

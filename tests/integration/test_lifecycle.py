@@ -1,4 +1,4 @@
-"""How a member starts, ends and shares (or refuses to share) its data directory."""
+"""How a member starts, stops and locks its data directory."""
 
 import contextlib
 import http.client
@@ -23,8 +23,8 @@ SIGNALS = [signal.SIGTERM, signal.SIGINT]
 
 
 def index_and_term(member: Member) -> tuple[int, int]:
-    answer = member.request("GET", "/v2/keys/")
-    return answer.index, int(answer.headers["x-raft-term"])
+    response = member.request("GET", "/v2/keys/")
+    return response.index, int(response.headers["x-raft-term"])
 
 
 @pytest.mark.parametrize("number", SIGNALS)
@@ -40,10 +40,10 @@ def test_a_signal_ends_the_member_with_that_signal(
 
 
 @pytest.mark.parametrize("number", SIGNALS)
-def test_waiting_watches_are_cut_when_the_member_ends(
+def test_pending_watches_are_closed_when_the_member_stops(
     launch: Launcher, number: signal.Signals
 ) -> None:
-    # etcd may wait for them for as long as for a request; ours would then miss the deadline.
+    # etcd may wait for them for a full request timeout; etcdpy must meet the shorter deadline.
     patient = ["--election-timeout=50000"] if launch.kind is Kind.ETCDPY else []
     member = launch(*patient).start()
     with contextlib.ExitStack() as stack:
@@ -66,14 +66,14 @@ def test_a_socket_may_have_any_path_and_is_replaced_after_a_crash(launch: Launch
         member.options = (f"--listen-client-urls={member.client_url},unix://{short}/a b",)
         member.start().kill()
         member.start()
-        with socket.socket(socket.AF_UNIX) as client, client.makefile("rb") as answer:
+        with socket.socket(socket.AF_UNIX) as client, client.makefile("rb") as response:
             client.settimeout(DEADLINE_S)
             client.connect(f"{short}/a b")
             client.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n")
-            assert answer.readline() == b"HTTP/1.1 200 OK\r\n"
+            assert response.readline() == b"HTTP/1.1 200 OK\r\n"
 
 
-def test_nothing_listens_once_the_member_has_ended(launch: Launcher) -> None:
+def test_no_port_is_open_after_the_member_exits(launch: Launcher) -> None:
     member = launch().start()
     member.stop()
     for port in (member.client_port, member.peer_port):
@@ -82,7 +82,7 @@ def test_nothing_listens_once_the_member_has_ended(launch: Launcher) -> None:
 
 
 @pytest.mark.parametrize("is_clean", [True, False])
-def test_a_restart_costs_one_index_and_a_term(launch: Launcher, is_clean: bool) -> None:
+def test_a_restart_increments_the_index_and_the_term(launch: Launcher, is_clean: bool) -> None:
     member = launch().start()
     assert index_and_term(member) == (3, 2)
     assert member.request("PUT", "/v2/keys/a", {"value": "1"}).index == 4
@@ -94,7 +94,7 @@ def test_a_restart_costs_one_index_and_a_term(launch: Launcher, is_clean: bool) 
         assert index_and_term(member.start()) == (4 + restarts, 2 + restarts)
 
 
-def test_what_scripts_wait_for_is_logged(launch: Launcher) -> None:
+def test_the_lines_that_scripts_wait_for_are_logged(launch: Launcher) -> None:
     member = launch().start()
     wait_until(
         lambda: "ready to serve client requests" in member.log_text(), DEADLINE_S, "the line"
@@ -134,8 +134,8 @@ def test_a_restart_with_another_name_and_client_url_publishes_them(launch: Launc
     assert after == {**before, "name": "renamed", "clientURLs": [member.client_url]}
 
 
-def test_a_second_process_does_not_serve_a_held_data_dir(launch: Launcher) -> None:
-    """etcd waits for the lock; refusing at once with exit code 1 is as good."""
+def test_a_second_process_does_not_serve_a_locked_data_dir(launch: Launcher) -> None:
+    """etcd waits for the lock; exiting at once with code 1 is also acceptable."""
     holder = launch().start()
     holder.request("PUT", "/v2/keys/a", {"value": "1"})
     second = launch(data_dir=holder.data_dir)
@@ -153,7 +153,7 @@ def test_a_second_process_does_not_serve_a_held_data_dir(launch: Launcher) -> No
     assert second.request("GET", "/v2/keys/b").json()["node"]["value"] == "2"
 
 
-def test_a_taken_port_is_said_and_ends_with_1(launch: Launcher) -> None:
+def test_a_port_in_use_is_reported_with_exit_code_1(launch: Launcher) -> None:
     holder = launch().start()
     second = launch()
     second.client_port = holder.client_port
@@ -163,7 +163,7 @@ def test_a_taken_port_is_said_and_ends_with_1(launch: Launcher) -> None:
     assert "Traceback" not in second.log_text()
 
 
-def test_the_data_dir_is_for_its_owner_only(launch: Launcher) -> None:
+def test_only_the_owner_can_access_the_data_dir(launch: Launcher) -> None:
     member = launch().start()
     assert member.data_dir.stat().st_mode & 0o777 == 0o700
 

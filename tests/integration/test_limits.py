@@ -1,4 +1,4 @@
-"""What clients may take of a member is bounded by its flags, as clients see it, and is counted."""
+"""A member enforces the limits in its flags, reports them to clients, and counts violations."""
 
 import contextlib
 import json
@@ -26,7 +26,7 @@ from tests.http.rawsocket import connect, exchange, put, read_all, read_response
 DEADLINE_S = 30.0
 
 
-def test_every_limit_is_a_setting_and_the_defaults_are_one() -> None:
+def test_every_limit_has_a_setting_with_the_same_default() -> None:
     flags = {field.flag for field in FIELDS if field.section == LIMITS}
     rates = {"client-rate-burst", "client-rate-limit", "client-rate-limit-overrides"}
     assert {*Limit, *rates} == flags  # the rate limits have metrics of their own
@@ -36,7 +36,7 @@ def test_every_limit_is_a_setting_and_the_defaults_are_one() -> None:
 
 @contextlib.contextmanager
 def running(directory: Path, *options: str) -> Iterator[tuple[Member, str]]:
-    """A member, and where its metrics are served: the bounds of clients do not hold there."""
+    """A member and the URL of its metrics listener, to which the client limits do not apply."""
     url = f"http://127.0.0.1:{free_port()}"
     with Launcher(Kind.ETCDPY, directory)(f"--listen-metrics-urls={url}", *options) as member:
         yield member.start(), url
@@ -51,17 +51,17 @@ def until_reached(url: str, limit: Limit) -> None:
 
 
 def write(member: Member, key: str, value: str = "v", **form: str) -> dict[str, Any]:
-    answer = member.request("PUT", f"/v2/keys/{key}", {"value": value, **form})
-    body: dict[str, Any] = {"status": answer.status, **answer.json()}
+    response = member.request("PUT", f"/v2/keys/{key}", {"value": value, **form})
+    body: dict[str, Any] = {"status": response.status, **response.json()}
     return body
 
 
 def health(member: Member, query: str = "") -> tuple[int, bytes]:
-    answer = member.request("GET", f"/health{query}")
-    return answer.status, answer.body
+    response = member.request("GET", f"/health{query}")
+    return response.status, response.body
 
 
-def test_a_quota_of_keys_leaves_clients_to_read_and_delete(tmp_path: Path) -> None:
+def test_clients_can_read_and_delete_when_the_key_quota_is_exceeded(tmp_path: Path) -> None:
     with running(tmp_path, "--quota-keys=10") as (member, url):
         for number in range(9):
             assert write(member, f"k{number}")["status"] == 201
@@ -70,7 +70,7 @@ def test_a_quota_of_keys_leaves_clients_to_read_and_delete(tmp_path: Path) -> No
         refused |= {"cause": "10 keys of 10", "index": 13}
         assert write(member, "one-more") == refused
         assert write(member, "k0", "longer") == refused
-        check_what_goes_on(member)
+        check_unaffected_requests(member)
         assert health(member) == (503, b'{"health":"false","reason":"ALARM NOSPACE"}\n')
         assert health(member, "?exclude=CORRUPT&exclude=NOSPACE")[0] == 200
         samples = metrics(url)
@@ -84,11 +84,11 @@ def test_a_quota_of_keys_leaves_clients_to_read_and_delete(tmp_path: Path) -> No
         assert member.request("DELETE", "/v2/keys/k0").status == 200
         assert write(member, "one-more")["status"] == 201
         assert health(member)[0] == 503
-        check_what_was_said(member)
+        check_quota_reports(member)
 
 
-def check_what_goes_on(member: Member) -> None:
-    """Reads, watches, refreshes of a TTL and changes of users are as ever."""
+def check_unaffected_requests(member: Member) -> None:
+    """Check that reads, watches, TTL refreshes and user changes still work."""
     assert member.request("GET", "/v2/keys/k0?quorum=true").json()["node"]["value"] == "v"
     with Connection(member.client_url) as connection:
         refresh = {"ttl": "200", "refresh": "true", "prevExist": "true"}
@@ -97,7 +97,7 @@ def check_what_goes_on(member: Member) -> None:
         assert connection.request("PUT", "/v2/auth/users/root", user).status == 201
 
 
-def check_what_was_said(member: Member) -> None:
+def check_quota_reports(member: Member) -> None:
     exceeded = "quota exceeded, clients can only read and delete: 10 keys of 10"
     member.wait_for_log(exceeded, 2)
     text = member.wait_for_log("/health error due to memberID:")
@@ -106,7 +106,7 @@ def check_what_was_said(member: Member) -> None:
     assert text.count("/health error due to memberID:") == 1
 
 
-def test_keys_that_expire_make_room_by_themselves(tmp_path: Path) -> None:
+def test_expired_keys_free_quota(tmp_path: Path) -> None:
     with running(tmp_path, "--quota-bytes=100") as (member, url):
         assert write(member, "k", "v" * 100, ttl="1000")["status"] == 201
         assert write(member, "more")["cause"] == "101 bytes of 100"
@@ -118,12 +118,21 @@ def test_keys_that_expire_make_room_by_themselves(tmp_path: Path) -> None:
 
 
 @pytest.mark.live
-def test_clients_show_why_they_were_refused(tmp_path: Path) -> None:
+def test_clients_show_why_they_were_rejected(tmp_path: Path) -> None:
     with running(tmp_path, "--quota-keys=1") as (member, _):
         assert write(member, "k")["status"] == 201
-        words = [find_original("etcdctl"), "--endpoints", member.client_url, "set", "/more", "x"]
+        arguments = [
+            find_original("etcdctl"),
+            "--endpoints",
+            member.client_url,
+            "set",
+            "/more",
+            "x",
+        ]
         environment = {"ETCDCTL_API": "2", "PATH": os.environ["PATH"]}
-        done = subprocess.run(words, env=environment, capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            arguments, env=environment, capture_output=True, text=True, check=False
+        )
         assert done.stderr.strip() == "Error:  120: Quota exceeded (1 keys of 1) [4]"
         assert done.returncode == 4
         client = etcd.Client(port=member.client_port)
@@ -131,7 +140,7 @@ def test_clients_show_why_they_were_refused(tmp_path: Path) -> None:
             client.write("/more", "x")
 
 
-def test_heads_and_bodies_are_bounded_in_size_and_time(tmp_path: Path) -> None:
+def test_headers_and_bodies_are_limited_in_size_and_time(tmp_path: Path) -> None:
     options = ["--head-bytes-max=1024", "--body-bytes-max=100"]
     options += ["--head-timeout=200", "--body-timeout=200"]
     with running(tmp_path, *options) as (member, url):
@@ -147,7 +156,7 @@ def test_heads_and_bodies_are_bounded_in_size_and_time(tmp_path: Path) -> None:
         with connect(port) as sock:
             sock.sendall(put(b"/v2/keys/a", b"value=x")[:-1])
             assert read_all(sock) == b""
-        with connect(port) as idle:  # which is not half a request
+        with connect(port) as idle:  # an idle connection is not an incomplete request
             for limit in (
                 Limit.HEAD_BYTES,
                 Limit.BODY_BYTES,
@@ -168,15 +177,18 @@ def test_a_client_that_does_not_read_is_cut_off(tmp_path: Path) -> None:
             assert read_all(sock).count(b"HTTP/1.1 200 OK") < 50
 
 
-def test_watches_are_bounded_in_all(tmp_path: Path) -> None:
+def test_the_total_number_of_watches_is_limited(tmp_path: Path) -> None:
     with running(tmp_path, "--watchers-max=2") as (member, url):
         watch = request(target=b"/v2/keys/a?wait=true", is_last=False)
         with connect(member.client_port) as first, connect(member.client_port) as second:
             for sock in (first, second):
                 sock.sendall(watch)
                 assert sock.recv(65536).startswith(b"HTTP/1.1 200 ")
-            answer = member.request("GET", "/v2/keys/a?wait=true")
-            assert (answer.status, answer.json()["cause"]) == (429, "etcdserver: too many watchers")
+            response = member.request("GET", "/v2/keys/a?wait=true")
+            assert (response.status, response.json()["cause"]) == (
+                429,
+                "etcdserver: too many watchers",
+            )
             assert reached(url, Limit.WATCHERS) == 1
         wait_until(
             lambda: metrics(url)["etcd_debugging_store_watchers", ""] == 0, DEADLINE_S, "no watch"
@@ -186,27 +198,27 @@ def test_watches_are_bounded_in_all(tmp_path: Path) -> None:
             assert sock.recv(65536).startswith(b"HTTP/1.1 200 ")
 
 
-def test_writes_that_wait_are_bounded(tmp_path: Path) -> None:
+def test_pending_writes_are_limited(tmp_path: Path) -> None:
     with running(tmp_path, "--proposals-max=1") as (member, url), contextlib.ExitStack() as stack:
         sockets = [stack.enter_context(connect(member.client_port)) for _ in range(8)]
         statuses: set[bytes] = set()
 
-        def ask_at_once() -> bool:
+        def send_concurrently() -> bool:
             for sock in sockets:
                 sock.sendall(put(b"/v2/keys/a", b"value=x", is_last=False))
             answers = [read_response(sock) for sock in sockets]
-            statuses.update(answer.split(b" ", 2)[1] for answer in answers)
-            refused = [answer for answer in answers if b'"errorCode":121' in answer]
-            assert all(b"etcdserver: too many requests" in answer for answer in refused)
+            statuses.update(response.split(b" ", 2)[1] for response in answers)
+            refused = [response for response in answers if b'"errorCode":121' in response]
+            assert all(b"etcdserver: too many requests" in response for response in refused)
             return bool(refused)
 
-        wait_until(ask_at_once, DEADLINE_S, "two writes at once")
+        wait_until(send_concurrently, DEADLINE_S, "two writes at once")
         assert statuses <= {b"200", b"201", b"429"}
         assert reached(url, Limit.PROPOSALS) >= 1
         assert write(member, "after")["status"] == 201
 
 
-def test_one_connection_too_many_waits_for_another_to_end(tmp_path: Path) -> None:
+def test_a_connection_over_the_limit_waits_until_another_closes(tmp_path: Path) -> None:
     options = ["--connections-max=2", "--peer-connections-max=1"]
     with running(tmp_path, *options) as (member, url), contextlib.ExitStack() as stack:
         first, second, third = (stack.enter_context(connect(member.client_port)) for _ in range(3))
@@ -218,11 +230,11 @@ def test_one_connection_too_many_waits_for_another_to_end(tmp_path: Path) -> Non
         assert metrics(url)["etcdpy_http_connections", "client"] == 2
         first.close()
         assert read_response(third).startswith(b"HTTP/1.1 200 ")
-        check_the_others(member, url)
+        check_peer_limit(member, url)
 
 
-def check_the_others(member: Member, url: str) -> None:
-    """The peers' port has a bound of its own."""
+def check_peer_limit(member: Member, url: str) -> None:
+    """The peer port has its own limit."""
     with connect(member.peer_port) as first, connect(member.peer_port) as second:
         first.sendall(request(target=b"/version", is_last=False))
         assert read_response(first).startswith(b"HTTP/1.1 200 ")

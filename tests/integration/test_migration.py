@@ -77,14 +77,14 @@ def restore(member: Member, directory: Path, *options: str) -> None:
     session, backup = Session(), directory.with_suffix(".db")
     session.write(command.PUT, rpc.PutRequest(key=b"restored", value=VALUE).SerializeToString())
     through_a_file(session, backup)
-    words = [
+    arguments = [
         *("snapshot", "restore", str(backup), "--skip-hash-check", *options),
         *("--name", member.name, "--data-dir", str(directory)),
         *("--initial-advertise-peer-urls", member.peer_url),
         *("--initial-cluster", member.initial_cluster),
     ]
     environment = member.environment()
-    subprocess.run([*member.kind.command(), *words], env=environment, cwd="/", check=True)
+    subprocess.run([*member.kind.command(), *arguments], env=environment, cwd="/", check=True)
 
 
 def check_exits(member: Member, text: str) -> None:

@@ -31,10 +31,10 @@ def release():
 def is_limited(member):
     """Fill v2 up to the quota, and return whether the next write is rejected."""
     member.request("PUT", "/v2/keys/large", {"value": "x" * QUOTA_BYTES})
-    answer = member.request("PUT", "/v2/keys/large", {"value": "x" * QUOTA_BYTES})
-    assert answer.status == 200 or answer.json()["errorCode"] == 120, answer
+    response = member.request("PUT", "/v2/keys/large", {"value": "x" * QUOTA_BYTES})
+    assert response.status == 200 or response.json()["errorCode"] == 120, response
     assert member.request("DELETE", "/v2/keys/large").status == 200
-    return answer.status != 200
+    return response.status != 200
 
 
 def restart(member, *options, sources=None):

@@ -1,7 +1,7 @@
-"""Peer ports of a real cluster fed with everything but what peers say: nobody else notices.
+"""Invalid traffic on the peer ports of a real cluster does not disturb it.
 
-What each refusal looks like is tested in tests/http; here it is that the cluster goes on: the same
-leader in the same term, every write acknowledged, and one line in the log for each kind of trouble.
+tests/http checks each rejection. These tests check that the leader and the term stay the same, that
+every write is acknowledged, and that each kind of problem is logged once.
 """
 
 import contextlib
@@ -32,8 +32,8 @@ from tests.integration.peer_streams import DEADLINE_S, open_stream, seed_of
 ROUNDS = 5
 HALF_OPEN = 100
 WRITES_AFTER = 20
-STRANGER_ID, GUEST_ID = 0xBAD, 0xBAD01
-# What a member's log has of them all, of however many rounds: words of a line, and how many lines.
+UNKNOWN_ID, GUEST_ID = 0xBAD, 0xBAD01
+# The expected log lines, as a substring and a count, regardless of the number of rounds.
 LINES = {
     "request cluster ID mismatch": 1,
     "request member ID mismatch": 1,
@@ -42,7 +42,7 @@ LINES = {
     "added peer bad01, which is not a known member yet": 1,
     "lost the TCP streaming connection from peer bad01 (": 1,
 }
-# A guest is dialled where it says that it is, unless it leaves before.
+# A guest is dialled at its advertised address, unless it disconnects first.
 DIALLED = "peer bad01 at http://127.0.0.1:1: "
 
 
@@ -54,7 +54,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 class Writer(threading.Thread):
-    """Writes to one member, one key after the other, and keeps what was not acknowledged."""
+    """Writes keys to one member in sequence, and records those that were not acknowledged."""
 
     def __init__(self, url: str) -> None:
         super().__init__(daemon=True)
@@ -66,10 +66,10 @@ class Writer(threading.Thread):
     def run(self) -> None:
         with Connection(self.url) as connection:
             while not self.ending.is_set():
-                answer = connection.request("PUT", f"/v2/keys/w{self.count % 50}", {"value": "v"})
+                response = connection.request("PUT", f"/v2/keys/w{self.count % 50}", {"value": "v"})
                 self.count += 1
-                if answer.status not in (200, 201):
-                    self.faults.append(f"{answer.status} {answer.body!r}")
+                if response.status not in (200, 201):
+                    self.faults.append(f"{response.status} {response.body!r}")
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -85,8 +85,8 @@ class Writer(threading.Thread):
         assert not self.faults, self.faults[:3]
 
 
-def is_ended(sock: socket.socket) -> bool:
-    """Tell whether the other side ends the connection, whatever it says before."""
+def is_closed(sock: socket.socket) -> bool:
+    """Return whether the other side closes the connection, ignoring any data before that."""
     with sock, contextlib.suppress(ConnectionError):
         while sock.recv(65536):
             pass
@@ -94,7 +94,7 @@ def is_ended(sock: socket.socket) -> bool:
 
 
 def attack_with_noise(member: Member, source: random.Random) -> None:
-    """Bytes that are no HTTP, HTTP that is no peer's, and bodies that are no snapshot."""
+    """Send bytes that are not HTTP, HTTP that is not from a peer, and invalid snapshots."""
     port = member.peer_port
     for data in (
         source.randbytes(3000),
@@ -109,23 +109,23 @@ def attack_with_noise(member: Member, source: random.Random) -> None:
             with contextlib.suppress(OSError):
                 sock.sendall(data)
                 sock.shutdown(socket.SHUT_WR)
-            assert is_ended(sock)
+            assert is_closed(sock)
 
 
-def attack_as_stranger(member: Member, cluster_id: int, member_id: int) -> None:
-    """A wrong cluster, a wrong addressee; a guest with a huge, a damaged and a replayed frame."""
+def attack_as_unknown_peer(member: Member, cluster_id: int, member_id: int) -> None:
+    """Send wrong cluster and member IDs, then an oversized, a damaged and a replayed frame."""
     guest = Identity(
         cluster_id, GUEST_ID, PEER_VERSION, ("http://127.0.0.1:1",), LATEST, store_id=b"guest"
     )
-    stranger = Identity(cluster_id + 1, STRANGER_ID, PEER_VERSION, level=LATEST, store_id=b"s")
-    for identity, to, status in ((stranger, member_id, b" 412 "), (guest, member_id + 1, b" 421 ")):
-        sock, answer = open_stream(member, identity, to)
-        assert status in answer
-        assert is_ended(sock)
+    unknown = Identity(cluster_id + 1, UNKNOWN_ID, PEER_VERSION, level=LATEST, store_id=b"s")
+    for identity, to, status in ((unknown, member_id, b" 412 "), (guest, member_id + 1, b" 421 ")):
+        sock, response = open_stream(member, identity, to)
+        assert status in response
+        assert is_closed(sock)
     for frames in range(3):
-        sock, answer = open_stream(member, guest, member_id)
-        assert b" 101 " in answer
-        encoder = FrameEncoder(seed_of(answer))
+        sock, response = open_stream(member, guest, member_id)
+        assert b" 101 " in response
+        encoder = FrameEncoder(seed_of(response))
         token = b"\x07"
         ping = encoder.encode(FrameKind.PING, token) + token
         broken = struct.pack("<III", 1 << 31, FrameKind.MESSAGES, 0)
@@ -133,7 +133,7 @@ def attack_as_stranger(member: Member, cluster_id: int, member_id: int) -> None:
         replayed = ping + ping
         with contextlib.suppress(OSError):
             sock.sendall((broken, damaged, replayed)[frames])
-        assert is_ended(sock)
+        assert is_closed(sock)
 
 
 def test_garbage_unknown_peers_and_half_open_connections_are_harmless(cluster: Cluster) -> None:
@@ -153,30 +153,32 @@ def test_garbage_unknown_peers_and_half_open_connections_are_harmless(cluster: C
             for _ in range(ROUNDS):
                 for member in cluster.members:
                     attack_with_noise(member, source)
-                    attack_as_stranger(member, cluster_id, int(member.id, 16))
+                    attack_as_unknown_peer(member, cluster_id, int(member.id, 16))
         assert cluster.leader() is leader
         after = leader.request("GET", "/v2/keys/")
         assert after.headers["x-raft-term"] == term
     for member in cluster.members:
-        for words in LINES:
-            member.wait_for_log(words)
+        for text in LINES:
+            member.wait_for_log(text)
         check_lines(member.log_text().splitlines())
 
 
 def check_lines(lines: list[str]) -> None:
-    """Check that each trouble was said once, and nothing else of who made it."""
+    """Check that each problem was logged once, and that nothing else names its sender."""
     # An ID can contain "bad", and a member that has not started yet refuses connections.
     marks = re.compile(r"rejected|(?<!connection )refused|\bbad|127\.0\.0\.1:1:")
-    said = list(filter(marks.search, lines))
-    assert {words: sum(words in line for line in said) for words in LINES} == LINES
-    others = [line for line in said if not any(words in line for words in LINES)]
+    logged = list(filter(marks.search, lines))
+    assert {text: sum(text in line for line in logged) for text in LINES} == LINES
+    others = [line for line in logged if not any(text in line for text in LINES)]
     assert len(others) <= 1
     assert all(DIALLED in line for line in others)
     assert not any("Traceback" in line for line in lines)
 
 
 @pytest.mark.live
-def test_a_real_etcd_in_a_members_place_harms_nobody(cluster: Cluster, tmp_path: Path) -> None:
+def test_a_real_etcd_in_a_members_place_does_not_disturb_the_cluster(
+    cluster: Cluster, tmp_path: Path
+) -> None:
     absent = next(member for member in cluster.members if member is not cluster.leader())
     others = [member for member in cluster.members if member is not absent]
     intruder = Member(Kind.ETCD, tmp_path / "intruder", name=absent.name)
@@ -185,7 +187,7 @@ def test_a_real_etcd_in_a_members_place_harms_nobody(cluster: Cluster, tmp_path:
     for member in cluster.members:
         member.kill()
     with intruder:
-        intruder.launch()  # while nobody is there to tell it that this member exists
+        intruder.launch()  # while no member can tell it that this ID has already started
         wait_until(lambda: "starting member" in intruder.log_text(), DEADLINE_S, "etcd starts")
         cluster.restart(others)
         with Writer(others[0].client_url).running():

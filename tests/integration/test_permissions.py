@@ -1,6 +1,6 @@
 """Every HTTP route and RPC has a declared permission, and running members enforce exactly that.
 
-One member has only v3 authentication enabled and one only v2's.  Each request is made without
+One member has only v3 authentication enabled and one only v2's. Each request is made without
 credentials, as a user without permissions, as a user with a permission on the keys, and as root.
 """
 
@@ -30,7 +30,7 @@ REJECTING = {Needs.PEER: (412, 505), Needs.JOIN: (403,)}
 
 
 @pytest.fixture(scope="module", params=["v3", "v2"])
-def guarded(request, tmp_path_factory) -> Iterator[AuthSetup]:
+def auth_setup(request, tmp_path_factory) -> Iterator[AuthSetup]:
     metrics_url = f"http://127.0.0.1:{free_port()}"
     directory = tmp_path_factory.mktemp(request.param)
     (directory / "token").write_text("a join token for this test")
@@ -43,7 +43,7 @@ def guarded(request, tmp_path_factory) -> Iterator[AuthSetup]:
         yield AuthSetup(request.param, member, metrics_url, player)
 
 
-def grpc_mismatches(guarded: AuthSetup, url: str, paths=RPCS) -> list[tuple[object, ...]]:
+def grpc_mismatches(auth_setup: AuthSetup, url: str, paths=RPCS) -> list[tuple[object, ...]]:
     with grpc.insecure_channel(url.partition("://")[2]) as channel:
 
         def call(path, request, headers) -> str:
@@ -59,7 +59,7 @@ def grpc_mismatches(guarded: AuthSetup, url: str, paths=RPCS) -> list[tuple[obje
             is_watch = path == "/etcdserverpb.Watch/Watch"
             return rpc_pb2.WatchResponse.FromString(first).cancel_reason if is_watch else ""
 
-        return guarded.mismatches(paths, call)
+        return auth_setup.mismatches(paths, call)
 
 
 def test_every_http_route_has_a_declared_permission() -> None:
@@ -77,9 +77,9 @@ def test_every_http_route_has_a_declared_permission() -> None:
     assert served == declared, "declare it in tests/integration/permissions.py"
 
 
-def test_every_rpc_has_a_declared_permission(guarded: AuthSetup) -> None:
+def test_every_rpc_has_a_declared_permission(auth_setup: AuthSetup) -> None:
     """A member has a counter for each entry of its table of methods."""
-    page = guarded.member.request("GET", "/metrics").body.decode()
+    page = auth_setup.member.request("GET", "/metrics").body.decode()
     served = {
         "/{grpc_service}/{grpc_method}".format(**sample.labels)
         for family in text_string_to_metric_families(page)
@@ -101,56 +101,58 @@ def test_the_gateway_and_the_grpc_proxy_serve_only_declared_rpcs() -> None:
     assert to_gateway == [prefix.decode() for prefix in PREFIXES]
 
 
-def test_rpcs_need_what_is_declared(guarded: AuthSetup) -> None:
-    assert not grpc_mismatches(guarded, guarded.member.client_url)
+def test_rpcs_need_what_is_declared(auth_setup: AuthSetup) -> None:
+    assert not grpc_mismatches(auth_setup, auth_setup.member.client_url)
 
 
-def test_rpcs_need_the_same_through_the_grpc_proxy(guarded: AuthSetup, tmp_path) -> None:
+def test_rpcs_need_the_same_through_the_grpc_proxy(auth_setup: AuthSetup, tmp_path) -> None:
     """The harness waits for the proxy's `/health`, which therefore has to work without a token."""
     served = [path for path in RPCS if path != RANGE_STREAM]
-    with GrpcProxy(Kind.ETCDPY, tmp_path, [guarded.member]) as proxy:
-        assert not grpc_mismatches(guarded, proxy.start().client_url, served)
+    with GrpcProxy(Kind.ETCDPY, tmp_path, [auth_setup.member]) as proxy:
+        assert not grpc_mismatches(auth_setup, proxy.start().client_url, served)
 
 
 @pytest.mark.parametrize("prefix", ["/v3", pytest.param("/v3beta", marks=pytest.mark.soak)])
-def test_rpcs_need_the_same_through_the_json_gateway(guarded: AuthSetup, prefix: str) -> None:
+def test_rpcs_need_the_same_through_the_json_gateway(auth_setup: AuthSetup, prefix: str) -> None:
     for name, target in METHODS.items():
 
         def call(_path, request, headers, route=f"{prefix}/{name}") -> str:
             with (
-                Connection(guarded.member.client_url) as connection,
+                Connection(auth_setup.member.client_url) as connection,
                 connection.open("POST", route, MessageToJson(request), headers) as response,
             ):
                 return response.readline().decode()
 
-        assert not guarded.mismatches([target.path], call), name
+        assert not auth_setup.mismatches([target.path], call), name
 
 
-def test_http_routes_need_what_is_declared(guarded: AuthSetup) -> None:
+def test_http_routes_need_what_is_declared(auth_setup: AuthSetup) -> None:
     found = []
     for port, method, path, needs in http_requests():
         statuses = {}
         for caller in CALLERS:
-            with Connection(guarded.urls[port]) as connection:
+            with Connection(auth_setup.urls[port]) as connection:
                 statuses[caller] = connection.request(
-                    method, path, "", guarded.headers(caller)
+                    method, path, "", auth_setup.headers(caller)
                 ).status
         rejected = REJECTING.get(needs, (401,))
         accepted = [caller for caller in CALLERS if statuses[caller] not in rejected]
-        if accepted != guarded.expected(needs):
+        if accepted != auth_setup.expected(needs):
             found.append((port, method, path, statuses))
-        if (guarded.api, method, path) == ("v2", "DELETE", "/v2/auth/enable"):
-            guarded.enable()
+        if (auth_setup.api, method, path) == ("v2", "DELETE", "/v2/auth/enable"):
+            auth_setup.enable()
     assert not found
 
 
-def test_no_token_is_logged(guarded: AuthSetup) -> None:
+def test_no_token_is_logged(auth_setup: AuthSetup) -> None:
     """Neither a valid nor a rejected one, at the most verbose level."""
-    secrets = {token.partition(".")[0] for token in (*guarded.issued, *guarded.tokens.values())}
-    for token in (*guarded.tokens.values(), "NotAValidToken.1"):
+    secrets = {
+        token.partition(".")[0] for token in (*auth_setup.issued, *auth_setup.tokens.values())
+    }
+    for token in (*auth_setup.tokens.values(), "NotAValidToken.1"):
         for method, path in (("POST", "/v3/maintenance/defragment"), ("PUT", "/v2/members")):
-            with Connection(guarded.member.client_url) as connection:
+            with Connection(auth_setup.member.client_url) as connection:
                 connection.request(method, path, "{}", {"Authorization": token})
-    log = guarded.member.log_path.read_text()
+    log = auth_setup.member.log_path.read_text()
     assert "ready to serve client requests" in log
     assert not [secret for secret in (*secrets, "NotAValidToken") if secret in log]

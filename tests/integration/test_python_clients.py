@@ -44,14 +44,14 @@ HISTORY = [
         (Observed(watched={"w": [*HISTORY, HISTORY[-1]]}), HISTORY, "instead of None"),
     ],
 )
-def test_the_check_finds_each_broken_promise(observed, history, fault):
+def test_the_check_finds_each_violation(observed, history, fault):
     faults = list(find_faults(observed, history))
     assert [fault in one for one in faults] == ([] if fault is None else [True])
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(SOAK_S + ROUND_DEADLINE_S)
-def test_locks_and_watches_keep_their_promises(tmp_path, record_property):
+def test_locks_and_watches_keep_their_guarantees(tmp_path, record_property):
     seed, tally, end_s = draw_seed(), Counter(), time.monotonic() + SOAK_S
     labels = [seed] if "." in seed else (f"{seed}.{number}" for number in itertools.count())
     for label in labels:

@@ -1,4 +1,4 @@
-"""Members' directories that do not recover to one state are found, and those that show none."""
+"""The check finds directories that recover to different states, or cannot reach the entry."""
 
 from pathlib import Path
 
@@ -14,7 +14,7 @@ from tests.tree import writes
 from tests.tree.rows import rows
 
 NAMES = ("m1", "m2", "m3")
-#: The only entry of each directory: the founder.
+#: The only entry in each directory, which adds the first member.
 LAST = 1
 
 
@@ -36,17 +36,19 @@ def save_another_state(directory: Path) -> None:
         start.storage.snapshot_saved(meta)
 
 
-def test_equal_directories_are_no_fault(directories: dict[str, Path]) -> None:
+def test_equal_directories_pass(directories: dict[str, Path]) -> None:
     assert find_faults(directories, LAST) == []
 
 
-def test_another_state_at_the_same_entry_is_found(directories: dict[str, Path]) -> None:
+def test_a_different_state_at_the_same_entry_is_found(directories: dict[str, Path]) -> None:
     save_another_state(directories["m2"])
     (fault,) = find_faults(directories, LAST)
     assert fault.startswith("digests differ after entry 1: ")
 
 
-def test_an_entry_that_all_lack_alike_is_a_fault_of_each(directories: dict[str, Path]) -> None:
+def test_an_entry_that_all_directories_lack_is_reported_for_each(
+    directories: dict[str, Path],
+) -> None:
     assert find_faults(directories, LAST + 1) == [
         f"{name}: entry 2 is outside 0 to 1" for name in directories
     ]

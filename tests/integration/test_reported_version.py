@@ -73,7 +73,7 @@ def test_a_mixed_cluster_agrees_on_the_version_of_the_released_member(tmp_path: 
         new.options += ("--max-learners=2",)
         modest.options += (AS_3_5,)
         old.sources = released
-        for member in (new, modest):  # or they found the cluster at a level that `old` lacks
+        for member in (new, modest):  # or they bootstrap the cluster at a level that `old` lacks
             member.constants["etcdpy.cluster.apply.level_upgrade.FOUNDERS_WAIT_S"] = 3600
         leader = start(cluster).leader()
         with Player(leader.client_url) as player:  # only the leader proposes a cluster version

@@ -1,6 +1,7 @@
-"""What signals do to a member, a proxy and a gateway, ready or not, as process 1 and not: as etcd.
+"""Members, proxies and gateways handle signals like etcd, also before they are ready or as PID
+1.
 
-Each signal by itself: tests/base/system/test_signals.py.
+tests/base/system/test_signals.py covers the individual signals.
 """
 
 import fcntl
@@ -19,33 +20,33 @@ from tests.harness.process import Kind, Member, wait_until
 pytest_plugins = ("tests.harness.plugin",)
 
 DEADLINE_S = 30.0
-#: How a Go program ends as process 1, which no signal can end.
+#: The exit code of a Go program as PID 1, which cannot be ended by a signal's default action.
 GO_CODE = 2
 WITHOUT_EFFECT = ("SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGIO", "SIGPWR")
 
 
 class Program(Member):
-    """One that may be process 1; a member, unless its kind says otherwise."""
+    """A program that may run as PID 1. It is a member unless a subclass changes that."""
 
-    is_first = False
+    is_pid_one = False
 
     def arguments(self) -> list[str]:
-        command = self.words()
-        return as_pid_one(command) if self.is_first else command
+        command = self.program_command()
+        return as_pid_one(command) if self.is_pid_one else command
 
-    def words(self) -> list[str]:
+    def program_command(self) -> list[str]:
         return super().arguments()
 
     @property
     def pid(self) -> int:
-        return host_pid_of_init(super().pid) if self.is_first else super().pid
+        return host_pid_of_init(super().pid) if self.is_pid_one else super().pid
 
     def await_start(self) -> None:
-        """Wait until it does what it does before it is ready."""
+        """Wait until the program has reached the state in which it is signalled."""
         wait_until(lambda: is_open(self.peer_port), DEADLINE_S, "the port for peers")
 
 
-class Alone(Program):
+class MemberWithoutQuorum(Program):
     """A member that waits for a majority."""
 
     @property
@@ -54,10 +55,10 @@ class Alone(Program):
         return ",".join((super().initial_cluster, *others))
 
 
-class Asking(Program):
-    """A proxy that asks a discovery service which does not answer."""
+class DiscoveringProxy(Program):
+    """A proxy that waits for an unresponsive discovery service."""
 
-    def words(self) -> list[str]:
+    def program_command(self) -> list[str]:
         self._service = socket.create_server(("127.0.0.1", 0))
         self._service.settimeout(DEADLINE_S)
         token = f"http://127.0.0.1:{self._service.getsockname()[1]}/token"
@@ -73,14 +74,14 @@ class Asking(Program):
         self._service.close()
 
 
-class Locked(Program):
-    """A member whose data directory another process has."""
+class LockedOutMember(Program):
+    """A member whose data directory is locked by another process."""
 
-    def words(self) -> list[str]:
+    def program_command(self) -> list[str]:
         self.data_dir.mkdir(mode=0o700)
         self._lock = (self.data_dir / LOCK_NAME).open("wb")
         fcntl.flock(self._lock, fcntl.LOCK_EX)
-        return super().words()
+        return super().program_command()
 
     def kill(self) -> None:
         super().kill()
@@ -90,7 +91,7 @@ class Locked(Program):
 class Gateway(Program):
     """A gateway that serves."""
 
-    def words(self) -> list[str]:
+    def program_command(self) -> list[str]:
         own: Sequence[str] = [word for word in self.kind.command() if word != "--enable-v2"]
         flags = [f"--listen-addr=127.0.0.1:{self.client_port}", f"--endpoints={self.peer_url}"]
         return [*own, "gateway", "start", *flags]
@@ -104,28 +105,28 @@ def is_open(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-@pytest.mark.parametrize("is_first", [False, True], ids=["", "as process 1"])
-@pytest.mark.parametrize("make", [Alone, Asking, Gateway])
-def test_a_request_to_end_is_heard_where_nothing_has_to_be_stopped(
-    kind: Kind, make: type[Program], is_first: bool, tmp_path: Path
+@pytest.mark.parametrize("is_pid_one", [False, True], ids=["", "as process 1"])
+@pytest.mark.parametrize("make", [MemberWithoutQuorum, DiscoveringProxy, Gateway])
+def test_a_stop_signal_works_when_there_is_nothing_to_shut_down(
+    kind: Kind, make: type[Program], is_pid_one: bool, tmp_path: Path
 ) -> None:
     with make(kind, tmp_path) as program:
-        program.is_first = is_first
+        program.is_pid_one = is_pid_one
         program.launch()
         program.await_start()
-        assert program.stop() == (GO_CODE if is_first else -signal.SIGTERM)
+        assert program.stop() == (GO_CODE if is_pid_one else -signal.SIGTERM)
         assert "Traceback" not in program.log_text()
 
 
-def test_a_member_that_is_process_1_stops_and_ends_with_0(kind: Kind, tmp_path: Path) -> None:
+def test_a_member_that_is_pid_1_stops_with_exit_code_0(kind: Kind, tmp_path: Path) -> None:
     with Program(kind, tmp_path) as program:
-        program.is_first = True
+        program.is_pid_one = True
         program.start()
         assert program.stop() == 0
         assert "received terminated signal, shutting down" in program.log_text()
 
 
-def test_a_member_lives_through_what_rotates_logs(kind: Kind, tmp_path: Path) -> None:
+def test_a_member_survives_the_signals_of_log_rotation(kind: Kind, tmp_path: Path) -> None:
     with Program(kind, tmp_path) as program:
         program.start()
         for name in WITHOUT_EFFECT:
@@ -133,13 +134,13 @@ def test_a_member_lives_through_what_rotates_logs(kind: Kind, tmp_path: Path) ->
         assert program.request("PUT", "/v2/keys/a", {"value": "1"}).status == 201
 
 
-@pytest.mark.parametrize("is_first", [False, True], ids=["", "as process 1"])
-def test_a_request_to_end_is_heard_while_the_directory_is_locked(
-    is_first: bool, tmp_path: Path
+@pytest.mark.parametrize("is_pid_one", [False, True], ids=["", "as process 1"])
+def test_a_stop_signal_works_while_the_directory_is_locked(
+    is_pid_one: bool, tmp_path: Path
 ) -> None:
-    with Locked(Kind.ETCDPY, tmp_path) as program:
-        program.is_first = is_first
+    with LockedOutMember(Kind.ETCDPY, tmp_path) as program:
+        program.is_pid_one = is_pid_one
         program.launch()
         program.await_start()
-        assert program.stop() == (GO_CODE if is_first else -signal.SIGTERM)
+        assert program.stop() == (GO_CODE if is_pid_one else -signal.SIGTERM)
         assert "starting member" not in program.log_text()

@@ -1,4 +1,4 @@
-"""Clusters over TLS: certificates that change under load, and those that members make themselves.
+"""TLS clusters whose certificates are rotated under load, or generated automatically.
 
 Source: spec/v2/tls.md sections 4 and 5.
 """
@@ -14,7 +14,7 @@ from tests.harness.secure import UNANSWERED, Files, SecureCluster, SecureMember
 
 
 class Writer(threading.Thread):
-    """Writes to one member over and over, each time on a connection of its own."""
+    """Writes to one member repeatedly, each time on a new connection."""
 
     def __init__(self, member: SecureMember) -> None:
         super().__init__(daemon=True)
@@ -29,8 +29,8 @@ class Writer(threading.Thread):
                 with self._member.connect() as connection:
                     for _ in range(5):
                         path = f"/v2/keys/{self._member.name}"
-                        answer = connection.request("PUT", path, {"value": str(self.done)})
-                        assert answer.status in (200, 201), answer
+                        response = connection.request("PUT", path, {"value": str(self.done)})
+                        assert response.status in (200, 201), response
                         self.done += 1
             except (*UNANSWERED, AssertionError) as error:
                 self.failures.append(repr(error))
@@ -45,7 +45,7 @@ def test_certificates_and_authority_are_renewed_under_load_without_one_failed_re
 ) -> None:
     files = Files.make(tmp_path / "files")
     options = [*files.flags(), *files.flags("peer-")]
-    # The tests' client keeps its certificate; it trusts whoever it meets.
+    # The test client keeps its certificate, and trusts any server.
     trusted = client_context(None, files.client)
     with SecureCluster(Kind.ETCDPY, tmp_path, 3, *options, tls=trusted).start() as cluster:
         writers = [Writer(member) for member in cluster.members]
@@ -62,23 +62,23 @@ def test_certificates_and_authority_are_renewed_under_load_without_one_failed_re
         for writer in writers:
             writer.finish()
         assert [writer.failures for writer in writers] == [[], [], []]
-        # A member that comes back shows the new certificate, and is shown new ones.
+        # A restarted member presents its new certificate, and accepts those of its peers.
         cluster.members[0].kill()
         cluster.members[0].start()
         assert cluster.members[1].request("PUT", "/v2/keys/end", {"value": "1"}).status == 201
         cluster.wait_agreed("/end", "1")
 
 
-def test_members_make_their_own_certificates(tmp_path: Path) -> None:
+def test_members_generate_their_own_certificates(tmp_path: Path) -> None:
     options = ["--auto-tls", "--peer-auto-tls"]
-    anybody = client_context(None)
-    with SecureCluster(Kind.ETCDPY, tmp_path, 3, *options, tls=anybody).start() as cluster:
+    unverified = client_context(None)
+    with SecureCluster(Kind.ETCDPY, tmp_path, 3, *options, tls=unverified).start() as cluster:
         assert cluster.members[0].request("PUT", "/v2/keys/a", {"value": "1"}).status == 201
         cluster.wait_agreed("/a", "1")
 
 
 @pytest.mark.parametrize("scheme", ["unix", "unixs"])
-def test_members_meet_on_unix_sockets(tmp_path: Path, scheme: str) -> None:
+def test_members_connect_over_unix_sockets(tmp_path: Path, scheme: str) -> None:
     files = Files.make(tmp_path / "files")
     cluster = SecureCluster(
         Kind.ETCDPY, tmp_path, 3, *files.flags(), *files.flags("peer-"), tls=files.context()

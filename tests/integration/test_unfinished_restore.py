@@ -26,14 +26,16 @@ def test_a_member_starts_only_with_all_restored_keys(tmp_path: Path) -> None:
     through_a_file(session, backup)
     wal_dir = ("--wal-dir", str(tmp_path / "log"))
     with Member(Kind.ETCDPY, tmp_path, *wal_dir) as member:
-        words = [
+        arguments = [
             *("snapshot", "restore", str(backup), "--skip-hash-check", *wal_dir),
             *("--name", member.name, "--data-dir", str(member.data_dir)),
             *("--initial-advertise-peer-urls", member.peer_url),
             *("--initial-cluster", member.initial_cluster),
         ]
         # As with `ulimit -f`: the log fits, the snapshot does not.
-        limited = tied_to_parent([*Kind.ETCDPY.command(), *words], Limits(file_size_bytes=500_000))
+        limited = tied_to_parent(
+            [*Kind.ETCDPY.command(), *arguments], Limits(file_size_bytes=500_000)
+        )
         failed = subprocess.run(
             limited, env=member.environment(), capture_output=True, text=True, check=False
         )
@@ -41,12 +43,12 @@ def test_a_member_starts_only_with_all_restored_keys(tmp_path: Path) -> None:
         with pytest.raises(ServerError, match=r"(?s)exited with 1.*run the restore again"):
             member.start()
 
-        code, _, errors = here.run(words, {}, b"", str(tmp_path), etcdutl.main)
+        code, _, errors = here.run(arguments, {}, b"", str(tmp_path), etcdutl.main)
         assert code == 0, errors
         with Player(member.start().client_url) as player:
             assert len(keys_of(player).kvs) == KEY_COUNT
         member.kill()
-        code, _, errors = here.run(words, {}, b"", str(tmp_path), etcdutl.main)
+        code, _, errors = here.run(arguments, {}, b"", str(tmp_path), etcdutl.main)
         assert (code, b"not empty" in errors) == (1, True)
 
         (snapshot,) = (member.data_dir / "member/snapshots").iterdir()

@@ -1,4 +1,4 @@
-"""A member goes on whatever becomes of its log, and who reads that again knows what is missing."""
+"""A member keeps serving when its log is not read, and the log later reports the dropped lines."""
 
 import os
 import re
@@ -19,7 +19,7 @@ pytest_plugins = ("tests.harness.plugin",)
 
 #: One request makes a line of this length at the level `debug`.
 PATH_LENGTH = 50_000
-#: More than a pipe and the member keep.
+#: Enough lines to overflow both the pipe and the member's buffer.
 REQUEST_COUNT = log_writer.WAITING_BYTES_MAX * 3 // 2 // PATH_LENGTH
 
 
@@ -43,7 +43,7 @@ class PipedMember(Member):
             os.close(writer)
 
     def log_text(self) -> str:
-        """Read the log until the member has ended."""
+        """Read the log until the member exits."""
         data = bytearray()
         while piece := os.read(self.log_reader, 1 << 20):
             data += piece
@@ -52,7 +52,7 @@ class PipedMember(Member):
 
 @pytest.fixture
 def member(tmp_path: Path) -> Iterator[PipedMember]:
-    """A member that logs each request and has had more of them than its log has room for."""
+    """A member that logs each request, and whose log buffer has overflowed."""
     with PipedMember(Kind.ETCDPY, tmp_path, "--log-level", "debug") as one:
         one.start()
         with one.connect() as connection:
@@ -62,7 +62,7 @@ def member(tmp_path: Path) -> Iterator[PipedMember]:
     os.close(one.log_reader)
 
 
-def test_a_log_that_nobody_reads_holds_nobody(member: PipedMember) -> None:
+def test_an_unread_log_does_not_block_the_member(member: PipedMember) -> None:
     with member.connect(deadline_s=5.0) as connection:
         assert connection.request("GET", "/health").json() == {"health": "true", "reason": ""}
         assert connection.request("PUT", "/v2/keys/a", {"value": "b"}).status == 201
@@ -72,31 +72,31 @@ def test_a_log_that_nobody_reads_holds_nobody(member: PipedMember) -> None:
     assert time.monotonic() - began_s < EXIT_DEADLINE_S / 2
 
 
-def test_who_reads_the_log_again_sees_what_is_missing_and_all_that_follows(
+def test_the_log_reports_dropped_lines_and_continues_once_it_is_read(
     member: PipedMember,
 ) -> None:
     member.send_signal(signal.SIGTERM)
     lines = member.log_text().splitlines()
     assert member.wait_exit() == -signal.SIGTERM
     (gap,) = (at for at, line in enumerate(lines) if "dropped here" in line)
-    told = re.search(
+    reported = re.search(
         r" W \| log: (\d+) lines were dropped here: the output was not read in time$", lines[gap]
     )
-    assert told is not None
+    assert reported is not None
     before, after = _numbers(lines[:gap]), _numbers(lines[gap:])
     assert before == list(range(len(before)))
     assert after == list(range(REQUEST_COUNT - len(after), REQUEST_COUNT))
-    assert int(told[1]) >= REQUEST_COUNT - len(before) - len(after) > 0
+    assert int(reported[1]) >= REQUEST_COUNT - len(before) - len(after) > 0
     assert "received terminated signal, shutting down..." in "".join(lines[-3:])
 
 
 def _numbers(lines: list[str]) -> list[int]:
-    """Return the numbers of the requests that lines are about."""
+    """Return the request numbers in these log lines."""
     found = (re.search(r"\[GET\] /0*(\d+) remote:", line) for line in lines)
     return [int(match[1]) for match in found if match is not None]
 
 
-def test_a_traceback_comes_last_and_whole(tmp_path: Path) -> None:
+def test_a_traceback_is_written_last_and_completely(tmp_path: Path) -> None:
     program = """
 from etcdpy import cli
 from etcdpy.server.member import member_process

@@ -1,6 +1,6 @@
-"""A cluster of the last release before v3 becomes one of today's, member by member, under load.
+"""A rolling upgrade under load, from the last release without v3 to the current one.
 
-Until every member is of today's program one can go back; from then on the old one is refused.
+Members can be downgraded until all have been upgraded. After that, the old release is rejected.
 """
 
 import shutil
@@ -18,7 +18,7 @@ from tests.harness.compaction import write_past_snapshot, write_until_compacted
 from tests.harness.process import ROOT, Kind, Member, wait_until
 from tests.harness.releases import V2_ONLY, unpack_release
 from tests.integration import recovered
-from tests.integration.campaign import Clients, Round, header, rest
+from tests.integration.campaign import Clients, Round, header, wait_until_idle
 from tests.integration.upgrades import (
     DEADLINE_S,
     OPTIONS,
@@ -33,7 +33,7 @@ from tests.integration.upgrades import (
 )
 from tests.integration.v3_sessions import NOT_CAPABLE
 
-#: A start takes most of a second of a processor, and here they come one after the other.
+#: Each start takes most of a second of CPU time, and these tests make many in sequence.
 pytestmark = pytest.mark.timeout(400)
 
 RAISED = f"raised the level of the cluster from 1 to {LATEST}"
@@ -47,7 +47,7 @@ def old() -> Path:
     return unpack_release(V2_ONLY)
 
 
-def test_one_by_one_and_back_under_load(tmp_path: Path, old: Path) -> None:
+def test_a_rolling_upgrade_and_downgrade_under_load(tmp_path: Path, old: Path) -> None:
     with Clients() as clients, make_cluster(tmp_path, old) as cluster:
         load = Round(cluster.start(), PLAN, clients)
         load.begin()
@@ -58,43 +58,43 @@ def test_one_by_one_and_back_under_load(tmp_path: Path, old: Path) -> None:
         last.stop()
         copy = shutil.copytree(last.data_dir, tmp_path / "double" / "data")
         assert formats(cluster) == {V2}
-        assert ask_v3(first) == ask_v3(second) == NOT_CAPABLE
+        assert v3_status(first) == v3_status(second) == NOT_CAPABLE
         restart_with(ROOT, last)
         wait_for_logs(RAISED, cluster.members)
         assert formats(cluster) == {LATEST}
-        check_refused_by_members(last, copy, old)
+        check_rejected_by_members(last, copy, old)
         wait_until(partial(has_enough_history, clients), DEADLINE_S, "clients of both APIs go on")
         load.end()
-        check_refused_by_directory(last, old)
+        check_rejected_by_directory(last, old)
 
 
-def ask_v3(member: Member) -> Status:
-    """Return how a member's v3 API ends a request."""
+def v3_status(member: Member) -> Status:
+    """Return the result of a v3 request to the member."""
     with BlockingClient([member.client_url]) as client:
         request = rpc.PutRequest(key=b"foo", value=b"bar").SerializeToString()
         return client.call("/etcdserverpb.KV/Put", request, timeout_s=DEADLINE_S).status
 
 
-def check_refused_by_members(member: ClusterMember, copy: Path, old: Path) -> None:
-    """Start a double of `member` that knows nothing of the new level: nobody has to do with it."""
+def check_rejected_by_members(member: ClusterMember, copy: Path, old: Path) -> None:
+    """Start a copy of `member` that lacks the new level, and check that its peers reject it."""
     with ClusterMember(member.kind, copy.parent, *OPTIONS, name=member.name) as double:
         double.data_dir, double.sources, double.peers = copy, old, member.peers
         double.launch()
         wait_until(lambda: TOO_OLD in double.log_text(), DEADLINE_S, "the old member is refused")
 
 
-def check_refused_by_directory(member: ClusterMember, old: Path) -> None:
-    """Start the old program where a new one has been."""
+def check_rejected_by_directory(member: ClusterMember, old: Path) -> None:
+    """Start the old release on a data directory that the new one has used."""
     member.sources = old
     member.launch()
     assert member.wait_exit() == 1
     assert f"unknown format version {LATEST}: this program reads version 1" in member.log_text()
 
 
-def test_members_that_lag_are_caught_up_by_another_release(tmp_path: Path, old: Path) -> None:
+def test_a_lagging_member_gets_a_snapshot_from_another_release(tmp_path: Path, old: Path) -> None:
     with make_cluster(tmp_path, old) as cluster:
         first, second, third = cluster.start().members
-        # An old leader and a new follower.  A log that was read at a start begins at the snapshot.
+        # An old leader and a new follower. After a restart, the log begins at the snapshot.
         first.stop()
         write_past_snapshot(second)
         wait_for_logs("saved snapshot at index", [second, third])
@@ -114,21 +114,21 @@ def test_members_that_lag_are_caught_up_by_another_release(tmp_path: Path, old: 
         wait_for_logs(RAISED, cluster.members)
         write_until_compacted(
             [first, second]
-        )  # what was kept for the one that has just been caught up
+        )  # the log that was retained for the member that has just caught up
         third.stop()
         write_until_compacted([first, second])
         catch_up(third, ROOT)
 
-        rest(cluster)
+        wait_until_idle(cluster)
         applied = max(header(member, "x-raft-index") for member in cluster.members)
         for member in cluster.members:
             member.kill()
         assert recovered.find_faults({m.name: m.data_dir for m in cluster.members}, applied) == []
 
 
-def test_a_new_member_alone_serves_v3_when_it_says_that_it_is_ready(tmp_path: Path) -> None:
+def test_a_new_single_member_serves_v3_when_it_reports_ready(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         member.launch()
         wait_until(lambda: READY in member.log_text(), DEADLINE_S, "ready")
-        assert ask_v3(member).is_ok
+        assert v3_status(member).is_ok
         assert RAISED in member.log_text().partition(READY)[0]

@@ -1,8 +1,9 @@
-"""Watches on a follower: through a leader change, and through a snapshot that skips the log.
+"""Watches on a follower, across a leader change and across the installation of a snapshot.
 
-A leader keeps a tail of entries for who lags, and a history of 1000 events for watches.  So a
-follower gets a snapshot whose history has all that it missed, if most of what it missed changed
-nothing; and one that has not, if there were more changes.
+A leader retains a tail of log entries for lagging followers, and the last 1000 events for watches.
+If most of the missed entries changed nothing, the snapshot's history has every missed event. With
+more changes, it does not.
+
 Source: spec/v2/watch.md sections 4 and 5; docs/architecture.md.
 """
 
@@ -33,7 +34,7 @@ from tests.integration.lagging import (
 
 OPTIONS = ("--snapshot-count", "200", *SHORT_TAIL)
 HISTORY_COUNT = 1000
-#: Entries after which nothing that a follower misses is in the leader's log any more.
+#: After this many entries, the leader's log no longer has any that the follower missed.
 PAST_THE_TAIL = TAIL_COUNT + 600
 PAST_THE_HISTORY = HISTORY_COUNT + 600
 
@@ -46,8 +47,8 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         yield three.start()
 
 
-class Watching(threading.Thread):
-    """A client that reads one watch, from the moment that the member has it, until it ends."""
+class WatchReader(threading.Thread):
+    """A thread that reads one watch, from its registration until it ends."""
 
     def __init__(self, member: ClusterMember, path: str, parameters: str) -> None:
         super().__init__(daemon=True)
@@ -70,7 +71,7 @@ class Watching(threading.Thread):
             self.is_cut = True
 
     def _read_line(self) -> bytes:
-        """Return the next line, nothing at the end.  `readline` takes a cut for an end."""
+        """Return the next line, or b"" at the end. `readline` would mistake a cut for the end."""
         line = b""
         while not line.endswith(b"\n") and (byte := self._answer.read(1)):
             line += byte
@@ -85,18 +86,18 @@ class Watching(threading.Thread):
         assert not self.is_alive()
 
     def until(self, value: str) -> None:
-        """Wait until an event with this value has come."""
+        """Wait until an event with this value has arrived."""
         wait_until(lambda: value in self.values, DEADLINE_S, f"an event of {value}")
 
 
-def is_taken(member: ClusterMember, key: str) -> bool:
-    """Write, and tell whether that was acknowledged soon: what was lost is refused much later."""
-    answer = member.try_request("PUT", f"/v2/keys{key}", {"value": PROBE}, deadline_s=1.0)
-    return answer is not None and answer.status in (200, 201)
+def is_acknowledged(member: ClusterMember, key: str) -> bool:
+    """Write, and return whether that was acknowledged soon. A lost write fails much later."""
+    response = member.try_request("PUT", f"/v2/keys{key}", {"value": PROBE}, deadline_s=1.0)
+    return response is not None and response.status in (200, 201)
 
 
 def heal_by_snapshot(cluster: Cluster, follower: ClusterMember) -> None:
-    """Bring a follower back, which gets there by a snapshot."""
+    """Heal the links, and wait until the follower has caught up from a snapshot."""
     assert cluster.links is not None
     before = follower.log_text().count(INSTALLED)
     cluster.links.heal()
@@ -106,17 +107,19 @@ def heal_by_snapshot(cluster: Cluster, follower: ClusterMember) -> None:
         raise ServerError(f"{error}\n{cluster.log_tail()}") from None
 
 
-def test_watches_live_through_a_change_of_leader(cluster: Cluster) -> None:
+def test_watches_survive_a_leader_change(cluster: Cluster) -> None:
     first = cluster.leader()
     follower, other = cluster.followers()
-    stream = Watching(follower, "/w", "stream=true&recursive=true")
-    poll = Watching(follower, "/poll", "")
+    stream = WatchReader(follower, "/w", "stream=true&recursive=true")
+    poll = WatchReader(follower, "/poll", "")
     written = [f"before {number}" for number in range(20)]
     for value in written:
         put(follower, "/w/a", value)
     first.kill()
-    for member in (follower, other):  # what was on its way to the dead leader is lost
-        wait_until(partial(is_taken, member, "/w/probe"), DEADLINE_S, "a write after the election")
+    for member in (follower, other):  # requests in flight to the killed leader are lost
+        wait_until(
+            partial(is_acknowledged, member, "/w/probe"), DEADLINE_S, "a write after the election"
+        )
     after = [f"after {number}" for number in range(20)]
     for member, value in zip([follower, other] * 10, after, strict=True):
         put(member, "/w/b", value)
@@ -129,11 +132,11 @@ def test_watches_live_through_a_change_of_leader(cluster: Cluster) -> None:
     assert indexes == sorted(set(indexes))
 
 
-def test_watches_are_told_what_a_snapshots_history_has(cluster: Cluster) -> None:
+def test_watches_receive_the_events_in_a_snapshots_history(cluster: Cluster) -> None:
     leader, follower = cut_off(cluster)
-    stream = Watching(follower, "/w", "stream=true&recursive=true")
-    poll = Watching(follower, "/w/3", "")
-    silent = Watching(follower, "/silent", "")
+    stream = WatchReader(follower, "/w", "stream=true&recursive=true")
+    poll = WatchReader(follower, "/w/3", "")
+    silent = WatchReader(follower, "/silent", "")
     values = [str(number) for number in range(50)]
     for value in values:
         put(leader, f"/w/{value}", value)
@@ -141,7 +144,7 @@ def test_watches_are_told_what_a_snapshots_history_has(cluster: Cluster) -> None
     heal_by_snapshot(cluster, follower)
     stream.until(values[-1])
     poll.until_ended()
-    put(leader, "/w/later", "later")  # they are as alive as ever
+    put(leader, "/w/later", "later")  # the watches still work
     put(leader, "/silent", "heard")
     stream.until("later")
     silent.until_ended()
@@ -153,19 +156,19 @@ def test_watches_are_told_what_a_snapshots_history_has(cluster: Cluster) -> None
 def test_watches_are_cut_when_a_snapshots_history_begins_later(cluster: Cluster) -> None:
     leader, follower = cut_off(cluster)
     index = put(leader, "/w/0", "missed") - 1
-    stream = Watching(follower, "/w", "stream=true&recursive=true")
-    poll = Watching(follower, "/silent", f"waitIndex={index + 1}")
-    patient = Watching(follower, "/silent", f"waitIndex={index + 2 * PAST_THE_HISTORY}")
+    stream = WatchReader(follower, "/w", "stream=true&recursive=true")
+    poll = WatchReader(follower, "/silent", f"waitIndex={index + 1}")
+    patient = WatchReader(follower, "/silent", f"waitIndex={index + 2 * PAST_THE_HISTORY}")
     write_many(leader, "/v2/keys/filler", PAST_THE_HISTORY, 200, 201)
     heal_by_snapshot(cluster, follower)
     for watching in (stream, poll):
         watching.until_ended()
         assert (watching.events, watching.is_cut) == ([], True)
     for parameters in (f"waitIndex={index + 1}", f"waitIndex={index + 1}&stream=true"):
-        answer = follower.request("GET", f"/v2/keys/w?wait=true&recursive=true&{parameters}")
-        assert (answer.status, answer.json()["errorCode"]) == (400, 401)
-        oldest = answer.index - HISTORY_COUNT + 1
-        assert answer.json()["cause"].endswith(f"[{oldest}/{index + 1}]")
+        response = follower.request("GET", f"/v2/keys/w?wait=true&recursive=true&{parameters}")
+        assert (response.status, response.json()["errorCode"]) == (400, 401)
+        oldest = response.index - HISTORY_COUNT + 1
+        assert response.json()["cause"].endswith(f"[{oldest}/{index + 1}]")
     assert patient.is_alive()  # it has missed nothing
     assert follower.request("GET", "/v2/keys/w/0").json()["node"]["value"] == "missed"
 
@@ -176,7 +179,7 @@ def test_a_follower_killed_while_it_receives_a_snapshot_comes_back(cluster: Clus
     for number in range(64):
         put(leader, f"/big/{number}", "x" * 40_000)
     write_many(leader, "/v2/keys/filler", PAST_THE_TAIL, 200, 201)
-    slow = Rule(bytes_s=200_000)  # ten seconds and more for the snapshot
+    slow = Rule(bytes_s=200_000)  # the snapshot takes at least ten seconds
     others = [member.name for member in cluster.members if member is not follower]
     cluster.links.heal()
     cluster.links.set_rules({(name, follower.name): slow for name in others})

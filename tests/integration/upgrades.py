@@ -14,13 +14,13 @@ from tests.integration.nemesis import INSTALLED
 
 DEADLINE_S = 30.0
 OPTIONS = (*FAST, "--snapshot-count", str(SNAPSHOT_COUNT))
-#: What of its log a leader of today's program keeps for who lags; the old one always keeps 5000.
+#: The log tail that a current leader retains for lagging members. The old release retains 5000.
 SHORT_TAIL = ("--experimental-snapshot-catchup-entries", "5")
 PLAN = Plan("upgrade", 3, OPTIONS, SNAPSHOT_COUNT, sessions=2, strikes=())
 
 
 def make_cluster(directory: Path, sources: Path) -> Cluster:
-    """Return a cluster of that program, not started."""
+    """Return a cluster of the release in `sources`, not started."""
     cluster = Cluster(Kind.ETCDPY, directory, PLAN.size, *OPTIONS, links=True)
     for member in cluster.members:
         member.sources = sources
@@ -28,7 +28,7 @@ def make_cluster(directory: Path, sources: Path) -> Cluster:
 
 
 def restart_with(sources: Path, *members: ClusterMember) -> None:
-    """Have members run another program, one after the other."""
+    """Restart members one at a time with the release in `sources`."""
     for member in members:
         if member.is_running:
             member.stop()
@@ -37,15 +37,15 @@ def restart_with(sources: Path, *members: ClusterMember) -> None:
         member.wait_ready()
 
 
-def wait_for_logs(words: str, members: Sequence[ClusterMember]) -> None:
-    """Wait until the logs of all these members have said that since they were started."""
+def wait_for_logs(text: str, members: Sequence[ClusterMember]) -> None:
+    """Wait until each of these members has logged `text` since its last start."""
     for member in members:
-        wait_until(partial(has_logged, member, words), DEADLINE_S, f"{member.name}: {words}")
+        wait_until(partial(has_logged, member, text), DEADLINE_S, f"{member.name}: {text}")
 
 
-def has_logged(member: ClusterMember, words: str) -> bool:
-    """Tell whether its log has these words since it was last started."""
-    return words in member.log_text()
+def has_logged(member: ClusterMember, text: str) -> bool:
+    """Return whether the member has logged `text` since its last start."""
+    return text in member.log_text()
 
 
 def formats(cluster: Cluster) -> set[int]:
@@ -55,7 +55,7 @@ def formats(cluster: Cluster) -> set[int]:
 
 
 def has_enough_history(clients: Clients) -> bool:
-    """Tell whether there is enough to be judged."""
+    """Return whether the clients have recorded enough for a meaningful check."""
     return (
         clients.record.outcomes["acknowledged"] > 100
         and clients.revisions.outcomes["v3 acknowledged"] > 10
@@ -64,6 +64,6 @@ def has_enough_history(clients: Clients) -> bool:
 
 
 def catch_up(member: ClusterMember, sources: Path) -> None:
-    """Start a member that lags, with that program: it is sent a snapshot."""
+    """Start a lagging member with the release in `sources`, so that it is sent a snapshot."""
     restart_with(sources, member)
     wait_for_logs(INSTALLED, [member])

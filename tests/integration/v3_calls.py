@@ -1,6 +1,6 @@
-"""The calls of v3 that `revisions` knows, as messages, and what their answers show.
+"""Converts the calls of `revisions` to v3 requests, and the responses to observations.
 
-A change has its client told what was there before, so that each answer shows two revisions.
+Each write requests the previous value, so its response covers two revisions.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -9,17 +9,20 @@ from google.protobuf.message import Message
 
 from etcdpy.pb import kv_pb2
 from etcdpy.pb import rpc_pb2 as rpc
-from tests.integration.revisions import HALVES, Ask, Call, History, Sight, Version
+from tests.integration.revisions import HALVES, Call, History, Observation, RequestKind, Version
 
 
 def request_of(call: Call) -> tuple[str, bytes]:
-    """Return a method's path and the message for it."""
+    """Return the method's path and the request message for a call."""
     name, request = _REQUESTS[call.ask](call)
     return f"/etcdserverpb.KV/{name}", request.SerializeToString()
 
 
 def _range(call: Call) -> tuple[str, Message]:
-    is_local, revision = call.ask is Ask.LOCAL, call.at if call.ask is Ask.PAST else 0
+    is_local, revision = (
+        call.ask is RequestKind.LOCAL,
+        call.at if call.ask is RequestKind.PAST else 0,
+    )
     return "Range", rpc.RangeRequest(key=call.key, serializable=is_local, revision=revision)
 
 
@@ -46,45 +49,48 @@ def _pair(call: Call) -> tuple[str, Message]:
     return "Txn", rpc.TxnRequest(success=puts)
 
 
-_REQUESTS: Mapping[Ask, Callable[[Call], tuple[str, Message]]] = {
-    Ask.PUT: lambda call: ("Put", _put_request(call)),
-    Ask.SWAP: _swap,
-    Ask.PAIR: _pair,
-    Ask.DELETE: lambda call: ("DeleteRange", rpc.DeleteRangeRequest(key=call.key, prev_kv=True)),
-    Ask.GET: _range,
-    Ask.LIST: _list,
-    Ask.PAST: _range,
-    Ask.LOCAL: _range,
-    Ask.COMPACT: lambda call: ("Compact", rpc.CompactionRequest(revision=call.at)),
+_REQUESTS: Mapping[RequestKind, Callable[[Call], tuple[str, Message]]] = {
+    RequestKind.PUT: lambda call: ("Put", _put_request(call)),
+    RequestKind.SWAP: _swap,
+    RequestKind.PAIR: _pair,
+    RequestKind.DELETE: lambda call: (
+        "DeleteRange",
+        rpc.DeleteRangeRequest(key=call.key, prev_kv=True),
+    ),
+    RequestKind.GET: _range,
+    RequestKind.LIST: _list,
+    RequestKind.PAST: _range,
+    RequestKind.LOCAL: _range,
+    RequestKind.COMPACT: lambda call: ("Compact", rpc.CompactionRequest(revision=call.at)),
 }
 
 
-def note_answer(history: History, call: Call, data: bytes) -> None:
-    """Have `history` know what the answer to `call` says.
+def record_response(history: History, call: Call, data: bytes) -> None:
+    """Record the response to `call` in `history`.
 
-    Raises: DecodeError for what is no message, ValueError for what can't be said to this.
+    Raises: DecodeError for a malformed response, ValueError for one that is invalid for the call.
     """
-    if call.ask is Ask.COMPACT:
-        history.answer(call, rpc.CompactionResponse.FromString(data).header.revision, ())
-    elif call.ask is Ask.PUT:
+    if call.ask is RequestKind.COMPACT:
+        history.record_response(call, rpc.CompactionResponse.FromString(data).header.revision, ())
+    elif call.ask is RequestKind.PUT:
         put = rpc.PutResponse.FromString(data)
         _note_put(history, call, put.header.revision, put)
-    elif call.ask is Ask.SWAP:
+    elif call.ask is RequestKind.SWAP:
         done = rpc.TxnResponse.FromString(data)
         (response,) = done.responses
         if done.succeeded:
             _note_put(history, call, done.header.revision, response.response_put)
         else:
             _note_range(history, call, done.header.revision, response.response_range.kvs)
-    elif call.ask is Ask.PAIR:
+    elif call.ask is RequestKind.PAIR:
         assert call.value is not None
         both = rpc.TxnResponse.FromString(data)
         first, second = (response.response_put for response in both.responses)
         revision = both.header.revision
-        sights = _put_sights(call.key, call.value, revision, first)
-        sights += _put_sights(call.other, call.value.replace(*HALVES), revision, second)
-        history.answer(call, revision, sights, has_changed=True)
-    elif call.ask is Ask.DELETE:
+        observations = _put_observations(call.key, call.value, revision, first)
+        observations += _put_observations(call.other, call.value.replace(*HALVES), revision, second)
+        history.record_response(call, revision, observations, has_changed=True)
+    elif call.ask is RequestKind.DELETE:
         _note_deletion(history, call, rpc.DeleteRangeResponse.FromString(data))
     else:
         found = rpc.RangeResponse.FromString(data)
@@ -93,41 +99,45 @@ def note_answer(history: History, call: Call, data: bytes) -> None:
 
 def _note_put(history: History, call: Call, revision: int, put: rpc.PutResponse) -> None:
     assert call.value is not None
-    sights = _put_sights(call.key, call.value, revision, put)
-    before = sights[0].found
-    if call.ask is Ask.SWAP and (before.modified if before else 0) != call.at:
+    observations = _put_observations(call.key, call.value, revision, put)
+    before = observations[0].found
+    if call.ask is RequestKind.SWAP and (before.modified if before else 0) != call.at:
         raise ValueError(f"replaced {before}")
-    history.answer(call, revision, sights, has_changed=True)
+    history.record_response(call, revision, observations, has_changed=True)
 
 
-def _put_sights(key: bytes, value: bytes, revision: int, put: rpc.PutResponse) -> list[Sight]:
-    """Return what was there before a put, and what is there after it."""
+def _put_observations(
+    key: bytes, value: bytes, revision: int, put: rpc.PutResponse
+) -> list[Observation]:
+    """Return the key's state before and after a put."""
     before = version_of(put.prev_kv) if put.HasField("prev_kv") else None
     created, changes = (before.created, before.changes) if before else (revision, 0)
     left = Version(value, revision, created, changes + 1)
-    return [Sight(key, revision - 1, before), Sight(key, revision, left)]
+    return [Observation(key, revision - 1, before), Observation(key, revision, left)]
 
 
 def _note_deletion(history: History, call: Call, done: rpc.DeleteRangeResponse) -> None:
     revision = done.header.revision
-    sights = [Sight(call.key, revision, None)]
+    observations = [Observation(call.key, revision, None)]
     if len(done.prev_kvs) != done.deleted:
         raise ValueError(f"{done.deleted} deleted")
-    sights += [Sight(kv.key, revision - 1, version_of(kv)) for kv in done.prev_kvs]
-    history.answer(call, revision, sights, has_changed=done.deleted > 0)
+    observations += [Observation(kv.key, revision - 1, version_of(kv)) for kv in done.prev_kvs]
+    history.record_response(call, revision, observations, has_changed=done.deleted > 0)
 
 
 def _note_range(
     history: History, call: Call, revision: int, found: Iterable[kv_pb2.KeyValue]
 ) -> None:
     versions = {kv.key: version_of(kv) for kv in found}
-    keys = history.keys_below(call.key) if call.ask is Ask.LIST else [call.key]
+    keys = history.keys_below(call.key) if call.ask is RequestKind.LIST else [call.key]
     if not versions.keys() <= set(keys):
         raise ValueError("keys that nobody has set or asked for")
-    at = call.at if call.ask is Ask.PAST else revision
-    history.answer(call, revision, [Sight(key, at, versions.get(key)) for key in keys])
+    at = call.at if call.ask is RequestKind.PAST else revision
+    history.record_response(
+        call, revision, [Observation(key, at, versions.get(key)) for key in keys]
+    )
 
 
 def version_of(kv: kv_pb2.KeyValue) -> Version:
-    """Return what a message shows of a key."""
+    """Convert a key-value message to a `Version`."""
     return Version(kv.value, kv.mod_revision, kv.create_revision, kv.version)

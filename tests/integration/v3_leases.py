@@ -1,7 +1,7 @@
-"""Clients that hold keys by leases under faults: who renews in time keeps its key.
+"""The lease clients of a fault campaign: a key must exist while its lease is renewed in time.
 
-Each key has a lease of its own and no other end than that.  What a member has acknowledged counts
-from when it was asked.
+Each key has its own lease, and is deleted only with it. An acknowledged TTL counts from the moment
+at which the request was sent.
 """
 
 import random
@@ -13,21 +13,21 @@ from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.client_connection import Status
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient
-from tests.integration.revisions import Ask, History
+from tests.integration.revisions import History, RequestKind
 from tests.integration.sessions import Targets
-from tests.integration.v3_calls import note_answer
+from tests.integration.v3_calls import record_response
 from tests.integration.v3_sessions import UNKNOWN, is_refused
 
 FOLDER = b"l/"
-#: The least that members with the default timers grant is 2 s.
+#: With the default timers, the minimum TTL is 2 s.
 TTL_S = 1
-PATIENCE_S = 3.0
+TIMEOUT_S = 3.0
 GONE = Status(Code.NOT_FOUND, "etcdserver: requested lease not found")
 RENEWALS_MAX = 4
 
 
 class LeaseSession(threading.Thread):
-    """One client that has one lease after the other."""
+    """A client that holds one lease after another."""
 
     def __init__(
         self, name: str, history: History, targets: Targets, ending: threading.Event, seed: str
@@ -46,15 +46,15 @@ class LeaseSession(threading.Thread):
                 self._hold(client)
 
     def _hold(self, client: BlockingClient) -> None:
-        """Have a lease with a key, renew it some times, and leave it or revoke it."""
+        """Grant a lease with a key, renew it a few times, and revoke it or let it expire."""
         self._count += 1
         name, lease_id = f"{self.name}.{self._count}".encode(), self._random.getrandbits(62)
-        key, asked_s = FOLDER + name, time.monotonic()
+        key, requested_s = FOLDER + name, time.monotonic()
         data = self._call(client, "LeaseGrant", rpc.LeaseGrantRequest(TTL=TTL_S, ID=lease_id))
         if data is None:
             return
         ttl_s = rpc.LeaseGrantResponse.FromString(data).TTL
-        self._history.hold(key, asked_s + ttl_s)
+        self._history.hold(key, requested_s + ttl_s)
         if not self._put(client, key, name, lease_id):
             return
         for _ in range(self._random.randrange(RENEWALS_MAX)):
@@ -67,36 +67,36 @@ class LeaseSession(threading.Thread):
             self._call(client, "LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease_id))
 
     def _put(self, client: BlockingClient, key: bytes, value: bytes, lease_id: int) -> bool:
-        call = self._history.call(Ask.PUT, key, value)
+        call = self._history.call(RequestKind.PUT, key, value)
         put = rpc.PutRequest(key=key, value=value, lease=lease_id, prev_kv=True)
         message = put.SerializeToString()
-        answer = client.call("/etcdserverpb.KV/Put", message, timeout_s=PATIENCE_S)
-        if answer.status.is_ok:
-            note_answer(self._history, call, answer.message)
+        response = client.call("/etcdserverpb.KV/Put", message, timeout_s=TIMEOUT_S)
+        if response.status.is_ok:
+            record_response(self._history, call, response.message)
             return True
-        if answer.status == GONE:
-            self._blame_early_end(key)
-        if answer.status in (GONE, *self._history.rejections) or is_refused(answer.status):
+        if response.status == GONE:
+            self._report_early_expiry(key)
+        if response.status in (GONE, *self._history.rejections) or is_refused(response.status):
             self._history.withdraw(call)
-        elif answer.status.code in UNKNOWN:
+        elif response.status.code in UNKNOWN:
             self._history.lose()
         else:
-            self._history.blame(f"a put of {key!r} was answered with {answer.status}")
+            self._history.add_fault(f"a put of {key!r} was answered with {response.status}")
         return False
 
     def _renew(self, client: BlockingClient, key: bytes, lease_id: int) -> bool:
-        """Ask for more time; return whether there is."""
-        stream = client.open("/etcdserverpb.Lease/LeaseKeepAlive", timeout_s=PATIENCE_S)
-        asked_s = time.monotonic()
+        """Renew the lease; return whether it is still alive."""
+        stream = client.open("/etcdserverpb.Lease/LeaseKeepAlive", timeout_s=TIMEOUT_S)
+        requested_s = time.monotonic()
         stream.send(rpc.LeaseKeepAliveRequest(ID=lease_id).SerializeToString(), is_last=True)
         message = stream.receive()
         if message is None:
             return False
         ttl_s = rpc.LeaseKeepAliveResponse.FromString(message).TTL
         if ttl_s > 0:
-            self._history.hold(key, asked_s + ttl_s)
+            self._history.hold(key, requested_s + ttl_s)
         else:
-            self._blame_early_end(key)
+            self._report_early_expiry(key)
         while stream.receive() is not None:
             pass
         return ttl_s > 0
@@ -104,27 +104,27 @@ class LeaseSession(threading.Thread):
     def _call(
         self, client: BlockingClient, name: str, request: rpc.LeaseGrantRequest
     ) -> bytes | None:
-        """Make a call of Lease; None where it brings nothing, which has to have a good reason."""
+        """Call the Lease service. Return None after an error, which must be an expected one."""
         path = f"/etcdserverpb.Lease/{name}"
-        answer = client.call(path, request.SerializeToString(), timeout_s=PATIENCE_S)
-        status = answer.status
+        response = client.call(path, request.SerializeToString(), timeout_s=TIMEOUT_S)
+        status = response.status
         if status.is_ok:
-            return answer.message
+            return response.message
         is_rejected = is_refused(status) or status in (GONE, *self._history.rejections)
         if not (status.code in UNKNOWN or is_rejected):
-            self._history.blame(f"{name} was answered with {status}")
+            self._history.add_fault(f"{name} was answered with {status}")
         return None
 
-    def _blame_early_end(self, key: bytes) -> None:
+    def _report_early_expiry(self, key: bytes) -> None:
         left_s = self._history.held_until_s[key] - time.monotonic()
         if left_s > 0:
-            self._history.blame(f"the lease of {key!r} is gone {left_s:.3f} s early")
+            self._history.add_fault(f"the lease of {key!r} is gone {left_s:.3f} s early")
 
 
 def start_lease_sessions(
     history: History, targets: Targets, ending: threading.Event, count: int, seed: str
 ) -> Sequence[LeaseSession]:
-    """Start clients whose choices follow from `seed`, and whose keys are unique for one."""
+    """Start clients whose choices follow from `seed`. Their keys are unique to that seed."""
     names = [f"{seed}.l{i}" for i in range(count)]
     sessions = [LeaseSession(name, history, targets, ending, name) for name in names]
     for session in sessions:
@@ -133,9 +133,9 @@ def start_lease_sessions(
 
 
 def count_held(url: str) -> int:
-    """Return how many keys there are that hang on leases, -1 if that was not answered."""
+    """Return the number of keys with leases, or -1 if the request fails."""
     request = rpc.RangeRequest(key=FOLDER, range_end=FOLDER[:-1] + b"0", count_only=True)
     with BlockingClient([url]) as client:
         message = request.SerializeToString()
-        answer = client.call("/etcdserverpb.KV/Range", message, timeout_s=PATIENCE_S)
-    return rpc.RangeResponse.FromString(answer.message).count if answer.status.is_ok else -1
+        response = client.call("/etcdserverpb.KV/Range", message, timeout_s=TIMEOUT_S)
+    return rpc.RangeResponse.FromString(response.message).count if response.status.is_ok else -1

@@ -1,7 +1,7 @@
-"""Clients of v3 under faults: each asks any member anything, and a history has it all.
+"""The v3 clients of a fault campaign, which send random requests and record the results.
 
-They survive errors and time-outs, as clients should.  Only an answer that the API does not have for
-such a request is a fault at once.
+They tolerate errors and timeouts. Only a response that the API does not allow for the request is an
+immediate violation.
 """
 
 import random
@@ -14,36 +14,36 @@ from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.client_connection import Status
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import ServerError
-from tests.integration.revisions import HALVES, Ask, Call, History
+from tests.integration.revisions import HALVES, Call, History, RequestKind
 from tests.integration.sessions import PATIENCE_S, PAUSE_S, Target, Targets
-from tests.integration.v3_calls import note_answer, request_of
+from tests.integration.v3_calls import record_response, request_of
 from tests.sizes.draws import NO_PADDING, Padding
 
 FOLDER = b"k/"
-#: Few keys at a time, so that clients meet on them, and not for long, so that a deletion of which
-#: nobody knows leaves few in doubt.
+#: Few keys are in use at a time, so that clients collide. They change often, so that a deletion
+#: with an unknown outcome affects few of them.
 KEYS_AT_A_TIME = 4
 CALLS_MAX = 300
-#: How far back clients look, and what compactions leave.
+#: How many revisions back clients read, and how many compactions retain.
 LOOK_BACK = 20
 KEPT_REVISIONS = 100
 
 WEIGHTS = {
-    Ask.PUT: 5.0,
-    Ask.SWAP: 3.0,
-    Ask.PAIR: 1.0,
-    Ask.DELETE: 1.0,
-    Ask.GET: 4.0,
-    Ask.LIST: 2.0,
-    Ask.PAST: 1.0,
-    Ask.LOCAL: 3.0,
-    Ask.COMPACT: 0.1,
+    RequestKind.PUT: 5.0,
+    RequestKind.SWAP: 3.0,
+    RequestKind.PAIR: 1.0,
+    RequestKind.DELETE: 1.0,
+    RequestKind.GET: 4.0,
+    RequestKind.LIST: 2.0,
+    RequestKind.PAST: 1.0,
+    RequestKind.LOCAL: 3.0,
+    RequestKind.COMPACT: 0.1,
 }
-#: After these nobody knows what became of a request.
+#: These statuses leave the outcome of a request unknown.
 UNKNOWN = frozenset({Code.CANCELED, Code.DEADLINE_EXCEEDED, Code.UNAVAILABLE})
-#: How etcd says the same where its own patience has ended first.
+#: The same, when etcd's own timeout expires first.
 OUT_OF_TIME = Status(Code.UNKNOWN, "context deadline exceeded")
-#: After these nothing was done.
+#: These errors mean that the request had no effect.
 NOT_SENT = 'connection error: desc = "transport: Error while dialing'
 NOT_CAPABLE = Status(Code.UNAVAILABLE, "etcdserver: not capable")
 TOO_MANY = Status(Code.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
@@ -77,7 +77,7 @@ class KeysSession(threading.Thread):
         self._count = 0
         self._target = Target("", "")
         self._client: BlockingClient | None = None
-        self._patience_s = 0.0
+        self._timeout_s = 0.0
 
     def run(self) -> None:
         try:
@@ -85,73 +85,75 @@ class KeysSession(threading.Thread):
                 client = self._choose_member()
                 call = self._draw_call()
                 if not self._send(client, call):
-                    self._leave()
+                    self._disconnect()
         finally:
-            self._leave()
+            self._disconnect()
 
     def _choose_member(self) -> BlockingClient:
         if self._client is None or self._random.random() < 0.1:
-            self._leave()
+            self._disconnect()
             self._target = self._random.choice(self._targets())
-            (self._patience_s,) = self._random.choices(list(PATIENCE_S), list(PATIENCE_S.values()))
+            (self._timeout_s,) = self._random.choices(list(PATIENCE_S), list(PATIENCE_S.values()))
             self._client = BlockingClient([self._target.url])
         return self._client
 
-    def _leave(self) -> None:
+    def _disconnect(self) -> None:
         if self._client is not None:
             self._client.close()
             self._client = None
 
     def _draw_call(self) -> Call:
-        """Note what is asked next."""
+        """Choose and record the next call."""
         history, source = self._history, self._random
         (ask,) = source.choices(list(WEIGHTS), weights=list(WEIGHTS.values()))
         folder = FOLDER + b"%d/" % (len(history.calls) // CALLS_MAX)
-        key = folder if ask is Ask.LIST else folder + b"%d" % source.randrange(KEYS_AT_A_TIME)
+        key = (
+            folder if ask is RequestKind.LIST else folder + b"%d" % source.randrange(KEYS_AT_A_TIME)
+        )
         value, at, other = None, 0, b""
-        if ask in (Ask.PUT, Ask.SWAP, Ask.PAIR):
+        if ask in (RequestKind.PUT, RequestKind.SWAP, RequestKind.PAIR):
             self._count += 1
             value = f"{self.name}.{self._count}".encode()
             value = self._padding.apply(source, value)
-        if ask is Ask.PAIR:
+        if ask is RequestKind.PAIR:
             assert value is not None
             value += HALVES[0]
             other = folder + b"%d" % ((int(key.removeprefix(folder)) + 1) % KEYS_AT_A_TIME)
-        if ask is Ask.SWAP:
+        if ask is RequestKind.SWAP:
             at = history.changed_at(key)
-        elif ask in (Ask.PAST, Ask.COMPACT):
-            back = KEPT_REVISIONS if ask is Ask.COMPACT else source.randrange(LOOK_BACK)
+        elif ask in (RequestKind.PAST, RequestKind.COMPACT):
+            back = KEPT_REVISIONS if ask is RequestKind.COMPACT else source.randrange(LOOK_BACK)
             at = max(1, history.revision - back)
-        member = self._target.name if ask is Ask.LOCAL else ""
+        member = self._target.name if ask is RequestKind.LOCAL else ""
         return history.call(ask, key, value, at, member=member, other=other)
 
     def _request_of(self, call: Call) -> tuple[str, bytes]:
         return request_of(call)
 
-    def _note_answer(self, call: Call, data: bytes) -> None:
-        note_answer(self._history, call, data)
+    def _record_response(self, call: Call, data: bytes) -> None:
+        record_response(self._history, call, data)
 
     def _send(self, client: BlockingClient, call: Call) -> bool:
-        """Make a call and note what comes of it; return whether the client may stay there."""
-        answer = client.call(*self._request_of(call), timeout_s=self._patience_s)
-        status = answer.status
+        """Make a call and record its outcome; return whether to keep using this member."""
+        response = client.call(*self._request_of(call), timeout_s=self._timeout_s)
+        status = response.status
         if status.is_ok:
             try:
-                self._note_answer(call, answer.message)
+                self._record_response(call, response.message)
             except (ValueError, DecodeError) as error:
-                self._history.blame(f"{self._target} answered {call}: {error}")
+                self._history.add_fault(f"{self._target} answered {call}: {error}")
             return True
         if status in (*self.rejections, *self._history.rejections) or is_refused(status):
             self._history.withdraw(call)
         elif status.code in UNKNOWN or status == OUT_OF_TIME:
             self._history.lose()
         else:
-            self._history.blame(f"{self._target} answered {call} with {status}")
+            self._history.add_fault(f"{self._target} answered {call} with {status}")
         return False
 
 
 def is_refused(status: Status) -> bool:
-    """Tell whether nothing was done, for a reason that passes."""
+    """Return whether the request was rejected without effect, for a temporary reason."""
     return status in (NOT_CAPABLE, TOO_MANY) or status.text.startswith(NOT_SENT)
 
 
@@ -165,7 +167,7 @@ def start_keys_sessions(
     pause_s: float = PAUSE_S,
     padding: Padding = NO_PADDING,
 ) -> Sequence[KeysSession]:
-    """Start clients whose choices follow from `seed`, and whose values are unique for one."""
+    """Start clients whose choices follow from `seed`. Their values are unique to that seed."""
     names = [f"{seed}.v{i}" for i in range(count)]
     sessions = [
         KeysSession(name, history, targets, ending, name, pause_s=pause_s, padding=padding)
@@ -177,22 +179,22 @@ def start_keys_sessions(
 
 
 def write_end(history: History, url: str) -> int:
-    """Write after all that happened; return the revision of it.  Raises: ServerError."""
-    call = history.call(Ask.PUT, FOLDER + b"end", b"end")
+    """Make a final write, and return its revision. Raises: ServerError."""
+    call = history.call(RequestKind.PUT, FOLDER + b"end", b"end")
     with BlockingClient([url]) as client:
-        answer = client.call(*request_of(call), timeout_s=30.0)
-    if not answer.status.is_ok:
-        raise ServerError(f"{url} answered the last write with {answer.status}")
-    note_answer(history, call, answer.message)
+        response = client.call(*request_of(call), timeout_s=30.0)
+    if not response.status.is_ok:
+        raise ServerError(f"{url} answered the last write with {response.status}")
+    record_response(history, call, response.message)
     return call.revision
 
 
 def read_all(history: History, url: str) -> None:
-    """Note what there is at the end: a read of every key, after all that happened."""
-    call = history.call(Ask.LIST, FOLDER)
+    """Record a final read of every key."""
+    call = history.call(RequestKind.LIST, FOLDER)
     with BlockingClient([url]) as client:
-        answer = client.call(*request_of(call), timeout_s=30.0)
-    if answer.status.is_ok:
-        note_answer(history, call, answer.message)
+        response = client.call(*request_of(call), timeout_s=30.0)
+    if response.status.is_ok:
+        record_response(history, call, response.message)
     else:
-        history.blame(f"{url} answered the last read with {answer.status}")
+        history.add_fault(f"{url} answered the last read with {response.status}")

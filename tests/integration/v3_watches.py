@@ -1,7 +1,6 @@
-"""Clients that watch v3's keys under faults: they resume as clients should, and keep all they hear.
+"""The v3 watchers of a fault campaign, which record every event that they receive.
 
-Each goes from member to member, and asks there for what follows the last revision that it has heard
-of.
+Each moves from member to member, and resumes after the last revision that it received.
 """
 
 import random
@@ -15,28 +14,28 @@ from etcdpy.http.grpc.client_connection import TIMED_OUT
 from etcdpy.pb import kv_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.harness.blocking_client import BlockingClient, BlockingStream
-from tests.integration.revisions import Event, History, Version, Watched
+from tests.integration.revisions import Event, History, Version, WatchLog
 from tests.integration.sessions import Target, Targets
 from tests.integration.v3_calls import version_of
 from tests.integration.v3_sessions import UNKNOWN, is_refused
 
 PATH = "/etcdserverpb.Watch/Watch"
-#: How long a client stays at a member, and how often.
+#: How long a client stays with one member, and the weights of those durations.
 STAYS_S = {1.0: 3, 4.0: 3, 15.0: 1}
 RETRY_S = 0.05
 
 
 class KeysWatch(threading.Thread):
-    """One client that watches everything, from the first moment that a member lets it."""
+    """A client that watches all keys, from the moment that a member accepts the watch."""
 
     def __init__(self, name: str, history: History, targets: Targets, seed: str) -> None:
         super().__init__(name=name, daemon=True)
         self.ending = threading.Event()
-        self.told = Watched(name)
+        self.log = WatchLog(name)
         self._history = history
         self._targets = targets
         self._random = random.Random(seed)
-        history.watches.append(self.told)
+        history.watches.append(self.log)
 
     def run(self) -> None:
         while not self.ending.wait(RETRY_S * self._random.random()):
@@ -45,48 +44,48 @@ class KeysWatch(threading.Thread):
             with BlockingClient([target.url]) as client:
                 self._listen(target, client.open(PATH, timeout_s=stay_s))
 
-    def has_heard(self, revision: int) -> bool:
-        """Tell whether it was told of everything up to `revision`."""
-        return self.told.expected > revision
+    def has_received(self, revision: int) -> bool:
+        """Return whether the watch has received everything up to `revision`."""
+        return self.log.expected > revision
 
     def _listen(self, target: Target, stream: BlockingStream) -> None:
-        """Take what one member tells, until it ends or there is a reason to leave."""
+        """Receive events from one member until the stream ends or it is time to move."""
         everything = rpc.WatchCreateRequest(
-            key=b"\0", range_end=b"\0", prev_kv=True, start_revision=self.told.expected
+            key=b"\0", range_end=b"\0", prev_kv=True, start_revision=self.log.expected
         )
         stream.send(rpc.WatchRequest(create_request=everything).SerializeToString())
         while not self.ending.is_set() and (message := stream.receive()) is not None:
             if self.ending.is_set():
-                return  # the history does not know what is written after the end
+                return  # the history does not have the writes after the final one
             try:
-                if not self._take(rpc.WatchResponse.FromString(message)):
+                if not self._record_response(rpc.WatchResponse.FromString(message)):
                     return
             except DecodeError as error:
-                self._history.blame(f"{self.name} was told by {target}: {error}")
+                self._history.add_fault(f"{self.name} was told by {target}: {error}")
         status = stream.status or TIMED_OUT
         is_usual = status.code in UNKNOWN or is_refused(status)
         if (
             not is_usual and status.text != TIMED_OUT.text
         ):  # for which etcd 3.4 has a code of its own
-            self._history.blame(f"{self.name} was refused by {target}: {status}")
+            self._history.add_fault(f"{self.name} was refused by {target}: {status}")
 
-    def _take(self, response: rpc.WatchResponse) -> bool:
-        """Keep what a response says; return whether more comes."""
-        told = self.told
+    def _record_response(self, response: rpc.WatchResponse) -> bool:
+        """Record a response; return whether the stream continues."""
+        log = self.log
         if response.compact_revision:
-            told.gaps.append((told.expected, response.compact_revision))
-            told.expected = max(told.expected, response.compact_revision)
-        if response.created and not told.expected:
-            told.began = told.expected = response.header.revision + 1
+            log.gaps.append((log.expected, response.compact_revision))
+            log.expected = max(log.expected, response.compact_revision)
+        if response.created and not log.expected:
+            log.began = log.expected = response.header.revision + 1
         if response.canceled:
             return False
         for event in response.events:
             revision = event.kv.mod_revision
-            if revision < told.expected:
-                self._history.blame(f"{self.name} was told of {revision} after {told.expected}")
-            told.events.append(self._parse(event))
-        if response.events:  # all of a revision comes at once
-            told.expected = response.events[-1].kv.mod_revision + 1
+            if revision < log.expected:
+                self._history.add_fault(f"{self.name} was told of {revision} after {log.expected}")
+            log.events.append(self._parse(event))
+        if response.events:  # the events of a revision arrive together
+            log.expected = response.events[-1].kv.mod_revision + 1
         return True
 
     def _parse(self, event: kv_pb2.Event) -> Event:

@@ -1,9 +1,9 @@
-"""Watching clients of a cluster under faults: they resume as clients should, and keep all they see.
+"""The v2 watchers of a fault campaign, which resume after errors and record every event.
 
-A stream that finds its first event in the history gives that one and no more, and one that is too
-slow is dropped in silence, as in etcd.  So who wants a stream polls until it is told of something
-that happened while it waited, and gives a stream up after a while without events; it goes on from
-the first index that it has not seen.
+As in etcd, a stream that finds its first event in the history delivers only that event, and a slow
+stream is silently dropped. A streaming client therefore polls until it receives a live event, and
+abandons a stream that stays idle. It resumes at the first index that it has not seen.
+
 Source: spec/v2/watch.md sections 3, 4 and 6.
 """
 
@@ -16,31 +16,31 @@ from dataclasses import dataclass
 from typing import Any
 
 from tests.harness.client import Connection, HttpResponse, NotSentError
-from tests.integration.record import Record
 from tests.integration.sessions import Target, Targets
+from tests.integration.v2_record import Record
 
-#: How long a watch may be silent before the client asks again.
+#: How long a watch may be idle before the client reconnects.
 IDLE_S = 3.0
 RETRY_S = 0.05
-#: The index steps that every member's history reaches back.
+#: The number of events that every member's history retains.
 HISTORY_COUNT = 1000
 REMOVALS = ("delete", "compareAndDelete", "expire")
 
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One event as any member tells it; indexes are those of the node."""
+    """An event, which is the same on every member. The indexes are those of the node."""
 
     index: int
     created: int
     action: str
     key: str
     value: str | None
-    replaced: int  # modifiedIndex of what was there, 0 if nothing was
+    replaced: int  # modifiedIndex of the previous node, or 0
 
 
 def parse_event(body: dict[str, Any]) -> Event:
-    """Return the event that an object of the API is.  Raises: KeyError if it is none."""
+    """Parse an event of the API. Raises: KeyError if the object is not an event."""
     node, before = body["node"], body.get("prevNode", {})
     return Event(
         node["modifiedIndex"],
@@ -53,10 +53,10 @@ def parse_event(body: dict[str, Any]) -> Event:
 
 
 class Watch(threading.Thread):
-    """One client that watches a path, from the first moment that a member has it registered.
+    """A client that watches a path, from the moment that a member has registered it.
 
-    `seen` holds what it was told, `gaps` the [low, high) ranges that a 401 excused; `expected` is
-    the first index that it has not seen, 0 until it was registered once.
+    `seen` holds the received events, and `gaps` the [low, high) ranges that error 401 reported as
+    cleared. `expected` is the first index not yet seen, or 0 before the first registration.
     """
 
     def __init__(
@@ -96,15 +96,15 @@ class Watch(threading.Thread):
                     pass
 
     def matches(self, key: str) -> bool:
-        """Tell whether an event at `key` is for this watch."""
+        """Return whether an event at `key` is for this watch."""
         return key == self.path or (self.is_recursive and key.startswith(self.path + "/"))
 
     def has_seen(self, index: int) -> bool:
-        """Tell whether it was told of everything up to `index`."""
+        """Return whether the watch has received everything up to `index`."""
         return self.expected > index
 
     def _watch_once(self, target: Target, connection: Connection) -> bool:
-        """Ask once and take what comes; tell whether the connection can be used again."""
+        """Send one watch request and read its events; return whether the connection is reusable."""
         query = ["wait=true"]
         if self.is_recursive:
             query.append("recursive=true")
@@ -118,23 +118,23 @@ class Watch(threading.Thread):
         if response.status in self._record.rejections:
             return False
         if response.status != 200:
-            self._take_refusal(target, HttpResponse(response.status, {}, response.read()))
+            self._handle_error(target, HttpResponse(response.status, {}, response.read()))
             return True
         if not self.expected:
             self.began = self.expected = start + 1
         if not streams:
-            return self._take_one(response, start)
+            return self._record_single(response, start)
         while (event := self._read_event(response)) is not None:
-            self._see(event)
+            self._record_event(event)
             if event.index <= start or self.ending.is_set():
                 break
         return False
 
-    def _take_one(self, response: http.client.HTTPResponse, start: int) -> bool:
+    def _record_single(self, response: http.client.HTTPResponse, start: int) -> bool:
         event = self._read_event(response)
         if event is None:
             return False
-        self._see(event)
+        self._record_event(event)
         self._is_behind = event.index <= start
         return not response.read()
 
@@ -145,27 +145,27 @@ class Watch(threading.Thread):
             return None
         return parse_event(json.loads(line))
 
-    def _see(self, event: Event) -> None:
+    def _record_event(self, event: Event) -> None:
         is_repeat = bool(self.seen) and self.seen[-1] == event
         if is_repeat and self.is_stream and event.action in REMOVALS:
-            return  # the API's own oddity: a removal comes twice to a stream at that very key
+            return  # a quirk of the API: a stream on exactly this key gets a deletion twice
         if not self.matches(event.key):
-            self._record.blame(f"{self} was told of {event}, which is not its matter")
+            self._record.add_fault(f"{self} was told of {event}, which is not its matter")
         if event.index < self.expected:
-            self._record.blame(f"{self} was told of {event}, it had asked for {self.expected}")
+            self._record.add_fault(f"{self} was told of {event}, it had asked for {self.expected}")
             return
         self.seen.append(event)
         self.expected = event.index + 1
 
-    def _take_refusal(self, target: Target, answer: HttpResponse) -> None:
+    def _handle_error(self, target: Target, answer: HttpResponse) -> None:
         body = answer.json()
         if answer.status != 400 or body.get("errorCode") != 401:
-            self._record.blame(f"{self} was refused by {target}: {answer}")
+            self._record.add_fault(f"{self} was refused by {target}: {answer}")
             self.ending.wait(1)
             return
         index = int(body["index"])
         if index - self.expected < HISTORY_COUNT:
-            self._record.blame(f"{self} at {self.expected} was refused by {target}: {body}")
+            self._record.add_fault(f"{self} at {self.expected} was refused by {target}: {body}")
         self.gaps.append((self.expected, index + 1))
         self.expected = index + 1
 
@@ -175,7 +175,7 @@ class Watch(threading.Thread):
 
 
 def start_watches(record: Record, targets: Targets, names: Sequence[str], seed: str) -> list[Watch]:
-    """Start watches that go from member to member, and one stream that stays at each of `names`."""
+    """Start watches that move between members, and one stream pinned to each of `names`."""
     watches = [
         Watch(
             f"w{i}",
@@ -208,10 +208,10 @@ def start_watches(record: Record, targets: Targets, names: Sequence[str], seed: 
 
 
 def _only(targets: Targets, name: str) -> Targets:
-    """Return the one member's address; anybody's once it has left the cluster."""
+    """Return a function that gives this member's address, or all once it has been removed."""
 
     def chosen() -> Sequence[Target]:
-        everybody = targets()
-        return [target for target in everybody if target.name == name] or everybody
+        all_targets = targets()
+        return [target for target in all_targets if target.name == name] or all_targets
 
     return chosen

@@ -15,7 +15,7 @@ from etcdpy.store.dir_marks import mark_incomplete
 from etcdpy.store.files import OsFiles
 from tests.cli.salvage.checking import Contents, salvage
 from tests.cli.salvage.workload import Original
-from tests.integration.stored import unpack
+from tests.integration.archives import unpack
 
 
 @pytest.fixture

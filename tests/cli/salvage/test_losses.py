@@ -13,8 +13,8 @@ from etcdpy.store.read_only_files import ReadOnlyFiles
 from etcdpy.store.record import decode_segment_header
 from tests.cli.salvage.checking import Contents, Outcome, salvage
 from tests.cli.salvage.workload import Original, create_scripted, flip_in, large, split_log
+from tests.integration.archives import unpack
 from tests.integration.storage.damage import flip
-from tests.integration.stored import unpack
 
 
 @pytest.fixture(scope="module")

@@ -23,8 +23,8 @@ from etcdpy.store.wal import Limits
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.verify.checking import fill, flip, verify
 from tests.harness.process import Kind, Member, wait_until
+from tests.integration.archives import unpack
 from tests.integration.storage.members import set_file_bytes
-from tests.integration.stored import unpack
 
 pytestmark = LEAVES_SOCKETS
 

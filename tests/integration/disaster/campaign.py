@@ -20,8 +20,8 @@ from tests.integration.disaster.history import History
 from tests.integration.disaster.ledger import Ledger, password_of
 from tests.integration.feature_level import wait_for_engine_level
 from tests.integration.nemesis import Fault, Nemesis
-from tests.integration.record import Record
 from tests.integration.storage.members import set_file_bytes
+from tests.integration.v2_record import Record
 
 WRITER_COUNT = 3
 TAIL_COUNT = 10

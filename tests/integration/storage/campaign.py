@@ -20,10 +20,10 @@ from tests.harness.cluster import Cluster
 from tests.harness.loop_disk import LoopDisk, open_or_skip
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, ServerError, wait_until
-from tests.integration import judge, revisions
-from tests.integration.campaign import FAST, TRACEBACK, Broken, first_trace
+from tests.integration import revisions, v2_checker
+from tests.integration.campaign import FAST, TRACEBACK, RoundFailedError, first_trace
 from tests.integration.nemesis import INSTALLED
-from tests.integration.revisions import Ask
+from tests.integration.revisions import RequestKind
 from tests.integration.sessions import Target
 from tests.integration.storage import served
 from tests.integration.storage.clients import (
@@ -161,7 +161,7 @@ class Round:
                     self._compare_hashes()
             last = self._write_last()
             for watch in watches:
-                wait_until(partial(watch.has_heard, last), DEADLINE_S, f"{watch.name} at {last}")
+                wait_until(partial(watch.has_received, last), DEADLINE_S, f"{watch.name} at {last}")
         self._read_back()
         self._judge()
         self._compare_members()
@@ -185,7 +185,7 @@ class Round:
         names = [f"{self._plan.label}.w{number}" for number in range(WATCH_COUNT)]
         watches = [StorageWatch(name, self._history, self._targets, name) for name in names]
         with _running(watches, [watch.ending for watch in watches]):
-            wait_until(lambda: all(w.told.began for w in watches), DEADLINE_S, "v3 is served")
+            wait_until(lambda: all(w.log.began for w in watches), DEADLINE_S, "v3 is served")
             yield watches
 
     @contextmanager
@@ -207,7 +207,7 @@ class Round:
         def has_advanced() -> bool:
             self._nemesis.check_alive()
             if history.faults:
-                raise Broken("\n".join(history.faults[: judge.FAULTS_MAX]))
+                raise RoundFailedError("\n".join(history.faults[: v2_checker.FAULTS_MAX]))
             return history.revision >= wanted
 
         wait_until(has_advanced, DEADLINE_S, "writes are acknowledged")
@@ -226,7 +226,7 @@ class Round:
             raise
         hashes = {(response.compact_revision, response.hash) for response in responses}
         if len(hashes) > len({compacted for compacted, _ in hashes}):
-            raise Broken(f"HashKV differs at revision {revision}: {responses}")
+            raise RoundFailedError(f"HashKV differs at revision {revision}: {responses}")
         self._counts["equal hashes under load"] += len(hashes) == 1
 
     def _write_last(self) -> int:
@@ -234,7 +234,7 @@ class Round:
         history, key, revision = self._history, b"k/last", 0
         history.sent.add((key, served.fingerprint(b"")))
         for member in self._cluster.members:
-            history.call(Ask.PUT, key, b"")
+            history.call(RequestKind.PUT, key, b"")
             put = served.call(member, "KV/Put", rpc.PutRequest(key=key), rpc.PutResponse)
             revision = put.header.revision
         return revision
@@ -242,14 +242,16 @@ class Round:
     def _read_back(self) -> None:
         """Add every member's keys to the history, in which a lost write then stands out."""
         for member in self._cluster.members:
-            call = self._history.call(Ask.LIST, b"k/")
+            call = self._history.call(RequestKind.LIST, b"k/")
             last = served.find_span(member).last
             note_keys(self._history, call, last, dict(served.keys_at(member, last)))
 
     def _judge(self) -> None:
         faults = [*revisions.find_faults(self._history), *self._history.find_invented()]
         if faults:
-            raise Broken(f"{len(faults)} faults:\n" + "\n".join(faults[: judge.FAULTS_MAX]))
+            raise RoundFailedError(
+                f"{len(faults)} faults:\n" + "\n".join(faults[: v2_checker.FAULTS_MAX])
+            )
 
     def _compare_members(self) -> None:
         first, *others = members = self._cluster.members
@@ -268,10 +270,10 @@ class Round:
         for member in self._cluster.members:
             log = member.log_path.read_text(errors="replace")
             if TRACEBACK in log:
-                raise Broken(f"{member.name}: {first_trace(log)}")
+                raise RoundFailedError(f"{member.name}: {first_trace(log)}")
             # Replaying more of the log would hide that a snapshot's files were not synced.
             if skipped := [line for line in log.splitlines() if SKIPPED in line]:
-                raise Broken(f"{member.name}: {skipped[0]}")
+                raise RoundFailedError(f"{member.name}: {skipped[0]}")
             counts["snapshots installed"] += log.count(INSTALLED)
         counts["version files deleted"] = len(self._files - self._list_files())
         counts["MB rewritten"] = int(sum(self._rewritten_bytes.values()) // 1_000_000)

@@ -15,7 +15,7 @@ from etcdpy.http.grpc.client_connection import Status
 from etcdpy.pb import kv_pb2
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.errors import KEY_NOT_FOUND, NO_SPACE
-from tests.integration.revisions import Ask, Call, Event, History, Sight, Version
+from tests.integration.revisions import Call, Event, History, Observation, RequestKind, Version
 from tests.integration.sessions import Targets
 from tests.integration.storage.served import fingerprint, version_of
 from tests.integration.v3_sessions import COMPACTED, KeysSession
@@ -58,7 +58,7 @@ class StorageHistory(History):
 
     def find_invented(self) -> Iterator[str]:
         """Yield the values that were served for a key although no client had sent them."""
-        shown = [(sight.key, sight.found) for call in self.calls for sight in call.sights]
+        shown = [(sight.key, sight.found) for call in self.calls for sight in call.observations]
         for watch in self.watches:
             shown += [(e.key, version) for e in watch.events for version in (e.left, e.before)]
         for key, version in shown:
@@ -120,19 +120,19 @@ class StorageSession(KeysSession):
     def _put(self, key: bytes) -> Call:
         value = self._draw_value(key)
         self._method, self._request = "Put", rpc.PutRequest(key=key, value=value, prev_kv=True)
-        return self._history.call(Ask.PUT, key, fingerprint(value))
+        return self._history.call(RequestKind.PUT, key, fingerprint(value))
 
     def _put_two(self, key: bytes) -> Call:
         other = b"k/%02d/twin" % self._random.randrange(FOLDER_COUNT)
         value = self._draw_value(key, other, size_max=COMPARED_BYTES_MAX)
         puts = [_put_op(key, value), _put_op(other, value)]
         self._method, self._request = "Txn", rpc.TxnRequest(success=[*puts, _range_op(key)])
-        return self._history.call(Ask.PUT, key, fingerprint(value), other=other)
+        return self._history.call(RequestKind.PUT, key, fingerprint(value), other=other)
 
     def _keep_value(self, key: bytes) -> Call:
         self._method = "Put"
         self._request = rpc.PutRequest(key=key, ignore_value=True, prev_kv=True)
-        return self._history.call(Ask.PUT, key)
+        return self._history.call(RequestKind.PUT, key)
 
     def _compare_value(self, key: bytes) -> Call:
         compared = self._history.latest.get(key, b"")[:COMPARED_BYTES_MAX]
@@ -145,27 +145,27 @@ class StorageSession(KeysSession):
         self._request = rpc.TxnRequest(
             compare=[compare], success=[_put_op(key, value)], failure=[_range_op(key)]
         )
-        return self._history.call(Ask.SWAP, key, fingerprint(value))
+        return self._history.call(RequestKind.SWAP, key, fingerprint(value))
 
     def _delete_key(self, key: bytes) -> Call:
         self._method, self._request = "DeleteRange", rpc.DeleteRangeRequest(key=key, prev_kv=True)
-        return self._history.call(Ask.DELETE, key)
+        return self._history.call(RequestKind.DELETE, key)
 
     def _get(self, key: bytes) -> Call:
         self._method, self._request = "Range", rpc.RangeRequest(key=key)
-        return self._history.call(Ask.GET, key)
+        return self._history.call(RequestKind.GET, key)
 
     def _get_past(self, key: bytes) -> Call:
         history = self._history
         at = self._random.randint(max(1, history.compacted), history.revision)
         self._method, self._request = "Range", rpc.RangeRequest(key=key, revision=at)
-        return history.call(Ask.PAST, key, at=at)
+        return history.call(RequestKind.PAST, key, at=at)
 
     def _list(self, key: bytes) -> Call:
         folder = key[:-1]
         self._method = "Range"
         self._request = rpc.RangeRequest(key=folder, range_end=folder + b"\xff")
-        return self._history.call(Ask.LIST, folder)
+        return self._history.call(RequestKind.LIST, folder)
 
     def _compact(self, key: bytes) -> Call:
         history = self._history
@@ -173,34 +173,40 @@ class StorageSession(KeysSession):
         history.compacted = max(history.compacted, at)
         self._method = "Compact"
         self._request = rpc.CompactionRequest(revision=at, physical=self._random.random() < 0.5)
-        return history.call(Ask.COMPACT, key, at=at)
+        return history.call(RequestKind.COMPACT, key, at=at)
 
     # Responses
 
-    def _note_answer(self, call: Call, data: bytes) -> None:
+    def _record_response(self, call: Call, data: bytes) -> None:
         request, history = self._request, self._history
         if isinstance(request, rpc.PutRequest):
             put = rpc.PutResponse.FromString(data)
-            sights = _put_sights(request, put, put.header.revision)
-            history.answer(call, put.header.revision, sights, has_changed=True)
+            observations = _put_observations(request, put, put.header.revision)
+            history.record_response(call, put.header.revision, observations, has_changed=True)
         elif isinstance(request, rpc.TxnRequest):
             done = rpc.TxnResponse.FromString(data)
-            sights = _txn_sights(request, done)
-            history.answer(call, done.header.revision, sights, has_changed=done.succeeded)
+            observations = _txn_observations(request, done)
+            history.record_response(
+                call, done.header.revision, observations, has_changed=done.succeeded
+            )
         elif isinstance(request, rpc.DeleteRangeRequest):
             gone = rpc.DeleteRangeResponse.FromString(data)
             revision = gone.header.revision
             if len(gone.prev_kvs) != gone.deleted:
                 raise ValueError(f"{gone.deleted} deleted, {len(gone.prev_kvs)} returned")
-            sights = [Sight(kv.key, revision - 1, version_of(kv)) for kv in gone.prev_kvs]
-            sights.append(Sight(call.key, revision, None))
-            history.answer(call, revision, sights, has_changed=gone.deleted > 0)
+            observations = [
+                Observation(kv.key, revision - 1, version_of(kv)) for kv in gone.prev_kvs
+            ]
+            observations.append(Observation(call.key, revision, None))
+            history.record_response(call, revision, observations, has_changed=gone.deleted > 0)
         elif isinstance(request, rpc.RangeRequest):
             page = rpc.RangeResponse.FromString(data)
             found = {kv.key: version_of(kv) for kv in page.kvs}
             note_keys(history, call, page.header.revision, found)
         else:
-            history.answer(call, rpc.CompactionResponse.FromString(data).header.revision, ())
+            history.record_response(
+                call, rpc.CompactionResponse.FromString(data).header.revision, ()
+            )
 
 
 def draw_value(source: random.Random, size_max: int = 1 << 20) -> bytes:
@@ -211,9 +217,11 @@ def draw_value(source: random.Random, size_max: int = 1 << 20) -> bytes:
 
 def note_keys(history: History, call: Call, revision: int, found: dict[bytes, Version]) -> None:
     """Record the response to a read, including the keys that it does not contain."""
-    keys = history.keys_below(call.key) if call.ask is Ask.LIST else [call.key]
+    keys = history.keys_below(call.key) if call.ask is RequestKind.LIST else [call.key]
     at = call.at or revision
-    history.answer(call, revision, [Sight(key, at, found.get(key)) for key in {*keys, *found}])
+    history.record_response(
+        call, revision, [Observation(key, at, found.get(key)) for key in {*keys, *found}]
+    )
 
 
 def _put_op(key: bytes, value: bytes) -> rpc.RequestOp:
@@ -224,7 +232,9 @@ def _range_op(key: bytes) -> rpc.RequestOp:
     return rpc.RequestOp(request_range=rpc.RangeRequest(key=key))
 
 
-def _put_sights(request: rpc.PutRequest, put: rpc.PutResponse, revision: int) -> list[Sight]:
+def _put_observations(
+    request: rpc.PutRequest, put: rpc.PutResponse, revision: int
+) -> list[Observation]:
     before = put.prev_kv
     left = kv_pb2.KeyValue(
         value=before.value if request.ignore_value else request.value,
@@ -234,27 +244,29 @@ def _put_sights(request: rpc.PutRequest, put: rpc.PutResponse, revision: int) ->
     )
     replaced = version_of(before) if put.HasField("prev_kv") else None
     return [
-        Sight(request.key, revision - 1, replaced),
-        Sight(request.key, revision, version_of(left)),
+        Observation(request.key, revision - 1, replaced),
+        Observation(request.key, revision, version_of(left)),
     ]
 
 
-def _txn_sights(request: rpc.TxnRequest, done: rpc.TxnResponse) -> list[Sight]:
+def _txn_observations(request: rpc.TxnRequest, done: rpc.TxnResponse) -> list[Observation]:
     """Raises: ValueError if a comparison does not fit the value that the response shows."""
-    revision, sights = done.header.revision, []
+    revision, observations = done.header.revision, []
     operations = request.success if done.succeeded else request.failure
     for operation, response in zip(operations, done.responses, strict=True):
         if operation.HasField("request_put"):
-            sights += _put_sights(operation.request_put, response.response_put, revision)
+            observations += _put_observations(
+                operation.request_put, response.response_put, revision
+            )
         else:
             found = next(map(version_of, response.response_range.kvs), None)
-            sights.append(Sight(operation.request_range.key, revision, found))
+            observations.append(Observation(operation.request_range.key, revision, found))
     for compare in request.compare:
         first = done.responses[0]
         shown = [first.response_put.prev_kv] if done.succeeded else first.response_range.kvs
         if done.succeeded != any(kv.key and _holds(compare, kv.value) for kv in shown):
-            raise ValueError(f"the comparison was {done.succeeded} for {sights[0]}")
-    return sights
+            raise ValueError(f"the comparison was {done.succeeded} for {observations[0]}")
+    return observations
 
 
 def _holds(compare: rpc.Compare, value: bytes) -> bool:
@@ -275,5 +287,5 @@ class StorageWatch(KeysWatch):
         parsed = event_of(event, version_of)
         is_first = parsed.left is not None and parsed.left.changes == 1
         if parsed.before is None and not is_first and parsed.revision > self._history.compacted:
-            self._history.blame(f"{self.name} received {parsed} without prev_kv")
+            self._history.add_fault(f"{self.name} received {parsed} without prev_kv")
         return parsed

@@ -112,7 +112,7 @@ def _events(member: Member, span: Span) -> Iterator[object]:
                 raise _ended("a watch", member, stream)
             for event in response.events:
                 revision = event.kv.mod_revision
-                yield event_of(event, version_of)._replace(heard_s=0.0)
+                yield event_of(event, version_of)._replace(received_s=0.0)
 
 
 def _ended(what: str, member: Member, stream: BlockingStream) -> UnansweredError:

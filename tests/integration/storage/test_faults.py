@@ -13,7 +13,7 @@ import pytest
 
 from tests.harness.process import ServerError
 from tests.harness.soak import SOAK_S, draw_seed, reporting_seed
-from tests.integration.campaign import FAST, Broken
+from tests.integration.campaign import FAST, RoundFailedError
 from tests.integration.storage.campaign import (
     Plan,
     Strike,
@@ -51,7 +51,7 @@ def test_a_short_round_of_storage_faults_loses_nothing(tmp_path: Path) -> None:
 def test_a_round_fails_if_the_members_do_not_sync(tmp_path: Path) -> None:
     strikes = (Strike(Fault.POWER_CUT, Scope.ALL, 0.1, 2.0),)
     plan = Plan("0", (*FAST, "--unsafe-no-fsync"), None, Workload(0.08, 10_000), strikes)
-    with pytest.raises((Broken, ServerError)):
+    with pytest.raises((RoundFailedError, ServerError)):
         run_round(tmp_path, plan)
     log = (tmp_path / "m1" / "m1.log").read_text()
     assert "raised the level of the cluster" in log, "the round failed before the power cut"

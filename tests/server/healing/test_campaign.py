@@ -25,7 +25,7 @@ from tests.harness.healing import DEADLINE_S, HealingCluster
 from tests.harness.loop_disk import LoopDisk, open_or_skip
 from tests.harness.process import wait_until
 from tests.harness.soak import SOAK_S, draw_seed, reporting_seed
-from tests.integration.campaign import Broken, Clients, Plan, Round, Tally
+from tests.integration.campaign import Clients, Plan, Round, RoundFailedError, Tally
 from tests.integration.storage import full_disks
 from tests.integration.storage.campaign import storage_options
 from tests.integration.storage.members import set_file_bytes
@@ -84,12 +84,12 @@ def compare_hashes(cluster: HealingCluster, nemesis: HealingNemesis, clients: Cl
         revision = history.revision
         nemesis.supervise(0.3)
         if faults := [*history.faults, *clients.record.faults]:
-            raise Broken("\n".join(faults[:20]))
+            raise RoundFailedError("\n".join(faults[:20]))
         hashes = {find_hash(member, revision) for member in cluster.members}
         if None in hashes or len({compacted for compacted, _ in hashes}) > 1:
             return False
         if len(hashes) > 1:
-            raise Broken(f"HashKV differs at revision {revision}: {hashes}")
+            raise RoundFailedError(f"HashKV differs at revision {revision}: {hashes}")
         return revision >= wanted
 
     wait_until(are_equal, HEAL_DEADLINE_S, "all members have a hash of new writes")

@@ -1,7 +1,7 @@
-"""A member that the others cannot dial, for its address is wrong or behind NAT: it takes full part.
+"""A member that its peers cannot dial, because of NAT or a wrong address, still works fully.
 
-It dials them, and they answer on its connections, as etcd's do.  Only what needs a connection of
-their own does not reach it: a snapshot, as with etcd.
+It dials them, and they respond on its connections, as in etcd. Only a snapshot cannot reach it,
+because that needs a connection from the leader, also as in etcd.
 """
 
 import json
@@ -32,7 +32,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         yield founded
 
 
-def hidden_in(cluster: Cluster) -> ClusterMember:
+def unreachable_member(cluster: Cluster) -> ClusterMember:
     return cluster.member("m3")
 
 
@@ -40,68 +40,70 @@ def write_through_all(cluster: Cluster, key: str) -> None:
     """Write through each member, and read it back through every other one."""
     for writer in cluster.running:
         path = f"/v2/keys/{key}/{writer.name}"
-        answer = writer.request("PUT", path, {"value": writer.name})
-        assert answer.status == 201, answer
+        response = writer.request("PUT", path, {"value": writer.name})
+        assert response.status == 201, response
         for reader in cluster.running:
             read = reader.request("GET", f"{path}?quorum=true")
             assert read.json()["node"]["value"] == writer.name
 
 
-def test_it_serves_and_is_served(cluster: Cluster) -> None:
+def test_an_unreachable_member_serves_reads_and_writes(cluster: Cluster) -> None:
     write_through_all(cluster, "first")
     for member in cluster.members:
         assert json.loads(member.request("GET", "/health").body) == {"health": "true", "reason": ""}
 
 
 @pytest.mark.live
-def test_the_reference_does_the_same(tmp_path: Path) -> None:
+def test_the_real_etcd_behaves_the_same(tmp_path: Path) -> None:
     with three(Kind.ETCD, tmp_path) as cluster:
         write_through_all(cluster, "first")
 
 
-def test_it_makes_a_majority(cluster: Cluster) -> None:
-    """Another one is down: without it nothing would be acknowledged."""
-    other = next(m for m in cluster.followers() if m is not hidden_in(cluster))
+def test_an_unreachable_member_counts_towards_the_quorum(cluster: Cluster) -> None:
+    """Another member is down, so no write could be acknowledged without this one."""
+    other = next(m for m in cluster.followers() if m is not unreachable_member(cluster))
     other.kill()
     write_through_all(cluster, "majority")
     cluster.restart()
     write_through_all(cluster, "all")
 
 
-def test_it_leads(cluster: Cluster) -> None:
-    hidden = hidden_in(cluster)
+def test_an_unreachable_member_can_lead(cluster: Cluster) -> None:
+    unreachable = unreachable_member(cluster)
 
-    def does_lead() -> bool:
+    def is_leader() -> bool:
         leader = cluster.leader()
-        if leader is not hidden:
+        if leader is not unreachable:
             leader.stop()
             cluster.restart()
-        return cluster.leader() is hidden
+        return cluster.leader() is unreachable
 
-    wait_until(does_lead, DEADLINE_S, "the hidden one leads")
+    wait_until(is_leader, DEADLINE_S, "the hidden one leads")
     write_through_all(cluster, "led")
 
 
-def test_it_comes_back(cluster: Cluster) -> None:
-    hidden = hidden_in(cluster)
-    hidden.kill()
+def test_an_unreachable_member_rejoins_after_a_restart(cluster: Cluster) -> None:
+    unreachable = unreachable_member(cluster)
+    unreachable.kill()
     last = cluster.leader().request("PUT", "/v2/keys/meanwhile", {"value": "1"}).index
     cluster.restart()
     wait_until(
-        lambda: hidden.request("GET", "/v2/keys/meanwhile").index >= last, DEADLINE_S, "catching up"
+        lambda: unreachable.request("GET", "/v2/keys/meanwhile").index >= last,
+        DEADLINE_S,
+        "catching up",
     )
     write_through_all(cluster, "again")
 
 
-def test_its_address_is_mended_while_it_serves(cluster: Cluster) -> None:
-    hidden = hidden_in(cluster)
-    body = {"peerURLs": [hidden.peer_url]}
-    answer = request_json(hidden.client_url, "PUT", f"/v2/members/{hidden.id}", body)
-    assert answer.status == 204
+def test_the_address_can_be_corrected_while_the_member_serves(cluster: Cluster) -> None:
+    unreachable = unreachable_member(cluster)
+    body = {"peerURLs": [unreachable.peer_url]}
+    response = request_json(unreachable.client_url, "PUT", f"/v2/members/{unreachable.id}", body)
+    assert response.status == 204
     write_through_all(cluster, "mended")
 
 
-def test_it_joins(tmp_path: Path) -> None:
+def test_an_unreachable_member_can_join(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 1, steady=True) as cluster:
         cluster.start()
         write_through_all(cluster, "before")

@@ -1,4 +1,4 @@
-"""Leases and watches outlive their leader: who renews in time keeps its keys, nobody else does."""
+"""Leases and watches survive a leader change, and only leases renewed in time keep their keys."""
 
 import signal
 import time
@@ -18,7 +18,7 @@ READY = "ready to serve client requests"
 
 
 def attach(player: Player) -> Stream:
-    """Grant a lease and give it a key; return a watch of that."""
+    """Grant a lease and attach a key; return a watch on that key."""
     grant = rpc.LeaseGrantRequest(ID=7, TTL=TTL_S)
     player.ask("/etcdserverpb.Lease/LeaseGrant", grant.SerializeToString())
     put = rpc.PutRequest(key=b"a", lease=7)
@@ -31,11 +31,11 @@ def attach(player: Player) -> Stream:
 
 def left_s(player: Player) -> int:
     request = rpc.LeaseTimeToLiveRequest(ID=7)
-    answer = player.ask("/etcdserverpb.Lease/LeaseTimeToLive", request.SerializeToString())
-    return rpc.LeaseTimeToLiveResponse.FromString(answer).TTL
+    response = player.ask("/etcdserverpb.Lease/LeaseTimeToLive", request.SerializeToString())
+    return rpc.LeaseTimeToLiveResponse.FromString(response).TTL
 
 
-def test_the_next_leader_goes_on_with_leases(tmp_path: Path) -> None:
+def test_a_new_leader_takes_over_the_leases(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
         leader = start(cluster).leader()
         with Player(cluster.followers()[0].client_url) as player:
@@ -50,7 +50,7 @@ def test_the_next_leader_goes_on_with_leases(tmp_path: Path) -> None:
             assert left_s(player) == -1
 
 
-def test_a_member_that_was_killed_goes_on_with_its_leases(tmp_path: Path) -> None:
+def test_a_killed_member_restores_its_leases(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         with Player(member.start().client_url) as player:
             attach(player)
@@ -74,7 +74,7 @@ def pause_replay(member: Member, pause_s: float) -> None:
 
 
 def test_the_time_spent_replaying_the_log_does_not_count_against_a_lease(tmp_path: Path) -> None:
-    """The member is paused during the replay, which stands for a log of any length."""
+    """Pausing the member during the replay simulates a log of any length."""
     puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"%d" % n)) for n in range(128)]
     txn = rpc.TxnRequest(success=puts).SerializeToString()
     with Member(Kind.ETCDPY, tmp_path) as member:

@@ -1,9 +1,9 @@
-"""The judge of clients' records notices each kind of harm that it is there for."""
+"""The checker of v2 histories detects each kind of violation."""
 
 import pytest
 
-from tests.integration import judge
-from tests.integration.record import LocalRead, Record
+from tests.integration import v2_checker
+from tests.integration.v2_record import LocalRead, Record
 from tests.integration.watchers import Event, Watch
 from tests.simulation.history import Answer, Ask, History, Operation, Seen
 
@@ -12,7 +12,9 @@ ONE = Seen(b"one", 5, 5)
 TWO = Seen(b"two", 6, 6)
 
 
-def answered(history: History, ask: Ask, answer: Answer, value: bytes | None = None) -> Operation:
+def add_operation(
+    history: History, ask: Ask, answer: Answer, value: bytes | None = None
+) -> Operation:
     operation = history.call(ask, KEY, value)
     history.answer(operation, answer)
     return operation
@@ -20,8 +22,8 @@ def answered(history: History, ask: Ask, answer: Answer, value: bytes | None = N
 
 def two_writes() -> History:
     history = History()
-    answered(history, Ask.SET, Answer(0, 5, node=ONE), b"one")
-    answered(history, Ask.SET, Answer(0, 6, node=TWO, prev=ONE), b"two")
+    add_operation(history, Ask.SET, Answer(0, 5, node=ONE), b"one")
+    add_operation(history, Ask.SET, Answer(0, 6, node=TWO, prev=ONE), b"two")
     return history
 
 
@@ -38,53 +40,53 @@ SECOND = Event(6, 6, "set", "/k/0/0", "two", 5)
 
 
 def faults(history: History, *watches: Watch, reads: tuple[LocalRead, ...] = ()) -> list[str]:
-    return judge.find_faults(history, watches, reads)
+    return v2_checker.find_faults(history, watches, reads)
 
 
-def test_what_is_as_promised_is_no_fault() -> None:
+def test_a_correct_history_passes() -> None:
     history = two_writes()
-    judge.read_back(history, 6, {KEY: TWO})
+    v2_checker.read_back(history, 6, {KEY: TWO})
     reads = (
         LocalRead("m1", KEY, 4, None),
         LocalRead("m1", KEY, 5, ONE),
         LocalRead("m2", KEY, 9, TWO),
     )
     assert faults(history, watch(FIRST, SECOND), reads=reads) == []
-    assert judge.find_lost(history) == []
+    assert v2_checker.find_lost(history) == []
 
 
 @pytest.mark.parametrize("found", [{KEY: ONE}, {}])
 def test_a_lost_write_is_found(found: dict[bytes, Seen]) -> None:
     history = two_writes()
-    judge.read_back(history, 6, found)
-    assert len(judge.find_lost(history)) == 1
+    v2_checker.read_back(history, 6, found)
+    assert len(v2_checker.find_lost(history)) == 1
     assert faults(history)
 
 
-def test_an_unknown_write_explains_what_is_there() -> None:
+def test_an_unknown_write_explains_its_own_value() -> None:
     history = two_writes()
     history.call(Ask.SET, KEY, b"three")
-    judge.read_back(history, 7, {KEY: Seen(b"three", 7, 7)})
-    assert judge.find_lost(history) == []
+    v2_checker.read_back(history, 7, {KEY: Seen(b"three", 7, 7)})
+    assert v2_checker.find_lost(history) == []
     assert faults(history) == []
 
 
 def test_an_unknown_write_explains_nothing_else() -> None:
     history = two_writes()
     history.call(Ask.SET, KEY, b"three")
-    judge.read_back(history, 7, {KEY: ONE})
-    assert len(judge.find_lost(history)) == 1
+    v2_checker.read_back(history, 7, {KEY: ONE})
+    assert len(v2_checker.find_lost(history)) == 1
 
 
 def test_a_stale_quorum_read_is_found() -> None:
     history = two_writes()
-    answered(history, Ask.GET, Answer(0, 5, node=ONE))
+    add_operation(history, Ask.GET, Answer(0, 5, node=ONE))
     assert faults(history)
 
 
-def test_a_write_made_twice_is_found() -> None:
+def test_a_write_applied_twice_is_found() -> None:
     history = two_writes()
-    answered(history, Ask.GET, Answer(0, 7, node=Seen(b"two", 7, 7)))
+    add_operation(history, Ask.GET, Answer(0, 7, node=Seen(b"two", 7, 7)))
     assert faults(history)
 
 
@@ -96,7 +98,7 @@ def test_a_watch_that_missed_an_event_is_found() -> None:
     assert faults(history, watch(FIRST, SECOND, SECOND))
 
 
-def test_a_watch_owes_nothing_from_before_it_began_or_after_it_ended_or_that_401_excused() -> None:
+def test_a_watch_may_miss_events_outside_its_lifetime_or_reported_as_cleared() -> None:
     history = two_writes()
     excused = watch(SECOND, began=1)
     excused.gaps = [(1, 6)]
@@ -104,14 +106,14 @@ def test_a_watch_owes_nothing_from_before_it_began_or_after_it_ended_or_that_401
     assert faults(history, late, early, excused) == []
 
 
-def test_an_event_that_no_acknowledgement_speaks_of_must_reach_every_watch() -> None:
+def test_an_unacknowledged_event_must_reach_every_watch() -> None:
     third = Event(7, 7, "set", "/k/0/1", "x", 0)
     complete = watch(FIRST, SECOND, third, expected=8)
     assert faults(two_writes(), complete, watch(FIRST, SECOND, expected=7)) == []
     assert faults(two_writes(), complete, watch(FIRST, SECOND, expected=8))
 
 
-def test_an_unanswered_write_that_watches_saw_twice_is_found() -> None:
+def test_an_unacknowledged_write_that_watches_saw_twice_is_found() -> None:
     third = Event(7, 7, "create", "/q/00000000000000000007", "x", 0)
     again = Event(8, 8, "create", "/q/00000000000000000008", "x", 0)
     queue = Watch("w", Record(), list, "/q", is_recursive=True, is_stream=False, seed="")
@@ -121,12 +123,12 @@ def test_an_unanswered_write_that_watches_saw_twice_is_found() -> None:
     assert faults(two_writes(), queue)
 
 
-def test_an_event_that_is_not_what_was_acknowledged_is_found() -> None:
+def test_an_event_that_differs_from_its_acknowledgement_is_found() -> None:
     other = Event(6, 6, "set", "/k/0/0", "other", 5)
     assert faults(two_writes(), watch(FIRST, other))
 
 
-def test_members_that_tell_different_things_of_one_index_are_found() -> None:
+def test_members_that_disagree_about_an_index_are_found() -> None:
     third = Event(7, 7, "set", "/k/0/1", "x", 0)
     fourth = Event(7, 7, "set", "/k/0/1", "y", 0)
     first = watch(FIRST, SECOND, third, expected=8)
@@ -144,11 +146,11 @@ def test_members_that_tell_different_things_of_one_index_are_found() -> None:
     ],
     ids=str,
 )
-def test_a_plain_read_that_does_not_show_its_index_is_found(read: LocalRead) -> None:
+def test_a_local_read_that_does_not_match_its_index_is_found(read: LocalRead) -> None:
     assert faults(two_writes(), reads=(read,))
 
 
-def test_a_member_that_goes_back_is_found_at_once() -> None:
+def test_a_member_whose_index_decreases_is_found_at_once() -> None:
     record = Record()
     record.read_locally(LocalRead("m1", KEY, 6, TWO), record.shown_by("m1"))
     record.read_locally(LocalRead("m2", KEY, 5, ONE), record.shown_by("m2"))

@@ -1,7 +1,7 @@
-"""Members that were killed long ago, by a release that is no more: made once, started again since.
+"""Creates and starts the archived data directories of earlier releases.
 
-Peers listen on unix sockets in the directory that all members are started in, so that what the log
-says of their addresses is true wherever a copy is unpacked.  `data/README.md` says how to make one.
+Peers listen on unix sockets in the members' common working directory, so the addresses in the log
+are valid wherever an archive is unpacked. `data/README.md` explains how to create one.
 """
 
 import base64
@@ -28,12 +28,12 @@ from tests.harness.releases import unpack_release
 from tests.integration.v3_sessions import NOT_CAPABLE
 
 DATA = Path(__file__).with_name("data")
-#: What the members answered last, beside their directories.
-ANSWERS = "answers.json"
+#: The file beside the data directories that holds the members' last responses.
+RESPONSES = "answers.json"
 ROOT = "root:pw"
 #: Users with a password each; the second has no role.
 LOGINS = ("ann:a n n", "bob:b")
-QUESTIONS = {
+QUERIES = {
     "keys": "/v2/keys/?recursive=true&sorted=true&quorum=true",
     "hidden": "/v2/keys/_hidden/_deeper/key",
     "users": "/v2/auth/users",
@@ -41,14 +41,14 @@ QUESTIONS = {
     "members": "/v2/members",
 }
 _SNAPSHOT_COUNT = 40
-#: Of v3, where nothing was written.
+#: The v3 state of an archive without v3 data.
 EMPTY = {"revision": 1, "now": {}, "past": {}, "leases": {}}
 M = TypeVar("M", bound=Message)
 _CENTURY_S = 100 * 365 * 86400
 
 
 class StoredMember(Member):
-    """One of the members `m1`, `m2`, …, that are started in one directory."""
+    """One of the members `m1`, `m2`, … that share a working directory."""
 
     def __init__(self, directory: Path, number: int, size: int, sources: Path = SOURCES) -> None:
         self.size = size
@@ -68,88 +68,91 @@ class StoredMember(Member):
         return ",".join(f"{name}={_peer_url(name)}" for name in names)
 
     def knows_version(self) -> bool:
-        """Tell whether the cluster has agreed on the version of today's release."""
-        shown = self.ask("GET", "/version").json()
+        """Return whether the cluster has agreed on the current release's version."""
+        shown = self.request_as("GET", "/version").json()
         return bool(
             shown["etcdcluster"]
             == ReportedVersion(shown["etcdserver"]).cluster_version(CLUSTER_VERSION)
         )
 
-    def ask(self, method: str, path: str, body: Any = None, login: str = ROOT) -> HttpResponse:
-        """Send one request as `login`; a `body` that is no form becomes JSON."""
+    def request_as(
+        self, method: str, path: str, body: Any = None, login: str = ROOT
+    ) -> HttpResponse:
+        """Send one request as `login`. A `body` that is not a form is sent as JSON."""
         headers = {"Authorization": f"Basic {base64.b64encode(login.encode()).decode()}"}
         if "/auth/" in path and body is not None:
             body = json.dumps(body)
         with self.connect() as connection:
             return connection.request(method, path, body, headers)
 
-    def answers(self) -> dict[str, Any]:
-        """Return all that the member knows, and its index."""
-        found = {name: self.ask("GET", path) for name, path in QUESTIONS.items()}
+    def v2_state(self) -> dict[str, Any]:
+        """Return all of the member's v2 data, and its index."""
+        found = {name: self.request_as("GET", path) for name, path in QUERIES.items()}
         known = {
-            name: json.loads(answer.body, object_hook=_lasting) for name, answer in found.items()
+            name: json.loads(answer.body, object_hook=_without_volatile_fields)
+            for name, answer in found.items()
         }
         return {**known, "index": found["keys"].index}
 
-    def ask_v3(self, method: str, request: Message, kind: type[M]) -> M:
-        """Make a call of `Service/Method`, again until the cluster's level is raised."""
+    def call_v3(self, method: str, request: Message, kind: type[M]) -> M:
+        """Call `Service/Method`, and retry until the cluster's feature level allows it."""
         path, message = f"/etcdserverpb.{method}", request.SerializeToString()
         answers: list[bytes] = []
         # With v2's authentication on, v3's users and alarms need its root.
         metadata = [(b"authorization", b"Basic " + base64.b64encode(ROOT.encode()))]
 
-        def is_answered() -> bool:
+        def has_succeeded() -> bool:
             answer = client.call(path, message, metadata=metadata, timeout_s=10.0)
             assert answer.status.is_ok or answer.status == NOT_CAPABLE, answer
             answers.append(answer.message)
             return answer.status.is_ok
 
         with BlockingClient([self.client_url]) as client:
-            wait_until(is_answered, 30.0, method)
+            wait_until(has_succeeded, 30.0, method)
         return kind.FromString(answers[-1])
 
-    def v3_answers(self) -> dict[str, Any]:
-        """Return what the member knows of v3: its keys, now and as they were, and the leases."""
+    def v3_state(self) -> dict[str, Any]:
+        """Return the member's v3 data: current and past keys, and leases."""
         now = self._list_keys(0)
         revision = now.header.revision
         if revision == EMPTY["revision"]:
             return {**EMPTY, "now": _fields(now)}
         request = rpc.LeaseLeasesRequest()
-        leases = self.ask_v3("Lease/LeaseLeases", request, rpc.LeaseLeasesResponse)
+        leases = self.call_v3("Lease/LeaseLeases", request, rpc.LeaseLeasesResponse)
         past = _fields(self._list_keys(revision // 2))
         known = {"revision": revision, "now": _fields(now), "past": past, "leases": _fields(leases)}
         return known | self._v3_users_and_alarms()
 
     def _v3_users_and_alarms(self) -> dict[str, Any]:
-        """Return what formats 3 and 4 have added, if the member has any of it."""
-        users = self.ask_v3("Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)
+        """Return the data that formats 3 and 4 added, if the member has any."""
+        users = self.call_v3("Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)
         if not users.users:
             return {}
         user, role = rpc.AuthUserGetRequest(name="ann"), rpc.AuthRoleGetRequest(role="apps")
         responses = {
             "users": users,
-            "user": self.ask_v3("Auth/UserGet", user, rpc.AuthUserGetResponse),
-            "role": self.ask_v3("Auth/RoleGet", role, rpc.AuthRoleGetResponse),
+            "user": self.call_v3("Auth/UserGet", user, rpc.AuthUserGetResponse),
+            "role": self.call_v3("Auth/RoleGet", role, rpc.AuthRoleGetResponse),
             "alarms": rpc.AlarmResponse(),
         }
         if self.has_alarms:
             request = rpc.AlarmRequest()
-            responses["alarms"] = self.ask_v3("Maintenance/Alarm", request, rpc.AlarmResponse)
+            responses["alarms"] = self.call_v3("Maintenance/Alarm", request, rpc.AlarmResponse)
         return {name: _fields(response) for name, response in responses.items()}
 
     def _list_keys(self, revision: int) -> rpc.RangeResponse:
         request = rpc.RangeRequest(key=b"\0", range_end=b"\0", revision=revision)
-        return self.ask_v3("KV/Range", request, rpc.RangeResponse)
+        return self.call_v3("KV/Range", request, rpc.RangeResponse)
 
 
 def _fields(message: Message) -> dict[str, Any]:
-    """Return a message without what depends on who answers."""
+    """Return a message's fields, without those that depend on the responding member."""
     message.ClearField("header")
     return json_format.MessageToDict(message)
 
 
-def _lasting(metadata: dict[str, Any]) -> dict[str, Any]:
-    """Return what is still the same at another time, and after another start."""
+def _without_volatile_fields(metadata: dict[str, Any]) -> dict[str, Any]:
+    """Remove what changes over time or with a restart."""
     return {name: value for name, value in metadata.items() if name not in ("ttl", "clientURLs")}
 
 
@@ -158,9 +161,9 @@ def _peer_url(name: str) -> str:
 
 
 def start(directory: Path, size: int, sources: Path = SOURCES) -> Sequence[StoredMember]:
-    """Start all members in `directory`, wherever they left off, and wait until they serve.
+    """Start all members in `directory`, and wait until they serve.
 
-    Then they have agreed on the version of their cluster too, which is an entry of the log.
+    This includes agreeing on the cluster version, which adds an entry to the log.
     """
     members = [StoredMember(directory, number + 1, size, sources) for number in range(size)]
     try:
@@ -182,24 +185,24 @@ def kill(members: Sequence[StoredMember]) -> None:
 
 
 def unpack(name: str, directory: Path) -> dict[str, Any]:
-    """Put the members of an archive into `directory`; return what they answered last."""
+    """Unpack an archive into `directory`, and return the recorded responses."""
     with tarfile.open(DATA / f"{name}.tar.xz") as archive:
         archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since 3.11.4
         archive.extractall(directory)
-    answers: dict[str, Any] = json.loads((directory / ANSWERS).read_text())
+    answers: dict[str, Any] = json.loads((directory / RESPONSES).read_text())
     return answers
 
 
 def fill(member: StoredMember) -> None:
-    """Write something of every kind, before and after a snapshot."""
+    """Write every kind of v2 data, before and after a snapshot."""
     one, many = "/v2/keys/apps/one", "/v2/keys/apps/many"
-    member.ask("PUT", one, {"value": "1"})
-    member.ask("PUT", one, {"value": "grüße\n\0", "prevValue": "1"})
-    member.ask("PUT", "/v2/keys/apps/long", {"value": "long " * 500})
-    member.ask("PUT", "/v2/keys/apps/empty", {"value": ""})
-    member.ask("PUT", "/v2/keys/dir/in/dir", {"dir": "true"})
-    member.ask("PUT", "/v2/keys/_hidden/_deeper/key", {"value": "not listed"})
-    member.ask("PUT", "/v2/keys/century", {"value": "ttl", "ttl": str(_CENTURY_S)})
+    member.request_as("PUT", one, {"value": "1"})
+    member.request_as("PUT", one, {"value": "grüße\n\0", "prevValue": "1"})
+    member.request_as("PUT", "/v2/keys/apps/long", {"value": "long " * 500})
+    member.request_as("PUT", "/v2/keys/apps/empty", {"value": ""})
+    member.request_as("PUT", "/v2/keys/dir/in/dir", {"dir": "true"})
+    member.request_as("PUT", "/v2/keys/_hidden/_deeper/key", {"value": "not listed"})
+    member.request_as("PUT", "/v2/keys/century", {"value": "ttl", "ttl": str(_CENTURY_S)})
     for path, body in (
         ("users/root", {"user": "root", "password": ROOT.partition(":")[2]}),
         ("roles/apps", {"role": "apps", "permissions": {"kv": {"read": ["/*"], "write": []}}}),
@@ -209,28 +212,28 @@ def fill(member: StoredMember) -> None:
         ("enable", {}),
         ("roles/guest", {"role": "guest", "revoke": {"kv": {"read": [], "write": ["/*"]}}}),
     ):
-        answer = member.ask("PUT", f"/v2/auth/{path}", body)
+        answer = member.request_as("PUT", f"/v2/auth/{path}", body)
         assert answer.status in (200, 201), answer
     for number in range(_SNAPSHOT_COUNT):
-        member.ask("POST", many, {"value": str(number)}, LOGINS[0])
-    member.ask("DELETE", "/v2/keys/apps/empty")
-    member.ask("PUT", one, {"value": "2", "prevExist": "true"}, LOGINS[0])
-    member.ask("PUT", "/v2/keys/last", {"value": "acknowledged, then killed"})
+        member.request_as("POST", many, {"value": str(number)}, LOGINS[0])
+    member.request_as("DELETE", "/v2/keys/apps/empty")
+    member.request_as("PUT", one, {"value": "2", "prevExist": "true"}, LOGINS[0])
+    member.request_as("PUT", "/v2/keys/last", {"value": "acknowledged, then killed"})
 
 
 def fill_v3(member: StoredMember) -> None:
-    """Write something of v3, before a snapshot or after one."""
+    """Write some v3 data. It is called both before and after a snapshot."""
     grant = rpc.LeaseGrantRequest(TTL=_CENTURY_S)
-    lease = member.ask_v3("Lease/LeaseGrant", grant, rpc.LeaseGrantResponse).ID
+    lease = member.call_v3("Lease/LeaseGrant", grant, rpc.LeaseGrantResponse).ID
     for number in range(10):
         request = rpc.PutRequest(key=b"apps/%d" % (number % 4), value=b"\xff\0%d" % number)
-        member.ask_v3("KV/Put", request, rpc.PutResponse)
+        member.call_v3("KV/Put", request, rpc.PutResponse)
     leased = rpc.PutRequest(key=b"leased", value=b"v", lease=lease)
-    member.ask_v3("KV/Put", leased, rpc.PutResponse)
+    member.call_v3("KV/Put", leased, rpc.PutResponse)
     deletion = rpc.DeleteRangeRequest(key=b"apps/2", range_end=b"apps/9")
-    deleted = member.ask_v3("KV/DeleteRange", deletion, rpc.DeleteRangeResponse)
+    deleted = member.call_v3("KV/DeleteRange", deletion, rpc.DeleteRangeResponse)
     compaction = rpc.CompactionRequest(revision=deleted.header.revision // 3)
-    member.ask_v3("KV/Compact", compaction, rpc.CompactionResponse)
+    member.call_v3("KV/Compact", compaction, rpc.CompactionResponse)
 
 
 def fill_v3_users(member: StoredMember) -> None:
@@ -242,8 +245,8 @@ def fill_v3_users(member: StoredMember) -> None:
         ("RoleGrantPermission", rpc.AuthRoleGrantPermissionRequest(name="apps", perm=permission)),
         ("UserGrantRole", rpc.AuthUserGrantRoleRequest(user="ann", role="apps")),
     ):
-        member.ask_v3(f"Auth/{method}", request, getattr(rpc, f"Auth{method}Response"))
-    member.ask_v3("KV/Put", rpc.PutRequest(key=b"large", value=bytes(300_000)), rpc.PutResponse)
+        member.call_v3(f"Auth/{method}", request, getattr(rpc, f"Auth{method}Response"))
+    member.call_v3("KV/Put", rpc.PutRequest(key=b"large", value=bytes(300_000)), rpc.PutResponse)
 
 
 def fill_v3_values(member: StoredMember) -> None:
@@ -251,9 +254,9 @@ def fill_v3_values(member: StoredMember) -> None:
     for number in range(12):
         value = b"%d:" % number * (300 + 100 * number)
         request = rpc.PutRequest(key=b"values/%d" % (number % 5), value=value)
-        member.ask_v3("KV/Put", request, rpc.PutResponse)
+        member.call_v3("KV/Put", request, rpc.PutResponse)
     deletion = rpc.DeleteRangeRequest(key=b"values/4")
-    member.ask_v3("KV/DeleteRange", deletion, rpc.DeleteRangeResponse)
+    member.call_v3("KV/DeleteRange", deletion, rpc.DeleteRangeResponse)
 
 
 def make(path: Path, size: int, commit: str, version: int) -> None:
@@ -271,13 +274,13 @@ def make(path: Path, size: int, commit: str, version: int) -> None:
             fill_v3(members[0])
             if members[0].has_alarms:
                 alarm = rpc.AlarmRequest(action="ACTIVATE", memberID=1, alarm="NOSPACE")
-                members[0].ask_v3("Maintenance/Alarm", alarm, rpc.AlarmResponse)
-            known = {**members[0].answers(), "v3": members[0].v3_answers()}
-            (directory / ANSWERS).write_text(json.dumps(known))
+                members[0].call_v3("Maintenance/Alarm", alarm, rpc.AlarmResponse)
+            known = {**members[0].v2_state(), "v3": members[0].v3_state()}
+            (directory / RESPONSES).write_text(json.dumps(known))
         finally:
             kill(members)
         with tarfile.open(path, "w:xz", preset=9) as archive:
-            for kept in (ANSWERS, *(member.name for member in members)):
+            for kept in (RESPONSES, *(member.name for member in members)):
                 archive.add(directory / kept, kept)
 
 

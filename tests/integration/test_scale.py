@@ -1,4 +1,4 @@
-"""What only shows in a crowd: thousands of calls given up, watches not read, streams cut, leases.
+"""Behaviour at scale: thousands of cancelled calls, unread watches, cut streams and leases.
 
 Source: spec/v3/lessons.md, 3, 13, 19 and 23.
 """
@@ -27,27 +27,29 @@ MB = 1 << 20
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 
 
-async def ask(client: Client, method: str, request: Message, kind: type[Any]) -> Any:
-    """Return the answer to a call that has to succeed."""
-    answer = await client.call(f"/etcdserverpb.{method}", request.SerializeToString())
-    assert answer.status.is_ok, answer.status
-    return kind.FromString(answer.message)
+async def checked_call(client: Client, method: str, request: Message, kind: type[Any]) -> Any:
+    """Return the response to a call that must succeed."""
+    response = await client.call(f"/etcdserverpb.{method}", request.SerializeToString())
+    assert response.status.is_ok, response.status
+    return kind.FromString(response.message)
 
 
-async def each(numbers: Iterable[int], work: Callable[[int], Awaitable[object]]) -> None:
-    """Do the same for each number, some at once."""
+async def run_concurrently(
+    numbers: Iterable[int], work: Callable[[int], Awaitable[object]]
+) -> None:
+    """Run `work` for each number, with limited concurrency."""
     left = iter(numbers)
 
-    async def go_on() -> None:
+    async def worker() -> None:
         for number in left:
             await work(number)
 
-    await asyncio.gather(*(go_on() for _ in range(AT_ONCE)))
+    await asyncio.gather(*(worker() for _ in range(AT_ONCE)))
 
 
 async def put(client: Client, key: str, value: bytes = b"", lease: int = 0) -> int:
     request = rpc.PutRequest(key=key.encode(), value=value, lease=lease)
-    return (await ask(client, "KV/Put", request, rpc.PutResponse)).header.revision
+    return (await checked_call(client, "KV/Put", request, rpc.PutResponse)).header.revision
 
 
 async def watch(client: Client, since: int) -> Stream:
@@ -57,13 +59,13 @@ async def watch(client: Client, since: int) -> Stream:
     return stream
 
 
-def test_calls_that_are_given_up_harm_nobody(tmp_path: Path) -> None:
-    """Members have the same keys after thousands of calls that had hardly any time."""
+def test_cancelled_calls_do_not_make_members_diverge(tmp_path: Path) -> None:
+    """Members have the same keys after thousands of calls with very short deadlines."""
 
     async def run(urls: list[str]) -> set[int]:
         source = random.Random(3)
         clients = [Client(url) for url in urls]
-        await each(range(500), lambda n: put(clients[0], f"k{n}", b"x" * 1000))
+        await run_concurrently(range(500), lambda n: put(clients[0], f"k{n}", b"x" * 1000))
         puts = [
             rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=b"1")) for key in (b"a", b"b")
         ]
@@ -72,20 +74,20 @@ def test_calls_that_are_given_up_harm_nobody(tmp_path: Path) -> None:
             rpc.TxnRequest(success=part).SerializeToString() for part in (puts, reads, puts + reads)
         ]
 
-        async def hurry(number: int) -> None:
+        async def call_with_short_deadlines(number: int) -> None:
             client = clients[number % 3]
             time_s = source.random() * 0.005
             await client.call("/etcdserverpb.KV/Txn", source.choice(texts), timeout_s=time_s)
             if source.random() < 0.01:
-                await client.close()  # with the calls of others on it
+                await client.close()  # other calls are in flight on it
 
-        await each(range(3000), hurry)
+        await run_concurrently(range(3000), call_with_short_deadlines)
         revision = await put(clients[0], "last")
         for client in clients:
-            await ask(client, "KV/Range", rpc.RangeRequest(key=b"last"), rpc.RangeResponse)
+            await checked_call(client, "KV/Range", rpc.RangeRequest(key=b"last"), rpc.RangeResponse)
         request = rpc.HashKVRequest(revision=revision)
         hashes = [
-            (await ask(client, "Maintenance/HashKV", request, rpc.HashKVResponse)).hash
+            (await checked_call(client, "Maintenance/HashKV", request, rpc.HashKVResponse)).hash
             for client in clients
         ]
         for client in clients:
@@ -97,21 +99,21 @@ def test_calls_that_are_given_up_harm_nobody(tmp_path: Path) -> None:
         assert len(cluster.running) == 3
 
 
-def test_watches_that_are_not_read_hold_nobody_and_miss_nothing(
+def test_unread_watches_block_no_writes_and_miss_no_events(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
-    """A thousand of them are a position each: they hear everything later, or that it is gone."""
+    """Each of a thousand watches later gets all of its events, or a compaction error."""
     writes, streams, per_client = 50_000, 1000, 50
 
-    async def hear(stream: Stream, last: int) -> None:
-        """Take the events up to `last` in order, or the notice that they are gone."""
+    async def read_events(stream: Stream, last: int) -> None:
+        """Read the events up to `last` in order, or the compaction error."""
         expected = 0
         while (message := await stream.receive()) is not None:
-            told = rpc.WatchResponse.FromString(message)
-            if told.canceled:
-                assert told.compact_revision > expected
+            received = rpc.WatchResponse.FromString(message)
+            if received.canceled:
+                assert received.compact_revision > expected
                 return
-            for event in told.events:
+            for event in received.events:
                 assert event.kv.mod_revision == (expected or event.kv.mod_revision)
                 expected = event.kv.mod_revision + 1
             if expected > last:
@@ -124,16 +126,16 @@ def test_watches_that_are_not_read_hold_nobody_and_miss_nothing(
         first = await put(writer, "k")
         watching = [await watch(client, first) for client in clients for _ in range(per_client)]
         before = process.memory_info().rss
-        begin_s = time.monotonic()
-        await each(range(writes), lambda n: put(writer, f"k{n % 100}", b"x" * 50))
-        took_s = time.monotonic() - begin_s
+        start_s = time.monotonic()
+        await run_concurrently(range(writes), lambda n: put(writer, f"k{n % 100}", b"x" * 50))
+        took_s = time.monotonic() - start_s
         grown = (process.memory_info().rss - before) / MB
         record_property("tally", f"{writes / took_s:.0f} writes a second, {grown:.0f} MB more")
         assert grown < 150
         last = await put(writer, "k")
         compaction = rpc.CompactionRequest(revision=last - 1000)
-        await ask(writer, "KV/Compact", compaction, rpc.CompactionResponse)
-        await asyncio.gather(*(hear(stream, last) for stream in watching))
+        await checked_call(writer, "KV/Compact", compaction, rpc.CompactionResponse)
+        await asyncio.gather(*(read_events(stream, last) for stream in watching))
         for client in (writer, *clients):
             await client.close()
 
@@ -141,8 +143,8 @@ def test_watches_that_are_not_read_hold_nobody_and_miss_nothing(
         asyncio.run(run(member.start()))
 
 
-def test_nothing_is_left_of_streams_that_were_cut(tmp_path: Path) -> None:
-    """Ten thousand watches end with their connections, at any moment."""
+def test_cut_streams_leave_nothing_behind(tmp_path: Path) -> None:
+    """Ten thousand watches are closed with their connections, at random moments."""
 
     async def run(member: Member) -> None:
         process, source = psutil.Process(member.pid), random.Random(19)
@@ -156,7 +158,7 @@ def test_nothing_is_left_of_streams_that_were_cut(tmp_path: Path) -> None:
 
         sizes, files = [], []
         for _ in range(3):
-            await each(range(350), cut)
+            await run_concurrently(range(350), cut)
             await asyncio.sleep(1.0)
             sizes.append(process.memory_info().rss / MB)
             files.append(process.num_fds())
@@ -167,10 +169,10 @@ def test_nothing_is_left_of_streams_that_were_cut(tmp_path: Path) -> None:
         asyncio.run(run(member.start()))
 
 
-def test_a_wave_of_leases_that_end_holds_nobody(
+def test_a_mass_expiry_of_leases_does_not_block_writes(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
-    """They all begin anew with a new leader, end together, and writes go on meanwhile."""
+    """A new leader renews all leases at once, so they expire together while writes continue."""
     count, ttl_s = 50_000, 60
 
     async def run(cluster: Cluster) -> None:
@@ -178,25 +180,25 @@ def test_a_wave_of_leases_that_end_holds_nobody(
 
         async def grant(number: int) -> None:
             request = rpc.LeaseGrantRequest(ID=number + 1, TTL=ttl_s)
-            await ask(client, "Lease/LeaseGrant", request, rpc.LeaseGrantResponse)
+            await checked_call(client, "Lease/LeaseGrant", request, rpc.LeaseGrantResponse)
             await put(client, f"k{number}", lease=number + 1)
 
-        await each(range(count), grant)
+        await run_concurrently(range(count), grant)
         leader = await asyncio.to_thread(cluster.leader)
         await asyncio.to_thread(leader.kill)
         await client.close()
         await asyncio.to_thread(cluster.leader)
         client = Client(cluster.running[0].client_url)
-        begin_s, slowest_s, left = time.monotonic(), 0.0, count
+        start_s, slowest_s, left = time.monotonic(), 0.0, count
         while left:
-            asked_s = time.monotonic()
+            requested_s = time.monotonic()
             await put(client, "beside")
-            slowest_s = max(slowest_s, time.monotonic() - asked_s)
+            slowest_s = max(slowest_s, time.monotonic() - requested_s)
             request = rpc.RangeRequest(key=b"k", range_end=b"l", count_only=True)
-            left = (await ask(client, "KV/Range", request, rpc.RangeResponse)).count
-            assert time.monotonic() < begin_s + ttl_s + 240
+            left = (await checked_call(client, "KV/Range", request, rpc.RangeResponse)).count
+            assert time.monotonic() < start_s + ttl_s + 240
             await asyncio.sleep(0.05)
-        took_s = time.monotonic() - begin_s - ttl_s
+        took_s = time.monotonic() - start_s - ttl_s
         record_property("tally", f"gone in {took_s:.0f} s, slowest write {slowest_s:.2f} s")
         assert slowest_s < 2
         await client.close()

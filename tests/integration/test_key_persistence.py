@@ -1,6 +1,4 @@
-"""Keys of both APIs are there after a kill, each with its own numbers, and reach who was away by
-snapshot.
-"""
+"""The keys of both APIs survive a kill, and reach a lagging member in a snapshot."""
 
 from pathlib import Path
 
@@ -15,7 +13,7 @@ ALL = rpc.RangeRequest(key=b"\0", range_end=b"\0", serializable=True)
 
 
 def fill(player: Player, member: Member) -> None:
-    """Make a history: updates, a deletion and a compaction, with writes of v2 in between."""
+    """Write v3 updates, a deletion and a compaction, with v2 writes in between."""
     for number in range(COUNT):
         if number % 10 == 0:
             member.request("PUT", f"/v2/keys/{number}", {"value": "v2"})
@@ -26,24 +24,24 @@ def fill(player: Player, member: Member) -> None:
     player.ask("/etcdserverpb.KV/Compact", compaction.SerializeToString())
 
 
-def shown(member: Member) -> list[object]:
-    """Return all keys, now and as they were, the checksum of the history, and v2's keys."""
+def read_state(member: Member) -> list[object]:
+    """Return the current and past v3 keys, the hash of the history, and the v2 keys."""
     with Player(member.client_url) as player:
         found: list[object] = []
         for revision in (0, COUNT // 2, COUNT):
             request = rpc.RangeRequest()
             request.CopyFrom(ALL)
             request.revision = revision
-            answer = player.ask("/etcdserverpb.KV/Range", request.SerializeToString())
-            keys = rpc.RangeResponse.FromString(answer)
+            response = player.ask("/etcdserverpb.KV/Range", request.SerializeToString())
+            keys = rpc.RangeResponse.FromString(response)
             found += [keys.header.revision, list(keys.kvs)]
-        answer = player.ask("/etcdserverpb.Maintenance/HashKV", b"")
+        response = player.ask("/etcdserverpb.Maintenance/HashKV", b"")
         nodes = member.request("GET", "/v2/keys/?sorted=true").json()["node"]["nodes"]
-        return [*found, rpc.HashKVResponse.FromString(answer).hash, nodes]
+        return [*found, rpc.HashKVResponse.FromString(response).hash, nodes]
 
 
 def index_of(member: Member) -> int:
-    """Return v2's index."""
+    """Return the v2 index."""
     return member.request("GET", "/v2/keys/").index
 
 
@@ -52,27 +50,27 @@ def test_a_killed_member_has_its_keys(tmp_path: Path) -> None:
         with Player(member.start().client_url) as player:
             before = index_of(member)
             fill(player, member)
-        assert index_of(member) == before + COUNT // 10  # v3's writes are none of v2's
-        keys = shown(member)
+        assert index_of(member) == before + COUNT // 10  # v3 writes do not change the v2 index
+        keys = read_state(member)
         assert keys[0] == COUNT + 2
         member.kill()
         member.start()
-        assert shown(member) == keys
-        assert index_of(member) == before + COUNT // 10 + 1  # the member has told its URLs
+        assert read_state(member) == keys
+        assert index_of(member) == before + COUNT // 10 + 1  # the member has published its URLs
 
 
-def test_a_member_that_was_away_gets_the_keys_by_snapshot(tmp_path: Path) -> None:
+def test_a_lagging_member_gets_the_keys_in_a_snapshot(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, *FREQUENT_SNAPSHOTS, steady=True) as cluster:
         leader = start(cluster).leader()
-        away = cluster.followers()[0]
-        away.kill()
+        lagging = cluster.followers()[0]
+        lagging.kill()
         with Player(leader.client_url) as player:
             fill(player, leader)
-        expected = shown(leader)
-        away.start()
+        expected = read_state(leader)
+        lagging.start()
 
         def has_caught_up() -> bool:
-            return shown(away) == expected and index_of(away) == index_of(leader)
+            return read_state(lagging) == expected and index_of(lagging) == index_of(leader)
 
         wait_until(has_caught_up, 20, "the keys are there")
-        away.wait_for_log("finished applying incoming snapshot")
+        lagging.wait_for_log("finished applying incoming snapshot")

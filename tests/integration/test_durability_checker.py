@@ -1,8 +1,8 @@
-"""The judge of the durability tests notices each kind of harm that it is there for."""
+"""The checker of the durability tests detects each kind of violation."""
 
 import dataclasses
 
-from tests.integration.check import Tree, find_faults
+from tests.integration.durability_checker import Tree, find_faults
 from tests.integration.load import QUEUE, Action, File, Write
 
 COUNTER = File("5", 3, 3, None)
@@ -24,7 +24,7 @@ WRITES = [SET, STEP, CHILD]
 
 
 def after(index: int, **changes: File | None) -> Tree:
-    """Return the tree that WRITES make, with what `changes` names replaced or removed."""
+    """Return the tree after WRITES, with the keys in `changes` replaced or removed."""
     files: dict[str, File | None] = {
         "/s/0": SET.file,
         "/n/0": STEP.file,
@@ -34,11 +34,11 @@ def after(index: int, **changes: File | None) -> Tree:
     return Tree(index, {key: file for key, file in files.items() if file is not None})
 
 
-def test_what_was_acknowledged_is_no_fault() -> None:
+def test_acknowledged_writes_pass() -> None:
     assert find_faults(BEFORE, WRITES, after(14)) == []
 
 
-def test_unknown_writes_may_be_there_or_not() -> None:
+def test_writes_of_unknown_outcome_may_be_present_or_absent() -> None:
     writes = [*WRITES, LOST_SET, LOST_STEP, LOST_CHILD]
     assert find_faults(BEFORE, writes, after(14)) == []
     applied = after(
@@ -64,14 +64,14 @@ def test_a_lost_write_is_found_beside_an_unknown_one() -> None:
     assert find_faults(BEFORE, [*WRITES, LOST_SET], after(14, **old))
 
 
-def test_another_index_or_value_or_expiration_is_found() -> None:
+def test_a_wrong_index_value_or_expiration_is_found() -> None:
     assert SET.file is not None
     for change in ({"modified": 14}, {"created": 9}, {"value": "other"}, {"expiration": "t"}):
         changed = dataclasses.replace(SET.file, **change)
         assert find_faults(BEFORE, WRITES, after(14, **{"/s/0": changed})), change
 
 
-def test_a_child_that_nobody_sent_or_that_came_twice_is_found() -> None:
+def test_an_unsent_or_duplicated_child_is_found() -> None:
     assert find_faults(BEFORE, WRITES, after(15, **dict([child(14, "z")])))
     assert find_faults(BEFORE, WRITES, after(15, **dict([child(14, "x")])))
     twice = dict([child(14, "y"), child(15, "y")])
@@ -84,7 +84,7 @@ def test_an_index_that_goes_back_or_runs_ahead_is_found() -> None:
     assert find_faults(BEFORE, [*WRITES, dataclasses.replace(SET, key="/s/1")], after(15))
 
 
-def test_a_counter_step_made_twice_or_by_nobody_is_found() -> None:
+def test_a_duplicated_or_unsent_increment_is_found() -> None:
     again = dataclasses.replace(STEP, index=14, file=File("6", 14, 3, None))
     assert find_faults(BEFORE, [*WRITES, again], after(15, **{"/n/0": again.file}))
     assert find_faults(BEFORE, [*WRITES, LOST_STEP], after(15, **{"/n/0": File("8", 14, 3, None)}))

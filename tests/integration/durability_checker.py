@@ -1,7 +1,7 @@
-"""What must hold between two states of the tree and the writes that were sent in between.
+"""Checks two states of the v2 tree against the writes that were sent in between.
 
-Pure: `find_faults(before, writes, after)` says in sentences what is wrong.  The rules allow a write
-of unknown outcome to have been applied or not, once, and nothing else.
+`find_faults(before, writes, after)` is pure and describes each violation in a sentence. A write
+with an unknown outcome may have been applied once or not at all.
 """
 
 from collections import Counter
@@ -24,8 +24,8 @@ class Tree:
 def read_tree(url: str) -> Tree:
     """Read the whole tree of the member at `url`."""
     with Connection(url, deadline_s=30.0) as connection:
-        answer = connection.request("GET", "/v2/keys/?recursive=true&sorted=true")
-    return Tree(answer.index, dict(_files(answer.json()["node"])))
+        response = connection.request("GET", "/v2/keys/?recursive=true&sorted=true")
+    return Tree(response.index, dict(_files(response.json()["node"])))
 
 
 def _files(top: dict[str, Any]) -> Iterator[tuple[str, File]]:
@@ -41,9 +41,9 @@ def _files(top: dict[str, Any]) -> Iterator[tuple[str, File]]:
 def find_faults(
     before: Tree, writes: Sequence[Write], after: Tree, restarts: range = range(1, 2)
 ) -> list[str]:
-    """Return what is wrong, in sentences.
+    """Return a description of each violation.
 
-    `restarts` is how often the member may have announced itself in between: each costs one index.
+    `restarts` is how often the member may have published its attributes, which uses one index each.
     """
     return [
         *_index_faults(before, writes, after, restarts),
@@ -95,7 +95,7 @@ def _key_faults(before: Tree, writes: Sequence[Write], after: Tree) -> Iterator[
 
 
 def _explains(write: Write, found: File | None, since: int, acked: set[int]) -> bool:
-    """Tell whether `write`, of unknown outcome, can have left `found` after index `since`."""
+    """Return whether `write`, of unknown outcome, can have produced `found` after `since`."""
     if found is None:
         return write.action is Action.DELETE
     return found.value == write.value and found.modified > since and found.modified not in acked
@@ -111,7 +111,7 @@ def _unacknowledged_children(before: Tree, writes: Iterable[Write], after: Tree)
 
 
 def _queue_faults(before: Tree, writes: Sequence[Write], after: Tree) -> Iterator[str]:
-    """In-order children: named by their index; what nobody was told of was sent, once."""
+    """Check that in-order keys are named by their index, and unacknowledged ones were sent once."""
     possible = Counter(
         write.value for write in writes if write.action is Action.APPEND and write.index is None
     )
@@ -130,7 +130,7 @@ def _queue_faults(before: Tree, writes: Sequence[Write], after: Tree) -> Iterato
 
 
 def _counter_faults(before: Tree, writes: Sequence[Write], after: Tree) -> Iterator[str]:
-    """Each step of a counter was made once, and every step to where it stands was sent."""
+    """Check that each increment was applied once, and that all up to the final value were sent."""
     for key in (key for key in before.files if key.startswith("/n/")):
         steps = [write for write in writes if write.action is Action.CAS and write.key == key]
         acked = sorted((w for w in steps if w.index is not None), key=lambda w: w.index or 0)

@@ -1,7 +1,7 @@
-"""What the clients of a cluster under faults asked and were told, by all threads, for the judge.
+"""The thread-safe record of the v2 requests and responses of a fault campaign.
 
-A call is noted before it is sent and an answer after it has been read, under one lock, so that
-what the history calls earlier was earlier.
+A call is recorded before it is sent and a response after it is read, under one lock, so the order
+in the history agrees with real time.
 """
 
 import threading
@@ -12,8 +12,8 @@ from random import Random
 
 from tests.simulation.history import Answer, Ask, History, Operation, Seen
 
-#: Few keys at a time, so that clients meet on them, and not for long, so that what a search has to
-#: order stays short.
+#: Few keys are in use at a time, so that clients collide. They change often, so that the
+#: linearizability search has short histories.
 KEYS_AT_A_TIME = 4
 KEYS_CALLS_MAX = 300
 KEYS_AGE_S = 3.0
@@ -21,7 +21,7 @@ KEYS_AGE_S = 3.0
 
 @dataclass(frozen=True, slots=True)
 class LocalRead:
-    """A plain GET: what one member showed of a key at an index."""
+    """A GET without quorum: one member's state of a key at an index."""
 
     member: str
     key: bytes
@@ -30,19 +30,19 @@ class LocalRead:
 
 
 class Record:
-    """All that happened in one run.  `faults` are what was wrong at once, in sentences."""
+    """The history of one run. `faults` describes the violations that were found immediately."""
 
     def __init__(self) -> None:
         self.history = History()
         self.local_reads: list[LocalRead] = []
         self.faults: list[str] = []
         self.outcomes: Counter[str] = Counter()  # acknowledged, refused, unsent, unknown
-        #: The further HTTP statuses that this run's faults explain. Nothing was done after them.
+        #: Additional HTTP statuses that this run's faults explain. Such a request had no effect.
         self.rejections: set[int] = set()
         self.ending = threading.Event()
         self._lock = threading.Lock()
         self._seen: dict[bytes, Seen] = {}
-        self._shown: dict[str, int] = {}  # by member: the highest index that it has shown
+        self._shown: dict[str, int] = {}  # by member: the highest index that it has reported
         self._generation = 0
         self._generation_calls = 0
         self._generation_began_s = time.monotonic()
@@ -60,11 +60,11 @@ class Record:
             return b"/k/%d/%d" % (self._generation, source.randrange(KEYS_AT_A_TIME))
 
     def last_seen(self, key: bytes) -> Seen | None:
-        """Return what some answer has shown of `key`."""
+        """Return the state of `key` in some earlier response."""
         with self._lock:
             return self._seen.get(key)
 
-    # Operations that the cluster orders
+    # Linearizable operations
 
     def call(
         self,
@@ -74,18 +74,18 @@ class Record:
         prev_value: bytes | None = None,
         prev_index: int = 0,
     ) -> Operation:
-        """Note a call that is about to be sent."""
+        """Record a call that is about to be sent."""
         with self._lock:
             return self.history.call(ask, key, value, prev_value, prev_index)
 
     def withdraw(self, operation: Operation) -> None:
-        """Note that a call was not sent."""
+        """Record that a call was not sent."""
         with self._lock:
             self.outcomes["unsent"] += 1
             self.history.by_key[operation.key].remove(operation)
 
     def answer(self, operation: Operation, answer: Answer) -> None:
-        """Note an answer that has been read."""
+        """Record a response."""
         with self._lock:
             self.history.answer(operation, answer)
             self.outcomes["refused" if answer.code else "acknowledged"] += 1
@@ -96,24 +96,24 @@ class Record:
                 self._seen[operation.key] = answer.node
 
     def lose(self) -> None:
-        """Note that a call will have no answer."""
+        """Record that a call got no response."""
         with self._lock:
             self.outcomes["unknown"] += 1
 
-    def blame(self, fault: str) -> None:
-        """Note what may not happen whatever the faults."""
+    def add_fault(self, fault: str) -> None:
+        """Record a violation that no injected fault can excuse."""
         with self._lock:
             self.faults.append(fault)
 
-    # Reads of one member's own tree
+    # Local reads
 
     def shown_by(self, member: str) -> int:
-        """Return the highest index that `member` has shown so far."""
+        """Return the highest index that `member` has reported so far."""
         with self._lock:
             return self._shown.get(member, 0)
 
     def read_locally(self, read: LocalRead, floor: int) -> None:
-        """Note a plain GET that was sent after `member` had shown `floor`."""
+        """Record a local read that was sent after `member` had reported the index `floor`."""
         with self._lock:
             self.outcomes["acknowledged"] += 1
             self.local_reads.append(read)

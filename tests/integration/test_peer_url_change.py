@@ -1,4 +1,4 @@
-"""A member that moves: nobody notices, and who was away meanwhile finds it again."""
+"""Changing a member's peer URL disturbs no client, and a member that was down finds the new one."""
 
 import threading
 from collections.abc import Iterator
@@ -20,11 +20,11 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         yield three.start()
 
 
-def test_a_follower_that_was_away_while_the_leader_moved_comes_back(cluster: Cluster) -> None:
+def test_a_follower_that_was_down_while_the_leader_moved_rejoins(cluster: Cluster) -> None:
     leader = cluster.leader()
     follower = cluster.followers()[0]
     follower.kill()
-    for number in range(40):  # more than one append holds: the move is in a later one
+    for number in range(40):  # more than one append holds, so that the URL change is in a later one
         leader.request("PUT", f"/v2/keys/big/{number}", {"value": "x" * 50_000})
     cluster.move(leader)
     last = leader.request("PUT", "/v2/keys/last", {"value": "1"}).index
@@ -38,7 +38,7 @@ def test_a_follower_that_was_away_while_the_leader_moved_comes_back(cluster: Clu
 
 
 def test_writes_in_flight_survive_every_move(cluster: Cluster) -> None:
-    """They are forwarded to the leader, on a stream to the address that it or they leave."""
+    """The writes are forwarded to the leader while its address or the follower's changes."""
     follower = cluster.followers()[0]
     ending, statuses = threading.Event(), [201]
 

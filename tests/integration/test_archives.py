@@ -1,4 +1,4 @@
-"""What former releases have written opens whole: every key, index, user, role and member."""
+"""Data directories of earlier releases open with every key, index, user, role and member."""
 
 import asyncio
 import shutil
@@ -20,7 +20,7 @@ from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import UnsyncedFiles
 from tests.harness.local_member import ANY_PORT, put, run, until
 from tests.harness.process import wait_until
-from tests.integration.stored import EMPTY, LOGINS, StoredMember, kill, start, unpack
+from tests.integration.archives import EMPTY, LOGINS, StoredMember, kill, start, unpack
 
 NEW = "/v2/keys/apps/new"
 MIGRATED = {"LOCK", "etcdpy.format", "member"}
@@ -33,29 +33,31 @@ ARCHIVES = [
 
 
 @pytest.mark.parametrize(("name", "size"), ARCHIVES)
-def test_members_of_a_former_release_go_on(tmp_path: Path, name: str, size: int) -> None:
+def test_members_of_an_earlier_release_start_and_accept_writes(
+    tmp_path: Path, name: str, size: int
+) -> None:
     known = unpack(name, tmp_path)
     v3 = known.pop("v3", EMPTY)
-    # Each start adds one to the index: the member publishes its name anew.  One more is for the
-    # cluster's version, where it is higher than the one that is stored.
+    # Each start increments the index, because the member publishes its name again. Raising the
+    # stored cluster version increments it once more.
     known["index"] += size + name.startswith(("format1", "format2", "format3"))
     members = start(tmp_path, size)
     try:
         for member in members:
-            assert member.answers() == known
-            assert member.v3_answers() == v3
+            assert member.v2_state() == known
+            assert member.v3_state() == v3
         for number, member in enumerate(members):
-            written = member.ask("PUT", f"{NEW}{number}", {"value": "v"}, LOGINS[0])
+            written = member.request_as("PUT", f"{NEW}{number}", {"value": "v"}, LOGINS[0])
             assert written.json()["node"]["createdIndex"] == known["index"] + number + 1
-            assert member.ask("PUT", NEW, {"value": "v"}, LOGINS[1]).status == 401
+            assert member.request_as("PUT", NEW, {"value": "v"}, LOGINS[1]).status == 401
         take_snapshot_at_latest_level(members)
     finally:
         kill(members)
     members = start(tmp_path, size)
     try:
         for number, member in enumerate(members):
-            assert member.ask("GET", f"{NEW}{number}").json()["node"]["value"] == "v"
-            assert member.v3_answers() == v3
+            assert member.request_as("GET", f"{NEW}{number}").json()["node"]["value"] == "v"
+            assert member.v3_state() == v3
     finally:
         kill(members)
 
@@ -68,7 +70,7 @@ def take_snapshot_at_latest_level(members: Sequence[StoredMember]) -> None:
 
     def have_snapshots() -> bool:
         for _ in range(20):
-            members[0].ask("PUT", NEW, {"value": "v"})
+            members[0].request_as("PUT", NEW, {"value": "v"})
         since = (member.log_text().partition(f" to {LATEST}\n")[2] for member in members)
         return all("saved snapshot" in text.partition("start to snapshot")[2] for text in since)
 
@@ -127,8 +129,8 @@ def test_a_migration_can_be_killed_at_every_step(tmp_path: Path, version: int, s
             (member,) = start(directory, 1)
             try:
                 # Each start and each write of `migrate` adds to the index.
-                assert member.answers() | {"index": 0} == known | {"index": 0}, directory
-                assert member.v3_answers() == v3, directory
+                assert member.v2_state() | {"index": 0} == known | {"index": 0}, directory
+                assert member.v3_state() == v3, directory
                 assert {path.name for path in member.data_dir.iterdir()} == MIGRATED
             finally:
                 member.kill()

@@ -26,9 +26,9 @@ PATHS = {
     command.TXN: "KV/Txn",
     command.LEASE_GRANT: "Lease/LeaseGrant",
 }
-#: Sizes above a limit are drawn on purpose, and a retried grant finds its lease.
+#: Some sizes deliberately exceed a limit, and a retried grant finds that its lease exists.
 EXPECTED_ERRORS = {each.text for each in (REQUEST_TOO_LARGE, TOO_MANY_OPERATIONS, LEASE_EXISTS)}
-#: A log entry that makes no revision.
+#: A log entry that creates no revision.
 NO_CHANGE = rpc.DeleteRangeRequest(key=b"no such key")
 SAVED = re.compile(r"saved snapshot at index (\d+)")
 RECOVERED = re.compile(r"recovered store from snapshot at index (\d+)")
@@ -121,13 +121,15 @@ def _last_index(line: re.Pattern[str], member: Member) -> int:
 
 
 def _call(client: BlockingClient, method: str, request: Any) -> bytes:
-    """Return the response; retry while the cluster elects a leader.  Raises: ServerError."""
+    """Return the response; retry while the cluster elects a leader. Raises: ServerError."""
     end_s = time.monotonic() + DEADLINE_S
     while True:
-        answer = client.call(f"/etcdserverpb.{method}", request.SerializeToString(), timeout_s=30.0)
-        status = answer.status
+        response = client.call(
+            f"/etcdserverpb.{method}", request.SerializeToString(), timeout_s=30.0
+        )
+        status = response.status
         if status.is_ok or status.text in EXPECTED_ERRORS:
-            return answer.message
+            return response.message
         if time.monotonic() > end_s or not (status.code in UNKNOWN or is_refused(status)):
             raise ServerError(f"{method} failed: {status}")
         time.sleep(0.05)

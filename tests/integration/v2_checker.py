@@ -1,26 +1,26 @@
-"""What must hold of all that clients of a cluster under faults were told: faults in sentences.
+"""Checks the v2 history that clients recorded under faults, and describes each violation.
 
-Pure.  The order of events is put together from every watch and every acknowledgement; where two
-of them tell different things of one index, two members do.
+The functions are pure. The order of events is assembled from all watches and acknowledgements. If
+two of those disagree about an index, the members have diverged.
 """
 
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from tests.integration.record import LocalRead
 from tests.integration.sessions import QUEUE
+from tests.integration.v2_record import LocalRead
 from tests.integration.watchers import REMOVALS, Event, Watch
 from tests.simulation.history import Answer, Ask, History, Operation, Seen
 from tests.simulation.linearizability import Undecided, check_indexes, check_key
 from tests.simulation.violation import Violation
 
-Truth = dict[int, Event]  # events by index
+EventsByIndex = dict[int, Event]  # events by index
 REMOVERS = (Ask.DELETE, Ask.COMPARE_DELETE, Ask.EXPIRE)
 FAULTS_MAX = 20
 
 
 def read_back(history: History, index: int, found: Mapping[bytes, Seen]) -> None:
-    """Add a read of every key, after all that happened: what was found at `index`."""
+    """Append a final read of every key, with the results `found` at `index`."""
     for key in list(history.by_key):
         operation = history.call(Ask.GET, key)
         node = found.get(key)
@@ -30,18 +30,18 @@ def read_back(history: History, index: int, found: Mapping[bytes, Seen]) -> None
 def find_faults(
     history: History, watches: Sequence[Watch], local_reads: Sequence[LocalRead]
 ) -> list[str]:
-    """Return what is wrong, in sentences; the history ends with `read_back`."""
+    """Return a description of each violation. The history must end with `read_back`."""
     faults: list[str] = []
-    truth = gather(watches, history, faults)
+    events_by_index = gather(watches, history, faults)
     faults += _ordering_faults(history)
     for watch in watches:
-        faults += watch_faults(watch, truth)
-    faults += local_faults(local_reads, truth, history)
+        faults += watch_faults(watch, events_by_index)
+    faults += local_faults(local_reads, events_by_index, history)
     return faults
 
 
 def find_lost(history: History) -> list[str]:
-    """Return the acknowledged writes that the reads at the end don't show the effect of."""
+    """Return the acknowledged writes whose effect is missing from the final reads."""
     lost = []
     for key, operations in history.by_key.items():
         last = _last_write(operations)
@@ -65,7 +65,7 @@ def _last_write(operations: Sequence[Operation]) -> Operation | None:
 
 
 def _explains(operation: Operation, found: Seen | None, since: int) -> bool:
-    """Tell whether an unknown write can have left `found` after index `since`."""
+    """Return whether a write of unknown outcome can have produced `found` after `since`."""
     if found is None:
         return operation.ask in REMOVERS
     return found.value == operation.value and found.modified > since
@@ -76,41 +76,43 @@ def _ordering_faults(history: History) -> Iterator[str]:
         try:
             check_key(key, operations)
         except (Violation, Undecided) as error:
-            yield f"{error!r}: {_story(operations)}"
+            yield f"{error!r}: {_describe_operations(operations)}"
     try:
         check_indexes(history.operations())
     except Violation as error:
         yield repr(error)
 
 
-def _story(operations: Sequence[Operation]) -> str:
+def _describe_operations(operations: Sequence[Operation]) -> str:
     return "\n    ".join(["", *(str(operation) for operation in operations[-40:])])
 
 
 # Events
 
 
-def gather(watches: Iterable[Watch], history: History, faults: list[str]) -> Truth:
-    """Return the events by index, and add to `faults` what was told in two ways."""
-    truth: Truth = {}
+def gather(watches: Iterable[Watch], history: History, faults: list[str]) -> EventsByIndex:
+    """Return the events by index, and add conflicting reports of an index to `faults`."""
+    events_by_index: EventsByIndex = {}
     for watch in watches:
         for event in watch.seen:
-            if truth.setdefault(event.index, event) != event:
-                faults.append(f"{watch} was told {event}, another {truth[event.index]}")
+            if events_by_index.setdefault(event.index, event) != event:
+                faults.append(f"{watch} was told {event}, another {events_by_index[event.index]}")
     for operation in history.operations():
         if operation.answer is None or operation.answer.code or not operation.is_write:
             continue
         made = _event_of(operation, operation.answer)
-        if truth.setdefault(made.index, made) != made:
-            faults.append(f"{operation} was acknowledged, watchers saw {truth[made.index]}")
-    faults += _repeat_faults(truth)
-    return truth
+        if events_by_index.setdefault(made.index, made) != made:
+            faults.append(
+                f"{operation} was acknowledged, watchers saw {events_by_index[made.index]}"
+            )
+    faults += _repeat_faults(events_by_index)
+    return events_by_index
 
 
-def _repeat_faults(truth: Truth) -> Iterator[str]:
-    """Yield values that took effect twice: each was sent once."""
+def _repeat_faults(events_by_index: EventsByIndex) -> Iterator[str]:
+    """Yield the values that were applied twice, although each was sent once."""
     first: dict[str, Event] = {}
-    for _, event in sorted(truth.items()):
+    for _, event in sorted(events_by_index.items()):
         if event.value is not None and first.setdefault(event.value, event) != event:
             yield f"{first[event.value]} was done again as {event}"
 
@@ -126,7 +128,7 @@ ACTIONS: Mapping[Ask, str] = {
 
 
 def _event_of(operation: Operation, answer: Answer) -> Event:
-    """Return the event that watchers must have seen of an acknowledged write."""
+    """Return the event that an acknowledged write must have produced."""
     index, prev = answer.index, answer.prev
     key = f"{QUEUE.decode()}/{index:020}"
     if not operation.key.startswith(QUEUE):
@@ -139,11 +141,11 @@ def _event_of(operation: Operation, answer: Answer) -> Event:
     )
 
 
-def watch_faults(watch: Watch, truth: Truth) -> Iterator[str]:
-    """Yield what `watch` missed or saw out of order, up to the last that it saw."""
+def watch_faults(watch: Watch, events_by_index: EventsByIndex) -> Iterator[str]:
+    """Yield the events that `watch` missed or received out of order, up to its last one."""
     wanted = [
         index
-        for index, event in sorted(truth.items())
+        for index, event in sorted(events_by_index.items())
         if watch.began <= index < watch.expected
         and watch.matches(event.key)
         and not any(low <= index < high for low, high in watch.gaps)
@@ -152,26 +154,28 @@ def watch_faults(watch: Watch, truth: Truth) -> Iterator[str]:
     if seen == wanted:
         return
     missed, extra = sorted(set(wanted) - set(seen)), sorted(set(seen) - set(wanted))
-    shown = [truth[index] for index in missed[:3]]
+    shown = [events_by_index[index] for index in missed[:3]]
     yield f"{watch} missed {len(missed)}: {shown}; had {extra[:3]} too many; gaps {watch.gaps[:3]}"
 
 
-# Plain reads
+# Reads without quorum
 
 
-def local_faults(reads: Iterable[LocalRead], truth: Truth, history: History) -> Iterator[str]:
-    """Yield plain GETs that don't show what the key held at the index that they name.
+def local_faults(
+    reads: Iterable[LocalRead], events_by_index: EventsByIndex, history: History
+) -> Iterator[str]:
+    """Yield the local reads that differ from the key's state at their index.
 
-    An event that nobody saw and whose writer was not answered leaves a doubt: then the read is
-    held against what is known only.
+    An event is unknown if no watch saw it and its writer got no response. A read is checked only
+    against the known events.
     """
     by_key: dict[str, list[int]] = {}
-    for index, event in sorted(truth.items()):
+    for index, event in sorted(events_by_index.items()):
         by_key.setdefault(event.key, []).append(index)
     for read in reads:
         indexes = by_key.get(read.key.decode(), [])
         at = bisect_right(indexes, read.index)
-        last = truth[indexes[at - 1]] if at else None
+        last = events_by_index[indexes[at - 1]] if at else None
         unknown = [one for one in history.by_key.get(read.key, []) if one.answer is None]
         if not _is_explained(read, last, unknown):
             yield f"{read} does not show {last}"

@@ -1,4 +1,4 @@
-"""A member whose data directory was replaced by an older copy: it ends, says why and what to do."""
+"""A member whose data directory was replaced by an older copy exits with the reason and remedy."""
 
 import shutil
 from pathlib import Path
@@ -7,7 +7,7 @@ from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member
 
 WRITES = 50
-WORDS = (
+REASON = (
     "is past the log's end",
     "an older copy was restored",
     "remove this member from the cluster and add it again with an empty data directory",
@@ -17,10 +17,10 @@ WORDS = (
 def reasons_of(member: Member) -> list[str]:
     """Return the plain log lines with the reason. A fatal exit repeats it as JSON."""
     lines = member.log_text().splitlines()
-    return [line for line in lines if WORDS[0] in line and not line.startswith("{")]
+    return [line for line in lines if REASON[0] in line and not line.startswith("{")]
 
 
-def test_an_older_copy_is_refused_in_words_and_replaced(tmp_path: Path) -> None:
+def test_an_older_copy_is_rejected_with_a_reason_and_replaced(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, "--strict-reconfig-check=false", steady=True) as cluster:
         cluster.start()
         outdated, copy = cluster.followers()[0], tmp_path / "copy"
@@ -37,7 +37,7 @@ def test_an_older_copy_is_refused_in_words_and_replaced(tmp_path: Path) -> None:
         assert outdated.wait_exit() == 1
         lines = reasons_of(outdated)
         assert len(lines) == 1
-        assert all(words in lines[0] for words in WORDS)
+        assert all(words in lines[0] for words in REASON)
         assert "Traceback" not in outdated.log_text()
 
         cluster.leader().stop()  # the next leader does not know what was acknowledged
