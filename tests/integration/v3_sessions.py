@@ -15,7 +15,7 @@ from etcdpy.http.grpc.client_connection import Status
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import ServerError
 from tests.integration.revisions import HALVES, Call, History, RequestKind
-from tests.integration.sessions import PATIENCE_S, PAUSE_S, Target, Targets
+from tests.integration.sessions import PAUSE_S, TIMEOUTS_S, Target, Targets
 from tests.integration.v3_calls import record_response, request_of
 from tests.sizes.draws import NO_PADDING, Padding
 
@@ -93,7 +93,7 @@ class KeysSession(threading.Thread):
         if self._client is None or self._random.random() < 0.1:
             self._disconnect()
             self._target = self._random.choice(self._targets())
-            (self._timeout_s,) = self._random.choices(list(PATIENCE_S), list(PATIENCE_S.values()))
+            (self._timeout_s,) = self._random.choices(list(TIMEOUTS_S), list(TIMEOUTS_S.values()))
             self._client = BlockingClient([self._target.url])
         return self._client
 
