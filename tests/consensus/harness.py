@@ -1,7 +1,7 @@
-"""What the tests of consensus share: a storage in memory, and a cluster of pumps on a wire.
+"""Shared by the consensus tests: in-memory storage, and a cluster with a manual network.
 
-Nothing here knows asyncio.  A member is a pump and a storage; `Cluster` runs their actions in
-the order given, carries messages when told to, and lets a test lose, keep and reorder them.
+Nothing here uses asyncio. A member is a pump and a storage. `Cluster` runs their actions in order
+and delivers messages only on request, so a test can drop, delay or reorder them.
 """
 
 import random
@@ -43,11 +43,11 @@ from etcdpy.consensus.terms import TermStart
 _NO_HARD_STATE = HardState()
 _NO_SNAPSHOT = SnapshotMeta()
 _NOTHING = Batch()
-_CONFIG = RaftConfig(1)  # with each member's own id put in
+_CONFIG = RaftConfig(1)  # each member replaces the ID with its own
 
 
 class MemoryStorage:
-    """A Storage in memory: what is durable survives `reopened`, the view does not."""
+    """An in-memory Storage. Only its durable state survives `reopened`."""
 
     def __init__(
         self,
@@ -61,13 +61,13 @@ class MemoryStorage:
         self.log: list[Entry] = list(entries)
         self.frames: list[tuple[HardState | None, tuple[Entry, ...]]] = []
         self._found = (hard_state, meta)
-        self.evicted = 0  # the last index that is on disk alone
+        self.evicted = 0  # the last index that is no longer in memory
         self.applied = meta.index
         self.term_starts: list[TermStart] = []  # as the snapshot stores them
         self.withdrawal: Withdrawal | None = None
 
     def reopened(self) -> "MemoryStorage":
-        """Return what a restart finds: only what was made durable."""
+        """Return the storage as a restart finds it, with only the durable state."""
         kept = [entry for entry in self.log if entry.index > self.meta.index]
         storage = MemoryStorage(self.hard_state, self.meta, kept)
         storage.frames = self.frames
@@ -88,7 +88,7 @@ class MemoryStorage:
         return sum(len(entry.data) for entry in self.log if entry.index > self.applied)
 
     def applied_to(self, index: int) -> None:
-        """Forget nothing: `evicted` is set by the test."""
+        """Evict nothing: the test sets `evicted` itself."""
         self.applied = index
 
     def reader(self, low: int, high: int, bytes_max: int) -> Callable[[], list[Entry]]:
@@ -146,11 +146,11 @@ class MemoryStorage:
         self.compacted = SnapshotMeta(index, term)
 
     def snapshot(self, meta: SnapshotMeta) -> None:
-        """Take `meta` for the newest durable snapshot, made by this member."""
+        """Record `meta` as the newest durable snapshot that this member has taken."""
         self.meta = meta
 
     def install(self, hard_state: HardState, meta: SnapshotMeta) -> None:
-        """Put a received snapshot in the log's place."""
+        """Replace the log with a received snapshot."""
         self.hard_state = hard_state
         self.meta = meta
         self.compacted = SnapshotMeta(meta.index, meta.term)
@@ -187,7 +187,7 @@ def with_log(
 
 
 class Member:
-    """One pump on one storage, with all that came of it noted."""
+    """One pump on one storage, with a record of all its output."""
 
     def __init__(
         self,
@@ -201,7 +201,8 @@ class Member:
         self.storage = storage
         self.seed = seed
         self.refused = refused
-        self.slow: dict[bytes, int] = {}  # data of an entry -> turns that it still needs
+        # Entry data -> the number of apply calls that it still needs.
+        self.slow: dict[bytes, int] = {}
         self.is_blocked = False  # whether a slow entry waits for the disk
         self.applied: list[Entry] = []
         self.released: list[int] = []
@@ -213,7 +214,7 @@ class Member:
         self.restart()
 
     def restart(self) -> None:
-        """Crash and start again from what is durable."""
+        """Crash, and restart from the durable state."""
         self.storage = self.storage.reopened()
         starts, withdrawal = self.storage.term_starts, self.storage.withdrawal
         config = replace(self.config, term_starts=starts, withdrawal=withdrawal)
@@ -226,7 +227,7 @@ class Member:
         return self.core.state
 
     def run(self, batch: Batch = _NOTHING) -> list[Action]:
-        """Run one batch, and after it all that it leads to; return the actions done."""
+        """Run one batch and all batches that follow from it. Return the executed actions."""
         done = self.once(batch)
         while self.pump.has_work:
             done += self.once(Batch())
@@ -241,7 +242,7 @@ class Member:
         return done
 
     def do_all(self, actions: Sequence[Action]) -> list[Action]:
-        """Do `actions`, and what follows from each at once; return all that was done."""
+        """Execute `actions` and their immediate follow-ups, and return them all."""
         done: list[Action] = []
         for action in actions:
             done.append(action)
@@ -249,7 +250,7 @@ class Member:
         return done
 
     def do(self, action: Action) -> Sequence[Action]:
-        """Do one action as the driver does; return what is to be done at once."""
+        """Execute one action as the driver does, and return its immediate follow-ups."""
         if isinstance(action, Apply):
             return self._apply(action.entries)
         if isinstance(action, (SendNow, SendAfterPersist)):
@@ -276,7 +277,7 @@ class Member:
         return ()
 
     def _apply(self, entries: Sequence[Entry]) -> Sequence[Action]:
-        """Apply what one turn has time for: an entry that is `slow` ends it."""
+        """Apply entries up to the first `slow` one that is still unfinished."""
         index = entries[0].index - 1
         for entry in entries:
             turns = self.slow.get(entry.data, 1) - 1
@@ -307,7 +308,7 @@ class Member:
 
 
 class Cluster:
-    """Members on a wire that carries a message only when told to."""
+    """Members connected by a wire that delivers messages only on request."""
 
     def __init__(self, storages: dict[int, MemoryStorage], config: RaftConfig = _CONFIG) -> None:
         self.members = {
@@ -315,7 +316,7 @@ class Cluster:
             for member_id, storage in storages.items()
         }
         self.wire: list[Message] = []
-        self.cut: set[tuple[int, int]] = set()  # (sender, to) that lose everything
+        self.cut: set[tuple[int, int]] = set()  # (sender, receiver) links that drop all messages
 
     @classmethod
     def of(cls, count: int, config: RaftConfig = _CONFIG) -> "Cluster":
@@ -336,7 +337,7 @@ class Cluster:
         self.cut.clear()
 
     def collect(self) -> None:
-        """Take what members have sent onto the wire, or lose it."""
+        """Move the members' outgoing messages onto the wire, dropping those on cut links."""
         for member in self.members.values():
             for message in member.take_sent():
                 if (message.sender, message.to) not in self.cut:
@@ -348,7 +349,7 @@ class Cluster:
             member.snapshots = []
 
     def deliver(self) -> bool:
-        """Deliver all that is on the wire, a batch to each member; return whether there was any."""
+        """Deliver the wire's messages, one batch per member. Return whether there were any."""
         self.collect()
         wire, self.wire = self.wire, []
         for member_id in sorted({message.to for message in wire}):
@@ -358,7 +359,7 @@ class Cluster:
         return bool(wire)
 
     def settle(self) -> None:
-        """Deliver until nothing is on the wire."""
+        """Deliver messages until the wire is empty."""
         for _ in range(1000):
             if not self.deliver():
                 return

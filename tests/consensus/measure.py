@@ -1,10 +1,10 @@
-"""What an entry costs between `propose` and `apply`; by hand: `python -m tests.consensus.measure`.
+"""Measures the cost of an entry from `propose` to `apply`: `python -m tests.consensus.measure`.
 
-`driver` is one member whole, with its loop, its writer and real files; what it prints is wall
-clock.  `leader` and `follower` are the two sides of three members in one thread and in processor
-time, from the batch of proposals to the one that carries the commit, with frames and codec and all
-that writes but the fsync.  The comments in etcdpy/consensus, etcdpy/store and etcdpy/http/peers
-that speak of cost have their figures from here.
+`driver` is the wall time of a complete member, with its event loop, its writer and real files.
+`leader` and `follower` are CPU times for three members in one thread, from the batch of proposals
+to the batch that carries the commit. They include framing, the codec and all of the writing except
+the fsync. The costs quoted in the comments of `etcdpy/consensus`, `etcdpy/store` and
+`etcdpy/cluster/peers` come from here.
 """
 
 import asyncio
@@ -40,13 +40,13 @@ from etcdpy.store.files import Files, OsFiles, UnsyncedFiles
 from etcdpy.store.storage import Storage
 
 SIZES = (1, 16, 64, 256)
-ENTRIES = 20_000  # a size
+ENTRIES = 20_000  # for each size
 DATA = b"x" * 320
 IDS = (1, 2, 3)
 
 
-class Nothing:
-    """An applier that counts, and a transport to nowhere."""
+class Sink:
+    """An applier that only counts, and a transport that drops everything."""
 
     def __init__(self) -> None:
         self.applied = 0
@@ -67,7 +67,7 @@ class Nothing:
 
 
 def new_storage(files: Files, directory: Path, voters: Sequence[int]) -> Storage:
-    """Return the store of a founder."""
+    """Return the store of a founding member."""
     directory.mkdir()
     storage = Storage.create(DataDir.open(files, str(directory), ""), b"measured")
     entries = bootstrap_entries([ConfChange(ConfChangeKind.ADD_VOTER, one) for one in voters])
@@ -78,32 +78,32 @@ def new_storage(files: Files, directory: Path, voters: Sequence[int]) -> Storage
 
 
 async def drive(files: Files, directory: Path) -> None:
-    """Print what entries cost one member, some at a time."""
-    nothing = Nothing()
+    """Print the cost of an entry on a single member, for each batch size."""
+    sink = Sink()
     fatal: list[FatalError] = []
     driver = Driver(
         RaftConfig(1),
         new_storage(files, directory, (1,)),
-        nothing,
-        nothing,
+        sink,
+        sink,
         tick_s=0.1,
         random_source=random.Random(1),
         on_fatal=fatal.append,
     )
-    nothing.target = 2
+    sink.target = 2
     driver.start()
-    await nothing.reached.wait()
+    await sink.reached.wait()
     for size in SIZES:
         best_wall = best_cpu = float("inf")
         for _ in range(3):
             rounds = max(1, ENTRIES // size // 4)
             wall, cpu = time.perf_counter(), time.process_time()
             for _ in range(rounds):
-                nothing.target = nothing.applied + size
-                nothing.reached.clear()
+                sink.target = sink.applied + size
+                sink.reached.clear()
                 for _ in range(size):
                     driver.propose(DATA)
-                await nothing.reached.wait()
+                await sink.reached.wait()
             count = rounds * size
             best_wall = min(best_wall, (time.perf_counter() - wall) / count)
             best_cpu = min(best_cpu, (time.process_time() - cpu) / count)
@@ -116,7 +116,7 @@ async def drive(files: Files, directory: Path) -> None:
 
 
 class Side:
-    """One of three members, run by hand; counts the processor time of what it does."""
+    """One of three members, driven by hand. It adds up its CPU time."""
 
     def __init__(self, member_id: int, files: Files, directory: Path) -> None:
         self.id = member_id
@@ -134,8 +134,8 @@ class Side:
         self.parts[part] = self.parts.get(part, 0.0) + took
         self.spent_s += took
 
-    def hear(self, frames: Sequence[tuple[int, bytes]], proposals: Sequence[bytes] = ()) -> None:
-        """Take frames (of one turn) and proposals, and do all that follows."""
+    def receive(self, frames: Sequence[tuple[int, bytes]], proposals: Sequence[bytes] = ()) -> None:
+        """Handle one loop iteration's frames and proposals, and all resulting actions."""
         messages: list[Message] = []
         for sender, data in frames:
             began = time.thread_time()
@@ -155,7 +155,7 @@ class Side:
         has_work = self.pump.has_work
         self.spend("pump", began)
         if has_work:
-            self.hear(())
+            self.receive(())
 
     def do(self, actions: Sequence[Action]) -> None:
         for action in actions:
@@ -179,7 +179,7 @@ class Side:
 
 
 def settle(sides: dict[int, Side]) -> int:
-    """Carry frames until none is left; return how many went."""
+    """Deliver frames until none is left, and return their number."""
     count = 0
     while True:
         going = [(side.id, *sent) for side in sides.values() for sent in side.outbox]
@@ -189,18 +189,18 @@ def settle(sides: dict[int, Side]) -> int:
         for side in sides.values():
             side.outbox = []
         for to in sorted({to for _, to, _ in going}):
-            sides[to].hear([(sender, data) for sender, at, data in going if at == to])
+            sides[to].receive([(sender, data) for sender, at, data in going if at == to])
 
 
 def both_sides(directory: Path) -> None:
-    """Print what entries cost a leader with two followers, and one of these."""
+    """Print the cost of an entry for a leader with two followers, and for one follower."""
     files = UnsyncedFiles()
     sides = {one: Side(one, files, directory / str(one)) for one in IDS}
     leader = sides[1]
     for side in sides.values():
-        side.hear(())
+        side.receive(())
     leader.pump.core.take(Batch(must_campaign=True))
-    leader.hear(())
+    leader.receive(())
     settle(sides)
     assert leader.pump.core.state.is_leader
     for size in SIZES:
@@ -212,7 +212,7 @@ def both_sides(directory: Path) -> None:
             for side in sides.values():
                 side.spent_s, side.parts = 0.0, {}
             for _ in range(rounds):
-                leader.hear((), proposals)
+                leader.receive((), proposals)
                 frames = settle(sides)
             for side in sides.values():
                 found = (side.spent_s / (rounds * size), side.parts)

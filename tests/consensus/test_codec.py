@@ -1,4 +1,4 @@
-"""codec: what is written is read back, and nothing else is believed."""
+"""The codec decodes what it encodes, and rejects everything else."""
 
 import msgpack
 import pytest
@@ -25,7 +25,7 @@ from etcdpy.consensus.messages import (
 )
 
 numbers = st.integers(0, 2**64 - 1)
-places = st.integers(0, 2**62)
+positions = st.integers(0, 2**62)
 ids = st.integers(1, 2**64 - 1)
 changes = st.builds(
     ConfChange,
@@ -51,15 +51,15 @@ appends = st.builds(
     st.lists(st.integers(3, 9), max_size=4),
     st.binary(max_size=9),
 )
-answers = st.builds(
+responses = st.builds(
     Message,
     st.sampled_from([MessageKind.APPEND_RESPONSE, MessageKind.VOTE, MessageKind.READ_INDEX]),
     ids,
     ids,
     st.integers(1, 2**62),
-    places,
-    places,
-    places,
+    positions,
+    positions,
+    positions,
     st.just(()),
     st.booleans(),
     numbers,
@@ -80,7 +80,7 @@ def test_a_change_is_read_back(change: ConfChange) -> None:
 
 
 @settings(max_examples=60)
-@given(st.lists(st.one_of(appends, answers, st.just(PROPOSAL), st.just(SNAPSHOT)), max_size=4))
+@given(st.lists(st.one_of(appends, responses, st.just(PROPOSAL), st.just(SNAPSHOT)), max_size=4))
 def test_messages_are_read_back(messages: list[Message]) -> None:
     read = decode_messages(encode_messages(messages))
     assert read == messages
@@ -89,7 +89,7 @@ def test_messages_are_read_back(messages: list[Message]) -> None:
 
 @settings(max_examples=60)
 @given(st.binary(max_size=200))
-def test_bytes_of_anything_are_read_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_are_decoded_or_rejected(data: bytes) -> None:
     for decode in (decode_messages, decode_conf_change):
         try:
             decode(data)
@@ -99,7 +99,7 @@ def test_bytes_of_anything_are_read_or_refused(data: bytes) -> None:
 
 @settings(max_examples=60)
 @given(st.binary(max_size=3), st.integers(0, 60))
-def test_a_damaged_batch_is_read_or_refused(junk: bytes, at: int) -> None:
+def test_a_damaged_batch_is_decoded_or_rejected(junk: bytes, at: int) -> None:
     data = encode_messages([PROPOSAL, SNAPSHOT])
     try:
         decode_messages(data[:at] + junk + data[at + len(junk) :])
@@ -139,7 +139,7 @@ def with_field(message: Message, name: str, value: object) -> list[object]:
         (SNAPSHOT, "snapshot", [0, 2, [[1], []]]),
         (SNAPSHOT, "snapshot", [5, 0, [[1], []]]),
         (SNAPSHOT, "snapshot", [2**62 + 1, 2, [[1], []]]),
-        (SNAPSHOT, "snapshot", [5, 4, [[1], []]]),  # of a later term than its sender's
+        (SNAPSHOT, "snapshot", [5, 4, [[1], []]]),  # an entry with a later term than its sender's
         (SNAPSHOT, "snapshot", [5, -2, [[1], []]]),
         (SNAPSHOT, "snapshot", [5, 2, [[], [1]]]),
         (SNAPSHOT, "snapshot", [5, 2, [[1], [1]]]),
@@ -172,7 +172,7 @@ def test_a_malformed_raft_message_is_rejected(message: Message, name: str, value
         (0, [[0, 6, 0, b""]]),
     ],
 )
-def test_an_append_must_follow_on_itself(log_term: int, entries: list[object]) -> None:
+def test_the_entries_of_an_append_must_be_in_sequence(log_term: int, entries: list[object]) -> None:
     fields = with_field(Message(MessageKind.APPEND, 1, 2, 3, 5, log_term), "entries", entries)
     with pytest.raises(PeerError):
         decode_messages(msgpack.packb([fields]))
@@ -182,7 +182,7 @@ def test_an_append_must_follow_on_itself(log_term: int, entries: list[object]) -
     "batch",
     [b"", b"\xc1", msgpack.packb(5), msgpack.packb([5]), msgpack.packb([[1, 2]]), b"\x81\x01\x02"],
 )
-def test_what_is_no_batch_is_refused(batch: bytes) -> None:
+def test_a_malformed_batch_is_rejected(batch: bytes) -> None:
     with pytest.raises(PeerError):
         decode_messages(batch)
 
@@ -190,12 +190,12 @@ def test_what_is_no_batch_is_refused(batch: bytes) -> None:
 @pytest.mark.parametrize(
     "fields", [5, [], [9, 1, b""], [True, 1, b""], [0, 0, b""], [0, "1", b""], [0, 1, "text"]]
 )
-def test_what_is_no_change_is_refused(fields: object) -> None:
+def test_a_malformed_change_is_rejected(fields: object) -> None:
     with pytest.raises(PeerError):
         decode_conf_change(msgpack.packb(fields))
 
 
-def test_a_batch_is_bounded_in_bytes_and_count(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_batch_is_limited_in_bytes_and_count(monkeypatch: pytest.MonkeyPatch) -> None:
     data = encode_messages([HEARTBEAT] * 3)
     monkeypatch.setattr(codec, "MESSAGES_COUNT_MAX", 2)
     with pytest.raises(PeerError, match="too many"):
@@ -205,7 +205,7 @@ def test_a_batch_is_bounded_in_bytes_and_count(monkeypatch: pytest.MonkeyPatch) 
         decode_messages(data)
 
 
-def test_an_entry_and_a_configuration_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_entries_and_configurations_have_size_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(codec, "ENTRY_BYTES_MAX", 0)
     with pytest.raises(PeerError, match="entry data is not bytes or is too large"):
         decode_messages(encode_messages([PROPOSAL]))
@@ -214,11 +214,11 @@ def test_an_entry_and_a_configuration_are_bounded(monkeypatch: pytest.MonkeyPatc
         decode_messages(encode_messages([SNAPSHOT]))
 
 
-def test_who_was_removed_may_be_told_without_a_term() -> None:
-    told = Message(MessageKind.REMOVED, 1, 2)
-    assert decode_messages(encode_messages([told])) == [told]
+def test_a_removal_notice_needs_no_term() -> None:
+    notice = Message(MessageKind.REMOVED, 1, 2)
+    assert decode_messages(encode_messages([notice])) == [notice]
 
 
-def test_the_id_of_a_transfer_may_be_any() -> None:
+def test_a_transfer_can_name_any_member_id() -> None:
     transfer = Message(MessageKind.TRANSFER, 1, 2, 3, 2**64 - 1)
     assert decode_messages(encode_messages([transfer])) == [transfer]

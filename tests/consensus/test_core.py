@@ -1,4 +1,4 @@
-"""core: the tables, and what Ready hands out."""
+"""The Raft core: its dispatch tables, and the contents of `Ready`."""
 
 import random
 
@@ -26,7 +26,7 @@ from tests.consensus.harness import Cluster, Member, MemoryStorage, with_log
 from tests.consensus.transcript import describe
 
 
-def test_every_role_has_a_row_for_every_message() -> None:
+def test_every_role_has_a_handler_for_every_message() -> None:
     for role in Role:
         assert set(HANDLERS[role]) == set(MessageKind)
 
@@ -37,7 +37,7 @@ def test_every_response_and_vote_request_waits_for_the_disk() -> None:
 
 
 @pytest.mark.parametrize("to", [1, 9])
-def test_a_message_for_another_is_counted_and_dropped(to: int) -> None:
+def test_a_message_for_another_member_is_counted_and_dropped(to: int) -> None:
     member = Member(RaftConfig(1), with_log([2]))
     member.step(Message(MessageKind.HEARTBEAT, to, 1, 9))
     assert (member.state.term, member.state.counters.messages_misdirected) == (2, 1)
@@ -68,13 +68,13 @@ def test_a_removed_member_does_not_campaign_even_with_a_vote() -> None:
     assert member.soft_states[-1].is_removed
 
 
-def test_a_member_removed_before_this_start_is_told() -> None:
+def test_a_member_removed_before_this_start_is_notified() -> None:
     member = Member(RaftConfig(1, removed=(9,)), with_log([2]))
     sent = member.step(Message(MessageKind.PRE_VOTE, 1, 9, 9, index=9, log_term=9))
     assert [(m.kind, m.to) for m in sent] == [(MessageKind.REMOVED, 9)]
 
 
-def test_a_refused_change_has_no_effect() -> None:
+def test_a_rejected_change_has_no_effect() -> None:
     cluster = Cluster.of(1)
     member = cluster[1]
     index = member.state.log.last_index + 1
@@ -87,7 +87,7 @@ def test_a_refused_change_has_no_effect() -> None:
     assert member.state.conf == ConfState((1, 7), ())
 
 
-def test_a_pending_snapshot_is_no_time_to_campaign() -> None:
+def test_a_member_with_a_pending_snapshot_does_not_campaign() -> None:
     core = Raft(RaftConfig(1), with_log([2]), random.Random(1))
     pump = Pump(core)
     meta = SnapshotMeta(9, 3, ConfState((1, 2, 3), ()))
@@ -96,7 +96,7 @@ def test_a_pending_snapshot_is_no_time_to_campaign() -> None:
     assert core.state.role is Role.FOLLOWER
 
 
-def test_reads_are_bounded() -> None:
+def test_pending_reads_are_limited() -> None:
     member = Member(RaftConfig(1, reads_count_max=2), with_log([2]))
     member.run(Batch(reads=[1, 2, 3]))
     assert member.state.counters.reads_dropped == 1
@@ -104,12 +104,12 @@ def test_reads_are_bounded() -> None:
     cluster[1].core.take(Batch(must_campaign=True))
     cluster[1].run()
     cluster.settle()
-    asked = [Message(MessageKind.READ_INDEX, 1, 2, 2, context=n) for n in (5, 6, 7)]
-    cluster[1].run(Batch(messages=asked))
+    request = [Message(MessageKind.READ_INDEX, 1, 2, 2, context=n) for n in (5, 6, 7)]
+    cluster[1].run(Batch(messages=request))
     assert cluster[1].state.counters.reads_dropped == 1
 
 
-def test_forwards_are_remembered_to_a_bound(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_number_of_remembered_forwards_is_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(proposals, "FORWARDS_ACCEPTED_MAX", 2)
     cluster = Cluster.of(3)
     cluster.elect(1)
@@ -120,7 +120,7 @@ def test_forwards_are_remembered_to_a_bound(monkeypatch: pytest.MonkeyPatch) -> 
     assert list(cluster[1].state.forwards_accepted[2]) == [2, 3]
 
 
-def test_a_leader_whose_snapshot_does_not_reach_its_log_is_broken() -> None:
+def test_a_gap_between_the_leaders_snapshot_and_its_log_is_an_error() -> None:
     cluster = Cluster.of(3)
     cluster.elect(1)
     state, storage = cluster[1].state, cluster[1].storage
@@ -141,7 +141,7 @@ def test_a_restart_finds_the_hard_state_and_applies_again() -> None:
     assert member.applied == []
 
 
-def test_an_id_that_comes_back_is_a_member_again() -> None:
+def test_a_removed_id_that_is_added_again_is_a_member() -> None:
     cluster = Cluster.of(2)
     cluster.elect(1)
     for kind in (ConfChangeKind.REMOVE, ConfChangeKind.ADD_LEARNER):
@@ -151,21 +151,21 @@ def test_an_id_that_comes_back_is_a_member_again() -> None:
     assert cluster[1].state.removed == set()
 
 
-def test_a_learned_commit_leaves_a_followers_leader_alone() -> None:
+def test_a_learned_commit_does_not_change_a_followers_leader() -> None:
     member = Member(RaftConfig(1), with_log([2, 2]))
     member.step(Message(MessageKind.HEARTBEAT, 1, 2, 2))
     member.step(Message(MessageKind.VOTE_RESPONSE, 1, 3, 2, 0, 2, 3, is_rejected=True))
     assert (member.state.log.commit, member.state.leader_id) == (3, 2)
 
 
-def test_a_learned_commit_must_be_of_the_very_entry() -> None:
+def test_a_learned_commit_must_match_the_entry_in_the_log() -> None:
     member = Member(RaftConfig(1), with_log([2, 2]))
     member.step(Message(MessageKind.VOTE_RESPONSE, 1, 3, 2, 0, 1, 3, is_rejected=True))
     member.step(Message(MessageKind.VOTE_RESPONSE, 1, 3, 2, 0, 2, 9, is_rejected=True))
     assert member.state.log.commit == 1
 
 
-def test_a_candidate_that_learns_a_commit_without_a_change_goes_on() -> None:
+def test_a_candidate_keeps_campaigning_after_a_learned_commit_without_a_change() -> None:
     member = Member(RaftConfig(1), with_log([2, 2], (1, 2, 3, 4, 5)))
     member.core.take(Batch(must_campaign=True))
     member.run()
@@ -173,21 +173,21 @@ def test_a_candidate_that_learns_a_commit_without_a_change_goes_on() -> None:
     assert (member.state.log.commit, member.state.role) == (3, Role.PRE_CANDIDATE)
 
 
-def test_a_leader_that_has_just_removed_itself_counts_its_own_log_no_more() -> None:
+def test_a_leader_that_has_just_removed_itself_no_longer_counts_its_own_log() -> None:
     cluster = Cluster.of(3)
     cluster.elect(1)
     member = cluster[1]
     member.run(Batch(changes=[ConfChange(ConfChangeKind.REMOVE, 1)]))
     cluster.deliver()
     cluster.collect()
-    answers = [message for message in cluster.wire if message.to == 1]
+    responses = [message for message in cluster.wire if message.to == 1]
     # The removal is applied while this batch's own entry is still to be persisted.
-    member.run(Batch(messages=answers, proposals=[b"x"]))
+    member.run(Batch(messages=responses, proposals=[b"x"]))
     assert member.state.is_removed
     assert (member.state.log.durable, member.state.log.commit) == (6, 5)
 
 
-def test_a_transfer_goes_on_while_another_member_is_added() -> None:
+def test_a_transfer_continues_while_another_member_is_added() -> None:
     cluster = Cluster.of(3)
     cluster.elect(1)
     cluster[1].run(Batch(changes=[ConfChange(ConfChangeKind.ADD_LEARNER, 9)]))
@@ -198,7 +198,7 @@ def test_a_transfer_goes_on_while_another_member_is_added() -> None:
     assert cluster[1].state.transfer_to == 3
 
 
-def test_what_is_durable_counts_once() -> None:
+def test_reporting_a_durable_write_again_changes_nothing() -> None:
     cluster = Cluster.of(3)
     cluster.elect(1)
     state = cluster[1].state

@@ -1,4 +1,4 @@
-"""Writes that the system makes durable while the loop goes on."""
+"""Writes that the kernel flushes asynchronously while the event loop continues."""
 
 import asyncio
 import errno
@@ -13,36 +13,36 @@ from etcdpy.base.errors import FatalError
 from etcdpy.consensus import writer as writer_module
 from etcdpy.consensus.interfaces import Flusher
 from etcdpy.consensus.messages import Entry, HardState
+from tests.consensus.driver_fixture import DriverFixture, GatedStorage, run
 from tests.consensus.harness import bootstrapped
-from tests.consensus.rig import GatedStorage, Rig, run
 
 NO_SPACE = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
 class HeldFlusher:
-    """Ends what was begun when told to."""
+    """A flusher whose flushes finish when the test calls `complete`."""
 
     def __init__(self) -> None:
         self.begun: list[int] = []
         self.waited: list[int] = []
-        self.refusal: OSError | None = None  # of the beginning
-        self.error: OSError | None = None  # of the end
+        self.begin_error: OSError | None = None  # raised by `begin`
+        self.error: OSError | None = None  # raised by `end`
         self.is_closed = False
-        self._told = os.eventfd(0, os.EFD_NONBLOCK)
+        self._event_fd = os.eventfd(0, os.EFD_NONBLOCK)
 
     def fileno(self) -> int:
-        return self._told
+        return self._event_fd
 
     def begin(self, handle: int) -> None:
-        if self.refusal is not None:
-            raise self.refusal
+        if self.begin_error is not None:
+            raise self.begin_error
         self.begun.append(handle)
 
-    def let_end(self) -> None:
-        os.eventfd_write(self._told, 1)
+    def complete(self) -> None:
+        os.eventfd_write(self._event_fd, 1)
 
     def end(self) -> None:
-        os.eventfd_read(self._told)
+        os.eventfd_read(self._event_fd)
         if self.error is not None:
             raise self.error
 
@@ -52,17 +52,17 @@ class HeldFlusher:
 
     def close(self) -> None:
         self.is_closed = True
-        os.close(self._told)
+        os.close(self._event_fd)
 
 
 class FlushedStorage(GatedStorage):
-    """One whose frames the flusher makes durable; `begun` are the frames."""
+    """A storage whose frames the flusher makes durable. `begun` lists those frames."""
 
     def __init__(self) -> None:
         super().__init__(bootstrapped([1]))
         self.held = HeldFlusher()
         self.begun: list[list[bytes]] = []
-        self.takes_write = False
+        self.needs_thread = False
         self._frame: tuple[HardState | None, tuple[Entry, ...]] | None = None
 
     def flusher(self) -> Flusher | None:
@@ -70,7 +70,7 @@ class FlushedStorage(GatedStorage):
 
     def begin_write(self, hard_state: HardState | None, entries: Sequence[Entry]) -> int | None:
         assert threading.current_thread() is threading.main_thread()
-        if self.takes_write:
+        if self.needs_thread:
             return None
         assert self._frame is None
         self._frame = hard_state, tuple(entries)
@@ -85,22 +85,22 @@ class FlushedStorage(GatedStorage):
         self._frame = None
 
 
-class FlushRig(Rig):
-    """A leader whose next write is one for the flusher."""
+class FlushFixture(DriverFixture):
+    """A leader whose next write goes through the flusher."""
 
     def __init__(self) -> None:
         self.flushed = FlushedStorage()
         super().__init__(self.flushed)
 
-    async def ready(self) -> "FlushRig":
-        """Start, and let the thread write until the system is known to take bytes quickly."""
+    async def ready(self) -> "FlushFixture":
+        """Start, and write until the driver has measured fast writes and uses the flusher."""
         await self.started()
         while not self.flushed.begun:
             count = len(self.collector.datas)
             self.driver.propose(b"warm")
             await asyncio.sleep(0)
             if self.flushed.begun:
-                self.flushed.held.let_end()
+                self.flushed.held.complete()
             await self.until_applied(count + 1)
         self.flushed.begun.clear()
         self.flushed.held.begun.clear()
@@ -109,175 +109,175 @@ class FlushRig(Rig):
         return self
 
 
-async def turns(count: int = 4) -> None:
+async def run_loop(count: int = 4) -> None:
     for _ in range(count):
         await asyncio.sleep(0)
 
 
 @pytest.mark.interpreted
-def test_nothing_is_applied_before_the_system_says_that_it_is_durable() -> None:
+def test_nothing_is_applied_before_the_kernel_reports_the_flush() -> None:
     async def main() -> None:
-        rig = await FlushRig().ready()
-        rig.driver.propose(b"a")
-        await turns()
-        rig.driver.propose(b"b")
-        rig.driver.propose(b"c")
-        await turns()
-        assert rig.flushed.begun == [[b"a"]]
-        assert rig.flushed.held.begun == [7]
-        assert rig.collector.datas == []
-        rig.flushed.held.let_end()
-        await rig.until_applied(1)
-        await turns()
-        assert rig.flushed.begun == [[b"a"], [b"b", b"c"]]
-        assert rig.collector.datas == [b"a"]
-        rig.flushed.held.let_end()
-        await rig.until_applied(3)
-        assert not rig.flushed.threads
-        await rig.driver.stop()
-        assert rig.flushed.held.is_closed
+        fixture = await FlushFixture().ready()
+        fixture.driver.propose(b"a")
+        await run_loop()
+        fixture.driver.propose(b"b")
+        fixture.driver.propose(b"c")
+        await run_loop()
+        assert fixture.flushed.begun == [[b"a"]]
+        assert fixture.flushed.held.begun == [7]
+        assert fixture.collector.datas == []
+        fixture.flushed.held.complete()
+        await fixture.until_applied(1)
+        await run_loop()
+        assert fixture.flushed.begun == [[b"a"], [b"b", b"c"]]
+        assert fixture.collector.datas == [b"a"]
+        fixture.flushed.held.complete()
+        await fixture.until_applied(3)
+        assert not fixture.flushed.threads
+        await fixture.driver.stop()
+        assert fixture.flushed.held.is_closed
 
     run(main)
 
 
 @pytest.mark.interpreted
-def test_a_write_that_did_not_become_durable_ends_the_member() -> None:
+def test_a_failed_flush_is_fatal() -> None:
     async def main() -> None:
-        rig = await FlushRig().ready()
-        rig.flushed.held.error = NO_SPACE
-        rig.driver.propose(b"a")
-        await turns()
-        rig.flushed.held.let_end()
-        await rig.until(lambda: rig.fatal)
-        assert str(rig.fatal[0]) == f"cannot write: {NO_SPACE.strerror}"
-        assert rig.collector.datas == []
-        await rig.driver.stop()
+        fixture = await FlushFixture().ready()
+        fixture.flushed.held.error = NO_SPACE
+        fixture.driver.propose(b"a")
+        await run_loop()
+        fixture.flushed.held.complete()
+        await fixture.until(lambda: fixture.fatal)
+        assert str(fixture.fatal[0]) == f"cannot write: {NO_SPACE.strerror}"
+        assert fixture.collector.datas == []
+        await fixture.driver.stop()
 
     run(main)
 
 
 @pytest.mark.interpreted
-def test_where_the_system_will_not_begin_the_thread_waits_for_the_disk() -> None:
+def test_the_thread_syncs_if_the_kernel_rejects_a_flush() -> None:
     async def main() -> None:
-        rig = await FlushRig().ready()
-        rig.flushed.held.refusal = OSError(errno.EAGAIN, os.strerror(errno.EAGAIN))
-        rig.driver.propose(b"a")
-        await rig.until_applied(1)
-        assert rig.flushed.begun == [[b"a"]]
-        assert rig.flushed.held.waited == [7]
-        assert not rig.flushed.threads  # it was written once
-        assert not rig.flushed.held.is_closed  # it may be otherwise next time
-        await rig.driver.stop()
+        fixture = await FlushFixture().ready()
+        fixture.flushed.held.begin_error = OSError(errno.EAGAIN, os.strerror(errno.EAGAIN))
+        fixture.driver.propose(b"a")
+        await fixture.until_applied(1)
+        assert fixture.flushed.begun == [[b"a"]]
+        assert fixture.flushed.held.waited == [7]
+        assert not fixture.flushed.threads  # the frame was written only once
+        assert not fixture.flushed.held.is_closed  # the kernel may accept the next flush
+        await fixture.driver.stop()
 
     run(main)
 
 
 @pytest.mark.interpreted
-def test_a_system_that_never_begins_is_not_asked_again() -> None:
+def test_the_flusher_is_abandoned_if_the_kernel_always_rejects_it() -> None:
     async def main() -> None:
-        rig = await FlushRig().ready()
-        rig.flushed.held.refusal = OSError(errno.EINVAL, os.strerror(errno.EINVAL))
-        rig.driver.propose(b"a")
-        await rig.until_applied(1)
-        assert rig.flushed.held.waited == [7]
-        assert rig.flushed.held.is_closed
-        rig.driver.propose(b"b")
-        await rig.until_applied(2)
-        assert rig.flushed.begun == [[b"a"]]
-        assert len(rig.flushed.threads) == 1
-        await rig.driver.stop()
+        fixture = await FlushFixture().ready()
+        fixture.flushed.held.begin_error = OSError(errno.EINVAL, os.strerror(errno.EINVAL))
+        fixture.driver.propose(b"a")
+        await fixture.until_applied(1)
+        assert fixture.flushed.held.waited == [7]
+        assert fixture.flushed.held.is_closed
+        fixture.driver.propose(b"b")
+        await fixture.until_applied(2)
+        assert fixture.flushed.begun == [[b"a"]]
+        assert len(fixture.flushed.threads) == 1
+        await fixture.driver.stop()
 
     run(main)
 
 
 @pytest.mark.interpreted
-def test_jobs_behind_a_write_that_did_not_become_durable_are_not_done() -> None:
+def test_jobs_queued_after_a_failed_flush_do_not_run() -> None:
     async def main() -> None:
-        rig = await FlushRig().ready()
-        rig.flushed.held.error = NO_SPACE
-        rig.driver.propose(b"a")
-        await turns()
+        fixture = await FlushFixture().ready()
+        fixture.flushed.held.error = NO_SPACE
+        fixture.driver.propose(b"a")
+        await run_loop()
         done: list[str] = []
-        job = rig.driver.run_in_writer(lambda: done.append("x"))
-        rig.flushed.held.let_end()
+        job = fixture.driver.run_in_writer(lambda: done.append("x"))
+        fixture.flushed.held.complete()
         with pytest.raises(OSError, match=NO_SPACE.strerror):
             await job
         assert done == []
-        assert len(rig.fatal) == 1
-        await rig.driver.stop()
+        assert len(fixture.fatal) == 1
+        await fixture.driver.stop()
 
     run(main)
 
 
 @pytest.mark.interpreted
-def test_what_takes_more_than_a_write_is_for_the_thread() -> None:
+def test_a_frame_that_needs_more_than_one_write_goes_to_the_thread() -> None:
     async def main() -> None:
-        rig = await FlushRig().ready()
-        rig.flushed.takes_write = True
-        rig.driver.propose(b"a")
-        await rig.until_applied(1)
-        assert threading.get_ident() not in rig.flushed.threads
-        assert len(rig.flushed.threads) == 1
-        assert not rig.flushed.held.begun
-        await rig.driver.stop()
+        fixture = await FlushFixture().ready()
+        fixture.flushed.needs_thread = True
+        fixture.driver.propose(b"a")
+        await fixture.until_applied(1)
+        assert threading.get_ident() not in fixture.flushed.threads
+        assert len(fixture.flushed.threads) == 1
+        assert not fixture.flushed.held.begun
+        await fixture.driver.stop()
 
     run(main)
 
 
 @pytest.mark.interpreted
-def test_a_system_that_was_slow_to_take_the_bytes_leaves_some_writes_to_the_thread(
+def test_after_a_slow_write_the_next_writes_go_to_the_thread(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def main() -> None:
-        rig = await FlushRig().ready()
-        assert rig.driver._writer is not None
-        rig.driver._writer._cache_timing.wrote(10 * writer_module._ENCODE_S_MAX)
+        fixture = await FlushFixture().ready()
+        assert fixture.driver._writer is not None
+        fixture.driver._writer._cache_timing.wrote(10 * writer_module._ENCODE_S_MAX)
         count = 0
-        while not rig.flushed.begun:
-            rig.driver.propose(b"a")
-            await turns()
-            if not rig.flushed.begun:
+        while not fixture.flushed.begun:
+            fixture.driver.propose(b"a")
+            await run_loop()
+            if not fixture.flushed.begun:
                 count += 1
-                await rig.until_applied(count)
+                await fixture.until_applied(count)
         assert count == 22  # 0.9 ** 22 is below a tenth
-        rig.flushed.held.let_end()
-        await rig.until_applied(count + 1)
-        await rig.driver.stop()
+        fixture.flushed.held.complete()
+        await fixture.until_applied(count + 1)
+        await fixture.driver.stop()
 
     run(main)
 
 
 @pytest.mark.interpreted
-def test_jobs_of_the_thread_wait_for_the_end() -> None:
+def test_jobs_for_the_thread_wait_for_the_flush() -> None:
     async def main() -> None:
-        rig = await FlushRig().ready()
-        rig.driver.propose(b"a")
-        await turns()
+        fixture = await FlushFixture().ready()
+        fixture.driver.propose(b"a")
+        await run_loop()
         order: list[str] = []
-        jobs = [rig.driver.run_in_writer(partial(order.append, name)) for name in "xy"]
+        jobs = [fixture.driver.run_in_writer(partial(order.append, name)) for name in "xy"]
         await asyncio.sleep(0.05)
         assert order == []
-        rig.flushed.held.let_end()
+        fixture.flushed.held.complete()
         await asyncio.gather(*jobs)
         assert order == ["x", "y"]
-        await rig.until_applied(1)
-        await rig.driver.stop()
+        await fixture.until_applied(1)
+        await fixture.driver.stop()
 
     run(main)
 
 
 @pytest.mark.interpreted
-def test_stopping_waits_for_the_end_and_answers() -> None:
+def test_stopping_waits_for_the_flush_and_applies_its_entries() -> None:
     async def main() -> None:
-        rig = await FlushRig().ready()
-        rig.driver.propose(b"a")
-        await turns()
-        stopping = asyncio.create_task(rig.driver.stop())
+        fixture = await FlushFixture().ready()
+        fixture.driver.propose(b"a")
+        await run_loop()
+        stopping = asyncio.create_task(fixture.driver.stop())
         await asyncio.sleep(0.05)
         assert not stopping.done()
-        assert rig.collector.datas == []
-        rig.flushed.held.let_end()
+        assert fixture.collector.datas == []
+        fixture.flushed.held.complete()
         await stopping
-        assert rig.collector.datas == [b"a"]
+        assert fixture.collector.datas == [b"a"]
 
     run(main)

@@ -1,4 +1,4 @@
-"""RaftLog against a plain list of entries."""
+"""`RaftLog`, checked directly and against a plain list of entries."""
 
 import random
 
@@ -31,7 +31,7 @@ def persist(log: RaftLog, storage: MemoryStorage) -> None:
         log.persisted(entries[-1].index, entries[-1].term)
 
 
-def test_what_was_recovered_must_fit_together() -> None:
+def test_inconsistent_recovered_state_is_rejected() -> None:
     storage = with_log([1, 1], (1,))
     with pytest.raises(FatalError, match="entries were lost"):
         RaftLog(storage, HardState(1, 0, 9), META)
@@ -40,14 +40,14 @@ def test_what_was_recovered_must_fit_together() -> None:
         RaftLog(gap, HardState(1, 0, 5), META)
 
 
-def test_a_commit_index_behind_the_snapshot_is_the_snapshots() -> None:
+def test_the_commit_index_is_at_least_the_snapshot_index() -> None:
     storage = MemoryStorage(HardState(2, 0, 1), SnapshotMeta(3, 2))
     log = RaftLog(storage, *storage.initial_state())
     assert (log.commit, log.applied, log.first_index, log.last_index) == (3, 3, 4, 3)
     assert log.last_term == 2
 
 
-def test_unstable_hides_what_it_replaces() -> None:
+def test_unstable_entries_hide_the_entries_that_they_replace() -> None:
     log, storage = log_of(1, 1, 1)
     log.append([entry(3, 2)])
     assert (log.last_index, log.last_term, log.durable) == (3, 2, 2)
@@ -65,7 +65,7 @@ def test_a_committed_entry_is_never_replaced() -> None:
         log.append([entry(2, 2)])
 
 
-def test_persisted_counts_only_what_is_still_there() -> None:
+def test_persisted_counts_only_entries_that_are_still_in_the_log() -> None:
     log, _ = log_of(1)
     log.append([entry(3, 1), entry(4, 1)])
     log.append([entry(4, 2)])
@@ -81,7 +81,7 @@ def test_persisted_counts_only_what_is_still_there() -> None:
     assert log.durable == 4
 
 
-def test_entries_are_bounded_by_bytes_across_the_border() -> None:
+def test_the_byte_limit_spans_stable_and_unstable_entries() -> None:
     log, _ = log_of(1, 1)
     log.append([entry(4, 1, 10), entry(5, 1, 10)])
     assert [e.index for e in log.entries(2, 6, 1000)] == [2, 3, 4, 5]
@@ -139,7 +139,7 @@ def test_a_newer_snapshot_stays_pending() -> None:
     assert log.pending_snapshot == second
 
 
-def test_compaction_needs_the_snapshot_and_the_apply() -> None:
+def test_only_applied_entries_in_a_snapshot_can_be_compacted() -> None:
     log, storage = log_of(1, 1, 1, commit=4)
     with pytest.raises(FatalError, match="past the snapshot 1"):
         log.compact(2)
@@ -158,7 +158,7 @@ terms_lists = st.lists(st.integers(1, 5), max_size=8).map(sorted)
 
 @given(terms_lists, terms_lists, st.integers(0, 9))
 def test_maybe_append_against_a_list(ours: list[int], theirs: list[int], cut: int) -> None:
-    """Whatever of another log arrives, the result is that log's prefix or an extension of it."""
+    """After any append from another log, this log is a prefix or an extension of that log."""
     log, storage = log_of(*ours)
     other = [entry(1, 1)] + [entry(index, term) for index, term in enumerate(theirs, 2)]
     cut = min(cut, len(other) - 1)
@@ -189,7 +189,9 @@ def test_find_conflict_by_term_against_a_list(ours: list[int], index: int, term:
 
 
 @given(terms_lists, terms_lists)
-def test_is_up_to_date_is_last_term_then_length(ours: list[int], theirs: list[int]) -> None:
+def test_is_up_to_date_compares_the_last_term_and_then_the_length(
+    ours: list[int], theirs: list[int]
+) -> None:
     log, _ = log_of(*ours)
     last_term = theirs[-1] if theirs else 1
     expected = last_term > log.last_term or (

@@ -1,6 +1,7 @@
-"""One test for each sentence of the Raft paper that promises something.
+"""One test for each guarantee in the Raft paper.
 
-Sections 5.x, 6, 7 and 8 are the extended version's; `thesis` is Ongaro's, chapters 3, 4, 6 and 9.
+Sections 5.x, 6, 7 and 8 refer to the extended paper. `thesis` refers to chapters 3, 4, 6 and 9 of
+Ongaro's thesis.
 """
 
 from collections import Counter
@@ -33,7 +34,7 @@ def follower(*terms: int, **fields: int) -> Member:
 
 
 def leader(*terms: int, voters: tuple[int, ...] = (1, 2, 3)) -> Member:
-    """Return member 1 leading in the term after its log's last."""
+    """Return member 1 as the leader of the term after the last one in its log."""
     member = Member(RaftConfig(1), with_log(terms, voters))
     member.run()
     member.core.take(Batch(must_campaign=True))
@@ -97,7 +98,7 @@ def test_5_2_servers_start_up_as_followers() -> None:
     assert follower(2).state.role is Role.FOLLOWER
 
 
-def test_5_2_a_follower_stays_one_while_it_hears_of_the_leader() -> None:
+def test_5_2_a_server_remains_a_follower_while_it_receives_heartbeats() -> None:
     member = follower(2)
     for _ in range(100):
         member.tick(5)
@@ -113,7 +114,7 @@ def test_5_2_a_leader_sends_periodic_heartbeats_to_all() -> None:
     }
 
 
-def test_5_2_a_follower_that_hears_nothing_begins_an_election() -> None:
+def test_5_2_a_follower_that_receives_nothing_begins_an_election() -> None:
     member = follower(2)
     sent = member.tick(20)
     assert member.state.role is Role.PRE_CANDIDATE
@@ -147,7 +148,7 @@ def test_5_2_votes_of_a_majority_for_the_same_term_make_a_leader(
     assert member.state.is_leader is wins
 
 
-def test_5_2_votes_of_another_term_or_of_strangers_do_not_count() -> None:
+def test_5_2_votes_of_another_term_or_of_unknown_peers_do_not_count() -> None:
     member = follower(2)
     member.core.take(Batch(must_campaign=True))
     member.run()
@@ -165,7 +166,7 @@ def test_5_2_each_server_votes_for_one_candidate_in_a_term_first_come_first_serv
     assert [(m.to, m.is_rejected) for m in sent] == [(2, False), (3, True)]
 
 
-def test_5_2_a_candidate_that_hears_of_a_leader_of_its_term_follows_it() -> None:
+def test_5_2_a_candidate_follows_a_leader_of_its_own_term() -> None:
     member = follower(2)
     member.core.take(Batch(must_campaign=True))
     member.run()
@@ -203,7 +204,7 @@ def test_5_2_election_timeouts_are_drawn_from_a_fixed_interval() -> None:
     assert drawn == set(range(10, 20))
 
 
-def test_5_2_split_votes_are_rare_since_members_draw_apart() -> None:
+def test_5_2_randomized_timeouts_make_split_votes_rare() -> None:
     drawn: Counter[int] = Counter()
     for seed in range(200):
         member = Member(RaftConfig(1), with_log([2]), seed=seed)
@@ -222,7 +223,7 @@ def test_5_3_the_leader_appends_the_command_and_sends_it_to_all() -> None:
 
 
 def acknowledged_leader(member: Member) -> Member:
-    """Have both others acknowledge all that the leader has."""
+    """Return a leader whose whole log both followers have acknowledged."""
     last = member.state.log.last_index
     term = member.state.term
     member.step(*[Message(KIND.APPEND_RESPONSE, 1, other, term, index=last) for other in (2, 3)])
@@ -259,7 +260,7 @@ def test_5_3_a_commit_commits_all_preceding_entries_of_earlier_leaders_too() -> 
     assert [(e.index, e.term) for e in member.applied] == [(2, 1), (3, 2), (4, 3)]
 
 
-def test_5_3_the_leader_tells_its_commit_index_in_later_appends() -> None:
+def test_5_3_the_leader_includes_its_commit_index_in_later_appends() -> None:
     member = acknowledged_leader(leader(2))
     sent = member.propose(b"x")
     assert {m.commit for m in sent} == {3}
@@ -277,7 +278,7 @@ def test_5_3_a_follower_applies_what_it_learns_is_committed_in_log_order() -> No
     assert [e.index for e in member.applied] == [2, 3, 4, 5]
 
 
-def test_5_3_a_leader_makes_at_most_one_entry_of_an_index_in_a_term() -> None:
+def test_5_3_a_leader_creates_at_most_one_entry_per_index_in_a_term() -> None:
     member = leader(2)
     member.propose(b"a", b"b")
     member.propose(b"c")
@@ -287,16 +288,16 @@ def test_5_3_a_leader_makes_at_most_one_entry_of_an_index_in_a_term() -> None:
 
 
 @pytest.mark.parametrize(
-    ("index", "term", "is_taken"), [(3, 2, True), (3, 1, False), (4, 2, False), (2, 2, True)]
+    ("index", "term", "is_accepted"), [(3, 2, True), (3, 1, False), (4, 2, False), (2, 2, True)]
 )
-def test_5_3_a_follower_refuses_entries_that_do_not_follow_on_its_log(
-    index: int, term: int, is_taken: bool
+def test_5_3_a_follower_rejects_entries_that_do_not_match_its_log(
+    index: int, term: int, is_accepted: bool
 ) -> None:
     member = follower(2, 2)
     new = Entry(4, index + 1, 0, b"new")
     sent = member.step(Message(KIND.APPEND, 1, 2, 4, index=index, log_term=term, entries=[new]))
-    assert sent[-1].is_rejected is not is_taken
-    assert (member.state.log.last_term == 4) is is_taken
+    assert sent[-1].is_rejected is not is_accepted
+    assert (member.state.log.last_term == 4) is is_accepted
 
 
 def test_5_3_a_leader_never_overwrites_or_deletes_entries_in_its_own_log() -> None:
@@ -323,7 +324,9 @@ def test_5_3_a_leader_never_overwrites_or_deletes_entries_in_its_own_log() -> No
     ],
     ids="abcdef",
 )
-def test_5_3_logs_become_the_leaders_by_the_consistency_check(terms: tuple[int, ...]) -> None:
+def test_5_3_the_consistency_check_makes_logs_converge_to_the_leaders(
+    terms: tuple[int, ...],
+) -> None:
     mine = (1, 1, 1, 4, 4, 5, 5, 6, 6, 6)
     cluster = Cluster(
         {
@@ -373,7 +376,7 @@ def test_5_4_1_a_voter_denies_its_vote_if_its_own_log_is_more_up_to_date(
     assert [m.is_rejected for m in sent] == [not is_granted]
 
 
-def test_5_4_1_the_request_tells_where_the_candidates_log_ends() -> None:
+def test_5_4_1_a_vote_request_includes_the_candidates_last_entry() -> None:
     member = follower(2, 2, 4)
     member.core.take(Batch(must_campaign=True))
     member.run()
@@ -404,7 +407,7 @@ def test_5_5_rpcs_are_idempotent() -> None:
     assert [e.index for e in member.applied] == [2, 3]
 
 
-def test_5_persistent_state_is_on_disk_before_a_request_is_answered() -> None:
+def test_5_persistent_state_is_on_disk_before_a_response_is_sent() -> None:
     member = follower(2)
     actions = member.run(
         Batch(
@@ -415,8 +418,8 @@ def test_5_persistent_state_is_on_disk_before_a_request_is_answered() -> None:
         )
     )
     persist = next(n for n, action in enumerate(actions) if isinstance(action, Persist))
-    answer = next(n for n, action in enumerate(actions) if isinstance(action, SendAfterPersist))
-    assert persist < answer
+    response = next(n for n, action in enumerate(actions) if isinstance(action, SendAfterPersist))
+    assert persist < response
     assert not [action for action in actions if isinstance(action, SendNow)]
     assert actions[persist] == Persist(member.state.hard_state, [Entry(3, 3, 0, b"")])
 
@@ -443,7 +446,7 @@ def joined(cluster: Cluster, member_id: int) -> None:
     cluster.members[member_id] = Member(RaftConfig(member_id), MemoryStorage(), seed=member_id)
 
 
-def test_thesis_4_1_changes_are_of_one_member_at_a_time() -> None:
+def test_thesis_4_1_changes_affect_one_member_at_a_time() -> None:
     cluster = Cluster.of(3)
     cluster.elect(1)
     changes = [ConfChange(ConfChangeKind.ADD_LEARNER, 7), ConfChange(ConfChangeKind.REMOVE, 3)]
@@ -481,7 +484,7 @@ def test_thesis_4_2_2_a_leader_that_removed_itself_does_not_count_itself() -> No
     assert cluster[1].state.id not in cluster[1].state.progress
 
 
-def test_thesis_4_2_2_a_leader_that_removed_itself_steps_down_and_others_go_on() -> None:
+def test_thesis_4_2_2_a_leader_that_removed_itself_steps_down_and_the_others_continue() -> None:
     cluster = Cluster.of(3)
     cluster.elect(1)
     changed(cluster, 1, ConfChangeKind.REMOVE, 1)
@@ -578,10 +581,11 @@ def test_thesis_6_4_a_read_waits_for_an_own_term_commit() -> None:
     assert KIND.HEARTBEAT in kinds(sent)
 
 
-def test_thesis_6_4_a_read_needs_a_majority_that_still_follows() -> None:
+def test_thesis_6_4_a_read_needs_a_majority_to_confirm_the_leader() -> None:
     member = acknowledged_leader(leader(2))
     member.run(Batch(reads=[1]))
-    member.step(Message(KIND.HEARTBEAT_RESPONSE, 1, 2, 3))  # of no round, or of an earlier one
+    # A response for no round, or for an earlier one.
+    member.step(Message(KIND.HEARTBEAT_RESPONSE, 1, 2, 3))
     assert member.released == []
     member.step(Message(KIND.HEARTBEAT_RESPONSE, 1, 2, 3, context=1))
     assert member.released == [1]
@@ -591,28 +595,28 @@ def test_thesis_6_4_a_read_is_served_at_or_after_its_read_index() -> None:
     member = follower(2)
     member.step(Message(KIND.HEARTBEAT, 1, 2, 2))
     member.run(Batch(reads=[5]))
-    asked = next(m for m in member.take_sent() if m.kind is KIND.READ_INDEX)
-    answer = Message(KIND.READ_INDEX_RESPONSE, 1, 2, 2, index=2, context=asked.context)
-    member.step(answer)
+    request = next(m for m in member.take_sent() if m.kind is KIND.READ_INDEX)
+    response = Message(KIND.READ_INDEX_RESPONSE, 1, 2, 2, index=2, context=request.context)
+    member.step(response)
     assert member.released == []
     member.step(Message(KIND.HEARTBEAT, 1, 2, 2, commit=2))
     assert member.released == [5]
-    member.step(answer)
+    member.step(response)
     assert member.released == [5]
 
 
-def test_thesis_6_4_an_answer_to_a_read_of_an_earlier_start_answers_none_of_this() -> None:
+def test_thesis_6_4_a_response_to_a_read_from_before_a_restart_releases_no_new_read() -> None:
     member = follower(2)
     member.run(Batch(messages=[Message(KIND.HEARTBEAT, 1, 2, 2)], reads=[5]))
-    asked = next(m for m in member.take_sent() if m.kind is KIND.READ_INDEX)
-    member.seed += 1  # another start draws other names
+    request = next(m for m in member.take_sent() if m.kind is KIND.READ_INDEX)
+    member.seed += 1  # a restart draws different read contexts
     member.restart()
     member.run(Batch(messages=[Message(KIND.HEARTBEAT, 1, 2, 2)], reads=[6]))
-    member.step(Message(KIND.READ_INDEX_RESPONSE, 1, 2, 2, index=1, context=asked.context))
+    member.step(Message(KIND.READ_INDEX_RESPONSE, 1, 2, 2, index=1, context=request.context))
     assert member.released == []
 
 
-def test_thesis_6_4_reads_that_gather_share_one_round() -> None:
+def test_thesis_6_4_concurrent_reads_share_one_round() -> None:
     member = acknowledged_leader(leader(2))
     member.run(Batch(reads=[1]))
     member.run(Batch(reads=[2]))
@@ -624,7 +628,7 @@ def test_thesis_6_4_reads_that_gather_share_one_round() -> None:
     assert member.released == [1, 2, 3, 4]
 
 
-def test_thesis_6_2_a_leader_steps_down_without_a_round_to_a_majority() -> None:
+def test_thesis_6_2_a_leader_steps_down_if_it_cannot_reach_a_majority() -> None:
     member = acknowledged_leader(leader(2))
     member.tick(10)
     member.tick(10)

@@ -1,4 +1,4 @@
-"""Progress and Inflights: the automaton, and the bounds against a plain list."""
+"""`Progress` and `Inflights`: the state transitions, and the limits against a plain list."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -44,7 +44,7 @@ def test_inflights_against_a_list(steps: list[tuple[str, int]]) -> None:
         assert inflights.is_full == (len(naive) >= 3 or size_bytes >= 100)
 
 
-def test_one_append_larger_than_the_byte_bound_may_go() -> None:
+def test_a_single_append_may_exceed_the_byte_limit() -> None:
     inflights = Inflights(4, 10)
     inflights.add(1, 1000)
     assert inflights.is_full
@@ -72,7 +72,7 @@ def test_probe_sends_one_append_at_a_time() -> None:
     assert not member.is_paused
 
 
-def test_replicate_goes_on_without_waiting_up_to_the_bound() -> None:
+def test_replicate_sends_without_waiting_up_to_the_limit() -> None:
     member = progress()
     member.become_replicate()
     for index in range(1, 5):
@@ -82,14 +82,14 @@ def test_replicate_goes_on_without_waiting_up_to_the_bound() -> None:
     assert member.is_paused
 
 
-def test_an_empty_append_takes_no_place_in_replicate() -> None:
+def test_an_empty_append_takes_no_inflight_slot() -> None:
     member = progress()
     member.become_replicate()
     member.sent(0, 0, 0)
     assert len(member.inflights) == 0
 
 
-def test_snapshot_waits_and_probe_begins_behind_it() -> None:
+def test_the_snapshot_state_pauses_and_probing_resumes_after_the_snapshot() -> None:
     member = progress()
     member.become_snapshot(20)
     assert member.is_paused

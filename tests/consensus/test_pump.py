@@ -1,4 +1,4 @@
-"""pump: the order of doing, as data."""
+"""The pump returns its actions in the order in which they must be executed."""
 
 import random
 from itertools import pairwise
@@ -39,13 +39,13 @@ DIRECT_ORDER = [SoftState, SendNow, SnapshotRequest, SendAfterPersist, Apply, Re
 
 
 def in_order(actions: list[Action], order: list[type]) -> bool:
-    places = [order.index(type(action)) for action in actions]
-    return all(before <= after for before, after in pairwise(places))
+    positions = [order.index(type(action)) for action in actions]
+    return all(before <= after for before, after in pairwise(positions))
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_actions_are_in_the_promised_order(seed: int) -> None:
-    """Random traffic among three members: every list that a pump gives is in order."""
+def test_actions_are_in_the_documented_order(seed: int) -> None:
+    """Check every list of actions during random traffic among three members."""
     source = random.Random(seed)
     cluster = Cluster.of(3)
     for turn in range(150):
@@ -76,20 +76,20 @@ def test_actions_are_in_the_promised_order(seed: int) -> None:
                 member.do(action)
 
 
-def test_nothing_is_begun_while_something_is_being_persisted() -> None:
+def test_no_batch_begins_while_a_write_is_pending() -> None:
     member = Member(RaftConfig(1), with_log([2], (1,)))
     member.pump.begin(Batch())
     with pytest.raises(AssertionError):
         member.pump.begin(Batch())
 
 
-def test_persisted_is_owed_only_after_persist() -> None:
+def test_persisted_is_allowed_only_after_a_persist_action() -> None:
     with pytest.raises(AssertionError):
         Member(RaftConfig(1), with_log([2])).pump.persisted()
 
 
-def test_heartbeats_are_heard_before_the_clock() -> None:
-    """After a pause the ticks must not outrun the messages that came meanwhile."""
+def test_heartbeats_are_handled_before_ticks() -> None:
+    """After a pause, the ticks must not overtake the messages that arrived meanwhile."""
     member = Member(RaftConfig(1), with_log([2]))
     member.state.jitter_ticks = 0
     member.run(Batch(tick_count=9))
@@ -102,11 +102,11 @@ def test_heartbeats_are_heard_before_the_clock() -> None:
 def test_a_read_is_released_after_its_index_is_applied() -> None:
     member = Member(RaftConfig(1, apply_count_max=2), with_log([2] * 6, commit=7))
     heartbeat = Message(MessageKind.HEARTBEAT, 1, 2, 2)
-    asked = member.once(Batch(messages=[heartbeat], reads=[5]))
-    context = next(a for a in asked if isinstance(a, SendNow)).messages[0].context
-    answer = Message(MessageKind.READ_INDEX_RESPONSE, 1, 2, 2, index=6, context=context)
+    request = member.once(Batch(messages=[heartbeat], reads=[5]))
+    context = next(a for a in request if isinstance(a, SendNow)).messages[0].context
+    response = Message(MessageKind.READ_INDEX_RESPONSE, 1, 2, 2, index=6, context=context)
     # Two entries are applied at a time: 2 and 3 above, then 4 and 5, then 6 and 7.
-    assert [type(action) for action in member.once(Batch(messages=[answer]))] == [Apply]
+    assert [type(action) for action in member.once(Batch(messages=[response]))] == [Apply]
     assert [type(action) for action in member.once()] == [Apply, ReleaseReads]
     assert member.released == [5]
 
@@ -146,7 +146,7 @@ def test_has_work_says_whether_begin_would_do_anything() -> None:
         assert member.pump.begin(Batch()) == []
 
 
-def test_a_new_pump_on_what_is_durable_is_a_restart() -> None:
+def test_a_new_pump_on_the_durable_state_is_a_restart() -> None:
     member = Member(RaftConfig(1), with_log([2, 2], (1,)))
     member.run()
     member.propose(b"x")
@@ -157,7 +157,7 @@ def test_a_new_pump_on_what_is_durable_is_a_restart() -> None:
     assert isinstance(member.pump, Pump)
 
 
-def test_an_unfinished_entry_comes_again_in_the_next_batch_and_not_before() -> None:
+def test_an_unfinished_entry_is_retried_in_the_next_batch_and_not_before() -> None:
     member = Member(RaftConfig(1), with_log([2], (1,)))
     member.run()
     member.slow = {b"b": 3}
@@ -177,12 +177,12 @@ def test_a_read_waits_for_an_unfinished_entry_only_if_it_must_see_it() -> None:
     member = Member(RaftConfig(1), with_log([2, 2, 2], commit=4))
     member.slow = {b"4": 4}
     heartbeat = Message(MessageKind.HEARTBEAT, 1, 2, 2)
-    asked = member.once(Batch(messages=[heartbeat], reads=[5]))
-    context = next(a for a in asked if isinstance(a, SendNow)).messages[0].context
+    request = member.once(Batch(messages=[heartbeat], reads=[5]))
+    context = next(a for a in request if isinstance(a, SendNow)).messages[0].context
     early = Message(MessageKind.READ_INDEX_RESPONSE, 1, 2, 2, index=3, context=context)
-    asked = member.once(Batch(messages=[early], reads=[6]))
+    request = member.once(Batch(messages=[early], reads=[6]))
     assert member.released == [5]
-    context = next(a for a in asked if isinstance(a, SendNow)).messages[0].context
+    context = next(a for a in request if isinstance(a, SendNow)).messages[0].context
     late = Message(MessageKind.READ_INDEX_RESPONSE, 1, 2, 2, index=4, context=context)
     member.once(Batch(messages=[late]))
     assert (member.released, member.state.log.applied) == ([5], 3)
@@ -190,14 +190,16 @@ def test_a_read_waits_for_an_unfinished_entry_only_if_it_must_see_it() -> None:
     assert (member.released, member.state.log.applied) == ([5, 6], 4)
 
 
-def test_who_was_left_alone_reads_after_what_the_others_may_have_applied() -> None:
+def test_a_member_that_became_the_sole_voter_reads_after_entries_that_others_may_have_applied() -> (
+    None
+):
     cluster = Cluster.of(2)
     cluster.elect(1)
     member = cluster[1]
     member.run(Batch(changes=[ConfChange(ConfChangeKind.REMOVE, 2)]))
     member.run(Batch(proposals=[b"shared"]))
     member.slow = {b"shared": 3, b"own": 3}
-    cluster.deliver()  # to member 2, which has no need to say that it has applied them
+    cluster.deliver()  # to member 2, which may apply them without reporting it
     member.once(Batch(messages=cluster[2].take_sent()))
     while not member.pump.is_entry_in_progress:
         member.once()

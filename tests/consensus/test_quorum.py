@@ -1,4 +1,4 @@
-"""quorum, against a second implementation that counts the long way."""
+"""The quorum arithmetic agrees with a brute-force implementation."""
 
 from collections.abc import Mapping
 from itertools import combinations
@@ -18,7 +18,7 @@ def naive_committed_index(found: list[int]) -> int:
 
 
 def naive_vote_result(voters: frozenset[int], votes: Mapping[int, bool]) -> VoteResult:
-    """Try every way in which the missing votes could still fall."""
+    """Try every possible outcome of the missing votes."""
     if not voters:
         return VoteResult.LOST
     missing = [voter for voter in voters if voter not in votes]
@@ -30,7 +30,7 @@ def naive_vote_result(voters: frozenset[int], votes: Mapping[int, bool]) -> Vote
 
 
 @given(matches)
-def test_committed_index_is_what_the_best_quorum_holds(found: list[int]) -> None:
+def test_the_committed_index_is_the_highest_that_a_quorum_holds(found: list[int]) -> None:
     assert committed_index(found) == naive_committed_index(found)
 
 
@@ -42,6 +42,6 @@ def test_vote_result_is_won_or_lost_when_no_further_vote_matters(
 
 
 @given(st.integers(1, 50))
-def test_two_majorities_meet_and_a_minority_is_none(count: int) -> None:
+def test_any_two_majorities_overlap_and_a_minority_is_no_quorum(count: int) -> None:
     assert 2 * majority(count) > count
     assert 2 * (majority(count) - 1) <= count

@@ -1,4 +1,4 @@
-"""Retention: what the log keeps while a snapshot brings a member up to date, and for how long."""
+"""Which entries the leader retains while a snapshot brings a member up to date, and how long."""
 
 from dataclasses import dataclass
 
@@ -16,13 +16,13 @@ from etcdpy.consensus.retention import SILENT_CHECKS_MAX
 from etcdpy.consensus.state import RaftConfig
 from tests.consensus.harness import Cluster, Member
 
-ROOMY = RaftConfig(1)
-FOLLOWER = 3  # who lags
+DEFAULT_CONFIG = RaftConfig(1)
+FOLLOWER = 3  # the lagging member
 
 
 @dataclass(frozen=True)
-class Sending:
-    """A leader, 1, that is sending the snapshot at `index` to 3, which hears nothing else."""
+class Transfer:
+    """Leader 1 is sending the snapshot at `index` to member 3, which is otherwise isolated."""
 
     cluster: Cluster
     message: Message
@@ -36,15 +36,15 @@ class Sending:
         write(self.cluster, count)
 
     def compact(self) -> int:
-        """Take a snapshot of all that is applied and compact up to it; return where to."""
+        """Snapshot the applied state and compact. Return the index that the compaction reached."""
         return take_snapshot(self.leader)
 
     def arrive(self) -> None:
-        """Have the snapshot arrive, and nothing after it."""
+        """Deliver the snapshot, but none of the entries after it."""
         self.leader.run(Batch(snapshot_reports=[SnapshotReport(FOLLOWER, True)]))
         self.cluster[FOLLOWER].step(self.message)
 
-    def pass_check(self) -> None:
+    def check_quorum(self) -> None:
         """Let the leader check its quorum once."""
         for _ in range(self.leader.config.election_ticks):
             self.cluster.tick(1)
@@ -52,15 +52,15 @@ class Sending:
         assert self.leader.state.is_leader
 
 
-def sending(config: RaftConfig = ROOMY) -> Sending:
+def start_transfer(config: RaftConfig = DEFAULT_CONFIG) -> Transfer:
     cluster = Cluster.of(3, config)
     cluster.elect(1)
     cluster.isolate(FOLLOWER)
     return send(cluster, FOLLOWER)
 
 
-def send(cluster: Cluster, to: int) -> Sending:
-    """Have a snapshot sent to a member that is cut off, and then is again."""
+def send(cluster: Cluster, to: int) -> Transfer:
+    """Reconnect an isolated member until the leader starts a snapshot, then isolate it again."""
     leader = cluster[1]
     write(cluster, 5)
     take_snapshot(leader)
@@ -75,7 +75,7 @@ def send(cluster: Cluster, to: int) -> Sending:
     cluster.settle()
     meta = request.message.snapshot
     assert meta is not None
-    return Sending(cluster, request.message, meta.index)
+    return Transfer(cluster, request.message, meta.index)
 
 
 def write(cluster: Cluster, count: int) -> None:
@@ -89,49 +89,53 @@ def take_snapshot(leader: Member) -> int:
     return leader.core.compact(log.applied)
 
 
-def test_what_follows_a_snapshot_is_kept_while_it_is_on_its_way() -> None:
-    it = sending()
+def test_entries_after_a_snapshot_are_retained_during_its_transfer() -> None:
+    transfer = start_transfer()
     for _ in range(3):
-        it.write(10)
-        assert it.compact() == it.index
-    it.arrive()
-    it.write(10)
-    assert it.compact() == it.index
-    it.cluster.heal()
-    it.cluster.tick(1)
-    it.cluster.settle()
-    assert it.leader.state.progress[FOLLOWER].state is ProgressState.REPLICATE
-    assert it.cluster[FOLLOWER].applied == it.leader.applied[-40:]  # all by the log
-    assert it.compact() == it.leader.state.log.applied
+        transfer.write(10)
+        assert transfer.compact() == transfer.index
+    transfer.arrive()
+    transfer.write(10)
+    assert transfer.compact() == transfer.index
+    transfer.cluster.heal()
+    transfer.cluster.tick(1)
+    transfer.cluster.settle()
+    assert transfer.leader.state.progress[FOLLOWER].state is ProgressState.REPLICATE
+    assert (
+        transfer.cluster[FOLLOWER].applied == transfer.leader.applied[-40:]
+    )  # without a second snapshot
+    assert transfer.compact() == transfer.leader.state.log.applied
 
 
-def test_what_a_member_has_by_now_is_kept_no_longer() -> None:
-    it = sending(RaftConfig(1, append_bytes_max=250, inflight_count_max=1, inflight_bytes_max=250))
-    it.write(10)
-    it.arrive()
-    it.cluster.heal()
-    it.cluster.tick(1)
-    match = it.leader.state.progress[FOLLOWER].match
-    while match < it.leader.state.log.last_index:
-        assert it.compact() == max(match, it.index)
-        assert it.cluster.deliver()
-        match = it.leader.state.progress[FOLLOWER].match
-    assert it.compact() == match
+def test_entries_are_released_as_the_member_receives_them() -> None:
+    transfer = start_transfer(
+        RaftConfig(1, append_bytes_max=250, inflight_count_max=1, inflight_bytes_max=250)
+    )
+    transfer.write(10)
+    transfer.arrive()
+    transfer.cluster.heal()
+    transfer.cluster.tick(1)
+    match = transfer.leader.state.progress[FOLLOWER].match
+    while match < transfer.leader.state.log.last_index:
+        assert transfer.compact() == max(match, transfer.index)
+        assert transfer.cluster.deliver()
+        match = transfer.leader.state.progress[FOLLOWER].match
+    assert transfer.compact() == match
 
 
-def test_a_member_that_has_what_is_compacted_has_no_claim_any_more() -> None:
-    it = sending()
-    it.arrive()
-    it.cluster.heal()
-    it.cluster.tick(1)
-    it.cluster.settle()
-    assert it.compact() == it.index  # all that there is
-    it.cluster.isolate(FOLLOWER)
-    it.write(10)
-    assert it.compact() == it.index + 10
+def test_retention_ends_once_the_member_has_caught_up() -> None:
+    transfer = start_transfer()
+    transfer.arrive()
+    transfer.cluster.heal()
+    transfer.cluster.tick(1)
+    transfer.cluster.settle()
+    assert transfer.compact() == transfer.index  # the end of the log
+    transfer.cluster.isolate(FOLLOWER)
+    transfer.write(10)
+    assert transfer.compact() == transfer.index + 10
 
 
-def test_the_log_is_kept_for_whoever_needs_most_of_it() -> None:
+def test_the_log_is_retained_for_the_member_that_is_furthest_behind() -> None:
     cluster = Cluster.of(5)
     cluster.elect(1)
     cluster.isolate(3)
@@ -145,84 +149,84 @@ def test_the_log_is_kept_for_whoever_needs_most_of_it() -> None:
     assert second.compact() == second.index
 
 
-def test_a_snapshot_that_did_not_arrive_keeps_nothing() -> None:
-    it = sending()
-    it.write(10)
-    it.leader.run(Batch(snapshot_reports=[SnapshotReport(FOLLOWER, False)]))
-    assert it.compact() == it.index + 10
+def test_a_failed_transfer_retains_nothing() -> None:
+    transfer = start_transfer()
+    transfer.write(10)
+    transfer.leader.run(Batch(snapshot_reports=[SnapshotReport(FOLLOWER, False)]))
+    assert transfer.compact() == transfer.index + 10
 
 
-def test_a_silent_member_keeps_the_log_for_a_while_only() -> None:
-    it = sending()
-    it.arrive()
-    it.write(10)
-    it.pass_check()  # it was heard of before that
+def test_retention_for_a_silent_member_expires() -> None:
+    transfer = start_transfer()
+    transfer.arrive()
+    transfer.write(10)
+    transfer.check_quorum()  # it was still active before this check
     for _ in range(SILENT_CHECKS_MAX - 1):
-        it.pass_check()
-    assert it.compact() == it.index
-    it.pass_check()
-    assert it.compact() == it.index + 10
+        transfer.check_quorum()
+    assert transfer.compact() == transfer.index
+    transfer.check_quorum()
+    assert transfer.compact() == transfer.index + 10
 
 
-def test_one_that_is_heard_of_again_has_all_the_time_again() -> None:
-    it = sending()
-    it.write(10)
+def test_a_response_from_the_member_restarts_the_retention_period() -> None:
+    transfer = start_transfer()
+    transfer.write(10)
     for _ in range(SILENT_CHECKS_MAX):
-        it.pass_check()
-    answer = Message(MessageKind.HEARTBEAT_RESPONSE, 1, FOLLOWER, it.leader.state.term)
-    it.leader.step(answer)
+        transfer.check_quorum()
+    response = Message(MessageKind.HEARTBEAT_RESPONSE, 1, FOLLOWER, transfer.leader.state.term)
+    transfer.leader.step(response)
     for _ in range(SILENT_CHECKS_MAX):
-        it.pass_check()
-    assert it.compact() == it.index
-    it.pass_check()
-    assert it.compact() == it.index + 10
+        transfer.check_quorum()
+    assert transfer.compact() == transfer.index
+    transfer.check_quorum()
+    assert transfer.compact() == transfer.index + 10
 
 
-def test_what_is_kept_has_a_bound() -> None:
+def test_the_retained_bytes_are_limited() -> None:
     count = 20
-    it = sending(RaftConfig(1, retained_bytes_max=count * (100 + ENTRY_MEMORY_BYTES)))
-    it.write(count)
-    assert it.compact() == it.index
-    it.write(1)
-    assert it.compact() == it.index + count + 1
+    transfer = start_transfer(RaftConfig(1, retained_bytes_max=count * (100 + ENTRY_MEMORY_BYTES)))
+    transfer.write(count)
+    assert transfer.compact() == transfer.index
+    transfer.write(1)
+    assert transfer.compact() == transfer.index + count + 1
 
 
 def test_the_limit_grows_by_the_size_of_the_transfer_at_its_start() -> None:
     entry_bytes = 100 + ENTRY_MEMORY_BYTES
     sizes = [30 * entry_bytes]
     config = RaftConfig(1, retained_bytes_max=20 * entry_bytes, transfer_bytes=lambda: sizes[-1])
-    it = sending(config)
+    transfer = start_transfer(config)
     sizes.append(0)  # a compaction does not shorten the running transfer
-    it.write(50)
-    assert it.compact() == it.index
-    it.write(1)
-    assert it.compact() == it.index + 51
+    transfer.write(50)
+    assert transfer.compact() == transfer.index
+    transfer.write(1)
+    assert transfer.compact() == transfer.index + 51
 
 
-def test_the_bound_is_for_what_is_kept_and_not_for_what_came_by() -> None:
+def test_the_limit_counts_only_entries_that_are_still_retained() -> None:
     count = 20
-    it = sending(RaftConfig(1, retained_bytes_max=count * (100 + ENTRY_MEMORY_BYTES)))
-    it.write(count)
-    it.arrive()
-    match = it.index + count // 2
-    term = it.leader.state.term
-    it.leader.step(Message(MessageKind.APPEND_RESPONSE, 1, FOLLOWER, term, match))
-    it.write(count // 2)
-    assert it.compact() == match
-    it.write(1)
-    assert it.compact() == it.index + count + count // 2 + 1
+    transfer = start_transfer(RaftConfig(1, retained_bytes_max=count * (100 + ENTRY_MEMORY_BYTES)))
+    transfer.write(count)
+    transfer.arrive()
+    match = transfer.index + count // 2
+    term = transfer.leader.state.term
+    transfer.leader.step(Message(MessageKind.APPEND_RESPONSE, 1, FOLLOWER, term, match))
+    transfer.write(count // 2)
+    assert transfer.compact() == match
+    transfer.write(1)
+    assert transfer.compact() == transfer.index + count + count // 2 + 1
 
 
-def test_nothing_is_kept_for_one_that_is_a_member_no_more() -> None:
-    it = sending()
-    it.leader.run(Batch(changes=[ConfChange(ConfChangeKind.REMOVE, FOLLOWER)]))
-    it.cluster.settle()
-    assert it.compact() == it.leader.state.log.applied > it.index
+def test_nothing_is_retained_for_a_removed_member() -> None:
+    transfer = start_transfer()
+    transfer.leader.run(Batch(changes=[ConfChange(ConfChangeKind.REMOVE, FOLLOWER)]))
+    transfer.cluster.settle()
+    assert transfer.compact() == transfer.leader.state.log.applied > transfer.index
 
 
-def test_who_does_not_lead_any_more_keeps_nothing() -> None:
-    it = sending()
-    it.write(10)
-    term = it.leader.state.term + 1
-    it.leader.step(Message(MessageKind.HEARTBEAT, 1, 2, term))
-    assert it.compact() == it.index + 10
+def test_a_former_leader_retains_nothing() -> None:
+    transfer = start_transfer()
+    transfer.write(10)
+    term = transfer.leader.state.term + 1
+    transfer.leader.step(Message(MessageKind.HEARTBEAT, 1, 2, term))
+    assert transfer.compact() == transfer.index + 10

@@ -7,26 +7,11 @@ import pytest
 from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.keepalive import Keepalive
 from etcdpy.consensus.messages import Message, MessageKind
-from etcdpy.consensus.state import RaftConfig
+from tests.consensus.driver_fixture import DriverFixture, run
 from tests.consensus.harness import Cluster, with_log
-from tests.consensus.rig import Rig, run
+from tests.consensus.stalls import CONFIG, SLOW, elected, leaders, write_for
 
-CONFIG = RaftConfig(
-    1,
-    append_bytes_max=100,
-    inflight_bytes_max=200,
-    uncommitted_bytes_max=500,
-    unapplied_bytes_max=1_000,
-    queued_bytes_max=2_000,
-)
 VALUE = b"x" * 100
-SLOW = b"slow"
-
-
-def elected() -> Cluster:
-    cluster = Cluster.of(3, CONFIG)
-    cluster.elect(1)
-    return cluster
 
 
 def stall(cluster: Cluster, stalled: set[int], ticks: int) -> None:
@@ -47,10 +32,6 @@ def stall(cluster: Cluster, stalled: set[int], ticks: int) -> None:
             else:
                 cluster[message.to].run(Batch(messages=[message]))
                 cluster.collect()
-
-
-def leaders(cluster: Cluster) -> set[int]:
-    return {member.state.leader_id for member in cluster.members.values()}
 
 
 @pytest.mark.parametrize("stalled", [{1}, {2, 3}, {1, 2}])
@@ -94,41 +75,29 @@ def test_the_allowance_refills_only_while_the_disk_responds() -> None:
 @pytest.mark.interpreted
 def test_the_driver_sends_heartbeats_during_a_stalled_write() -> None:
     async def main() -> None:
-        rig = Rig(with_log([2], (1, 2), term=3, vote=1))
-        rig.driver.start()
-        rig.driver.campaign()
-        await rig.until(lambda: rig.collector.of_kind(MessageKind.PRE_VOTE))
-        rig.driver.step(Message(MessageKind.PRE_VOTE_RESPONSE, 1, 2, 4))
-        await rig.until(lambda: rig.collector.of_kind(MessageKind.VOTE))
-        rig.driver.step(Message(MessageKind.VOTE_RESPONSE, 1, 2, 4))
-        await rig.until(lambda: rig.collector.of_kind(MessageKind.APPEND))
-        rig.driver.step(Message(MessageKind.APPEND_RESPONSE, 1, 2, 4, 3))
-        await rig.until(lambda: rig.driver.status.applied == 3)
-        await rig.propose_and_hold(b"a")
-        rig.stand_still()
+        fixture = DriverFixture(with_log([2], (1, 2), term=3, vote=1))
+        fixture.driver.start()
+        fixture.driver.campaign()
+        await fixture.until(lambda: fixture.collector.of_kind(MessageKind.PRE_VOTE))
+        fixture.driver.step(Message(MessageKind.PRE_VOTE_RESPONSE, 1, 2, 4))
+        await fixture.until(lambda: fixture.collector.of_kind(MessageKind.VOTE))
+        fixture.driver.step(Message(MessageKind.VOTE_RESPONSE, 1, 2, 4))
+        await fixture.until(lambda: fixture.collector.of_kind(MessageKind.APPEND))
+        fixture.driver.step(Message(MessageKind.APPEND_RESPONSE, 1, 2, 4, 3))
+        await fixture.until(lambda: fixture.driver.status.applied == 3)
+        await fixture.propose_and_hold(b"a")
+        fixture.stall_disk()
         await asyncio.sleep(0)
-        heartbeats = rig.collector.of_kind(MessageKind.HEARTBEAT)
-        rig.storage.gate.set()
-        await rig.driver.stop()
+        heartbeats = fixture.collector.of_kind(MessageKind.HEARTBEAT)
+        fixture.storage.gate.set()
+        await fixture.driver.stop()
         assert len(heartbeats) == CONFIG.election_ticks - 1
 
     run(main)
 
 
-def write_for(cluster: Cluster, ticks: int, datas: list[bytes]) -> None:
-    """Have member 1 propose `datas` on each tick, without waiting until entries are applied."""
-    for _ in range(ticks):
-        for member_id, member in cluster.members.items():
-            member.once(Batch(tick_count=1, proposals=datas if member_id == 1 else ()))
-        for _ in range(8):
-            cluster.collect()
-            wire, cluster.wire = cluster.wire, []
-            for member_id, member in cluster.members.items():
-                member.once(Batch(messages=[sent for sent in wire if sent.to == member_id]))
-
-
 def paused(member_ids: set[int]) -> Cluster:
-    """Return a cluster that was written to for long after these members stopped applying."""
+    """Return a cluster that received many writes after these members stopped applying."""
     cluster = elected()
     for member_id in member_ids:
         cluster[member_id].slow[SLOW] = 1 << 40
@@ -160,7 +129,9 @@ def test_a_follower_with_paused_apply_still_votes() -> None:
 
 
 @pytest.mark.parametrize("member_id", [1, 2], ids=["leader", "follower"])
-def test_the_log_stays_within_its_room_and_continues_when_there_is_more(member_id: int) -> None:
+def test_the_log_stays_within_the_free_space_and_continues_when_there_is_more(
+    member_id: int,
+) -> None:
     cluster = elected()
     state = cluster[member_id].state
     last_index, state.log_room.left_bytes = state.log.last_index, len(VALUE) * 3 // 2

@@ -1,4 +1,4 @@
-"""Status: what a member's core shows to others is what it holds."""
+"""`Status` reports the state of a member's Raft core."""
 
 from etcdpy.consensus.inbox import Batch
 from etcdpy.consensus.messages import Role
@@ -23,14 +23,14 @@ def test_a_leader_shows_its_term_its_log_and_its_followers() -> None:
     assert (status.queued_count, status.queued_bytes, status.transfer_to) == (0, 0, 0)
 
 
-def test_a_member_without_a_leader_shows_what_it_holds() -> None:
+def test_a_member_without_a_leader_reports_its_own_state() -> None:
     cluster = Cluster.of(3)
     cluster[2].run(Batch(proposals=[b"abc", b"de"]))
     status = Status(cluster[2].core)
     assert (status.leader_id, status.queued_count, status.queued_bytes) == (0, 2, 5)
 
 
-def test_a_transfer_shows_until_it_is_done() -> None:
+def test_a_transfer_is_reported_until_it_is_done() -> None:
     cluster = Cluster.of(3)
     cluster.elect(1)
     status = Status(cluster[1].core)

@@ -4,7 +4,7 @@ import pytest
 
 from etcdpy.consensus.inbox import Batch
 from tests.consensus.harness import Cluster
-from tests.consensus.test_stalls import CONFIG, SLOW, elected, leaders, write_for
+from tests.consensus.stalls import CONFIG, SLOW, elected, leaders, write_for
 
 LIMIT_TICKS = CONFIG.queued_ticks_max
 
@@ -57,7 +57,7 @@ def test_only_a_member_that_applies_accepts_leadership(
     assert leaders(cluster) == {leader_id}
 
 
-def test_a_stuck_member_campaigns_only_after_the_others_have_had_time_to() -> None:
+def test_a_stuck_member_campaigns_later_than_the_others() -> None:
     cluster = stuck({2})
     member = cluster[2]
     member.once(Batch(must_campaign=True))

@@ -38,7 +38,7 @@ def test_appending_and_recovering_give_the_same_history(seed: int) -> None:
         assert all(terms.find_term_at(log.terms.starts, e.index) == e.term for e in log.unstable)
 
 
-def test_founders_that_spell_their_first_entry_differently_agree() -> None:
+def test_founders_agree_even_if_their_first_entries_are_encoded_differently() -> None:
     one, other = (Entry(1, 1, EntryKind.CONF_CHANGE, name) for name in (b"a", b"b"))
     assert terms.start_of(one) == terms.start_of(other)
 

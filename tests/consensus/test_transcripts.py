@@ -1,7 +1,7 @@
-"""Every file of data/ must replay as it stands there.
+"""Replays each transcript in data/ and compares the output with the file.
 
-`REWRITE_TRANSCRIPTS=1 pytest tests/consensus/test_transcripts.py` writes what happens now into
-the files instead; the diff is what a reviewer reads.
+`REWRITE_TRANSCRIPTS=1 pytest tests/consensus/test_transcripts.py` writes the current output into
+the files instead. Review the resulting diff.
 """
 
 import os
@@ -27,7 +27,7 @@ def test_transcript_replays(path: Path) -> None:
         assert now.expected == case.expected, f"{path.name}, command {number}: {case.command}"
 
 
-def test_each_transcript_says_what_rule_it_holds() -> None:
+def test_each_transcript_starts_with_a_comment_that_states_its_rule() -> None:
     assert [path.name for path in FILES if not path.read_text().startswith("# ")] == []
 
 

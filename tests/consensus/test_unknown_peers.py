@@ -1,7 +1,8 @@
-"""What who is no member says must not end a member, nor keep it from starting again.
+"""Messages from an unknown peer must not crash a member or prevent its restart.
 
-Such a one is heard, since it may be a member that this one has not heard of yet; what it says as
-leader of a later term is done.  Neither may lead to what only a broken promise of Raft explains.
+Such messages are handled, because the sender may be a new member that this one does not know yet,
+and a leader of a later term is followed. Neither may cause a fatal error that is reserved for
+violations of Raft's guarantees.
 """
 
 import random
@@ -15,20 +16,18 @@ from tests.consensus.harness import Cluster, Member
 from tests.harness.unknown_peer import UnknownPeer
 
 SEEDS = range(40)
-STRANGERS = (8, 9)
+UNKNOWN_IDS = (8, 9)
 MESSAGES = 60
 KINDS = [kind for kind in MessageKind if kind is not MessageKind.REMOVED]
 
 
-def tell(member: Member, source: random.Random) -> None:
-    """Step a batch of a stranger's, and let some time pass."""
+def step_random_batch(member: Member, source: random.Random) -> None:
+    """Step a batch of random messages from unknown peers, and a few ticks."""
     state = member.state
     to, conf = member.config.member_id, ConfState(state.voters)
-    strangers = [UnknownPeer(source, sender, to, conf) for sender in STRANGERS]
+    peers = [UnknownPeer(source, sender, to, conf) for sender in UNKNOWN_IDS]
     batch = [
-        source.choice(strangers).random_message(
-            source.choice(KINDS), state.term, state.log.last_index
-        )
+        source.choice(peers).random_message(source.choice(KINDS), state.term, state.log.last_index)
         for _ in range(source.randrange(1, 4))
     ]
     member.run(Batch(messages=batch, tick_count=source.randrange(3)))
@@ -41,16 +40,16 @@ def test_random_unknown_peer_messages_cannot_crash_raft_or_block_a_restart(seed:
     cluster.elect(1)
     victim = cluster[source.choice((1, 2))]
     for _ in range(MESSAGES):
-        tell(victim, source)
-        encode_messages(victim.take_sent())  # whatever it has become, it can say so
+        step_random_batch(victim, source)
+        encode_messages(victim.take_sent())  # its output must always be encodable
         if source.randrange(8) == 0:
             victim.restart()
             victim.run()
 
 
 @pytest.mark.parametrize("seed", SEEDS[:10])
-def test_a_cluster_goes_on_after_what_a_stranger_said_to_one_of_it(seed: int) -> None:
-    """But for entries and snapshots, which whoever leads may put in the place of others."""
+def test_a_cluster_recovers_from_random_messages_of_an_unknown_peer(seed: int) -> None:
+    """Appends and snapshots are left out, because any leader may replace entries with them."""
     source = random.Random(seed)
     cluster = Cluster.of(3)
     cluster.elect(1)
@@ -59,11 +58,11 @@ def test_a_cluster_goes_on_after_what_a_stranger_said_to_one_of_it(seed: int) ->
     for _ in range(MESSAGES):
         kind = source.choice([k for k in KINDS if k.name not in ("APPEND", "SNAPSHOT")])
         member = cluster[source.choice((1, 2, 3))]
-        stranger = UnknownPeer(source, 9, member.config.member_id, ConfState((1, 2, 3)))
-        said = stranger.random_message(kind, member.state.term, member.state.log.last_index)
-        member.run(Batch(messages=[said]))
+        peer = UnknownPeer(source, 9, member.config.member_id, ConfState((1, 2, 3)))
+        message = peer.random_message(kind, member.state.term, member.state.log.last_index)
+        member.run(Batch(messages=[message]))
         cluster.settle()
-    leader = lead_again(cluster)
+    leader = wait_for_leader(cluster)
     leader.run(Batch(proposals=[b"after"]))
     cluster.settle()
     cluster.tick(leader.config.member_id)
@@ -73,8 +72,8 @@ def test_a_cluster_goes_on_after_what_a_stranger_said_to_one_of_it(seed: int) ->
         assert datas == [b"before", b"after"]
 
 
-def lead_again(cluster: Cluster) -> Member:
-    """Let time pass until somebody leads."""
+def wait_for_leader(cluster: Cluster) -> Member:
+    """Tick until a member is the leader, and return it."""
     for _ in range(200):
         for member_id, member in cluster.members.items():
             cluster.tick(member_id)
@@ -84,8 +83,8 @@ def lead_again(cluster: Cluster) -> Member:
     raise AssertionError("nobody leads")
 
 
-def test_a_hard_state_of_the_last_term_can_still_be_left() -> None:
-    """The end of what is believed of a term leaves room for the next campaigns."""
+def test_a_member_can_still_campaign_after_the_highest_accepted_term() -> None:
+    """The limit on incoming terms leaves room for later campaigns."""
     member = Cluster.of(3)[1]
     member.step(Message(MessageKind.VOTE, 1, 9, 2**62, 2**62, 2**62, hint=1))
     assert member.storage.hard_state == HardState(2**62, 9, 3)

@@ -1,4 +1,4 @@
-"""When the loop writes to the log by itself, and what the driver then does."""
+"""When the log is written on the event loop instead of the writer thread, and what follows."""
 
 import asyncio
 import threading
@@ -8,14 +8,14 @@ import pytest
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus.messages import Message, MessageKind
 from etcdpy.consensus.writer import WriteTiming
+from tests.consensus.driver_fixture import DEADLINE_S, DriverFixture, run
 from tests.consensus.harness import bootstrapped, with_log
-from tests.consensus.rig import DEADLINE_S, Rig, run
 
 MAX_S = 0.001
 
 
 def quick() -> WriteTiming:
-    """Return a pace that has seen quick writes only."""
+    """Return a `WriteTiming` that has seen only quick writes."""
     timing = WriteTiming(MAX_S)
     for _ in range(8):
         timing.wrote(MAX_S / 10)
@@ -30,7 +30,7 @@ def test_the_thread_writes_until_the_disk_is_known_to_be_quick() -> None:
     assert quick().is_quick
 
 
-def test_after_a_slow_write_the_thread_writes_until_it_is_far_enough_back() -> None:
+def test_after_a_slow_write_the_thread_writes_until_enough_writes_were_quick() -> None:
     timing = quick()
     timing.wrote(10 * MAX_S)
     count = 0
@@ -40,30 +40,30 @@ def test_after_a_slow_write_the_thread_writes_until_it_is_far_enough_back() -> N
     assert count == 22  # 0.9 ** 22 is below a tenth
 
 
-def test_a_slow_disk_is_never_for_the_loop() -> None:
+def test_the_loop_never_writes_to_a_slow_disk() -> None:
     timing = quick()
     for _ in range(100):
         timing.wrote(2 * MAX_S)
         assert not timing.is_quick
 
 
-def test_the_loop_writes_only_while_it_is_idle_a_part_of_the_time() -> None:
+def test_the_loop_writes_only_while_it_has_idle_time() -> None:
     timing = quick()
     assert timing.has_idle_time(10.0, 1.0)
-    assert not timing.has_idle_time(10.1, 1.095)  # 95 of 100 ms
-    assert not timing.has_idle_time(10.11, 1.095)  # too soon to know better
-    assert timing.has_idle_time(10.2, 1.175)  # 80 of 100 ms
+    assert not timing.has_idle_time(10.1, 1.095)  # busy for 95 of 100 ms
+    assert not timing.has_idle_time(10.11, 1.095)  # too soon for a new measurement
+    assert timing.has_idle_time(10.2, 1.175)  # busy for 80 of 100 ms
     assert timing.has_idle_time(10.21, 1.185)
 
 
-def test_with_a_limit_of_nothing_the_loop_never_writes() -> None:
+def test_with_a_limit_of_zero_the_loop_never_writes() -> None:
     timing = WriteTiming(0.0)
     timing.wrote(0.0)
     assert not timing.is_quick
 
 
-class Always(WriteTiming):
-    """Every write is one for the loop, unless the thread has something to do."""
+class AlwaysOnLoop(WriteTiming):
+    """Writes on the event loop whenever the thread has no job."""
 
     @property
     def is_quick(self) -> bool:
@@ -74,39 +74,39 @@ class Always(WriteTiming):
 
 
 @pytest.mark.interpreted
-def test_a_write_on_the_loop_is_done_and_applied_in_the_turn_that_began_it() -> None:
+def test_a_write_on_the_loop_is_finished_and_applied_in_the_same_iteration() -> None:
     async def main() -> None:
-        rig = await Rig(bootstrapped([1]), timing=Always()).started()
-        rig.driver.propose(b"a")
+        fixture = await DriverFixture(bootstrapped([1]), timing=AlwaysOnLoop()).started()
+        fixture.driver.propose(b"a")
         await asyncio.sleep(0)
-        assert rig.collector.datas == [b"a"]
-        assert rig.storage.threads == {threading.get_ident()}
-        await rig.driver.stop()
+        assert fixture.collector.datas == [b"a"]
+        assert fixture.storage.threads == {threading.get_ident()}
+        await fixture.driver.stop()
 
     run(main)
 
 
 @pytest.mark.interpreted
-def test_what_does_not_wait_for_the_write_leaves_before_the_loop_writes() -> None:
+def test_messages_that_need_no_write_are_sent_before_the_loop_writes() -> None:
     async def main() -> None:
-        rig = Rig(with_log([2], (1, 2), term=3, vote=1), timing=Always())
-        rig.driver.start()
-        rig.driver.campaign()
-        await rig.until(lambda: rig.collector.of_kind(MessageKind.PRE_VOTE))
-        rig.driver.step(Message(MessageKind.PRE_VOTE_RESPONSE, 1, 2, 4))
-        await rig.until(lambda: rig.collector.of_kind(MessageKind.VOTE))
-        rig.driver.step(Message(MessageKind.VOTE_RESPONSE, 1, 2, 4))
-        await rig.until(lambda: rig.collector.of_kind(MessageKind.APPEND))
-        rig.driver.step(Message(MessageKind.APPEND_RESPONSE, 1, 2, 4, 3))
-        await rig.until(lambda: rig.driver.status.applied == 3)
-        frames = len(rig.storage.frames)
-        rig.driver.propose(b"a")
+        fixture = DriverFixture(with_log([2], (1, 2), term=3, vote=1), timing=AlwaysOnLoop())
+        fixture.driver.start()
+        fixture.driver.campaign()
+        await fixture.until(lambda: fixture.collector.of_kind(MessageKind.PRE_VOTE))
+        fixture.driver.step(Message(MessageKind.PRE_VOTE_RESPONSE, 1, 2, 4))
+        await fixture.until(lambda: fixture.collector.of_kind(MessageKind.VOTE))
+        fixture.driver.step(Message(MessageKind.VOTE_RESPONSE, 1, 2, 4))
+        await fixture.until(lambda: fixture.collector.of_kind(MessageKind.APPEND))
+        fixture.driver.step(Message(MessageKind.APPEND_RESPONSE, 1, 2, 4, 3))
+        await fixture.until(lambda: fixture.driver.status.applied == 3)
+        frames = len(fixture.storage.frames)
+        fixture.driver.propose(b"a")
         await asyncio.sleep(0)
-        assert [e.data for m in rig.collector.messages for e in m.entries][-1] == b"a"
-        assert len(rig.storage.frames) == frames  # and a turn of the loop later:
+        assert [e.data for m in fixture.collector.messages for e in m.entries][-1] == b"a"
+        assert len(fixture.storage.frames) == frames  # the write follows in the next iteration
         await asyncio.sleep(0)
-        assert len(rig.storage.frames) == frames + 1
-        await rig.driver.stop()
+        assert len(fixture.storage.frames) == frames + 1
+        await fixture.driver.stop()
 
     run(main)
 
@@ -114,33 +114,33 @@ def test_what_does_not_wait_for_the_write_leaves_before_the_loop_writes() -> Non
 @pytest.mark.interpreted
 def test_the_loop_writes_nothing_while_the_thread_has_a_job() -> None:
     async def main() -> None:
-        rig = await Rig(bootstrapped([1]), timing=Always()).started()
-        rig.storage.threads.clear()
+        fixture = await DriverFixture(bootstrapped([1]), timing=AlwaysOnLoop()).started()
+        fixture.storage.threads.clear()
         gate = threading.Event()
-        job = rig.driver.run_in_writer(lambda: assert_set(gate))
-        rig.driver.propose(b"a")
+        job = fixture.driver.run_in_writer(lambda: assert_set(gate))
+        fixture.driver.propose(b"a")
         for _ in range(3):
             await asyncio.sleep(0)
-        assert rig.collector.datas == []
+        assert fixture.collector.datas == []
         gate.set()
         await job
-        await rig.until_applied(1)
-        assert threading.get_ident() not in rig.storage.threads
-        await rig.driver.stop()
+        await fixture.until_applied(1)
+        assert threading.get_ident() not in fixture.storage.threads
+        await fixture.driver.stop()
 
     run(main)
 
 
 @pytest.mark.interpreted
-def test_a_write_on_the_loop_that_fails_ends_the_member() -> None:
+def test_a_failed_write_on_the_loop_is_fatal() -> None:
     async def main() -> None:
-        rig = await Rig(bootstrapped([1]), timing=Always()).started()
-        rig.storage.error = FatalError("no space left on device")
-        rig.driver.propose(b"a")
+        fixture = await DriverFixture(bootstrapped([1]), timing=AlwaysOnLoop()).started()
+        fixture.storage.error = FatalError("no space left on device")
+        fixture.driver.propose(b"a")
         await asyncio.sleep(0)
-        assert [str(error) for error in rig.fatal] == ["no space left on device"]
-        assert rig.collector.datas == []
-        await rig.driver.stop()
+        assert [str(error) for error in fixture.fatal] == ["no space left on device"]
+        assert fixture.collector.datas == []
+        await fixture.driver.stop()
 
     run(main)
 

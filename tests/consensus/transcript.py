@@ -1,29 +1,29 @@
-"""The transcripts' language: a handler for each command, and how what happens is written.
+"""The transcript language: a handler for each command, and the format of the output.
 
-A transcript (data/*.txt) is a list of commands, each followed by `----` and what came of it.
-Members run only when told to, and what they send lies on the wire until it is delivered, so a
-file shows one order of events exactly.
+A transcript (data/*.txt) is a list of commands, each followed by `----` and its output. Members
+run only on command, and their messages stay on the wire until they are delivered, so a file
+describes exactly one order of events.
 
-    members 1 2 3 [learners=4] [aloud]   new members of a new cluster, started
-    member 1 terms=1,2,2 [voters=1,2,3] [learners=] [term=] [vote=] [commit=]   one with that log
-    joiner 4                        a member that has no data yet
-    bounds append_bytes_max=100     RaftConfig's bounds for members made after it
+    members 1 2 3 [learners=4] [aloud]   start the members of a new cluster
+    member 1 terms=1,2,2 [voters=1,2,3] [learners=] [term=] [vote=] [commit=]   add one with a log
+    joiner 4                        add a member that has no data yet
+    bounds append_bytes_max=100     set RaftConfig's limits for members created later
     campaign|tick|propose|read|change|transfer|compact|snapshot|unreachable|run 1 ...
-    begin 1 [propose=a] ...         one batch, up to what has to be persisted; then:
-    persist 1                       do what has to be persisted, and what follows
-    slow 1 a=3                      its application needs so many turns for an entry with that data
-    evict 1 5                       keep entries up to 5 on its disk alone
-    recall 1 [fails]                hand it what it reads from there, or nothing
-    marks                           leaders made after it mark their first entry, as at level 6
-    copy 1 | rollback 1             copy its disk; start again from that copy
-    crash 1                         lose all that is not durable, start again
-    send KIND from=2 to=1 term=2 ...  put a message on the wire that a member might have sent
-    deliver [kind=] [from=] [to=] [at=]   deliver what is on the wire now, all or those
-    drop [kind=] [from=] [to=]      lose them;  `twice` puts a second copy of them on the wire
-    isolate 3                       from here on, lose what 3 sends and is sent; alone: nobody
-    settle                          deliver until the wire is silent
+    begin 1 [propose=a] ...         run one batch, stopping before it is persisted
+    persist 1                       persist that batch, and run what follows
+    slow 1 a=3                      make the entry with the data `a` take three apply calls
+    evict 1 5                       keep the entries up to 5 only on disk
+    recall 1 [fails]                finish the pending read of entries from disk, or fail it
+    marks                           make later leaders mark their first entry, as at level 6
+    copy 1 | rollback 1             copy the member's disk; restart from that copy
+    crash 1                         lose everything that is not durable, and restart
+    send KIND from=2 to=1 term=2 ...  put a made-up message on the wire
+    deliver [kind=] [from=] [to=] [at=]   deliver the matching messages, by default all
+    drop [kind=] [from=] [to=]      drop the matching messages; `twice` duplicates them
+    isolate 3                       drop all later messages from and to 3; without an ID, heal
+    settle                          deliver until the wire is empty
     wire | status | log 1 | progress 1 | held 1
-    ... quietly                     the same, printing nothing
+    ... quietly                     run a command without output
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -68,11 +68,11 @@ CHANGES = {
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One command of a transcript and what it is expected to print."""
+    """One command of a transcript, and its expected output."""
 
     command: str
     expected: str
-    comment: str  # what stands before the command
+    comment: str  # the lines before the command
 
 
 def parse(text: str) -> list[Case]:
@@ -98,7 +98,7 @@ def _until_blank(lines: Iterator[str]) -> Iterator[str]:
 
 
 def render(cases: list[Case]) -> str:
-    """Return the text that `parse` gives back as `cases`."""
+    """Return the text that `parse` turns into `cases`."""
     parts = []
     for case in cases:
         comment = f"{case.comment}\n" if case.comment else ""
@@ -121,7 +121,7 @@ class Stage:
         self._pending: dict[int, list[Action]] = {}
 
     def do(self, command: str) -> str:
-        """Run one command and return what it prints."""
+        """Run one command, and return its output."""
         self.lines = []
         name, *words = [word for word in command.split() if word != "quietly"]
         handler: Callable[[list[str], dict[str, str]], None] = getattr(self, f"do_{name}")
@@ -327,7 +327,7 @@ class Stage:
         taken = self._take(options)
         for member_id in sorted({message.to for message in taken} & self.members.keys()):
             batch = [message for message in taken if message.to == member_id]
-            # Through the codec, as between real members.
+            # Encode and decode, as between real members.
             self._run(str(member_id), Batch(messages=decode_messages(encode_messages(batch))))
 
     def do_settle(self, words: list[str], options: dict[str, str]) -> None:
@@ -346,7 +346,7 @@ class Stage:
     def do_twice(self, words: list[str], options: dict[str, str]) -> None:
         self.wire += self._select(options)
 
-    # ---- looking
+    # ---- inspection
 
     def do_wire(self, words: list[str], options: dict[str, str]) -> None:
         self.lines += [_message(message) for message in self._select(options)]
@@ -470,10 +470,11 @@ def _message(message: Message) -> str:
         words.append(f"at={message.index}/{message.log_term}")
     if message.commit:
         words.append(f"commit={message.commit}")
-    if message.hint and message.kind in _KINDS_WITH_HINT:  # in others it is a term's value
+    # In other messages, the hint is a term's random value.
+    if message.hint and message.kind in _KINDS_WITH_HINT:
         words.append(f"hint={message.hint}")
     if message.context and message.kind in (MessageKind.HEARTBEAT, MessageKind.HEARTBEAT_RESPONSE):
-        words.append(f"round={message.context}")  # other contexts begin at random
+        words.append(f"round={message.context}")  # other contexts start at a random number
     if message.snapshot is not None:
         words.append(_meta(message.snapshot))
         starts = ",".join(f"{entry.index}/{entry.term}" for entry in message.entries)

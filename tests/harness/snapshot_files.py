@@ -11,24 +11,24 @@ from etcdpy.pb.errors import V3Error
 from etcdpy.server.restore.snapshot_file_v3 import SnapshotFileReader
 from etcdpy.server.v3.maintenance.snapshot_file import buckets_of, sizes_of
 from tests.harness.bolt_writer import file_of
-from tests.mvcc.chance import Chance
+from tests.mvcc.random_requests import RandomRequests
 from tests.mvcc.session import Session
 from tests.server.v3.backend import SmallBackend
 
 WRITES = (
-    (command.PUT, Chance.put),
-    (command.PUT, Chance.put),
-    (command.DELETE_RANGE, Chance.delete_range),
-    (command.TXN, Chance.txn),
-    (command.COMPACT, Chance.compact),
-    (command.LEASE_GRANT, Chance.grant),
-    (command.LEASE_REVOKE, Chance.revoke),
+    (command.PUT, RandomRequests.put),
+    (command.PUT, RandomRequests.put),
+    (command.DELETE_RANGE, RandomRequests.delete_range),
+    (command.TXN, RandomRequests.txn),
+    (command.COMPACT, RandomRequests.compact),
+    (command.LEASE_GRANT, RandomRequests.grant),
+    (command.LEASE_REVOKE, RandomRequests.revoke),
 )
 
 
 def history(seed: int) -> Session:
     """Return a session after a random series of writes and compactions."""
-    session, generator = Session(), Chance(seed)
+    session, generator = Session(), RandomRequests(seed)
     for _ in range(generator.random.choice([0, 3, 60])):
         kind, draw = generator.random.choice(WRITES)
         request = draw(generator)
@@ -36,9 +36,9 @@ def history(seed: int) -> Session:
             session.write(kind, request.SerializeToString())
         store = session.keys.store
         generator.revision, generator.compacted = store.revision, store.compacted
-        if generator.is_so(0.2):
+        if generator.with_probability(0.2):
             session.keys.sweeper.sweep(5)
-    if generator.is_so(0.2):
+    if generator.with_probability(0.2):
         session.keys.store.alarms.active = {(NOSPACE, 2**63 + 5), (CORRUPT, 0)}
     return session
 

@@ -1,4 +1,4 @@
-"""A member's background work on the engine, in random steps between which anything may happen."""
+"""A member's background work on the storage engine, split into steps that run in random order."""
 
 from collections.abc import Iterator
 from itertools import islice
@@ -76,7 +76,7 @@ class Background:
 class Snapshotting:
     """A snapshot in either format. The store may change between any two calls of `step`.
 
-    `digest` is the machine's at the moment that the snapshot holds.
+    `digest` is the state machine's digest at the moment that the snapshot captures.
     """
 
     def __init__(self, keys: KVStateMachine, background: Background, random: Random) -> None:

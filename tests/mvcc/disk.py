@@ -48,9 +48,10 @@ class MemoryFiles:
 
 
 class MemoryDisk(MemoryFiles):
-    """A reader that may miss, and the writer of its files. `blocking` reads them without misses.
+    """A reader that may miss the page cache, and the writer of its files.
 
-    A read that has missed succeeds when it is repeated, and may miss again after that.
+    A read that has missed succeeds when it is repeated, and may miss again after that. `blocking`
+    reads the same files without misses.
     """
 
     def __init__(self, random: Random, miss_probability: float = 0.3, cache_bytes: int = 0) -> None:
@@ -86,7 +87,7 @@ class MemoryDisk(MemoryFiles):
         return VersionFile(self._last_number)
 
     def append(self, file: VersionFile, batch: Batch) -> EncodedBatch:
-        """Write a batch at the end of a file, without telling the file."""
+        """Write a batch at the end of a file, without updating the `file` object."""
         encoded = encode_batch(batch)
         self.data.setdefault(versions_name(file.number), bytearray())[file.size_bytes :] = (
             encoded.records
@@ -173,5 +174,5 @@ class MemoryDisk(MemoryFiles):
         return store
 
     def restart(self, keys: KVStateMachine, level: int = LATEST) -> None:
-        """Replace a machine's store by the one that its snapshot restores."""
+        """Replace a state machine's store with the one restored from its snapshot."""
         keys.replace(self.restore(self.snapshot(keys, level)))

@@ -1,26 +1,27 @@
-"""The rule against touching a key twice in one transaction, by sets of keys.
+"""A naive version of the rule that a transaction must not write the same key twice.
 
-Written from the table of the API's page, so that it judges the store's own way to see it.
+It uses sets of keys and follows the specification, independently of the store's own check.
+
 Source: the v3 API's KV page, "Duplicates".
 """
 
 from typing import Any
 
-from tests.mvcc.chance import KEYS
 from tests.mvcc.model import selects
+from tests.mvcc.random_requests import KEYS
 
 BranchWrites = tuple[set[bytes], set[bytes]]
 
 
 def touches_twice(request: Any) -> bool:
-    """Tell whether a TxnRequest about `KEYS` is refused for that."""
+    """Return whether a TxnRequest on `KEYS` breaks the rule."""
     return touched(request.success) is None or touched(request.failure) is None
 
 
 def touched(branch: Any) -> BranchWrites | None:
-    """Return the keys that a branch puts and deletes, None if two of these meet as they may not.
+    """Return the keys that a branch puts and deletes, or None if two of its writes conflict.
 
-    Deletions of the branch itself come first, then the inner transactions in order, then its puts.
+    The branch's own deletions come first, then the nested transactions in order, then its puts.
     """
     puts: set[bytes] = set()
     deletes = {
@@ -33,14 +34,17 @@ def touched(branch: Any) -> BranchWrites | None:
     }
     for operation in branch:
         if operation.HasField("request_txn"):
-            ways = [touched(operation.request_txn.success), touched(operation.request_txn.failure)]
-            if None in ways:
+            branches = [
+                touched(operation.request_txn.success),
+                touched(operation.request_txn.failure),
+            ]
+            if None in branches:
                 return None
-            inner = set.union(*(way[0] for way in ways if way))
+            inner = set.union(*(nested[0] for nested in branches if nested))
             if inner & (puts | deletes):
                 return None
             puts |= inner
-            deletes |= set.union(*(way[1] for way in ways if way))
+            deletes |= set.union(*(nested[1] for nested in branches if nested))
     for operation in branch:
         if operation.HasField("request_put"):
             if operation.request_put.key in puts | deletes:

@@ -1,4 +1,4 @@
-"""HashKV of what the machine holds; slow, and good for few entries."""
+"""Computes HashKV for the state machine and the model. It is slow, so use it on few entries."""
 
 import struct
 
@@ -8,26 +8,26 @@ from etcdpy.pb import rpc_pb2
 from tests.mvcc.model import Model, fill
 from tests.mvcc.session import Session
 
-#: CRC-32C by byte.
+#: The CRC-32C lookup table.
 _TABLE = list(range(256))
 for _ in range(8):
     _TABLE = [value >> 1 ^ (0x82F63B78 if value & 1 else 0) for value in _TABLE]
 
 
-def extended(crc: int, data: bytes) -> int:
+def update_crc(crc: int, data: bytes) -> int:
     for byte in data:
         crc = crc >> 8 ^ _TABLE[(crc ^ byte) & 0xFF]
     return crc
 
 
 def entries_of(session: Session, revision: int) -> bytes:
-    """Return what HashKV covers."""
+    """Return the entries that HashKV covers."""
     parts = hashed_entries(session.keys.store, revision, WorkBudget(session.slice_keys))
     return b"".join(key + value for part in parts for key, value in part or ())
 
 
 def model_entries(model: Model, revision: int) -> bytes:
-    """Return what HashKV covers according to the model.
+    """Return the entries that HashKV covers according to the model.
 
     Source: spec/v3/cluster-maintenance.md, "Hash, HashKV".
     """
@@ -47,5 +47,5 @@ def model_entries(model: Model, revision: int) -> bytes:
 
 
 def hash_of(session: Session, revision: int) -> int:
-    """Return the HashKV of all that was done."""
-    return extended(0xFFFFFFFF, b"key" + entries_of(session, revision)) ^ 0xFFFFFFFF
+    """Return the HashKV of the session's store."""
+    return update_crc(0xFFFFFFFF, b"key" + entries_of(session, revision)) ^ 0xFFFFFFFF

@@ -1,4 +1,4 @@
-"""A naive twin of the store, written from the API's pages: every revision is a dict of its own."""
+"""A naive model of the store, written from the API specification. Each revision is a dict."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
@@ -30,7 +30,7 @@ TARGETS = ("version", "create_revision", "mod_revision", "value", "lease")
 
 
 def selects(request: Any, key: bytes) -> bool:
-    """Tell whether a request with a key and a range_end is about a key."""
+    """Return whether a request's `key` and `range_end` cover a key."""
     low, high = bytes(request.key), bytes(request.range_end)
     return key == low if not high else key >= low and (high == b"\0" or key < high)
 
@@ -41,14 +41,14 @@ def selected(state: State, request: Any) -> list[KV]:
 
 @dataclass
 class Model:
-    """Requests are protobuf's, answers too; `states` and `events` are by revision."""
+    """Takes and returns protobuf messages. `states` and `events` are indexed by revision."""
 
     states: dict[int, State] = field(default_factory=lambda: {1: {}})
     events: dict[int, list[KV]] = field(default_factory=dict)
     leases: dict[int, int] = field(default_factory=dict)
     revision: int = 1
     compacted: int = -1
-    new: State | None = None  # what a write makes
+    new: State | None = None  # the state that the current write builds
     new_events: list[KV] = field(default_factory=list)
 
     @property
@@ -66,20 +66,20 @@ class Model:
             raise V3Error(COMPACTED)
 
     def write(self, request: Any, do: Callable[[Any], Any]) -> Any:
-        """Do a request on a copy of the state, which is the next revision if anything changed."""
+        """Apply a request to a copy of the state, which becomes the next revision if it changed."""
         self.new, self.new_events = dict(self.states[self.revision]), []
         try:
-            answer = do(request)
+            response = do(request)
             if self.new_events:
                 self.revision += 1
                 self.states[self.revision] = self.new
                 self.events[self.revision] = self.new_events
         finally:
             self.new, self.new_events = None, []
-        answer.header.revision = self.revision
-        return answer
+        response.header.revision = self.revision
+        return response
 
-    # What a client asks
+    # Requests
 
     def range(self, request: Any) -> Any:
         if request.revision > 0:
@@ -118,13 +118,13 @@ class Model:
         if request.revision > self.revision:
             raise V3Error(FUTURE_REVISION)
         self.compacted = request.revision
-        return self.plain_answer()
+        return self.plain_response()
 
     def grant(self, request: Any) -> Any:
         if request.ID in self.leases:
             raise V3Error(LEASE_EXISTS)
         self.leases[request.ID] = request.TTL
-        return self.plain_answer()
+        return self.plain_response()
 
     def revoke(self, request: Any) -> Any:
         if request.ID not in self.leases:
@@ -137,16 +137,16 @@ class Model:
             self.new_events.sort(key=lambda event: event.key)
             return rpc_pb2.LeaseGrantResponse()
 
-        answer = self.write(request, delete)
+        response = self.write(request, delete)
         del self.leases[request.ID]
-        return answer
+        return response
 
-    def plain_answer(self) -> Any:
-        answer = rpc_pb2.LeaseGrantResponse()
-        answer.header.revision = self.revision
-        return answer
+    def plain_response(self) -> Any:
+        response = rpc_pb2.LeaseGrantResponse()
+        response.header.revision = self.revision
+        return response
 
-    # Parts
+    # Helpers
 
     def check_lease(self, request: Any) -> None:
         if request.lease and request.lease not in self.leases:
@@ -163,10 +163,10 @@ class Model:
     def do_range(self, request: Any) -> Any:
         state = self.states[request.revision] if request.revision > 0 else self.state
         found = selected(state, request)
-        answer = rpc_pb2.RangeResponse(count=len(found))
-        answer.header.revision = self.now
+        response = rpc_pb2.RangeResponse(count=len(found))
+        response.header.revision = self.now
         if request.count_only:
-            return answer
+            return response
         target = (None, "version", "create_revision", "mod_revision", "value")[request.sort_target]
         bounds = (
             ("mod_revision", request.min_mod_revision, request.max_mod_revision),
@@ -182,63 +182,63 @@ class Model:
             found = [kv for kv in found if not low or getattr(kv, name) >= low]
             found = [kv for kv in found if not high or getattr(kv, name) <= high]
         if target or request.sort_order == 2:
-            is_down = request.sort_order == 2
-            found.sort(key=lambda kv: getattr(kv, target or "key"), reverse=is_down)
+            is_descending = request.sort_order == 2
+            found.sort(key=lambda kv: getattr(kv, target or "key"), reverse=is_descending)
         if 0 < request.limit < len(found):
-            answer.more, found = True, found[: request.limit]
+            response.more, found = True, found[: request.limit]
         if request.keys_only:
             found = [replace(kv, value=b"") for kv in found]
-        add_all(answer.kvs, found)
-        return answer
+        add_all(response.kvs, found)
+        return response
 
     def do_put(self, request: Any) -> Any:
-        former = self.state.get(request.key, KV(request.key))
+        previous = self.state.get(request.key, KV(request.key))
         revision = self.revision + 1
         kv = KV(
             request.key,
-            former.create_revision or revision,
+            previous.create_revision or revision,
             revision,
-            former.version + 1,
-            former.value if request.ignore_value else request.value,
-            former.lease if request.ignore_lease else request.lease,
+            previous.version + 1,
+            previous.value if request.ignore_value else request.value,
+            previous.lease if request.ignore_lease else request.lease,
         )
         self.state[request.key] = kv
         self.new_events.append(kv)
-        answer = rpc_pb2.PutResponse()
-        if request.prev_kv and former.version:
-            fill(answer.prev_kv, former)
-        answer.header.revision = self.now
-        return answer
+        response = rpc_pb2.PutResponse()
+        if request.prev_kv and previous.version:
+            fill(response.prev_kv, previous)
+        response.header.revision = self.now
+        return response
 
     def do_delete_range(self, request: Any) -> Any:
         found = selected(self.state, request)
         for kv in found:
             self.delete(kv.key)
-        answer = rpc_pb2.DeleteRangeResponse(deleted=len(found))
+        response = rpc_pb2.DeleteRangeResponse(deleted=len(found))
         if request.prev_kv:
-            add_all(answer.prev_kvs, found)
-        answer.header.revision = self.now
-        return answer
+            add_all(response.prev_kvs, found)
+        response.header.revision = self.now
+        return response
 
     def do_txn(self, request: Any, before: State) -> Any:
         succeeded = all(self.holds(compare, before) for compare in request.compare)
-        answer = rpc_pb2.TxnResponse(succeeded=succeeded)
-        answer.header.SetInParent()
+        response = rpc_pb2.TxnResponse(succeeded=succeeded)
+        response.header.SetInParent()
         for operation in request.success if succeeded else request.failure:
-            response = answer.responses.add()
+            response_op = response.responses.add()
             if operation.HasField("request_range"):
-                response.response_range.CopyFrom(self.do_range(operation.request_range))
+                response_op.response_range.CopyFrom(self.do_range(operation.request_range))
             elif operation.HasField("request_put"):
-                response.response_put.CopyFrom(self.do_put(operation.request_put))
+                response_op.response_put.CopyFrom(self.do_put(operation.request_put))
             elif operation.HasField("request_delete_range"):
                 inner = self.do_delete_range(operation.request_delete_range)
-                response.response_delete_range.CopyFrom(inner)
+                response_op.response_delete_range.CopyFrom(inner)
             else:
-                response.response_txn.CopyFrom(self.do_txn(operation.request_txn, before))
-        return answer
+                response_op.response_txn.CopyFrom(self.do_txn(operation.request_txn, before))
+        return response
 
     def chosen(self, request: Any, before: State) -> Iterable[Any]:
-        """Yield what will be done, in order."""
+        """Yield the operations that will run, in order."""
         succeeded = all(self.holds(compare, before) for compare in request.compare)
         for operation in request.success if succeeded else request.failure:
             if operation.HasField("request_txn"):

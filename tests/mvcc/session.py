@@ -1,4 +1,4 @@
-"""A client's calls, done on the machine alone: checked, applied as entries, or read in place."""
+"""Runs client requests directly on the state machine: validates them, then applies or reads."""
 
 from collections.abc import Callable
 
@@ -33,7 +33,7 @@ READERS = {
 
 
 class Session:
-    """Does what a member does between a call and its answer, without log and network."""
+    """Handles requests as a member does, but without Raft or a network."""
 
     def __init__(self, operations_max: int = 128, slice_keys: int = KEYS_PER_SLICE) -> None:
         self.keys = KVStateMachine(slice_keys=slice_keys)
@@ -44,7 +44,7 @@ class Session:
         self.meanwhile: Callable[[], None] = lambda: None
 
     def write(self, kind: int, message: bytes) -> Result:
-        """Propose and apply.  Raises: V3Error."""
+        """Append a command to the log and apply it. Raises: V3Error."""
         request = READERS[kind](message)
         check_request(request, self.operations_max)
         if isinstance(request, TxnRequest) and is_read_only(request):
@@ -54,17 +54,17 @@ class Session:
 
     def replay(self, data: bytes, index: int, *, is_awaited: bool = True) -> Result:
         """Apply an entry, in as many slices as it takes."""
-        place = EntryPosition(index, 1, V3, is_awaited=is_awaited)
+        position = EntryPosition(index, 1, V3, is_awaited=is_awaited)
         entry = self.keys.decode(data)
         self.keys.check(entry)
         while True:
-            result = self.keys.apply(entry, place)
+            result = self.keys.apply(entry, position)
             if not isinstance(result, Progress):
                 return result
             self.meanwhile()
 
     def read(self, message: bytes) -> Result:
-        """Answer a RangeRequest.  Raises: V3Error."""
+        """Serve a RangeRequest. Raises: V3Error."""
         request = read_range(message)
         check_request(request, self.operations_max)
         return self._read(request)
@@ -77,6 +77,6 @@ class Session:
 
 
 def is_read_only(request: TxnRequest) -> bool:
-    """Tell whether a transaction has only ranges."""
+    """Return whether a transaction contains only ranges."""
     operations: list[Request | None] = [*request.success, *request.failure]
     return all(isinstance(operation, RangeRequest) for operation in operations)

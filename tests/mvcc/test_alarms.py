@@ -1,4 +1,4 @@
-"""What each alarm forbids, and what is done all the same."""
+"""Which requests each alarm blocks, and how alarms are raised, cleared and stored."""
 
 from typing import Any
 
@@ -30,7 +30,7 @@ from etcdpy.pb.base import Request
 from etcdpy.pb.errors import CORRUPT_CLUSTER, NO_SPACE, ErrorKind
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
 from etcdpy.pb.txn import TxnRequest
-from tests.mvcc.auth.test_users import Rig
+from tests.mvcc.logged_machine import LoggedMachine
 
 MEMBER = (1 << 64) - 1
 
@@ -41,7 +41,7 @@ def txn(*operations: Request) -> TxnRequest:
     return request
 
 
-#: Kinds and requests, and whether each takes space, and changes keys or leases.
+#: Command kind, request, whether it needs space, and whether it changes keys or leases.
 REQUESTS: list[tuple[int, Request, bool, bool]] = [
     (PUT, PutRequest(b"a"), True, True),
     (TXN, txn(PutRequest(b"a")), True, True),
@@ -55,58 +55,58 @@ REQUESTS: list[tuple[int, Request, bool, bool]] = [
 ]
 
 
-def turn(rig: Rig, kind: int, *, is_on: bool) -> Any:
-    return rig.do(AlarmRequest(MEMBER, kind, is_on=is_on), kind=ALARM)
+def set_alarm(machine: LoggedMachine, kind: int, *, is_on: bool) -> Any:
+    return machine.do(AlarmRequest(MEMBER, kind, is_on=is_on), kind=ALARM)
 
 
 @pytest.mark.parametrize("alarm", [NOSPACE, CORRUPT])
-def test_an_alarm_forbids_what_it_is_about(alarm: int) -> None:
+def test_each_alarm_blocks_only_its_own_kinds_of_request(alarm: int) -> None:
     for kind, request, needs_space, changes in REQUESTS:
-        rig = Rig()
-        turn(rig, alarm, is_on=True)
+        machine = LoggedMachine()
+        set_alarm(machine, alarm, is_on=True)
         expected = {NOSPACE: needs_space and NO_SPACE, CORRUPT: changes and CORRUPT_CLUSTER}[alarm]
-        found = rig.do(request, kind=kind)
+        found = machine.do(request, kind=kind)
         assert (found in (NO_SPACE, CORRUPT_CLUSTER) and found) == expected
-        turn(rig, alarm, is_on=False)
-        assert rig.do(request, kind=kind) not in (NO_SPACE, CORRUPT_CLUSTER)
+        set_alarm(machine, alarm, is_on=False)
+        assert machine.do(request, kind=kind) not in (NO_SPACE, CORRUPT_CLUSTER)
 
 
-def test_alarms_are_told_and_kept() -> None:
-    rig = Rig()
-    assert not turn(rig, NOSPACE, is_on=False).is_reported
-    assert not turn(rig, NO_ALARM, is_on=True).is_reported
-    before = rig.keys.digest()
-    assert turn(rig, NOSPACE, is_on=True).is_reported
-    assert turn(rig, CORRUPT, is_on=True).is_reported
-    digest = rig.keys.digest()
+def test_alarms_are_reported_and_survive_a_restart() -> None:
+    machine = LoggedMachine()
+    assert not set_alarm(machine, NOSPACE, is_on=False).is_reported
+    assert not set_alarm(machine, NO_ALARM, is_on=True).is_reported
+    before = machine.keys.digest()
+    assert set_alarm(machine, NOSPACE, is_on=True).is_reported
+    assert set_alarm(machine, CORRUPT, is_on=True).is_reported
+    digest = machine.keys.digest()
     assert digest != before
-    rig.restore()
-    assert rig.keys.digest() == digest
-    alarms = rig.keys.store.alarms
+    machine.restore()
+    assert machine.keys.digest() == digest
+    alarms = machine.keys.store.alarms
     assert alarms.find() == [(NOSPACE, MEMBER), (CORRUPT, MEMBER)]
     assert alarms.find(CORRUPT) == [(CORRUPT, MEMBER)]
     assert format_alarm((CORRUPT, 7)) == "memberID:7 alarm:CORRUPT "
-    assert turn(rig, NOSPACE, is_on=False).is_reported
+    assert set_alarm(machine, NOSPACE, is_on=False).is_reported
 
 
-def test_what_a_later_release_adds_is_written_anew_without_it() -> None:
+def test_a_request_with_unknown_fields_is_not_canonical() -> None:
     assert not read_alarm(b"\x08\x01\x78\x01").is_canonical
 
 
-def test_the_size_is_that_of_what_can_be_read() -> None:
-    rig = Rig()
-    store = rig.keys.store
+def test_the_size_counts_only_readable_versions() -> None:
+    machine = LoggedMachine()
+    store = machine.keys.store
     sizes = [store.size_bytes]
     for _ in range(3):
-        assert not isinstance(rig.do(PutRequest(b"a", b"v" * 100), kind=PUT), ErrorKind)
+        assert not isinstance(machine.do(PutRequest(b"a", b"v" * 100), kind=PUT), ErrorKind)
         sizes.append(store.size_bytes)
     assert sizes[0] == 0
     assert sizes[3] - sizes[2] == sizes[2] - sizes[1] > 100
-    rig.restore()
-    assert rig.keys.store.size_bytes == sizes[3]
-    rig.do(CompactionRequest(4), kind=COMPACT)
-    rig.keys.sweeper.sweep(100)
-    assert rig.keys.store.size_bytes == sizes[1]
+    machine.restore()
+    assert machine.keys.store.size_bytes == sizes[3]
+    machine.do(CompactionRequest(4), kind=COMPACT)
+    machine.keys.sweeper.sweep(100)
+    assert machine.keys.store.size_bytes == sizes[1]
 
 
 def alarms_after(*steps: str) -> Alarms:
@@ -134,14 +134,16 @@ def alarms_after(*steps: str) -> Alarms:
         (["operator on", "operator off", "member on"], [(NOSPACE, 7, 1)]),
     ],
 )
-def test_a_member_clears_only_what_no_operator_raised(steps: list[str], rows: list[Any]) -> None:
+def test_a_member_clears_only_alarms_that_no_operator_raised(
+    steps: list[str], rows: list[Any]
+) -> None:
     alarms, loaded = alarms_after(*steps), Alarms()
     assert alarms.rows(V3_ENGINE) == rows
     loaded.load(map(list, rows))
     assert (loaded.active, loaded.automatic) == (alarms.active, alarms.automatic)
 
 
-def test_older_members_see_no_mark_in_rows_or_requests() -> None:
+def test_the_automatic_flag_is_hidden_from_older_members() -> None:
     assert alarms_after("member on").rows(V3_ALARMS) == [(NOSPACE, 7)]
     assert AlarmRequest(7, NOSPACE, is_on=True).encode() == b"\x08\x01\x10\x07\x18\x01"
 
@@ -152,9 +154,9 @@ def test_a_malformed_row_is_rejected(row: Any) -> None:
         Alarms().load([row])
 
 
-def test_the_digest_covers_the_mark() -> None:
-    rig = Rig()
-    rig.do(AlarmRequest(MEMBER, NOSPACE, is_on=True, is_automatic=True), kind=ALARM)
-    automatic = rig.keys.digest()
-    turn(rig, NOSPACE, is_on=True)
-    assert rig.keys.digest() != automatic
+def test_the_digest_covers_the_automatic_flag() -> None:
+    machine = LoggedMachine()
+    machine.do(AlarmRequest(MEMBER, NOSPACE, is_on=True, is_automatic=True), kind=ALARM)
+    automatic = machine.keys.digest()
+    set_alarm(machine, NOSPACE, is_on=True)
+    assert machine.keys.digest() != automatic

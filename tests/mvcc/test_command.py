@@ -1,4 +1,4 @@
-"""Commands come out of the log as they went in."""
+"""Commands survive encoding and decoding unchanged."""
 
 import pytest
 
@@ -41,19 +41,19 @@ def test_a_command_is_read_as_it_was_written(
     assert found.request.encode() == found.message == message
 
 
-def test_what_another_release_could_read_differently_is_not_logged() -> None:
+def test_bytes_that_another_release_could_decode_differently_are_not_logged() -> None:
     message = bytes.fromhex("0a0161120162a00601")
     command = Command(PUT, read_put(message), message)
     assert command.message == bytes.fromhex("0a0161120162")
 
 
 @pytest.mark.parametrize("data", ["", "00", "ff0000", "010005", "0100", "0180", "01000005"])
-def test_what_is_no_command_is_refused(data: str) -> None:
+def test_a_malformed_command_is_rejected(data: str) -> None:
     with pytest.raises(ValueError, match=r"unknown|truncated|EOF|illegal"):
         decode(bytes.fromhex(data))
 
 
-def test_unknown_fields_of_leases_are_passed_over() -> None:
+def test_unknown_fields_of_lease_commands_are_ignored() -> None:
     for kind in (LEASE_GRANT, LEASE_REVOKE):
         command = decode(bytes((kind, 0, 0)) + bytes.fromhex("0803a00601"))
         assert command.message == bytes.fromhex("0803")

@@ -13,12 +13,12 @@ from etcdpy.mvcc.snapshot.builder import StoreBuilder
 from etcdpy.mvcc.snapshot.restorer import Restorer
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.requests import CompactionRequest, DeleteRangeRequest, PutRequest
-from tests.mvcc.answers import plain
 from tests.mvcc.disk import MemoryDisk
+from tests.mvcc.responses import plain
 from tests.mvcc.session import Session
 
 COUNT = 600
-FIRST = 5  # the revision of the first version of `often`
+FIRST = 5  # the revision of the first version of the key `often`
 EACH_FORMAT = pytest.mark.parametrize("level", [V3_ENGINE - 1, V3_ENGINE])
 
 
@@ -74,7 +74,9 @@ def test_every_revision_can_be_read(stored: Stored) -> None:
 
 
 @EACH_FORMAT
-def test_a_snapshot_is_read_with_no_more_in_memory(stored: Stored, level: int) -> None:
+def test_restoring_a_snapshot_does_not_load_the_history_into_memory(
+    stored: Stored, level: int
+) -> None:
     engine, digest = Engine(stored.disk.blocking), stored.keys.digest()
     restorer = Restorer(lambda: engine, stored.disk.write_batches)
     for row in stored.disk.snapshot(stored.keys, level):
@@ -120,7 +122,7 @@ def test_a_snapshot_has_the_changes_that_left_memory_while_it_was_taken(level: i
     assert stored.keys.digest() == digest
 
 
-def test_compactions_that_follow_at_a_distance_release_space() -> None:
+def test_compactions_that_trail_the_writes_release_space() -> None:
     stored, kept = Stored(), 100
     for revision in range(2, 6 * kept):
         stored.put(b"%d" % (revision % 2), revision)

@@ -1,4 +1,4 @@
-"""The edges of what is kept: the compacted revision and the present, in place and after a snapshot.
+"""Watches and revisions at the compacted and the current revision, also after a snapshot.
 
 Source: spec/v3/lessons.md, "Compaction and history" and "Watches"; spec/v3/watch.md.
 """
@@ -21,17 +21,17 @@ Step = Callable[[Session], None]
 
 
 def stay(_: Session) -> None:
-    """Go on with the same store."""
+    """Keep the same store."""
 
 
 def sweep(session: Session) -> None:
-    """Remove what is compacted."""
+    """Remove the compacted versions."""
     while not session.keys.sweeper.is_done:
         session.keys.sweeper.sweep(10)
 
 
 def restore(session: Session) -> None:
-    """Go on from a snapshot, as after a restart or on a member that was sent one."""
+    """Continue from a snapshot, as after a restart or a snapshot transfer."""
     MemoryDisk(Random(1)).restart(session.keys, V3_ENGINE)
 
 
@@ -66,20 +66,20 @@ def compact(session: Session, revision: int) -> None:
     session.write(command.COMPACT, CompactionRequest(revision).encode())
 
 
-def heard(session: Session, since: int) -> tuple[list[int], int]:
-    """Return of which revisions a watch from `since` hears, and what it is told to be compacted."""
+def watch_from(session: Session, since: int) -> tuple[list[int], int]:
+    """Watch from `since`. Return the revision of each batch, and the compact revision or 0."""
     hub, watcher = session.keys.hub, Watcher(KeyInterval(b"\0", b"\0"), since)
     hub.watch(watcher, session.keys.store)
     while hub.has_unsynced:
         hub.catch_up(session.keys.store)
-    news = hub.take_batches()
+    batches = hub.take_batches()
     hub.leave(watcher)
-    assert all(each.watchers == [watcher] for each in news)
-    compacted = max((each.compacted for each in news), default=0)
-    return [each.revision for each in news if each.events], compacted
+    assert all(each.watchers == [watcher] for each in batches)
+    compacted = max((each.compacted for each in batches), default=0)
+    return [each.revision for each in batches if each.events], compacted
 
 
-def test_many_changes_of_one_revision_are_swept_and_freed_some_at_a_time() -> None:
+def test_a_revision_with_many_changes_is_swept_in_slices() -> None:
     session = Session()
     for number in range(400):
         put(session, b"%d" % number)
@@ -93,14 +93,14 @@ def test_many_changes_of_one_revision_are_swept_and_freed_some_at_a_time() -> No
 
 
 @THEN
-def test_a_deletion_at_the_compacted_revision_is_heard_of(then: Step) -> None:
+def test_a_watcher_receives_a_deletion_at_the_compacted_revision(then: Step) -> None:
     session = Session()
     put(session, b"a")
     revision = delete(session, b"a")
     compact(session, revision)
     then(session)
-    assert heard(session, revision) == ([revision], 0)
-    assert heard(session, revision - 1) == ([], revision)
+    assert watch_from(session, revision) == ([revision], 0)
+    assert watch_from(session, revision - 1) == ([], revision)
 
 
 @THEN
@@ -116,23 +116,23 @@ def test_the_revision_outlives_the_last_key(then: Step) -> None:
 
 @THEN
 @pytest.mark.parametrize("compacted", [0, 4])
-def test_where_a_watch_may_begin(then: Step, compacted: int) -> None:
-    """The store is at 7; a start of 0 or less is the present, until there was a compaction."""
+def test_which_start_revisions_a_watch_accepts(then: Step, compacted: int) -> None:
+    """The store is at revision 7. A negative start means the current one until a compaction."""
     session = Session()
     for _ in range(6):
         last = put(session, b"a")
     if compacted:
         compact(session, compacted)
     then(session)
-    assert heard(session, 0) == ([], 0)
-    assert heard(session, -1) == ([], compacted)
+    assert watch_from(session, 0) == ([], 0)
+    assert watch_from(session, -1) == ([], compacted)
     for since in range(1, last + 3):
-        is_gone = since < compacted
-        told = [] if is_gone or since > last else [last]
-        assert heard(session, since) == (told, compacted if is_gone else 0), since
+        is_compacted = since < compacted
+        delivered = [] if is_compacted or since > last else [last]
+        assert watch_from(session, since) == (delivered, compacted if is_compacted else 0), since
 
 
-def test_who_was_behind_hears_of_a_received_compaction() -> None:
+def test_a_lagging_watcher_is_notified_of_a_compaction_in_a_received_snapshot() -> None:
     session, ahead = Session(), Session()
     for _ in range(9):
         put(ahead, b"a")
@@ -144,10 +144,10 @@ def test_who_was_behind_hears_of_a_received_compaction() -> None:
     session.keys.replace(ahead.keys.store)
     while session.keys.hub.has_unsynced:
         session.keys.hub.catch_up(session.keys.store)
-    told = {
+    delivered = {
         id(watcher): each for each in session.keys.hub.take_batches() for watcher in each.watchers
     }
-    behind, past, at, present = (told[id(watcher)] for watcher in watchers)
+    behind, past, at, present = (delivered[id(watcher)] for watcher in watchers)
     assert (behind.compacted, past.compacted) == (8, 8)
     assert [len(each.events) for each in (at, present)] == [3, 1]
 
@@ -158,6 +158,6 @@ def test_a_key_that_is_larger_than_an_inline_version_can_be_deleted(then: Step) 
     put(session, key)
     revision = delete(session, key)
     then(session)
-    assert heard(session, revision) == ([revision], 0)
+    assert watch_from(session, revision) == ([revision], 0)
     assert session.keys.store.find(key, revision) is None
     assert session.keys.store.find(key, revision - 1) is not None

@@ -1,4 +1,4 @@
-"""A version is what protobuf writes, and every reader of it finds the same."""
+"""An encoded version has the bytes that protobuf writes, and all its decoders agree."""
 
 from itertools import product
 
@@ -65,8 +65,8 @@ def test_a_deletion_has_the_key_and_its_revision(revision: int) -> None:
 @pytest.mark.parametrize("number", [1, 126, 127, 16_383, 2**40])
 @pytest.mark.parametrize("modified", NUMBERS[:-1])
 @pytest.mark.parametrize("key", [b"k", b"k" * 200])
-def test_a_next_version_keeps_when_the_key_was_made(key: bytes, modified: int, number: int) -> None:
-    former = encode_kv(key, b"v" * 99, created=300, modified=modified, version=number, lease=5)
-    version = encode_next_kv(former, b"", modified + 1, -1)
+def test_a_new_version_keeps_the_create_revision(key: bytes, modified: int, number: int) -> None:
+    previous = encode_kv(key, b"v" * 99, created=300, modified=modified, version=number, lease=5)
+    version = encode_next_kv(previous, b"", modified + 1, -1)
     assert decode_kv(version) == (key, 300, modified + 1, number + 1, b"", -1)
     assert kv_pb2.Event.FromString(version).SerializeToString() == version

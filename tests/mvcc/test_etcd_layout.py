@@ -1,6 +1,6 @@
-"""The entries that HashKV covers, by what etcd 3.5.16 has told of the same history; and a backup's.
+"""HashKV matches hashes recorded from etcd 3.5.16, and a backup has etcd's entries.
 
-Random histories are compared with a running etcd in `test_live`.
+`test_live` compares random histories with a running etcd.
 """
 
 import struct
@@ -18,7 +18,7 @@ from tests.mvcc.hashes import hash_of
 from tests.mvcc.session import Session
 
 
-def test_the_same_history_has_the_hashes_of_the_original() -> None:
+def test_the_same_history_has_the_same_hashes_as_in_etcd() -> None:
     session = Session(slice_keys=1)
     assert hash_of(session, 1) == 1084519789
     for key, value in ((b"a", b"1"), (b"a", b"2"), (b"b", b"")):
@@ -26,7 +26,7 @@ def test_the_same_history_has_the_hashes_of_the_original() -> None:
     session.write(command.DELETE_RANGE, DeleteRangeRequest(b"b").encode())
     assert (hash_of(session, 5), hash_of(session, 2)) == (1270296712, 2587454935)
     session.write(command.COMPACT, CompactionRequest(3).encode())
-    for _ in range(2):  # however much of it is swept
+    for _ in range(2):  # regardless of how far the sweep has got
         assert (hash_of(session, 5), hash_of(session, 4)) == (2339213599, 2497468299)
         session.keys.sweeper.sweep(100)
     session.write(command.COMPACT, CompactionRequest(5).encode())
@@ -48,7 +48,7 @@ def test_an_entry_matches_protobuf_for_fields_of_any_length() -> None:
 
 
 @pytest.mark.parametrize("slice_keys", [1, 100])
-def test_a_backup_has_what_can_be_read_and_what_was_deleted_when_it_was_compacted(
+def test_a_backup_has_the_readable_versions_and_the_deletions_at_the_compacted_revision(
     slice_keys: int,
 ) -> None:
     session = Session(slice_keys=slice_keys)
@@ -69,7 +69,7 @@ def test_a_backup_has_what_can_be_read_and_what_was_deleted_when_it_was_compacte
     assert entries_of(session) == [(5, 0, ""), (7, 0, "")]
 
 
-def test_who_goes_over_all_changes_begins_after_a_sweep_and_keeps_the_next_one_waiting() -> None:
+def test_a_scan_of_all_changes_waits_for_a_running_sweep_and_delays_the_next() -> None:
     session = Session(slice_keys=3)
     for number in range(50):
         session.write(command.PUT, PutRequest(b"%d" % number).encode())
@@ -89,7 +89,7 @@ def test_who_goes_over_all_changes_begins_after_a_sweep_and_keeps_the_next_one_w
 
 
 def entries_of(session: Session) -> list[tuple[int, int, str]]:
-    """Return revision, place and mark of each entry in a backup."""
+    """Return the revision, sub-revision and tombstone mark of each entry in a backup."""
     store = session.keys.store
     parts = stored_entries(store, store.revision, store.compacted, WorkBudget(session.slice_keys))
     return [row for part in parts for row in shown(part or [])]

@@ -1,4 +1,4 @@
-"""The recorded answers of etcd 3.5.16 to the calls of KV, given by the machine alone."""
+"""The state machine alone reproduces the KV responses recorded from etcd 3.5.16."""
 
 from typing import Any
 
@@ -8,7 +8,7 @@ from etcdpy.mvcc import command
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import V3Error
 from tests.conformance.v3.recordings import Scenario, Script, scenarios
-from tests.mvcc.answers import answer_of
+from tests.mvcc.responses import response_of
 from tests.mvcc.session import Session
 
 KINDS = {
@@ -20,7 +20,7 @@ KINDS = {
     "Lease/LeaseRevoke": (command.LEASE_REVOKE, rpc_pb2.LeaseRevokeRequest),
 }
 STATUSES = {3: "INVALID_ARGUMENT", 5: "NOT_FOUND", 11: "OUT_OF_RANGE"}
-#: Of kv-server those that need neither users nor alarms nor a socket.
+#: The kv-server scenarios that need no users, alarms or sockets.
 OURS = {"fresh_revision", "max_txn_ops", "default_txn_ops"}
 
 FOUND = [
@@ -29,8 +29,8 @@ FOUND = [
 ]
 
 
-def ask(session: Session, script: Script, step: dict[str, Any]) -> dict[str, Any]:
-    """Return the answer to a step."""
+def respond(session: Session, script: Script, step: dict[str, Any]) -> dict[str, Any]:
+    """Return the response to a recorded step."""
     data = step.get("request", {})
     kind, message = KINDS.get(step["method"], (0, rpc_pb2.RangeRequest))
     request = script.fill(message(), data)
@@ -41,10 +41,10 @@ def ask(session: Session, script: Script, step: dict[str, Any]) -> dict[str, Any
             result = session.read(request.SerializeToString())
     except V3Error as error:
         return {"error": {"code": STATUSES[error.code], "message": error.cause.decode()}}
-    answer = answer_of(result)
+    response = response_of(result)
     if kind == command.LEASE_GRANT:
-        answer.ID, answer.TTL = data["ID"], data["TTL"]
-    return script.show(answer, step.get("mask", ()), step.get("sort", ()))
+        response.ID, response.TTL = data["ID"], data["TTL"]
+    return script.show(response, step.get("mask", ()), step.get("sort", ()))
 
 
 @pytest.mark.parametrize("scenario", FOUND, ids=lambda scenario: scenario.name)
@@ -54,9 +54,9 @@ def test_a_recorded_scenario(scenario: Scenario) -> None:
     session = Session(operations_max)
     script = Script(is_absolute="flags" in scenario.about or "fresh" in scenario.about)
     for step in scenario.steps:
-        if step["method"] == "Lease/LeaseTimeToLive":  # the leader's clock is asked, too
+        if step["method"] == "Lease/LeaseTimeToLive":  # these steps depend on the leader's clock
             lease = session.keys.store.leases.keys_of(step["request"]["ID"])
             assert sorted(lease) == [key.encode() for key in step["answer"]["keys"]]
             continue
-        answer = ask(session, script, step)
-        assert answer in (step["answer"], *step.get("or", ())), step
+        response = respond(session, script, step)
+        assert response in (step["answer"], *step.get("or", ())), step

@@ -1,4 +1,4 @@
-"""The index of keys: pages and counts, also beyond its ends."""
+"""The key index: pages and counts, including ranges beyond its first and last key."""
 
 from itertools import count
 from random import Random
@@ -22,7 +22,7 @@ def keys_of(versions: list[bytes]) -> list[bytes]:
     return list(map(key_of, versions))
 
 
-def test_pages_and_counts_are_of_an_interval() -> None:
+def test_pages_and_counts_cover_only_their_interval() -> None:
     keys = index_of(b"a", b"c", b"b", b"d")
     keys.remove(b"c")
     assert len(keys) == 3
@@ -34,7 +34,7 @@ def test_pages_and_counts_are_of_an_interval() -> None:
     assert keys.count(b"d", b"a") == 0
 
 
-def test_a_key_has_the_version_that_came_last() -> None:
+def test_a_key_maps_to_its_latest_version() -> None:
     keys = index_of(b"a", b"c")
     assert keys.find(b"b") is None
     assert keys.find(b"d") is None
@@ -43,7 +43,7 @@ def test_a_key_has_the_version_that_came_last() -> None:
     assert (keys.found_serial(), len(keys)) == (9, 2)
 
 
-def test_thousands_of_keys_come_and_go_in_any_order() -> None:
+def test_thousands_of_keys_are_added_and_removed_in_random_order() -> None:
     chance = Random(1)
     keys, model, serials = KeyIndex(), dict[bytes, int](), count(1)
     for _ in range(30):
@@ -86,7 +86,7 @@ def test_thousands_of_keys_come_and_go_in_any_order() -> None:
             assert keys.changed(low, high, limit) == [each for each in expected if each >= limit]
 
 
-def test_keys_that_follow_each_other_are_added_at_once() -> None:
+def test_consecutive_keys_are_added_at_once() -> None:
     keys = index_of(b"a", b"z")
     for first in range(0, 5_000, 500):
         some = [b"k%04d" % number for number in range(first, first + 500)]

@@ -1,4 +1,4 @@
-"""The machine as a row of the table: decoding, checking, slices, and no half of anything."""
+"""The KV state machine: decoding, validation, slices and atomicity."""
 
 import sys
 from collections.abc import Callable
@@ -24,7 +24,7 @@ from etcdpy.pb.requests import DeleteRangeRequest, PutRequest, RangeRequest
 from etcdpy.pb.txn import TxnRequest
 from tests.mvcc.session import Session
 
-PLACE = EntryPosition(9, 1, 2)
+POSITION = EntryPosition(9, 1, 2)
 
 
 def put(key: bytes, value: bytes = b"v", lease: int = 0) -> PutRequest:
@@ -44,12 +44,12 @@ def filled(count: int, slice_keys: int = 500) -> Session:
     return session
 
 
-def test_the_keys_are_a_row_of_the_table() -> None:
+def test_the_kv_state_machine_implements_the_machine_interface() -> None:
     row: Machine[command.Command] = KVStateMachine()
     assert row.since == V3
 
 
-def test_what_no_member_proposes_is_refused_before_it_is_logged() -> None:
+def test_an_invalid_command_is_rejected_before_it_is_logged() -> None:
     keys = KVStateMachine()
     good = command.Command(command.PUT, put(b"a")).encode()
     keys.check(keys.decode(good))
@@ -60,14 +60,14 @@ def test_what_no_member_proposes_is_refused_before_it_is_logged() -> None:
             keys.check(keys.decode(data))
 
 
-def test_readers_see_the_keys_before_a_deletion_until_all_are_gone() -> None:
+def test_readers_see_all_keys_until_a_deletion_has_finished() -> None:
     session = filled(30, slice_keys=4)
     keys, revision = session.keys, session.keys.store.revision
     request = DeleteRangeRequest(b"\0", b"\0")
     everything = RangeRequest(b"\0", b"\0").encode()
     entry = command.Command(command.DELETE_RANGE, request)
     slices = 0
-    while (result := keys.apply(entry, PLACE)) is UNFINISHED:
+    while (result := keys.apply(entry, POSITION)) is UNFINISHED:
         slices += 1
         assert keys.store.revision == revision
         assert session.read(everything).count == 30  # type: ignore[attr-defined]
@@ -81,12 +81,12 @@ def test_readers_see_the_keys_before_a_deletion_until_all_are_gone() -> None:
     assert session.read(everything).count == 0  # type: ignore[attr-defined]
 
 
-def test_a_received_store_takes_the_place_of_an_unfinished_command() -> None:
+def test_a_received_store_replaces_an_unfinished_command() -> None:
     session, other = filled(30, slice_keys=4), filled(3)
     request = DeleteRangeRequest(b"\0", b"\0")
     entry = command.Command(command.DELETE_RANGE, request)
     capture = session.keys.capture(V3)
-    assert session.keys.apply(entry, PLACE) is UNFINISHED
+    assert session.keys.apply(entry, POSITION) is UNFINISHED
     session.keys.replace(other.keys.store)
     assert capture.is_invalidated
     assert session.keys.digest() == filled(3).keys.digest()
@@ -95,42 +95,42 @@ def test_a_received_store_takes_the_place_of_an_unfinished_command() -> None:
     assert result.deleted == 3
 
 
-def test_watchers_are_woken_only_when_there_is_news() -> None:
+def test_watchers_are_woken_only_when_there_are_events() -> None:
     woken: list[None] = []
     keys = KVStateMachine(lambda: woken.append(None))
     keys.notify_watchers()
     assert not woken
     keys.hub.watch(watcher := Watcher(KeyInterval(b"a")), keys.store)
     for key in (b"b", b"a"):
-        keys.apply(command.Command(command.PUT, put(key)), PLACE)
+        keys.apply(command.Command(command.PUT, put(key)), POSITION)
         keys.notify_watchers()
     assert len(woken) == 1
-    assert [news.watchers for news in keys.hub.take_batches()] == [[watcher]]
+    assert [batches.watchers for batches in keys.hub.take_batches()] == [[watcher]]
 
 
 class InjectedError(Exception):
-    """Something that nobody expects."""
+    """An unexpected error."""
 
 
-def interrupted(do: Callable[[], object], place: int) -> bool:
-    """Raise at the line `place` that `do` comes to in our code; tell whether it came so far."""
+def interrupted(do: Callable[[], object], nth: int) -> bool:
+    """Run `do`, raising at the nth line executed in `etcdpy.mvcc`. Return whether it raised."""
     lines = lines_after = 0
-    is_settled = False
+    is_committed = False
 
     def trace(frame: FrameType, event: str, _: Any) -> Any:
-        nonlocal lines, lines_after, is_settled
+        nonlocal lines, lines_after, is_committed
         code = frame.f_code
         if "etcdpy/mvcc" not in code.co_filename or code is KVStateMachine.apply.__code__:
             return None
         if Store.commit.__code__ in (code, frame.f_back and frame.f_back.f_code):
-            is_settled = True  # nothing in it can fail
+            is_committed = True  # nothing in `commit` can fail
             return None
-        if event == "line" and is_settled:
+        if event == "line" and is_committed:
             lines_after += 1
-            assert lines_after == 1  # `return`
+            assert lines_after == 1  # only the `return` follows the commit
         elif event == "line":
             lines += 1
-            if lines == place:
+            if lines == nth:
                 raise InjectedError
         return trace
 
@@ -156,13 +156,13 @@ def interrupted(do: Callable[[], object], place: int) -> bool:
     ],
     ids=["update", "create", "delete", "txn"],
 )
-def test_an_error_at_any_step_lets_nothing_of_the_entry_be_seen(request_: Request) -> None:
-    """The member ends then; nothing of the entry may have been seen or stored."""
+def test_an_error_at_any_line_exposes_no_part_of_the_entry(request_: Request) -> None:
+    """The member exits after such an error, and must not serve or store a partial entry."""
     kinds = {PutRequest: command.PUT, DeleteRangeRequest: command.DELETE_RANGE}
     entry = command.Command(kinds.get(type(request_), command.TXN), request_)
-    place = 0
+    nth = 0
     while True:
-        place += 1
+        nth += 1
         session = Session(slice_keys=2)
         session.write(command.LEASE_GRANT, bytes.fromhex("08051007"))
         for key in (b"a", b"b", b"d", b"d"):
@@ -175,16 +175,16 @@ def test_an_error_at_any_step_lets_nothing_of_the_entry_be_seen(request_: Reques
         captures = [keys.capture(V3), keys.capture(V3_ENGINE)]
 
         def apply(session: Session = session) -> None:
-            while session.keys.apply(entry, PLACE) is UNFINISHED:
+            while session.keys.apply(entry, POSITION) is UNFINISHED:
                 pass
 
-        if not interrupted(apply, place):
+        if not interrupted(apply, nth):
             break
-        assert store.revision == revision, place
-        assert all(capture.is_invalidated for capture in captures), place
+        assert store.revision == revision, nth
+        assert all(capture.is_invalidated for capture in captures), nth
         later = ReadOperation(store, everything)
         lookup = partial(store.find, b"a", revision)
         for read in (reading.step, later.step, partial(cursor.next_part, store), lookup):
             with pytest.raises(V3Error, match=STOPPED.text):
                 read()
-    assert place > 20
+    assert nth > 20

@@ -1,4 +1,4 @@
-"""A reading sees one revision to its end, and keeps it for so long."""
+"""A read sees one revision from start to end, and pins that revision meanwhile."""
 
 import pytest
 
@@ -45,7 +45,7 @@ def old_bytes(session: Session) -> int:
     return store.engine.queue.size_bytes - sum(map(len, store.live.page(b"", None, 2 * COUNT)))
 
 
-def test_a_range_does_not_see_what_is_written_meanwhile(session: Session) -> None:
+def test_a_range_does_not_see_concurrent_writes(session: Session) -> None:
     revision = session.keys.store.revision
     request = RangeRequest(b"\0", b"\0")
     request.sort_target, request.sort_order = BY_VALUE, SORT_DESCEND
@@ -63,7 +63,7 @@ def test_a_range_does_not_see_what_is_written_meanwhile(session: Session) -> Non
     assert not old_bytes(session)
 
 
-def test_values_are_left_out_in_slices(session: Session) -> None:
+def test_keys_only_strips_values_in_slices(session: Session) -> None:
     request = RangeRequest(b"\0", b"\0")
     request.keys_only = True
     steps = 1
@@ -98,7 +98,7 @@ def test_all_ranges_of_a_transaction_see_one_revision(session: Session) -> None:
     assert found == [b"before"] * (COUNT + 1)
 
 
-def test_who_gives_up_keeps_nothing(session: Session) -> None:
+def test_a_cancelled_read_releases_its_revision(session: Session) -> None:
     readings = [ReadOperation(session.keys.store, RangeRequest(b"\0", b"\0"), 4) for _ in range(2)]
     for reading in readings:
         assert not reading.step()
@@ -111,7 +111,7 @@ def test_who_gives_up_keeps_nothing(session: Session) -> None:
     assert not old_bytes(session)
 
 
-def test_a_refusal_within_a_transaction_ends_it(session: Session) -> None:
+def test_an_error_within_a_transaction_ends_the_read(session: Session) -> None:
     request, later = TxnRequest(), RangeRequest(b"a")
     later.revision = 10_000
     request.success += [later]
@@ -119,7 +119,7 @@ def test_a_refusal_within_a_transaction_ends_it(session: Session) -> None:
         ReadOperation(session.keys.store, request).step()
 
 
-def test_deleted_keys_are_passed_over_in_slices_too(session: Session) -> None:
+def test_deleted_keys_are_skipped_in_slices(session: Session) -> None:
     store = session.keys.store
     session.write(command.DELETE_RANGE, DeleteRangeRequest(b"\0", b"\0").encode())
     request = RangeRequest(b"\0", b"\0")

@@ -1,6 +1,6 @@
-"""Where the original has a flaw, transactions do the safe thing.
+"""Transactions behave safely in the cases where etcd has a bug.
 
-What it does well is held by the recordings (test_golden) and by the naive model.
+The recordings (`test_golden`) and the naive model cover the other cases.
 """
 
 from itertools import pairwise
@@ -20,30 +20,30 @@ def txn(*operations: PutRequest | DeleteRangeRequest | TxnRequest) -> bytes:
     return request.encode()
 
 
-def keeping(key: bytes) -> PutRequest:
-    """Return a put that keeps the key's value."""
+def put_ignoring_value(key: bytes) -> PutRequest:
+    """Return a put with `ignore_value`."""
     request = PutRequest(key)
     request.ignore_value = True
     return request
 
 
 def test_a_put_cannot_keep_the_value_of_a_key_that_was_just_deleted() -> None:
-    """The original's duplicate rule does not see this deletion, and it crashes for good."""
+    """etcd's duplicate check misses this deletion, and etcd then crashes and cannot restart."""
     session = Session()
     session.write(command.PUT, PutRequest(b"b", b"1").encode())
     before = session.keys.digest()
     for first in (DeleteRangeRequest(b"a", b"\0"), DeleteRangeRequest(b"b", b"\0")):
         with pytest.raises(V3Error, match=KEY_NOT_FOUND.text):
-            session.write(command.TXN, txn(first, keeping(b"b")))
+            session.write(command.TXN, txn(first, put_ignoring_value(b"b")))
     assert session.keys.digest() == before
 
 
-def test_a_put_keeps_the_value_that_an_earlier_operation_has_left() -> None:
+def test_ignore_value_keeps_the_value_from_an_earlier_operation() -> None:
     session = Session()
     inner = TxnRequest()
     inner.success.append(DeleteRangeRequest(b"b", b"\0"))
     session.write(command.PUT, PutRequest(b"a", b"1").encode())
-    session.write(command.TXN, txn(inner, keeping(b"a")))
+    session.write(command.TXN, txn(inner, put_ignoring_value(b"a")))
     store = session.keys.store
     versions = [store.find(b"a", revision) for revision in (2, 3)]
     assert all(one is not None and b"1" in one for one in versions)

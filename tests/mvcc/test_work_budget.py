@@ -21,7 +21,7 @@ from etcdpy.pb.errors import PERMISSION_DENIED, V3Error
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.pb.requests import read_put
 from etcdpy.pb.txn import read_txn
-from tests.mvcc.auth.test_users import Rig
+from tests.mvcc.logged_machine import LoggedMachine
 from tests.mvcc.session import READERS, Session
 
 VALUE = b"v" * 1_000_000
@@ -73,7 +73,7 @@ def test_sorting_and_filtering_by_numbers_copies_no_value(session: Session, opti
     ],
     ids=["sort", "compare range", "compare key"],
 )
-def test_a_read_that_looks_at_large_values_takes_a_step_for_each(session: Session, txn) -> None:
+def test_a_read_that_inspects_large_values_takes_a_step_for_each(session: Session, txn) -> None:
     reading, steps = ReadOperation(session.keys.store, read_txn(txn.SerializeToString())), 1
     while not reading.step():
         steps += 1
@@ -81,22 +81,22 @@ def test_a_read_that_looks_at_large_values_takes_a_step_for_each(session: Sessio
     assert steps >= COUNT
 
 
-@pytest.mark.parametrize("is_down", [False, True])
-def test_sorting_by_content_is_stable_and_looks_at_few_bytes_per_step(is_down: bool) -> None:
-    random, looked_at = Random(1), [0]
+@pytest.mark.parametrize("is_descending", [False, True])
+def test_sorting_by_content_is_stable_and_compares_few_bytes_per_step(is_descending: bool) -> None:
+    random, inspected = Random(1), [0]
     items = [random.randbytes(2).ljust(random.choice([2] * 20 + [10**6])) for _ in range(900)]
 
     def key(item: bytes) -> int:
-        looked_at[-1] += len(item)
+        inspected[-1] += len(item)
         return item[0]
 
-    work = sort_by_content(items, WorkBudget(), key, descending=is_down)
+    work = sort_by_content(items, WorkBudget(), key, descending=is_descending)
     with pytest.raises(StopIteration) as done:  # noqa: PT012
         while True:
             next(work)
-            looked_at.append(0)
-    assert done.value.value == sorted(items, key=lambda item: item[0], reverse=is_down)
-    assert max(looked_at) < 12_000_000
+            inspected.append(0)
+    assert done.value.value == sorted(items, key=lambda item: item[0], reverse=is_descending)
+    assert max(inspected) < 12_000_000
 
 
 KEYS = [b"k%02d" % number for number in range(COUNT)]
@@ -115,7 +115,7 @@ DELETIONS = [{"request_delete_range": {"key": key}} for key in KEYS]
     ids=["delete range", "revoke", "puts", "deletions"],
 )
 def test_a_write_replaces_one_large_value_per_step(session: Session, kind: int, message) -> None:
-    """Watchers with `prev_kv` get a copy of what a step has replaced."""
+    """Watchers with `prev_kv` get a copy of the value that a step has replaced."""
     counts, store = [], session.keys.store
     session.meanwhile = lambda: counts.append(len(store.writes))
     session.write(kind, message.SerializeToString())
@@ -128,16 +128,16 @@ def test_a_watch_catches_up_on_one_large_value_per_step(session: Session) -> Non
     while hub.has_unsynced:
         hub.catch_up(store)
         steps += 1
-    assert sum(len(news.events) for news in hub.take_batches()) == COUNT
+    assert sum(len(batch.events) for batch in hub.take_batches()) == COUNT
     assert steps >= COUNT
 
 
 LEASED = 3000
 
 
-def apply(rig: Rig, kind: int, message, user: bytes):
+def apply(machine: LoggedMachine, kind: int, message, user: bytes):
     data = message.SerializeToString()
-    return rig.apply(Command(kind, READERS[kind](data), data, user))
+    return machine.apply(Command(kind, READERS[kind](data), data, user))
 
 
 def leased_puts(keys: list[bytes]) -> rpc.TxnRequest:
@@ -145,27 +145,27 @@ def leased_puts(keys: list[bytes]) -> rpc.TxnRequest:
 
 
 @pytest.fixture
-def rig() -> Rig:
+def machine() -> LoggedMachine:
     """Bob may write two separate ranges, and a lease has many keys in both."""
-    rig = Rig()
-    apply(rig, command.LEASE_GRANT, rpc.LeaseGrantRequest(ID=1, TTL=60), b"")
+    machine = LoggedMachine()
+    apply(machine, command.LEASE_GRANT, rpc.LeaseGrantRequest(ID=1, TTL=60), b"")
     keys = [b"%c%d" % (b"ac"[number % 2], number) for number in range(LEASED)]
-    apply(rig, command.TXN, leased_puts(keys), b"")
+    apply(machine, command.TXN, leased_puts(keys), b"")
     for name in (b"root", b"bob"):
-        rig.do(UserRequest(Action.ADD_USER, name))
-        rig.do(UserRequest(Action.ADD_ROLE, role=name))
-        rig.do(UserRequest(Action.GRANT_ROLE, name, name))
+        machine.do(UserRequest(Action.ADD_USER, name))
+        machine.do(UserRequest(Action.ADD_ROLE, role=name))
+        machine.do(UserRequest(Action.GRANT_ROLE, name, name))
     for key, range_end in ((b"a", b"b"), (b"c", b"d")):
         grant = UserRequest(Action.GRANT, role=b"bob")
         grant.has_grant, grant.grant, grant.key, grant.range_end = True, READ_WRITE, key, range_end
-        rig.do(grant)
-    rig.do(UserRequest(Action.ENABLE))
-    return rig
+        machine.do(grant)
+    machine.do(UserRequest(Action.ENABLE))
+    return machine
 
 
 @pytest.mark.interpreted
 def test_the_keys_of_a_lease_are_checked_once_and_in_slices(
-    rig: Rig, monkeypatch: pytest.MonkeyPatch
+    machine: LoggedMachine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     checks, cover = [0], KeyRangeSet.cover
 
@@ -176,40 +176,43 @@ def test_the_keys_of_a_lease_are_checked_once_and_in_slices(
     monkeypatch.setattr(KeyRangeSet, "cover", counted)
     data = leased_puts([b"a/%d" % number for number in range(128)]).SerializeToString()
     txn = Command(command.TXN, read_txn(data), data, b"bob")
-    while isinstance(rig.keys.apply(txn, EntryPosition(99, 1, 3)), Progress):
+    while isinstance(machine.keys.apply(txn, EntryPosition(99, 1, 3)), Progress):
         checks.append(0)
-    assert len(rig.keys.store.leases.keys_of(1)) == LEASED + 128
+    assert len(machine.keys.store.leases.keys_of(1)) == LEASED + 128
     assert max(checks) < 2 * KEYS_PER_SLICE
     assert sum(checks) < 2 * LEASED
     checks.append(0)
-    authorize_request(rig.keys.store, LeaseRevoke(1), b"bob", 0)
+    authorize_request(machine.keys.store, LeaseRevoke(1), b"bob", 0)
     assert checks[-1] == 0
 
 
 @pytest.mark.parametrize("change", ["key", "permission"])
-def test_a_lease_that_was_checked_is_denied_after_a_change(rig: Rig, change: str) -> None:
+def test_a_lease_that_was_checked_is_denied_after_a_change(
+    machine: LoggedMachine, change: str
+) -> None:
     put = rpc.PutRequest(key=b"a", lease=1)
-    assert apply(rig, command.PUT, put, b"bob") is not PERMISSION_DENIED
+    assert apply(machine, command.PUT, put, b"bob") is not PERMISSION_DENIED
     if change == "key":
-        apply(rig, command.PUT, rpc.PutRequest(key=b"b", lease=1), b"root")
+        apply(machine, command.PUT, rpc.PutRequest(key=b"b", lease=1), b"root")
     else:
         revoke = UserRequest(Action.REVOKE, role=b"bob")
         revoke.key, revoke.range_end = b"c", b"d"
-        rig.do(revoke, b"root")
-    before = rig.keys.digest()
-    assert apply(rig, command.PUT, put, b"bob") is PERMISSION_DENIED
+        machine.do(revoke, b"root")
+    before = machine.keys.digest()
+    assert apply(machine, command.PUT, put, b"bob") is PERMISSION_DENIED
     assert (
-        apply(rig, command.LEASE_REVOKE, rpc.LeaseRevokeRequest(ID=1), b"bob") is PERMISSION_DENIED
+        apply(machine, command.LEASE_REVOKE, rpc.LeaseRevokeRequest(ID=1), b"bob")
+        is PERMISSION_DENIED
     )
     with pytest.raises(V3Error):
-        authorize_request(rig.keys.store, LeaseRevoke(1), b"bob", 0)
-    assert rig.keys.digest() == before
-    assert apply(rig, command.PUT, put, b"root") is not PERMISSION_DENIED
+        authorize_request(machine.keys.store, LeaseRevoke(1), b"bob", 0)
+    assert machine.keys.digest() == before
+    assert apply(machine, command.PUT, put, b"root") is not PERMISSION_DENIED
 
 
-def test_a_received_snapshot_ends_a_check_that_is_under_way(rig: Rig) -> None:
+def test_a_received_snapshot_ends_a_check_in_progress(machine: LoggedMachine) -> None:
     data = rpc.PutRequest(key=b"a", lease=1).SerializeToString()
     put = Command(command.PUT, read_put(data), data, b"bob")
-    assert isinstance(rig.keys.apply(put, EntryPosition(99, 1, 3)), Progress)
-    rig.restore()
-    assert apply(rig, command.PUT, rpc.PutRequest(key=b"z"), b"bob") is PERMISSION_DENIED
+    assert isinstance(machine.keys.apply(put, EntryPosition(99, 1, 3)), Progress)
+    machine.restore()
+    assert apply(machine, command.PUT, rpc.PutRequest(key=b"z"), b"bob") is PERMISSION_DENIED

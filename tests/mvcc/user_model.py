@@ -1,4 +1,4 @@
-"""A naive model of users, roles and rights: who may do what is asked key by key."""
+"""A naive model of users, roles and permissions, which checks every key separately."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -8,40 +8,40 @@ from etcdpy.mvcc.auth.requests import Action, UserRequest
 from etcdpy.pb import errors
 from etcdpy.pb.errors import ErrorKind
 
-Right = tuple[bytes, bytes]  # key and range_end
+KeyRange = tuple[bytes, bytes]  # key and range_end
 
 
-def has(right: Any, key: bytes) -> bool:
-    low, end = right
+def has(key_range: Any, key: bytes) -> bool:
+    low, end = key_range
     return key == low if not end else low <= key and (end == b"\0" or key < end)
 
 
 @dataclass
 class UserModel:
-    """Users by name, with their roles; roles by name, with what they grant.
+    """Users with their roles, and roles with their permissions, both by name.
 
-    `keys` are all that an interval begins or ends with: rights change only at one of these.
+    `keys` lists every possible bound of a range, so permissions can differ only at these keys.
     """
 
     keys: Sequence[bytes]
     is_enabled: bool = False
     revision: int = 1
     users: dict[bytes, set[bytes]] = field(default_factory=dict)
-    roles: dict[bytes, dict[Right, int]] = field(default_factory=dict)
+    roles: dict[bytes, dict[KeyRange, int]] = field(default_factory=dict)
 
-    def administer(self, request: UserRequest, asker: bytes) -> ErrorKind | None:
-        """Return how a request is refused; do it if it is not."""
+    def administer(self, request: UserRequest, caller: bytes) -> ErrorKind | None:
+        """Apply an administrative request, or return the error that rejects it."""
         if self.is_enabled:
-            if asker not in self.users:
-                return errors.USER_NOT_FOUND if asker else errors.USER_EMPTY
-            if b"root" not in self.users[asker]:
+            if caller not in self.users:
+                return errors.USER_NOT_FOUND if caller else errors.USER_EMPTY
+            if b"root" not in self.users[caller]:
                 return errors.PERMISSION_DENIED
         before = repr((self.users, self.roles))
-        refusal = getattr(self, f"do_{request.action.name.lower()}")(request)
+        error = getattr(self, f"do_{request.action.name.lower()}")(request)
         is_repeated = request.action in (Action.SET_PASSWORD, Action.GRANT)
-        if refusal is None and (before != repr((self.users, self.roles)) or is_repeated):
+        if error is None and (before != repr((self.users, self.roles)) or is_repeated):
             self.revision += 1
-        return refusal if isinstance(refusal, ErrorKind) else None
+        return error if isinstance(error, ErrorKind) else None
 
     def do_enable(self, _: UserRequest) -> ErrorKind | None:
         if self.is_enabled:
@@ -109,14 +109,14 @@ class UserModel:
         return None
 
     def do_grant(self, request: UserRequest) -> ErrorKind | None:
-        key, end = right = request.key, request.range_end
+        key, end = key_range = request.key, request.range_end
         if not request.has_grant:
             return errors.PERMISSION_NOT_GIVEN
         if not key or (end not in (b"", b"\0") and end <= key):
             return errors.INVALID_AUTH_MANAGEMENT
         if request.role not in self.roles:
             return errors.ROLE_NOT_FOUND
-        self.roles[request.role][right] = request.grant
+        self.roles[request.role][key_range] = request.grant
         return None
 
     def do_revoke(self, request: UserRequest) -> ErrorKind | None:
@@ -126,32 +126,32 @@ class UserModel:
             return errors.PERMISSION_NOT_GRANTED
         return None
 
-    def judge(
-        self, needs: list[tuple[Right, bool]], asker: bytes, revision: int
+    def authorize(
+        self, needs: list[tuple[KeyRange, bool]], caller: bytes, revision: int
     ) -> ErrorKind | None:
-        """Return how somebody is refused who needs so much."""
+        """Return the error for a user who lacks the needed permissions, or None."""
         if not self.is_enabled or not needs:
             return None
-        if not asker and not revision:
+        if not caller and not revision:
             return errors.USER_EMPTY
         if 0 < revision < self.revision:
             return errors.OLD_AUTH_REVISION
-        if asker not in self.users:
+        if caller not in self.users:
             return errors.PERMISSION_DENIED
-        roles = self.users[asker]
-        rights = [pair for role in roles for pair in self.roles.get(role, {}).items()]
+        roles = self.users[caller]
+        permissions = [pair for role in roles for pair in self.roles.get(role, {}).items()]
         probes = {b"\0\0", *self.keys, *(key + b"\0" for key in self.keys)}
         for need, is_write in needs:
-            granted = [right for right, kind in rights if kind in (2, int(is_write))]
+            granted = [key_range for key_range, kind in permissions if kind in (2, int(is_write))]
             for probe in probes:
-                is_granted = any(has(right, probe) for right in granted)
+                is_granted = any(has(key_range, probe) for key_range in granted)
                 if has(need, probe) and not is_granted and b"root" not in roles:
                     return errors.PERMISSION_DENIED
         return None
 
 
-def needs_of(request: Any, leased: dict[int, set[bytes]]) -> list[tuple[Right, bool]]:
-    """Return what one of protobuf's requests needs: keys, and whether to write them."""
+def needs_of(request: Any, leased: dict[int, set[bytes]]) -> list[tuple[KeyRange, bool]]:
+    """Return the key ranges that a protobuf request accesses, and whether it writes each."""
     name = type(request).__name__
     if name == "TxnRequest":
         needs = [((each.key, each.range_end), False) for each in request.compare]
@@ -163,10 +163,10 @@ def needs_of(request: Any, leased: dict[int, set[bytes]]) -> list[tuple[Right, b
         return [((key, b""), True) for key in leased.get(request.ID, ())]
     if name not in ("PutRequest", "DeleteRangeRequest", "RangeRequest"):
         return []
-    right = request.key, getattr(request, "range_end", b"")
-    needs = [(right, name != "RangeRequest")]
+    key_range = request.key, getattr(request, "range_end", b"")
+    needs = [(key_range, name != "RangeRequest")]
     if getattr(request, "prev_kv", False):
-        needs.append((right, False))
+        needs.append((key_range, False))
     if getattr(request, "lease", 0):
         needs += [((key, b""), True) for key in leased.get(request.lease, ())]
     return needs

@@ -9,7 +9,7 @@ import pytest
 
 from etcdpy.base.errors import ContentError, FatalError
 from tests.harness.batching import sampled
-from tests.mvcc import test_sizes
+from tests.mvcc import sized_histories
 from tests.simulation.directed import busy_engine
 from tests.simulation.mutants.harness import MUTANTS, sabotaged
 from tests.simulation.mutants.hunt import (
@@ -141,8 +141,8 @@ def test_the_simulator_catches_a_dropped_row() -> None:
 
 def test_a_history_with_real_sizes_catches_a_dropped_row() -> None:
     def run_all() -> None:
-        for seed in range(test_sizes.SEEDS):
-            test_sizes.run(seed)
+        for seed in range(sized_histories.SEEDS):
+            sized_histories.run(seed)
 
     with sabotaged(MUTANTS[LARGE_ROW]), pytest.raises((ContentError, FatalError)):
         run_all()

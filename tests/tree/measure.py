@@ -1,7 +1,7 @@
-"""What the tree's hot operations cost; run by hand: `python -m tests.tree.measure`.
+"""Measures the tree's hot operations: `python -m tests.tree.measure`.
 
-In processor time, so that a busy machine disturbs less.  The comments in etcdpy/tree that speak
-of cost have their figures from here.
+It reports CPU time, which a busy machine affects less than wall time. The costs quoted in the
+comments of `etcdpy/tree` come from here.
 """
 
 import gc

@@ -1,8 +1,8 @@
-"""A second store, naive and independent, to hold the tree against.
+"""A naive, independent model of the v2 store, to compare the tree with.
 
-A flat dict of path to record, a list of all events that ever were, and watchers that are evaluated
-by brute force from the words of spec/v2/watch.md.  Nothing here is fast; each rule stands alone, in
-the order in which spec/v2/keys.md section 7 lists it.
+It has a flat dict from path to record, a list of all events, and watchers that are evaluated by
+brute force from spec/v2/watch.md. It makes no attempt to be fast. Each rule is written separately,
+in the order of spec/v2/keys.md section 7.
 """
 
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event, NodeView
 
-Path = tuple[bytes, ...]  # the components; the root has none
+Path = tuple[bytes, ...]  # path components; empty for the root
 
 Y2000_NS = 946_684_800 * 10**9
 
@@ -56,7 +56,7 @@ class Model:
         self.watchers: list[ModelWatcher] = []
         self.counters: dict[str, int] = {}
 
-    # What is common to several operations
+    # Helpers shared by several operations
 
     def count(self, name: str) -> None:
         self.counters[name] = self.counters.get(name, 0) + 1
@@ -117,10 +117,14 @@ class Model:
             raise self.error(101, b" ".join(failed))
 
     def usage(self) -> tuple[int, int]:
-        """Return how many nodes clients have made, and the bytes of their names and values."""
-        theirs = {p: record for p, record in self.records.items() if p[:1] == (b"1",) and p[1:]}
-        size_bytes = sum(len(p[-1]) + len(record.value or b"") for p, record in theirs.items())
-        return len(theirs), size_bytes
+        """Return the number of clients' nodes, and the bytes of their names and values."""
+        client_nodes = {
+            p: record for p, record in self.records.items() if p[:1] == (b"1",) and p[1:]
+        }
+        size_bytes = sum(
+            len(p[-1]) + len(record.value or b"") for p, record in client_nodes.items()
+        )
+        return len(client_nodes), size_bytes
 
     # The operations
 
@@ -273,7 +277,7 @@ class Model:
         if not event.is_refresh:
             for watcher in self.watchers:
                 if watcher.is_live and event.index >= watcher.since:
-                    self.tell(watcher, event, self.deliveries(watcher, event, gone or []))
+                    self.notify(watcher, event, self.deliveries(watcher, event, gone or []))
         return event
 
     def deliveries(self, watcher: ModelWatcher, event: Event, gone: list[Path]) -> int:
@@ -286,7 +290,7 @@ class Model:
         is_hidden = any(name.startswith(b"_") for name in between)
         return phase_a + (1 if is_above and watcher.is_recursive and not is_hidden else 0)
 
-    def tell(self, watcher: ModelWatcher, event: Event, times: int) -> None:
+    def notify(self, watcher: ModelWatcher, event: Event, times: int) -> None:
         for _ in range(times):
             if len(watcher.pending) == 100:
                 watcher.is_live = False
@@ -304,14 +308,14 @@ class Model:
             raise self.error(401, cause.encode())
         watcher = ModelWatcher(parts(path), is_recursive, is_stream, since)
         for event in self.events[since - 1 :]:
-            if not event.is_refresh and self.is_match_of_past(watcher, event):
+            if not event.is_refresh and self.matches_in_history(watcher, event):
                 watcher.pending.append(event)
                 watcher.is_live = False
                 return watcher
         self.watchers.append(watcher)
         return watcher
 
-    def is_match_of_past(self, watcher: ModelWatcher, event: Event) -> bool:
+    def matches_in_history(self, watcher: ModelWatcher, event: Event) -> bool:
         key = event.node.key
         watched = text(watcher.path)
         if key == watched:

@@ -1,4 +1,4 @@
-"""A tree that stands still to a snapshot's rows, and back."""
+"""Converts a tree that is not changing to snapshot rows, and back."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
@@ -10,7 +10,7 @@ from etcdpy.tree.tree import Tree
 
 
 def rows(tree: Tree) -> Iterator[SnapshotRow]:
-    """Yield all rows of `tree`, lazily; it must not change until the last one is taken."""
+    """Yield all rows of `tree` lazily. The tree must not change until the last one is read."""
     capture = Capture(tree)
     try:
         yield from capture.live_rows()
@@ -31,7 +31,7 @@ def restore(source: Iterable[Sequence[Any]]) -> Tree:
 
 
 def first_rows(tree: Tree) -> list[SnapshotRow]:
-    """Return them in the order of the first release's snapshots: the header before all others."""
+    """Return the rows in the order that the first release used, with the header first."""
     given = list(rows(tree))
     header = next(row for row in given if row[0] == HEADER)
     given.remove(header)

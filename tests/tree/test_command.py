@@ -1,4 +1,4 @@
-"""Commands: their bytes, which stand in logs, and what each does."""
+"""Tree commands: their encoding, which is stored in logs, and their effects."""
 
 from typing import Any
 
@@ -36,7 +36,7 @@ COMMANDS = st.builds(
 
 
 @given(COMMANDS)
-def test_decode_gives_back_what_was_encoded(command: Command) -> None:
+def test_decoding_returns_the_encoded_command(command: Command) -> None:
     assert decode(encode(command)) == command
 
 
@@ -73,13 +73,13 @@ def test_missing_last_fields_take_their_defaults() -> None:
     ],
     ids=str,
 )
-def test_what_is_no_command_is_refused(pieces: Any) -> None:
+def test_a_malformed_command_is_rejected(pieces: Any) -> None:
     with pytest.raises(ValueError, match="not a command"):
         decode(msgpack.packb(pieces))
 
 
 @given(st.binary(max_size=40))
-def test_arbitrary_bytes_are_refused_or_a_command(data: bytes) -> None:
+def test_arbitrary_bytes_are_rejected_or_decode_to_a_command(data: bytes) -> None:
     try:
         command = decode(data)
     except ValueError:
@@ -91,7 +91,7 @@ def test_each_kind_has_a_handler() -> None:
     assert set(APPLY) == set(CommandKind)
 
 
-def test_apply_does_what_the_kind_says() -> None:
+def test_each_kind_of_command_has_its_effect() -> None:
     tree = Tree()
     path = b"/1/a"
     steps = [
@@ -109,7 +109,7 @@ def test_apply_does_what_the_kind_says() -> None:
     assert tree.index == len(steps)
 
 
-def test_sync_gives_the_list_of_what_expired() -> None:
+def test_sync_returns_the_expiration_events() -> None:
     tree = Tree()
     now_ns = 1_790_000_000 * 10**9
     for name in (b"b", b"a"):
@@ -120,7 +120,7 @@ def test_sync_gives_the_list_of_what_expired() -> None:
     assert [event.node.key for event in outcome] == [b"/1/a", b"/1/b"]
 
 
-def test_a_refusal_is_an_outcome_too() -> None:
+def test_a_rejected_command_reports_its_error() -> None:
     with pytest.raises(EtcdError) as caught:
         apply(Tree(), Command(CommandKind.UPDATE, 0, b"/1/none"))
     assert caught.value.code == KEY_NOT_FOUND

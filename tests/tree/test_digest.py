@@ -1,4 +1,4 @@
-"""What a digest covers, and what not."""
+"""What the tree's digest does and does not cover."""
 
 import pytest
 
@@ -10,7 +10,7 @@ NOW_NS = 1_790_000_000 * 10**9
 
 
 def tree_of(**changed: object) -> Tree:
-    """Return a tree of one file, some aspect of it changed."""
+    """Return a tree with one file, whose fields can be overridden."""
     given: dict[str, object] = {"path": b"/1/a", "value": b"v", "expiration_ns": None}
     fields = given | {"now_ns": NOW_NS} | changed
     tree = Tree()
@@ -29,7 +29,7 @@ def tree_of(**changed: object) -> Tree:
     ],
     ids=str,
 )
-def test_any_difference_of_a_node_changes_it(changed: dict[str, object]) -> None:
+def test_any_difference_in_a_node_changes_the_digest(changed: dict[str, object]) -> None:
     assert tree_of(**changed).digest() != tree_of().digest()
 
 
@@ -48,7 +48,7 @@ def test_indexes_are_covered() -> None:
     assert three.digest() != five.digest()  # only the store index differs
 
 
-def test_order_of_arrival_and_counters_are_not() -> None:
+def test_insertion_order_and_counters_are_not_covered() -> None:
     one, two = Tree(), Tree()
     writes.set_(one, b"/1/a", now_ns=0)
     writes.set_(one, b"/1/b", now_ns=0)
@@ -62,5 +62,5 @@ def test_order_of_arrival_and_counters_are_not() -> None:
     assert one.digest() == two.digest()
 
 
-def test_length() -> None:
+def test_the_digest_has_a_fixed_length() -> None:
     assert len(Tree().digest()) == DIGEST_BYTES

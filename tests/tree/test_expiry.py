@@ -1,4 +1,4 @@
-"""The order of expiry."""
+"""The order in which keys expire."""
 
 from etcdpy.tree.expiry import Expiry
 
@@ -13,13 +13,13 @@ def test_the_earliest_is_due_first_and_the_path_decides_a_tie() -> None:
     assert order == [b"/a", b"/a/x", b"/b", b"/0"]
 
 
-def test_due_includes_the_very_nanosecond() -> None:
+def test_a_key_is_due_at_its_exact_expiration_time() -> None:
     expiry = Expiry([(5, b"/a")])
     assert expiry.find_due(4) is None
     assert expiry.find_due(5) == b"/a"
 
 
-def test_nothing_is_due_of_nothing() -> None:
+def test_nothing_is_due_when_no_key_has_a_ttl() -> None:
     expiry = Expiry()
     assert len(expiry) == 0
     assert expiry.find_due(10**30) is None

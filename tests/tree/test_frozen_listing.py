@@ -1,4 +1,4 @@
-"""A listing shows the tree as it was when it was taken, whatever happens while it is shown."""
+"""A listing shows the tree as it was at the start, even if the tree changes while it is read."""
 
 import os
 import random
@@ -12,14 +12,14 @@ from etcdpy.tree.node import INLINE_LISTING_BYTES_MAX, LargeListingError
 from etcdpy.tree.tree import Tree
 from tests.harness.batching import parametrize_batched
 from tests.tree import writes
-from tests.tree.test_snapshot_content import NOW_NS, change
+from tests.tree.random_changes import NOW_NS, change
 
 SEEDS = 200 * int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "1"))
 LATER_NS = NOW_NS + 7 * 10**9
 
 
 def flatten(node: NodeView, shown: list[tuple[object, ...]]) -> None:
-    """Add what a listing shows, without the order among siblings."""
+    """Add a listing's nodes to `shown`, ignoring the order of siblings."""
     shown.append(node._replace(nodes=None))
     for child in node.nodes or []:
         flatten(child, shown)
@@ -32,8 +32,8 @@ def listed(tree: Tree, path: bytes, *, is_recursive: bool) -> list[tuple[object,
     return sorted(shown, key=str)
 
 
-class Taking:
-    """One listing being shown, and what it has to show in the end."""
+class ListingReader:
+    """A listing that is being read, and its expected content."""
 
     def __init__(self, tree: Tree, source: random.Random) -> None:
         directories = [b"/1"]
@@ -53,8 +53,8 @@ class Taking:
         self._found: list[NodeView] = []
         self._above: list[list[bytes]] = []
 
-    def go_on(self, steps: int) -> bool:
-        """Take some rows; tells whether there are more."""
+    def read_some(self, steps: int) -> bool:
+        """Read some rows, and return whether more remain."""
         for _ in range(steps):
             row = next(self._rows, None)
             if row is None:
@@ -82,21 +82,21 @@ class Taking:
 
 
 @parametrize_batched("seed", range(SEEDS), 25, stride=3)
-def test_listings_show_one_index_while_the_tree_goes_on(seed: int) -> None:
+def test_a_listing_shows_one_index_while_the_tree_changes(seed: int) -> None:
     source = random.Random(seed)
     tree = Tree()
     for _ in range(source.choice([0, 20, 300])):
         change(tree, source)
-    open_: list[Taking] = []
+    open_: list[ListingReader] = []
     for _ in range(60):
         if len(open_) < 4 and source.random() < 0.3:
-            open_.append(Taking(tree, source))
+            open_.append(ListingReader(tree, source))
         for _ in range(source.choice([0, 1, 5, 30])):
             change(tree, source)
-        open_ = [taking for taking in open_ if taking.go_on(source.choice([1, 3, 10]))]
+        open_ = [reader for reader in open_ if reader.read_some(source.choice([1, 3, 10]))]
         tree.usage.sweep(1_000)
-    for taking in open_:
-        while taking.go_on(100):
+    for reader in open_:
+        while reader.read_some(100):
             pass
     assert not tree.old_values.is_wanted
     tree.usage.sweep(10_000)
@@ -116,7 +116,7 @@ def test_many_names_are_sorted_in_runs() -> None:
     assert rows.count(PAUSE) == 3
 
 
-def test_the_oldest_listing_is_given_up_when_too_much_has_changed(
+def test_the_oldest_listing_is_aborted_when_too_much_has_changed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(
@@ -129,7 +129,7 @@ def test_the_oldest_listing_is_given_up_when_too_much_has_changed(
     for number in range(5):
         writes.set_(tree, b"/1/k%d" % number, value=b"new", now_ns=0)
     second = FrozenListing(tree, b"/1", is_recursive=False, is_sorted=False, now_ns=0)
-    for _ in range(3):  # only the first change of a key is noted
+    for _ in range(3):  # only the first change of a key is recorded
         for number in range(5, 11):
             writes.set_(tree, b"/1/k%d" % number, value=b"new", now_ns=0)
     assert (first.is_invalidated, second.is_invalidated) == (True, False)
@@ -139,7 +139,7 @@ def test_the_oldest_listing_is_given_up_when_too_much_has_changed(
     assert not tree.old_values.is_wanted
 
 
-def test_large_values_and_wide_directories_are_noted_at_their_size(
+def test_large_values_and_wide_directories_count_at_their_full_size(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(old_values, "OLD_BYTES_MAX", 100_000)
@@ -158,7 +158,7 @@ def test_large_values_and_wide_directories_are_noted_at_their_size(
 
 
 @pytest.mark.parametrize(("nodes_max", "is_recursive"), [(3, True), (1, False)])
-def test_a_listing_that_is_too_large_is_refused_and_not_counted(
+def test_a_listing_that_is_too_large_is_rejected_and_not_counted(
     nodes_max: int, is_recursive: bool
 ) -> None:
     tree = Tree()
@@ -175,7 +175,7 @@ def test_a_listing_that_is_too_large_is_refused_and_not_counted(
     assert tree.stats.gets_success == 1
 
 
-def test_a_listing_of_few_large_values_is_not_made_at_once() -> None:
+def test_a_listing_of_a_few_large_values_is_not_built_at_once() -> None:
     tree = Tree()
     for path in (b"/1/a/x", b"/1/b"):
         writes.set_(tree, path, value=bytes(INLINE_LISTING_BYTES_MAX // 2), now_ns=0)

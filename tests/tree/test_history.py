@@ -1,4 +1,4 @@
-"""Which events of the past answer a watch: spec/v2/watch.md sections 2, 3 (history) and 4."""
+"""Which past events match a watch: spec/v2/watch.md sections 2, 3 (history) and 4."""
 
 import pytest
 
@@ -17,7 +17,7 @@ def tree() -> Tree:
 
 
 def found(tree: Tree, path: bytes, since: int = 1, *, is_recursive: bool = False) -> int | None:
-    """Return the index of the event that answers, None if the watch waits."""
+    """Return the index of the first matching event, or None if the watch has to wait."""
     watcher = tree.watch(path, is_recursive=is_recursive, is_stream=False, since=since)
     events = watcher.take()
     assert watcher.is_registered == (not events)
@@ -25,7 +25,7 @@ def found(tree: Tree, path: bytes, since: int = 1, *, is_recursive: bool = False
     return events[0].index if events else None
 
 
-def test_search_goes_upward_from_since_itself(tree: Tree) -> None:
+def test_the_search_starts_at_since_and_goes_forward(tree: Tree) -> None:
     for _ in range(3):
         writes.set_(tree, b"/1/a", now_ns=0)
     assert found(tree, b"/1/a", 2) == 2
@@ -88,7 +88,7 @@ def test_removal_of_a_file_matches_only_its_key(tree: Tree) -> None:
         assert found(tree, b"/1/fx", since) is None
 
 
-def test_a_stream_answered_from_history_gets_one_event_and_no_more(tree: Tree) -> None:
+def test_a_stream_served_from_history_gets_only_one_event(tree: Tree) -> None:
     writes.set_(tree, b"/1/a", now_ns=0)
     writes.set_(tree, b"/1/a", now_ns=0)
     watcher = tree.watch(b"/1/a", is_recursive=False, is_stream=True, since=1)
@@ -99,7 +99,7 @@ def test_a_stream_answered_from_history_gets_one_event_and_no_more(tree: Tree) -
     assert watcher.start_index == 2
 
 
-def test_window_is_the_last_thousand_steps(tree: Tree) -> None:
+def test_the_history_covers_the_last_thousand_indexes(tree: Tree) -> None:
     for _ in range(EVENTS_MAX):
         writes.set_(tree, b"/1/a", now_ns=0)
     assert EVENTS_MAX == 1000
@@ -116,7 +116,7 @@ def test_window_is_the_last_thousand_steps(tree: Tree) -> None:
     assert tree.hub.count == 0
 
 
-def test_events_keep_the_ttl_of_their_time(tree: Tree) -> None:
+def test_events_keep_the_ttl_that_they_were_created_with(tree: Tree) -> None:
     writes.set_(tree, b"/1/a", expiration_ns=NOW_NS + 9 * 10**9, now_ns=NOW_NS)
     watcher = tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=1)
     assert watcher.take()[0].node.ttl_s == 9

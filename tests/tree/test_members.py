@@ -1,4 +1,7 @@
-"""The cluster's members as rows, with etcd's index and counters: spec/v2/cluster.md section 3."""
+"""Cluster members stored in the tree, with etcd's index and counters.
+
+Source: spec/v2/cluster.md section 3.
+"""
 
 import pytest
 
@@ -32,7 +35,7 @@ def test_a_fresh_single_member_has_etcds_index_and_counters() -> None:
     assert writes.set_(tree, b"/1/message", now_ns=0).index == 4
 
 
-def test_changes_of_members_count_as_etcd_counts_them() -> None:
+def test_membership_changes_update_the_counters_as_in_etcd() -> None:
     def counted(tree: Tree) -> dict[str, int]:
         return {name: count for name, count in tree.stats.as_json(0).items() if count}
 
@@ -46,16 +49,16 @@ def test_changes_of_members_count_as_etcd_counts_them() -> None:
     expected |= {"getsSuccess": 4, "getsFail": 5, "deleteSuccess": 1, "createSuccess": 4}
     assert counted(tree) == expected
     members.remove_member(tree, 2, 0)
-    assert counted(tree)["getsSuccess"] == 6  # the removed ids are there to be read
+    assert counted(tree)["getsSuccess"] == 6  # the directory of removed IDs exists now
 
 
 @pytest.mark.parametrize(("size", "first_write"), [(1, 4), (3, 8), (5, 12)])
-def test_bootstrap_takes_two_steps_per_member_and_one(size: int, first_write: int) -> None:
+def test_bootstrap_uses_two_indexes_per_member_plus_one(size: int, first_write: int) -> None:
     tree = new_cluster(*range(1, size + 1))
     assert writes.set_(tree, b"/1/a", now_ns=0).index == first_write
 
 
-def test_a_restart_adds_one() -> None:
+def test_a_restart_uses_one_index() -> None:
     tree = new_cluster(ID_1)
     apply(tree, members.publish(ID_1, "other", ["http://b:2", "http://a:2"], 0))
     assert tree.index == 4
@@ -63,7 +66,7 @@ def test_a_restart_adds_one() -> None:
     assert member == Member(ID_1, (f"http://{ID_1}:1",), "other", ("http://a:2", "http://b:2"))
 
 
-def test_rows_are_where_etcd_has_them() -> None:
+def test_members_are_stored_at_the_same_paths_as_in_etcd() -> None:
     tree = new_cluster(ID_1)
     row = tree.find_node(b"/0/members/9e737febb6b99eee/raftAttributes")
     assert row is not None
@@ -84,7 +87,7 @@ def test_an_empty_tree_has_no_members() -> None:
     assert tree.stats.counts() == Tree().stats.counts()
 
 
-def test_members_are_listed_by_number() -> None:
+def test_members_are_listed_in_id_order() -> None:
     tree = new_cluster(0xFF, 0x100, 0xA)
     assert [member.id for member in members.list_members(tree)] == [0xA, 0xFF, 0x100]
     assert members.cluster_version(tree) == "3.4.0"
@@ -97,19 +100,19 @@ def test_an_unstarted_member_has_no_name() -> None:
     assert members.list_members(tree)[0] == Member(ID_2, ("http://a:1", "http://b:1"))
 
 
-def test_removal_takes_two_steps_and_is_remembered() -> None:
+def test_a_removal_uses_two_indexes_and_is_remembered() -> None:
     tree = new_cluster(ID_1, ID_2)
     index = tree.index
     assert members.remove_member(tree, ID_2, 0) is None
     assert tree.index == index + 2
     assert [member.id for member in members.list_members(tree)] == [ID_1]
     assert members.removed_ids(tree) == {ID_2}
-    for refusal in (
+    for error_info in (
         members.add_member(tree, Member(ID_2, URLS), 0),
         members.update_member_urls(tree, ID_2, URLS, 0),
         members.remove_member(tree, ID_2, 0),
     ):
-        assert refusal == MembershipFailure.ID_REMOVED
+        assert error_info == MembershipFailure.ID_REMOVED
     assert tree.index == index + 2
 
 
@@ -139,14 +142,14 @@ def test_ids_and_peer_urls_belong_to_one_member() -> None:
     url = f"http://{ID_2}:1"
     assert members.add_member(tree, Member(ID_1, URLS), 0) == MembershipFailure.ID_EXISTS
     assert members.add_member(tree, Member(7, (url,)), 0) == MembershipFailure.PEER_URL_EXISTS
-    refusal = members.update_member_urls(tree, ID_1, (url,), 0)
-    assert refusal == MembershipFailure.PEER_URL_EXISTS
-    for refusal in (
+    error_info = members.update_member_urls(tree, ID_1, (url,), 0)
+    assert error_info == MembershipFailure.PEER_URL_EXISTS
+    for error_info in (
         members.update_member_urls(tree, 7, URLS, 0),
         members.remove_member(tree, 7, 0),
         members.promote_member(tree, 7, 0),
     ):
-        assert refusal == MembershipFailure.ID_NOT_FOUND
+        assert error_info == MembershipFailure.ID_NOT_FOUND
     assert tree.index == index
 
 
@@ -166,7 +169,7 @@ def test_damaged_rows_are_fatal() -> None:
         members.list_members(tree)
 
 
-def test_what_a_member_says_of_itself_and_of_the_version_passes() -> None:
+def test_commands_that_publish_attributes_or_the_version_are_accepted() -> None:
     for command in (
         members.publish(0xABC, "name", ["http://127.0.0.1:1"], 5),
         members.publish(1, "", [], 5),
@@ -190,7 +193,7 @@ def test_what_a_member_says_of_itself_and_of_the_version_passes() -> None:
         b'{"clientURLs":[1]}',
     ],
 )
-def test_what_could_not_be_read_as_attributes_is_refused(value: bytes) -> None:
+def test_malformed_attributes_are_rejected(value: bytes) -> None:
     path = b"/0/members/abc/attributes"
     with pytest.raises(ValueError, match=r".+"):
         members.check_command(Command(CommandKind.SET, 5, path, value))
@@ -215,6 +218,6 @@ VERSION = members.set_cluster_version("3.4.0", 5)
         Command(CommandKind.SET, 5, b"/0/removed_members/xyz"),
     ],
 )
-def test_nothing_else_of_the_members_rows_is_for_a_command(command: Command) -> None:
+def test_commands_cannot_write_other_membership_keys(command: Command) -> None:
     with pytest.raises(ValueError, match="cannot be changed by this command"):
         members.check_command(command)

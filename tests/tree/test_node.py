@@ -1,4 +1,4 @@
-"""Nodes, their views, and the ways over a subtree."""
+"""Nodes, their views, and the traversal of subtrees."""
 
 import gc
 
@@ -45,7 +45,7 @@ def test_a_permanent_node_has_no_ttl() -> None:
 
 
 def sample() -> Node:
-    """Return /b (file), /a (directory) with _h and y, x; /e (empty directory)."""
+    """Return a tree with the file /b, the directory /a with _h, y and x, and the empty /e."""
     top = new_directory(1)
     inner = new_directory(2)
     inner.children = {name: Node(name, None, 3) for name in (b"y", b"_h", b"x")}

@@ -1,4 +1,4 @@
-"""Clean paths and their pieces: spec/v2/keys.md section 2."""
+"""Cleaning and splitting paths: spec/v2/keys.md section 2."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The plainest reads find what `get` finds, or leave it to it."""
+"""The fast path for simple reads agrees with `get`, or falls back to it."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def tree() -> Tree:
 
 
 @pytest.mark.parametrize("path", [b"/1/a/file", b"/1/a/_hidden"])
-def test_a_permanent_file_is_what_get_shows_and_counted(tree: Tree, path: bytes) -> None:
+def test_a_permanent_file_is_read_as_by_get_and_counted(tree: Tree, path: bytes) -> None:
     before = tree.stats.gets_success
     found = find_value(tree, path)
     assert tree.stats.gets_success == before + 1
@@ -36,7 +36,7 @@ def test_a_permanent_file_is_what_get_shows_and_counted(tree: Tree, path: bytes)
 @pytest.mark.parametrize(
     "path", [b"/", b"/1", b"/1/a", b"/1/brief", b"/1/none", b"/1/a/file/below", b"/1/none/below"]
 )
-def test_all_else_is_left_to_get_and_not_counted(tree: Tree, path: bytes) -> None:
+def test_other_reads_fall_back_to_get_and_are_not_counted(tree: Tree, path: bytes) -> None:
     before = (tree.stats.gets_success, tree.stats.gets_fail)
     assert find_value(tree, path) is None
     assert (tree.stats.gets_success, tree.stats.gets_fail) == before
@@ -47,7 +47,7 @@ def test_all_else_is_left_to_get_and_not_counted(tree: Tree, path: bytes) -> Non
         pass
 
 
-def test_a_file_is_found_and_what_is_found_counts(tree: Tree) -> None:
+def test_find_file_returns_only_files_and_counts_hits_and_misses(tree: Tree) -> None:
     found = find_file(tree, b"/1/brief")
     assert found is not None
     assert found.value == b"b"

@@ -1,6 +1,7 @@
-"""A jump to a later index: nobody misses an event without being cut, nobody hears one too often.
+"""Replacing the tree with a later state (a jump), as when a snapshot is installed.
 
-The property compares with a tree that takes the same commands live, and with the history's rules.
+A watcher either receives every event, without extra duplicates, or is aborted. The property test
+compares with a tree that applies the same commands live, and with the history's rules.
 """
 
 import contextlib
@@ -36,7 +37,7 @@ def remove(path: bytes) -> Command:
 
 def run(tree: Tree, commands: Sequence[Command]) -> None:
     for command in commands:
-        with contextlib.suppress(EtcdError):  # refused alike by every tree
+        with contextlib.suppress(EtcdError):  # every tree rejects the same commands
             apply(tree, command)
 
 
@@ -48,11 +49,11 @@ def tree_after(*parts: Sequence[Command]) -> Tree:
 
 
 def jump(tree: Tree, other: Tree) -> tuple[list[Watcher], list[Watcher]]:
-    """Put `other` in the place of `tree`, telling all; return who was cut and who is ready."""
-    cut, events = replace_state(tree, other)
+    """Replace `tree` with `other` and notify watchers. Return the aborted and the ready ones."""
+    aborted, events = replace_state(tree, other)
     for event in events:
         notify_replayed(tree.hub, event)
-    return cut, tree.hub.take_ready()
+    return aborted, tree.hub.take_ready()
 
 
 def watch(tree: Tree, path: bytes, how: str = "", since: int = 0) -> Watcher:
@@ -60,14 +61,14 @@ def watch(tree: Tree, path: bytes, how: str = "", since: int = 0) -> Watcher:
     return tree.watch(path, is_recursive="r" in how, is_stream="s" in how, since=since)
 
 
-def told(watcher: Watcher) -> list[int]:
+def received(watcher: Watcher) -> list[int]:
     return [event.index for event in watcher.take()]
 
 
 # The state
 
 
-def test_the_tree_is_the_other_one_and_goes_on_as_it_would_have() -> None:
+def test_the_tree_continues_as_the_other_tree_would() -> None:
     before, after = [set_key(b"/1/a")], [set_key(b"/1/b/c"), remove(b"/1/a")]
     tree, later = tree_after(before), [set_key(b"/1/d"), remove(b"/1/b")]
     jump(tree, tree_after(before, after))
@@ -79,7 +80,7 @@ def test_the_tree_is_the_other_one_and_goes_on_as_it_would_have() -> None:
     assert list(tree.history) == list(always.history)
 
 
-def test_what_expired_in_the_other_tree_expires_here() -> None:
+def test_ttls_from_the_other_tree_expire() -> None:
     soon = Command(CommandKind.SET, NOW_NS, b"/1/a", b"v", expiration_ns=LATER_NS)
     gone = Command(CommandKind.SET, NOW_NS, b"/1/gone", b"v", expiration_ns=LATER_NS)
     tree = tree_after([gone])
@@ -96,44 +97,45 @@ def test_the_watchers_are_still_counted() -> None:
     assert tree.hub.count == 1
 
 
-def test_the_past_of_the_jump_answers_a_watch_with_an_index() -> None:
+def test_a_watch_with_an_index_finds_events_from_the_jump() -> None:
     tree = tree_after([])
     jump(tree, tree_after([set_key(b"/1/a"), set_key(b"/1/b")]))
-    assert told(watch(tree, b"/1/a", since=1)) == [1]
+    assert received(watch(tree, b"/1/a", since=1)) == [1]
 
 
-# Who is told
+# Watchers that are notified
 
 
-def test_what_happened_in_the_jump_is_told_once_and_in_order() -> None:
+def test_events_of_the_jump_are_delivered_once_and_in_order() -> None:
     tree = tree_after([set_key(b"/1/a")])
     stream, single = watch(tree, b"/1/a", "s"), watch(tree, b"/1/a")
     _, ready = jump(tree, tree_after([set_key(b"/1/a")], [set_key(b"/1/a")] * 3))
     assert ready == [stream, single]
-    assert (told(stream), told(single)) == ([2, 3, 4], [2])
+    assert (received(stream), received(single)) == ([2, 3, 4], [2])
     assert (stream.is_registered, single.is_registered) == (True, False)
 
 
-def test_who_waits_for_a_later_index_is_told_of_no_earlier_one() -> None:
+def test_a_watcher_of_a_later_index_receives_no_earlier_event() -> None:
     tree = tree_after([set_key(b"/1/a")])
     watcher = watch(tree, b"/1/a", "s", since=3)
     jump(tree, tree_after([set_key(b"/1/a")] * 4))
-    assert told(watcher) == [3, 4]
+    assert received(watcher) == [3, 4]
 
 
-def test_a_refresh_in_the_jump_tells_nobody() -> None:
+def test_a_refresh_in_the_jump_notifies_no_watcher() -> None:
     refresh = Command(CommandKind.SET, NOW_NS, b"/1/a", expiration_ns=LATER_NS, is_refresh=True)
     tree = tree_after([set_key(b"/1/a")])
     watcher = watch(tree, b"/1/a", "s")
     jump(tree, tree_after([set_key(b"/1/a"), refresh]))
-    assert told(watcher) == []
+    assert received(watcher) == []
 
 
 @pytest.mark.parametrize(
     ("path", "how", "times"),
     [
         (b"/1/d/b/c", "s", 1),
-        (b"/1/d/b/none", "s", 1),  # by the history's rule: nobody knows what lay there
+        # As in the history, which does not record a removed directory's contents.
+        (b"/1/d/b/none", "s", 1),
         (b"/1/d", "s", 2),
         (b"/1/d", "rs", 2),
         (b"/1", "rs", 1),
@@ -141,34 +143,36 @@ def test_a_refresh_in_the_jump_tells_nobody() -> None:
         (b"/1/dx", "rs", 0),
     ],
 )
-def test_a_removed_directory_is_told_below_and_above(path: bytes, how: str, times: int) -> None:
+def test_a_removed_directory_notifies_watchers_below_and_above(
+    path: bytes, how: str, times: int
+) -> None:
     before = [set_key(b"/1/d/b/c")]
     tree = tree_after(before)
     watcher = watch(tree, path, how)
     jump(tree, tree_after(before, [remove(b"/1/d")]))
-    assert told(watcher) == [2] * times
+    assert received(watcher) == [2] * times
 
 
-# Who is cut
+# Watchers that are aborted
 
 
 def filler(count: int) -> list[Command]:
     return [set_key(b"/1/filler")] * count
 
 
-@pytest.mark.parametrize(("missed", "is_cut"), [(EVENTS_MAX, False), (EVENTS_MAX + 1, True)])
-def test_who_may_have_missed_an_event_is_cut(missed: int, is_cut: bool) -> None:
+@pytest.mark.parametrize(("missed", "is_aborted"), [(EVENTS_MAX, False), (EVENTS_MAX + 1, True)])
+def test_a_watcher_that_may_have_missed_an_event_is_aborted(missed: int, is_aborted: bool) -> None:
     before = filler(5)
     tree = tree_after(before)
-    watcher = watch(tree, b"/1/a", "rs", since=1)  # long since told of what there was
-    cut, _ = jump(tree, tree_after(before, filler(missed)))
-    assert cut == ([watcher] if is_cut else [])
-    assert watcher.is_registered is not is_cut
+    watcher = watch(tree, b"/1/a", "rs", since=1)  # it has received all earlier events
+    aborted, _ = jump(tree, tree_after(before, filler(missed)))
+    assert aborted == ([watcher] if is_aborted else [])
+    assert watcher.is_registered is not is_aborted
     run(tree, [set_key(b"/1/a")])
-    assert told(watcher) == ([] if is_cut else [tree.index])
+    assert received(watcher) == ([] if is_aborted else [tree.index])
 
 
-def test_who_is_cut_comes_back_to_a_401() -> None:
+def test_an_aborted_watcher_gets_a_401_when_it_reconnects() -> None:
     before = filler(5)
     tree = tree_after(before)
     watcher = watch(tree, b"/1/a")
@@ -177,32 +181,32 @@ def test_who_is_cut_comes_back_to_a_401() -> None:
         watch(tree, b"/1/a", since=watcher.since)
 
 
-def test_who_waits_for_an_index_that_the_history_has_is_not_cut() -> None:
+def test_a_watcher_of_an_index_in_the_history_is_not_aborted() -> None:
     after = [*filler(EVENTS_MAX), set_key(b"/1/a")]
     tree = tree_after(filler(5))
     watcher = watch(tree, b"/1/a", since=EVENTS_MAX + 6)
-    cut, _ = jump(tree, tree_after(filler(5), after))
-    assert (cut, told(watcher)) == ([], [EVENTS_MAX + 6])
+    aborted, _ = jump(tree, tree_after(filler(5), after))
+    assert (aborted, received(watcher)) == ([], [EVENTS_MAX + 6])
 
 
-def test_events_that_wait_for_a_slow_client_stay_its_own() -> None:
+def test_events_queued_for_a_slow_client_are_kept() -> None:
     before = [set_key(b"/1/a")]
     tree = tree_after(before)
     watcher = watch(tree, b"/1/a", "s")
     run(tree, [set_key(b"/1/a")])
     jump(tree, tree_after(before, [set_key(b"/1/a")] * 2))
-    assert told(watcher) == [2, 3]
+    assert received(watcher) == [2, 3]
 
 
-def test_a_watcher_that_is_not_read_overflows_as_always() -> None:
+def test_an_unread_watcher_overflows_as_usual() -> None:
     tree = tree_after([set_key(b"/1/a")])
     watcher = watch(tree, b"/1/a", "s")
     jump(tree, tree_after([set_key(b"/1/a")] * (PENDING_MAX + 50)))
     assert not watcher.is_registered
-    assert told(watcher) == list(range(2, PENDING_MAX + 2))
+    assert received(watcher) == list(range(2, PENDING_MAX + 2))
 
 
-# The property
+# The property test
 
 FILES = st.sampled_from(PATHS[1:])
 COMMANDS = st.one_of(
@@ -229,7 +233,7 @@ COMMANDS = st.one_of(
 
 @dataclass(frozen=True)
 class Watch:
-    """A watch that is made before the jump; `ahead` of the index then, 0 for the next event."""
+    """A watch that starts before the jump, `ahead` of the current index (0: the next event)."""
 
     path: bytes
     is_recursive: bool
@@ -243,7 +247,7 @@ WATCHES = st.builds(
 
 
 def is_in_history(event: Event, watched: Watch) -> bool:
-    """Tell whether the search of the history finds this very event for the watch."""
+    """Return whether a search of the history finds exactly this event for the watch."""
     found = History([event]).scan(
         watched.path, is_recursive=watched.is_recursive, since=event.index, index=event.index
     )
@@ -253,14 +257,14 @@ def is_in_history(event: Event, watched: Watch) -> bool:
 def live_counts(
     watched: Watch, before: Sequence[Command], after: Sequence[Command]
 ) -> Counter[int]:
-    """Return how often a stream would have been told of each event, had it all happened here."""
+    """Return how often a stream would have received each event if it had been applied live."""
     tree = tree_after(before)
     start = tree.index
     twin = tree.watch(watched.path, is_recursive=watched.is_recursive, is_stream=True, since=0)
     counts: Counter[int] = Counter()
     for command in after:
         run(tree, [command])
-        counts.update(told(twin))
+        counts.update(received(twin))
     assert all(index > start for index in counts)
     return counts
 
@@ -272,7 +276,7 @@ def live_counts(
     filled=st.sampled_from([0, 0, 3, EVENTS_MAX - 20, EVENTS_MAX, EVENTS_MAX + 5]),
     watched=WATCHES,
 )
-def test_a_watcher_is_told_what_it_would_have_been_or_is_cut(
+def test_a_watcher_receives_the_same_events_as_live_or_is_aborted(
     before: list[Command], after: list[Command], filled: int, watched: Watch
 ) -> None:
     after = [*filler(filled), *after]
@@ -288,14 +292,14 @@ def test_a_watcher_is_told_what_it_would_have_been_or_is_cut(
     oldest = other.index - len(other.history) + 1
 
     indexes: list[int] = []
-    cut, events = replace_state(tree, other)
+    aborted, events = replace_state(tree, other)
     for event in events:
         notify_replayed(tree.hub, event)
-        indexes += told(watcher)
+        indexes += received(watcher)
 
     missed = [i for i in live if watcher.since <= i < oldest]
-    if cut:
-        assert watcher.since < oldest  # it comes back with this index, and sees 401
+    if aborted:
+        assert watcher.since < oldest  # it reconnects with this index and gets a 401
         assert (indexes, watcher.is_registered) == ([], False)
         return
     assert not missed

@@ -1,4 +1,4 @@
-"""Deep, wide and many: nothing recurses, and nothing takes a time that grows with its square."""
+"""Deep and wide trees cause no recursion and no quadratic running time."""
 
 import sys
 
@@ -21,7 +21,7 @@ def deep() -> Tree:
     return tree
 
 
-def test_levels_are_more_than_the_interpreter_would_recurse() -> None:
+def test_the_depth_exceeds_the_recursion_limit() -> None:
     assert sys.getrecursionlimit() < LEVELS
 
 
@@ -36,7 +36,7 @@ def test_deep_get_and_recursive_get(deep: Tree) -> None:
     assert (depth, node.key, node.value) == (LEVELS, DEEP, b"bottom")
 
 
-def test_deep_delete_tells_the_watcher_at_the_bottom(deep: Tree) -> None:
+def test_deep_delete_notifies_the_watcher_at_the_bottom(deep: Tree) -> None:
     watcher = deep.watch(DEEP, is_recursive=False, is_stream=False, since=0)
     above = deep.watch(b"/1", is_recursive=True, is_stream=False, since=0)
     writes.delete(deep, b"/1/d", is_dir=True, is_recursive=True, now_ns=NOW_NS)
@@ -47,7 +47,7 @@ def test_deep_delete_tells_the_watcher_at_the_bottom(deep: Tree) -> None:
         deep.get(DEEP, is_recursive=False, is_sorted=False, now_ns=NOW_NS)
 
 
-def test_deep_write_and_expiry_tell_the_watcher_at_the_top(deep: Tree) -> None:
+def test_deep_write_and_expiry_notify_the_watcher_at_the_top(deep: Tree) -> None:
     above = deep.watch(b"/1", is_recursive=True, is_stream=True, since=0)
     writes.update(deep, DEEP, expiration_ns=NOW_NS + 1, now_ns=NOW_NS)
     deep.expire(NOW_NS + 1, 1)
@@ -63,7 +63,7 @@ def test_deep_snapshot_and_digest(deep: Tree) -> None:
 
 
 @pytest.mark.parametrize("limit", [1_000, pytest.param(10_000, marks=pytest.mark.soak)])
-def test_many_expiries_are_taken_in_limited_steps(limit: int) -> None:
+def test_many_expirations_are_processed_in_limited_steps(limit: int) -> None:
     tree = Tree()
     count = 10 * limit + limit // 10
     for number in range(count):
@@ -86,14 +86,14 @@ def test_many_expiries_are_taken_in_limited_steps(limit: int) -> None:
     assert tree.stats.expire_count == count
 
 
-def test_one_write_tells_ten_thousand_watchers() -> None:
+def test_one_write_notifies_ten_thousand_watchers() -> None:
     tree = Tree()
     watchers = [
         tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=0) for _ in range(10_000)
     ]
     writes.set_(tree, b"/1/a", now_ns=0)
     assert tree.hub.count == 0
-    assert tree.hub.take_ready() == watchers  # in the order in which they came
+    assert tree.hub.take_ready() == watchers  # in the order of registration
     assert all(len(watcher.take()) == 1 for watcher in watchers)
 
 

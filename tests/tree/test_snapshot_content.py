@@ -1,4 +1,4 @@
-"""Rows taken from a tree that goes on changing are the rows of the tree at the end."""
+"""A snapshot captured while the tree changes restores the tree's final state."""
 
 import os
 import random
@@ -7,7 +7,6 @@ from collections.abc import Iterator
 import msgpack
 import pytest
 
-from etcdpy.base.errors import EtcdError
 from etcdpy.base.machine import SnapshotRow
 from etcdpy.tree.replacement import replace_state
 from etcdpy.tree.snapshot_content import (
@@ -26,46 +25,18 @@ from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import Tree
 from tests.harness.batching import parametrize_batched
 from tests.tree import writes
+from tests.tree.random_changes import NOW_NS, change
 from tests.tree.rows import restore, rows
 
-NOW_NS = 1_790_000_000 * 10**9
 SEEDS = 150 * int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "1"))
-# Few names and levels, so that what is removed is made again, as a file or as a directory.
-NAMES = [b"a", b"b", b"c"]
-
-
-def draw_path(source: random.Random) -> bytes:
-    return b"/1/" + b"/".join(source.choices(NAMES, k=source.randint(1, 4)))
-
-
-def change(tree: Tree, source: random.Random) -> None:
-    """Do something to the tree; a refusal changes nothing."""
-    path = draw_path(source)
-    ttl = source.choice([None, None, NOW_NS + source.randint(1, 50)])
-    kind = source.randrange(9)
-    try:
-        if kind < 3:
-            writes.set_(tree, path, value=b"%d" % tree.index, expiration_ns=ttl, now_ns=NOW_NS)
-        elif kind == 3:
-            writes.set_(tree, path, is_dir=True, expiration_ns=ttl, now_ns=NOW_NS)
-        elif kind == 4:
-            writes.create(tree, path, is_unique=True, value=b"q", expiration_ns=ttl, now_ns=NOW_NS)
-        elif kind == 5:
-            writes.update(tree, path, is_refresh=True, expiration_ns=ttl, now_ns=NOW_NS)
-        elif kind == 6:
-            tree.expire(NOW_NS + source.randint(1, 50), 3)
-        else:
-            writes.delete(tree, path, is_dir=True, is_recursive=True, now_ns=NOW_NS)
-    except EtcdError:
-        pass
 
 
 def capture_while_changing(tree: Tree, source: random.Random) -> list[tuple[object, ...]]:
-    """Take all rows; between any two of them, while it moves, the tree may change a little."""
+    """Capture all rows, making a few random changes between any two live rows."""
     capture = Capture(tree)
     taken = []
     rate = source.choice([0.1, 0.9, 3.0])
-    budget = 2_000  # of changes: so that it comes to an end
+    budget = 2_000  # limits the changes, so that the capture ends
     for row in capture.live_rows():
         taken.append(row)
         for _ in range(int(rate + source.random())):
@@ -81,7 +52,7 @@ def capture_while_changing(tree: Tree, source: random.Random) -> list[tuple[obje
 
 
 @parametrize_batched("seed", range(SEEDS), 25)
-def test_rows_and_changes_are_the_tree_at_the_end(seed: int) -> None:
+def test_a_capture_during_changes_restores_the_final_tree(seed: int) -> None:
     source = random.Random(seed)
     tree = Tree()
     for _ in range(source.choice([0, 20, 300])):
@@ -106,7 +77,7 @@ def test_rows_and_changes_are_the_tree_at_the_end(seed: int) -> None:
     assert restored.digest() == tree.digest()
 
 
-def test_a_tree_at_rest_has_no_changes_and_keeps_no_journal_after() -> None:
+def test_an_idle_tree_yields_no_changes_and_keeps_no_journal() -> None:
     tree = Tree()
     writes.set_(tree, b"/1/a/b", value=b"v", now_ns=NOW_NS)
     kinds = {row[0] for row in rows(tree)}
@@ -115,7 +86,7 @@ def test_a_tree_at_rest_has_no_changes_and_keeps_no_journal_after() -> None:
 
 
 def capture_with_journal(count: int) -> tuple[Tree, Capture, Iterator[SnapshotRow]]:
-    """Return a capture of which one row was taken, before `count` changes of the tree."""
+    """Return a capture that yielded one row, after which the tree changed `count` times."""
     tree = Tree()
     writes.set_(tree, b"/1/a", now_ns=NOW_NS)
     capture = Capture(tree)
@@ -126,7 +97,7 @@ def capture_with_journal(count: int) -> tuple[Tree, Capture, Iterator[SnapshotRo
     return tree, capture, moving
 
 
-def test_little_is_left_for_the_end_however_much_has_changed() -> None:
+def test_few_rows_are_left_for_the_end_however_much_has_changed() -> None:
     _, capture, moving = capture_with_journal(50 * CHANGES_LEFT_MAX)
     for _ in moving:
         pass
@@ -135,7 +106,7 @@ def test_little_is_left_for_the_end_however_much_has_changed() -> None:
     assert len(left) <= CHANGES_LEFT_MAX + 1  # and the directory above them
 
 
-def test_a_long_journal_is_told_a_little_at_a_time() -> None:
+def test_a_long_journal_is_yielded_in_small_batches() -> None:
     tree, capture, moving = capture_with_journal(5 * BATCH_CHANGES_MAX)
     while next(moving)[0] == NODE:
         pass
@@ -144,8 +115,8 @@ def test_a_long_journal_is_told_a_little_at_a_time() -> None:
     capture.close()
 
 
-def test_a_file_in_the_place_of_a_directory_takes_what_was_below_it() -> None:
-    """The directory is removed after its turn in the journal, so that its removal comes later."""
+def test_a_file_that_replaces_a_directory_removes_its_contents() -> None:
+    """The directory is removed after its journal entry was read, so the removal comes later."""
     tree = Tree()
     for number in range(CHANGES_LEFT_MAX):
         writes.set_(tree, b"/1/d/%d" % number, value=b"v", now_ns=NOW_NS)
@@ -158,7 +129,7 @@ def test_a_file_in_the_place_of_a_directory_takes_what_was_below_it() -> None:
             break
     for number in range(CHANGES_LEFT_MAX + 1):
         writes.set_(tree, b"/1/d/%d" % number, value=b"w", now_ns=NOW_NS)
-    taken.append(next(moving))  # the journal has begun anew
+    taken.append(next(moving))  # a new journal has started
     writes.delete(tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=NOW_NS)
     writes.set_(tree, b"/1/d", value=b"file", now_ns=NOW_NS)
     taken.extend(moving)
@@ -168,7 +139,7 @@ def test_a_file_in_the_place_of_a_directory_takes_what_was_below_it() -> None:
     assert (restored.usage.keys, restored.usage.size_bytes) == (1, len(b"d" + b"file"))
 
 
-def test_a_capture_is_void_once_another_state_was_put_into_the_tree() -> None:
+def test_replacing_the_state_invalidates_a_capture() -> None:
     tree, other = Tree(), Tree()
     writes.set_(other, b"/1/a", now_ns=NOW_NS)
     capture = Capture(tree)

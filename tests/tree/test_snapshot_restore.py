@@ -1,4 +1,4 @@
-"""Rows out and in: equal after, msgpack-able between, refused when damaged."""
+"""Snapshot rows restore an equal tree, survive msgpack, and are rejected when damaged."""
 
 import random
 from collections.abc import Callable, Iterable
@@ -23,7 +23,7 @@ Rows = list[list[Any]]
 
 @pytest.fixture
 def tree() -> Tree:
-    """Hold some of everything: files, directories, TTLs, hidden keys, all kinds of events."""
+    """Return a tree with files, directories, TTLs, hidden keys and every kind of event."""
     tree = Tree()
     writes.set_(tree, b"/1/a/b/c", value=b"\x00\xff", now_ns=NOW_NS)
     writes.set_(tree, b"/1/a/b/c", expiration_ns=NOW_NS + 9, now_ns=NOW_NS)
@@ -42,7 +42,7 @@ def through_msgpack(source: Iterable[tuple[Any, ...]]) -> Rows:
     return [msgpack.unpackb(msgpack.packb(row)) for row in source]
 
 
-def test_a_restored_tree_is_equal_and_goes_on_equally(tree: Tree) -> None:
+def test_a_restored_tree_is_equal_and_behaves_the_same(tree: Tree) -> None:
     restored = restore(through_msgpack(rows(tree)))
     assert restored.digest() == tree.digest()
     assert list(restored.history) == list(tree.history)
@@ -88,7 +88,7 @@ def nodes_of(given: Rows) -> list[int]:
 
 
 def change(kind: int, field: int, value: Any) -> Callable[[Rows], Any]:
-    """Return the damage that puts `value` into a field of the first row of `kind`."""
+    """Return a function that writes `value` into a field of the first row of `kind`."""
 
     def damage(given: Rows) -> None:
         next(row for row in given if row[0] == kind)[field] = value
@@ -171,7 +171,7 @@ def test_damaged_rows_are_fatal(tree: Tree, case: tuple[str, Callable[[Rows], An
 
 
 @pytest.mark.parametrize("order", [rows, first_rows])
-def test_every_truncation_is_noticed(
+def test_every_truncation_is_detected(
     tree: Tree, order: Callable[[Tree], Iterable[SnapshotRow]]
 ) -> None:
     given = through_msgpack(order(tree))
@@ -192,15 +192,15 @@ def test_the_header_may_come_anywhere_before_the_events(tree: Tree) -> None:
                 restore(given)
 
 
-def test_another_format_version_is_refused(tree: Tree) -> None:
+def test_another_format_version_is_rejected(tree: Tree) -> None:
     given = through_msgpack(first_rows(tree))
     given[0][1] = FORMAT_VERSION + 1
     with pytest.raises(ContentError, match="format version 3, this program reads version 2"):
         restore(given)
 
 
-def test_rows_of_anything_are_a_tree_or_refused(tree: Tree) -> None:
-    """They come from other machines: whatever msgpack can hold."""
+def test_arbitrary_rows_are_rejected_or_restore_a_tree(tree: Tree) -> None:
+    """Rows come from other machines, so they can be anything that msgpack can encode."""
     source = random.Random(7)
     good = through_msgpack(rows(tree))
     anything: list[Any] = [None, True, -1, 0, 1, 3, 2**64 - 1, 1.0, "s", b"", b"/", b"/1/a", {}, ()]

@@ -1,4 +1,4 @@
-"""The tree against the naive model: random histories of commands, reads and watches."""
+"""The tree agrees with the naive model on random histories of commands, reads and watches."""
 
 import os
 from collections.abc import Callable
@@ -38,14 +38,14 @@ NAME_BYTES_MAX = 1 << 18
 NODES_MAX = 256 if SOAK_FACTOR == 1 else 1_024
 
 NAMES = [b"a", b"b", b"ab", b"_h", b"_", b"a_b", b"\xff"]
-# A path is chosen among those that exist or are watched, by number, and may go on below it.
+# A number picks one of the existing or watched paths, and more components may be appended.
 WHERE = st.tuples(
     st.integers(0, 40), st.just([]) | st.just([]) | st.lists(st.sampled_from(NAMES), max_size=2)
 )
 VALUES = st.sampled_from([b"", b"x", b"y", b"\x00\xff"])
-RIGHT = b"right"  # stands for the value that is there, as -1 for the index
+RIGHT = b"right"  # stands for the current value, as -1 does for the current index
 EXPECTED = st.tuples(st.sampled_from([None, b"x", RIGHT]), st.sampled_from([0, 4, -1]))
-# Seconds from now; None is permanent, the last two lie before the year 2000.
+# Seconds from now. None is permanent, and the last two are before the year 2000.
 TTLS = st.sampled_from([None, None, 0, 1, 2, 3, -1, -1_000_000_000, -(10**10)])
 
 Where = tuple[int, list[bytes]]
@@ -61,7 +61,7 @@ class TreeMachine(RuleBasedStateMachine):
         self.now_ns = START_NS
         self.log: list[bytes] = []
         self.pairs: list[Pair] = []
-        self.sized_left = 1 if SOAK_FACTOR == 1 else 3  # every later step pays for them
+        self.sized_left = 1 if SOAK_FACTOR == 1 else 3  # large nodes slow down every later step
 
     def path(self, where: Where) -> bytes:
         number, names = where
@@ -74,20 +74,20 @@ class TreeMachine(RuleBasedStateMachine):
         return None if ttl_s is None else self.now_ns + ttl_s * 10**9
 
     def run_both(self, on_tree: Callable[[], Any], on_model: Callable[[], Any]) -> tuple[Any, Any]:
-        """Run both; they must agree on success, and on code, cause and index of a refusal."""
-        expected, refusal = outcome_of(on_model)
-        before = self.tree.digest() if refusal is not None else b""
-        found, found_refusal = outcome_of(on_tree)
-        if refusal is not None:
-            assert found_refusal is not None
-            assert found_refusal.args == refusal.args
+        """Run on the tree and the model. Both must succeed, or fail with the same error."""
+        expected, rejection = outcome_of(on_model)
+        before = self.tree.digest() if rejection is not None else b""
+        found, found_rejection = outcome_of(on_tree)
+        if rejection is not None:
+            assert found_rejection is not None
+            assert found_rejection.args == rejection.args
             assert self.tree.digest() == before
         else:
-            assert found_refusal is None
+            assert found_rejection is None
         return found, expected
 
     def command(self, kind: CommandKind, **fields: Any) -> bool:
-        """Apply a command to both; tell whether it was accepted."""
+        """Apply a command to the tree and the model, and return whether it succeeded."""
         command = Command(kind, self.now_ns, **fields)
         data = encode(command)
         self.log.append(data)
@@ -99,7 +99,7 @@ class TreeMachine(RuleBasedStateMachine):
         return outcome is not None
 
     def comparison(self, path: bytes, expected: Expected) -> dict[str, Any]:
-        """Return the fields of a comparison; of a missing or empty record nothing is right."""
+        """Return the fields of a comparison. Nothing matches a missing or empty record."""
         value, index = expected
         record = self.model.records.get(parts(path), Record(None, 0, 0))
         return {
@@ -109,9 +109,9 @@ class TreeMachine(RuleBasedStateMachine):
 
     @initialize(ttls=st.lists(TTLS, min_size=4, max_size=4), is_walked=st.booleans())
     def plant(self, ttls: list[int | None], is_walked: bool) -> None:
-        """Begin with a directory that has something of everything.
+        """Start with a directory that has every kind of node.
 
-        Both ways to find what a removed directory held must do the same.
+        Both ways of finding the contents of a removed directory must give the same result.
         """
         removal.WALKED_NODES_MIN = 64 if is_walked else 0
         usage.INLINE_SWEEP_NODES_MAX = 256 if is_walked else 1
@@ -209,7 +209,7 @@ class TreeMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.tree.index < 1200)
     @rule(where=WHERE, count=st.sampled_from([60, 110, 110, 110, 1001]))
     def burst(self, where: Where, count: int) -> None:
-        """Fill watchers and history past their bounds."""
+        """Fill the watchers' queues and the history past their limits."""
         path = self.path(where)
         for _ in range(count):
             if not self.command(CommandKind.SET, path=path, value=b"burst"):
@@ -263,7 +263,7 @@ class TreeMachine(RuleBasedStateMachine):
 
     @rule(number=st.integers(0, 6), change=st.sampled_from([b"", b"/x", b"x", b".."]))
     def watch_what_happened(self, number: int, change: bytes) -> None:
-        """Watch a key of a recent event, a path below or beside it, or its parent, from then on."""
+        """Watch from a recent event: its key, its parent, or a path below or beside it."""
         events = self.model.events[-1 - number :]
         if events:
             key = events[0].node.key
@@ -304,15 +304,15 @@ class TreeMachine(RuleBasedStateMachine):
         ready = self.tree.hub.take_ready()
         assert len(set(ready)) == len(ready)
         assert not self.tree.hub.ready
-        told = {watcher for watcher, expected in self.pairs if expected.pending}
+        notified = {watcher for watcher, expected in self.pairs if expected.pending}
         live = {watcher for watcher, expected in self.pairs if expected in self.model.watchers}
-        assert set(ready) == told & live
+        assert set(ready) == notified & live
         for watcher, expected in self.pairs:
             assert watcher.take() == expected.pending
             assert watcher.take() == []
             expected.pending = []
 
-    # The whole
+    # The whole tree
 
     @rule()
     def snapshot_and_restore(self) -> None:
@@ -363,8 +363,8 @@ class TreeMachine(RuleBasedStateMachine):
 def outcome_of(run: Callable[[], Any]) -> tuple[Any, EtcdError | None]:
     try:
         return run(), None
-    except EtcdError as refusal:
-        return None, refusal
+    except EtcdError as rejection:
+        return None, rejection
 
 
 def in_order(view: NodeView) -> NodeView:

@@ -1,4 +1,4 @@
-"""The operations, rule by rule: spec/v2/keys.md sections 7, 9, 10, 12, 14, 15 and 20."""
+"""The tree's operations, rule by rule: spec/v2/keys.md sections 7, 9, 10, 12, 14, 15 and 20."""
 
 from collections.abc import Callable
 from typing import Any
@@ -18,7 +18,7 @@ Write = Callable[[Tree, bytes], Event]
 
 @pytest.fixture
 def tree() -> Tree:
-    """Hold the files /f (index 1) and /d/k (2), and the empty directory /e (3)."""
+    """Return a tree with the files /f (index 1) and /d/k (2), and the empty directory /e (3)."""
     tree = Tree()
     writes.set_(tree, b"/1/f", value=b"one", now_ns=NOW_NS)
     writes.set_(tree, b"/1/d/k", value=b"two", now_ns=NOW_NS)
@@ -66,10 +66,10 @@ def directory(path: bytes, modified: int, created: int) -> NodeView:
     return NodeView(path, None, True, None, 0, None, modified, created)
 
 
-# Refusals: operation, counter, path, code, cause; in the order of their precedence
+# Errors in order of precedence: operation, counter, path, code, cause
 
 
-REFUSALS: list[tuple[Write, str, bytes, int, bytes]] = [
+ERRORS: list[tuple[Write, str, bytes, int, bytes]] = [
     (set_, "setsFail", b"/1/f/x/y", 104, b"/1/f"),
     (set_, "setsFail", b"/1", 107, b"/"),
     (set_, "setsFail", b"/", 107, b"/"),
@@ -127,8 +127,8 @@ REFUSALS: list[tuple[Write, str, bytes, int, bytes]] = [
 ]
 
 
-@pytest.mark.parametrize("case", REFUSALS, ids=lambda case: f"{case[1]}-{case[3]}-{case[2]}")
-def test_a_refusal_has_its_cause_and_counts_and_changes_nothing(
+@pytest.mark.parametrize("case", ERRORS, ids=lambda case: f"{case[1]}-{case[3]}-{case[2]}")
+def test_an_error_has_its_cause_is_counted_and_changes_nothing(
     tree: Tree, case: tuple[Write, str, bytes, int, bytes]
 ) -> None:
     write, counters, path, code, cause = case
@@ -142,7 +142,7 @@ def test_a_refusal_has_its_cause_and_counts_and_changes_nothing(
     assert tree.stats.as_json(0) == counted
 
 
-# Success: what is stored, what is replied
+# Successful operations: what is stored and returned
 
 
 def test_set_makes_a_file_and_its_parents(tree: Tree) -> None:
@@ -203,7 +203,7 @@ def test_update_of_a_directory_changes_its_ttl_and_shows_the_index_once(tree: Tr
     assert not tree.has_expiring
 
 
-def test_compare_and_swap_tests_all_that_is_given(tree: Tree) -> None:
+def test_compare_and_swap_checks_every_given_condition(tree: Tree) -> None:
     event = swap(tree, b"/1/f", value=b"v", prev_value=b"one", prev_index=1)
     assert event.action == "compareAndSwap"
     assert event.node == file(b"/1/f", b"v", 4, 1)
@@ -298,7 +298,7 @@ def test_get_lists_children_and_all_below_if_recursive(tree: Tree) -> None:
     assert get(tree, b"/1/_h").node.nodes == [file(b"/1/_h/k", b"", 4, 4)]
 
 
-def test_top_level_parts_are_there_from_the_start() -> None:
+def test_the_top_level_directories_exist_from_the_start() -> None:
     tree = Tree()
     for part in (b"/0", b"/1"):
         assert get(tree, part).node == directory(part, 0, 0)
@@ -318,7 +318,7 @@ def test_a_unique_child_is_named_by_the_new_index(tree: Tree) -> None:
     )
 
 
-def test_a_taken_unique_name_is_refused_until_the_index_moves(tree: Tree) -> None:
+def test_a_taken_unique_name_is_rejected_until_the_index_advances(tree: Tree) -> None:
     set_(tree, b"/1/q/00000000000000000005")
     for _ in range(2):
         with pytest.raises(EtcdError) as caught:
@@ -332,7 +332,7 @@ def test_a_taken_unique_name_is_refused_until_the_index_moves(tree: Tree) -> Non
 
 
 @pytest.mark.parametrize("write", [set_, create, post])
-def test_an_expiration_before_2000_is_none_for_what_is_new(
+def test_an_expiration_before_2000_is_ignored_for_a_new_node(
     tree: Tree, write: Callable[..., Event]
 ) -> None:
     event = write(tree, b"/1/new", expiration_ns=EXPIRATION_NS_MIN - 1)
@@ -343,7 +343,7 @@ def test_an_expiration_before_2000_is_none_for_what_is_new(
 
 
 @pytest.mark.parametrize("write", [update, swap])
-def test_an_expiration_before_2000_is_literal_for_what_stays(
+def test_an_expiration_before_2000_is_kept_for_an_updated_node(
     tree: Tree, write: Callable[..., Event]
 ) -> None:
     event = write(tree, b"/1/f", expiration_ns=-(2**63))
@@ -352,7 +352,7 @@ def test_an_expiration_before_2000_is_literal_for_what_stays(
 
 
 @pytest.mark.parametrize("write", [update, swap])
-def test_an_expiration_of_zero_is_none(tree: Tree, write: Callable[..., Event]) -> None:
+def test_an_expiration_of_zero_means_permanent(tree: Tree, write: Callable[..., Event]) -> None:
     assert write(tree, b"/1/f", expiration_ns=0).node.expiration_ns is None
 
 
@@ -393,7 +393,7 @@ def test_a_directory_expires_as_one_event_with_all_below(tree: Tree) -> None:
     assert tree.stats.expire_count == 2
 
 
-def test_a_large_directory_takes_its_expirations_along(tree: Tree) -> None:
+def test_removing_a_large_directory_drops_its_expirations(tree: Tree) -> None:
     for number in range(200):
         set_(tree, b"/1/d/%d" % number, expiration_ns=NOW_NS + S)
     set_(tree, b"/1/dx", expiration_ns=NOW_NS + S)
@@ -428,7 +428,7 @@ def test_refresh_with_dir_makes_a_file_a_directory(tree: Tree) -> None:
     assert (event.node.is_dir, event.node.value) == (True, None)
 
 
-# Counters of success
+# Success counters
 
 
 def test_success_counts_once(tree: Tree) -> None:

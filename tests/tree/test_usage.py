@@ -1,4 +1,4 @@
-"""What clients keep in the tree is counted as it changes; the machine test has the odd cases."""
+"""The tree counts clients' keys and bytes as it changes. `test_state_machine` has rare cases."""
 
 import pytest
 
@@ -32,7 +32,7 @@ def test_names_count_once_each_and_directories_are_keys() -> None:
     assert used(tree) == (3, len(b"dir" + b"key" + b"v" + b"k2"))
 
 
-def test_what_the_cluster_keeps_for_itself_is_not_counted() -> None:
+def test_the_clusters_internal_keys_are_not_counted() -> None:
     tree = Tree()
     put(tree, b"/0/members/1/attributes", b"x")
     put(tree, b"/2/users/root", b"x")
@@ -42,7 +42,7 @@ def test_what_the_cluster_keeps_for_itself_is_not_counted() -> None:
 
 
 @pytest.mark.parametrize("is_deep", [False, True])
-def test_what_a_removed_directory_held_is_swept_in_slices(is_deep: bool) -> None:
+def test_the_contents_of_a_removed_directory_are_swept_in_slices(is_deep: bool) -> None:
     tree = Tree()
     for number in range(BIG):
         put(tree, b"/1/d/%d/%d" % (number % 7 if is_deep else 0, number), b"v")
@@ -61,20 +61,20 @@ def test_what_a_removed_directory_held_is_swept_in_slices(is_deep: bool) -> None
     assert used(tree) == (1, len(b"left" + b"!"))
 
 
-def test_garbage_waits_only_for_listings_that_were_taken_before() -> None:
+def test_garbage_waits_only_for_listings_that_started_earlier() -> None:
     tree = Tree()
 
-    def remove_and_take() -> FrozenListing:
+    def remove_and_list() -> FrozenListing:
         for number in range(3):
             put(tree, b"/1/d/%d" % number)
         listing = FrozenListing(tree, b"/1", is_recursive=True, is_sorted=False, now_ns=0)
         delete(tree, b"/1/d")
         return listing
 
-    before = remove_and_take()
+    before = remove_and_list()
     full = tree.usage.keys
-    for _ in range(5):  # there is always one open, and never one for long
-        after = remove_and_take()
+    for _ in range(5):  # one listing is always open, but none for long
+        after = remove_and_list()
         before.close()
         tree.usage.sweep(1_000)
         assert tree.usage.keys <= full
@@ -85,7 +85,7 @@ def test_garbage_waits_only_for_listings_that_were_taken_before() -> None:
     assert not tree.usage.has_garbage
 
 
-def test_a_little_directory_leaves_no_garbage() -> None:
+def test_a_small_directory_leaves_no_garbage() -> None:
     tree = Tree()
     for number in range(usage.INLINE_SWEEP_NODES_MAX):
         put(tree, b"/1/d/%d" % number)
@@ -94,7 +94,7 @@ def test_a_little_directory_leaves_no_garbage() -> None:
     assert used(tree) == (0, 0)
 
 
-def test_a_tree_in_the_place_of_another_brings_its_own_usage() -> None:
+def test_a_replacement_tree_brings_its_own_usage() -> None:
     tree, other = Tree(), Tree()
     put(tree, b"/1/a", b"xxx")
     put(other, b"/1/b/c", b"y")
@@ -104,7 +104,7 @@ def test_a_tree_in_the_place_of_another_brings_its_own_usage() -> None:
     assert used(tree) == (2, 4)
 
 
-def test_the_nodes_of_a_tree_that_was_replaced_are_swept_and_count_nowhere() -> None:
+def test_the_nodes_of_a_replaced_tree_are_swept_and_not_counted() -> None:
     tree, other = Tree(), Tree()
     for number in range(1_000):
         put(tree, b"/1/d%d/k" % number, b"xxx")
@@ -122,7 +122,7 @@ def test_the_nodes_of_a_tree_that_was_replaced_are_swept_and_count_nowhere() -> 
     assert used(tree) == (1, 2)
 
 
-def test_a_tree_that_a_listing_shows_is_not_swept() -> None:
+def test_a_tree_with_an_open_listing_is_not_swept() -> None:
     tree, other = Tree(), Tree()
     put(tree, b"/1/a", b"xxx")
     listing = FrozenListing(tree, b"/1", is_recursive=True, is_sorted=False, now_ns=0)

@@ -1,4 +1,4 @@
-"""Who is told while it happens: spec/v2/watch.md sections 1 to 3 (live) and 5."""
+"""Which watchers a live event notifies: spec/v2/watch.md sections 1 to 3 (live) and 5."""
 
 import pytest
 
@@ -11,7 +11,7 @@ NOW_NS = 1_790_000_000 * 10**9
 
 @pytest.fixture
 def tree() -> Tree:
-    """Hold /d with b/c, e (empty), f, hidden _h/k."""
+    """Return a tree whose /d contains b/c, the empty e, f and the hidden _h/k."""
     tree = Tree()
     for path in (b"/1/d/b/c", b"/1/d/f", b"/1/d/_h/k"):
         writes.set_(tree, path, value=b"1", now_ns=0)
@@ -24,7 +24,7 @@ def watch(tree: Tree, path: bytes, how: str = "") -> Watcher:
     return tree.watch(path, is_recursive="r" in how, is_stream="s" in how, since=0)
 
 
-def told(watcher: Watcher) -> int:
+def received(watcher: Watcher) -> int:
     return len(watcher.take())
 
 
@@ -47,7 +47,7 @@ WRITE = [
 
 @pytest.mark.parametrize(("path", "how", "times"), WRITE)
 @pytest.mark.parametrize("action", ["set", "update", "compareAndSwap"])
-def test_a_write_tells_its_key_and_the_recursive_above(
+def test_a_write_notifies_watchers_of_its_key_and_recursive_watchers_above(
     tree: Tree, path: bytes, how: str, times: int, action: str
 ) -> None:
     watcher = watch(tree, path, how)
@@ -84,7 +84,7 @@ REMOVAL = [
 @pytest.mark.parametrize("case", REMOVAL)
 @pytest.mark.parametrize("is_large", [False, True])
 @pytest.mark.parametrize("action", ["delete", "expire"])
-def test_a_removed_directory_tells_whoever_watches_what_is_gone(
+def test_a_removed_directory_notifies_the_watchers_of_its_contents(
     tree: Tree, case: tuple[bytes, str, int], is_large: bool, action: str
 ) -> None:
     path, how, times = case
@@ -108,7 +108,7 @@ def test_a_removed_directory_tells_whoever_watches_what_is_gone(
 
 
 @pytest.mark.parametrize("action", ["delete", "compareAndDelete", "expire"])
-def test_a_stream_at_the_key_is_told_of_its_removal_twice(tree: Tree, action: str) -> None:
+def test_a_stream_on_the_removed_key_receives_the_removal_twice(tree: Tree, action: str) -> None:
     writes.update(tree, b"/1/d/f", value=b"1", expiration_ns=NOW_NS, now_ns=NOW_NS)
     exact, above = watch(tree, b"/1/d/f", "s"), watch(tree, b"/1/d", "rs")
     if action == "delete":
@@ -136,22 +136,22 @@ def test_a_stream_at_the_key_is_told_of_its_removal_twice(tree: Tree, action: st
         (b"/1/_h", b"/1", "r", 0),
     ],
 )
-def test_hidden_keys_are_kept_from_those_above(
+def test_hidden_keys_do_not_notify_watchers_above(
     tree: Tree, key: bytes, path: bytes, how: str, times: int
 ) -> None:
     watcher = watch(tree, path, how)
     writes.set_(tree, key, now_ns=0)
-    assert told(watcher) == times
+    assert received(watcher) == times
 
 
-def test_a_removed_hidden_directory_tells_those_inside_and_not_those_above(tree: Tree) -> None:
+def test_a_removed_hidden_directory_notifies_watchers_inside_but_not_above(tree: Tree) -> None:
     inside, at, above = (
         watch(tree, b"/1/d/_h/k"),
         watch(tree, b"/1/d/_h"),
         watch(tree, b"/1/d", "r"),
     )
     writes.delete(tree, b"/1/d/_h", is_dir=False, is_recursive=True, now_ns=0)
-    assert (told(inside), told(at), told(above)) == (1, 1, 0)
+    assert (received(inside), received(at), received(above)) == (1, 1, 0)
 
 
 def test_a_directory_watch_sees_its_own_ttl_change(tree: Tree) -> None:
@@ -163,11 +163,11 @@ def test_a_directory_watch_sees_its_own_ttl_change(tree: Tree) -> None:
     assert event.node.is_dir
 
 
-def test_refreshes_notify_nobody(tree: Tree) -> None:
+def test_refreshes_notify_no_watcher(tree: Tree) -> None:
     watcher = watch(tree, b"/1", "rs")
     for write in (writes.set_, writes.update, writes.compare_and_swap):
         write(tree, b"/1/d/f", is_refresh=True, expiration_ns=NOW_NS, now_ns=NOW_NS)
-    assert told(watcher) == 0
+    assert received(watcher) == 0
 
 
 def test_implicit_parents_and_replaced_files_have_no_events(tree: Tree) -> None:
@@ -180,7 +180,7 @@ def test_implicit_parents_and_replaced_files_have_no_events(tree: Tree) -> None:
 def test_events_before_since_are_skipped(tree: Tree) -> None:
     watcher = tree.watch(b"/1/d/f", is_recursive=False, is_stream=False, since=tree.index + 2)
     writes.set_(tree, b"/1/d/f", now_ns=0)
-    assert told(watcher) == 0
+    assert received(watcher) == 0
     writes.set_(tree, b"/1/d/f", now_ns=0)
     assert [event.index for event in watcher.take()] == [6]
 
@@ -192,22 +192,22 @@ def test_a_one_shot_watch_ends_with_its_first_event(tree: Tree) -> None:
     assert tree.hub.count == 1
     writes.set_(tree, b"/1/d/f", now_ns=0)
     writes.set_(tree, b"/1/d/f", now_ns=0)
-    assert told(watcher) == 1
+    assert received(watcher) == 1
     assert not watcher.is_registered
     assert tree.hub.count == 0
     assert tree.hub.path_count == 0
 
 
-def test_refused_writes_tell_nobody(tree: Tree) -> None:
+def test_rejected_writes_notify_no_watcher(tree: Tree) -> None:
     watcher = watch(tree, b"/1", "rs")
     with pytest.raises(Exception, match="107"):
         writes.set_(tree, b"/1", now_ns=0)
     with pytest.raises(Exception, match="108"):
         writes.delete(tree, b"/1/d", is_dir=True, is_recursive=False, now_ns=0)
-    assert told(watcher) == 0
+    assert received(watcher) == 0
 
 
-def test_ready_lists_each_told_watcher_once_until_taken(tree: Tree) -> None:
+def test_ready_lists_each_notified_watcher_once_until_taken(tree: Tree) -> None:
     one, two, _ = watch(tree, b"/1", "rs"), watch(tree, b"/1/d/f"), watch(tree, b"/1/x", "r")
     assert not tree.hub.ready
     writes.set_(tree, b"/1/d/f", now_ns=0)
@@ -217,7 +217,7 @@ def test_ready_lists_each_told_watcher_once_until_taken(tree: Tree) -> None:
     assert tree.hub.take_ready() == []
     writes.set_(tree, b"/1/d/f", now_ns=0)
     assert tree.hub.take_ready() == [one]
-    assert (told(one), told(two)) == (3, 1)
+    assert (received(one), received(two)) == (3, 1)
 
 
 def test_unwatch_is_harmless_after_the_end(tree: Tree) -> None:
@@ -226,9 +226,9 @@ def test_unwatch_is_harmless_after_the_end(tree: Tree) -> None:
     for watcher in (ended, waiting, waiting):
         tree.unwatch(watcher)
     assert tree.hub.count == 1
-    assert told(ended) == 1
+    assert received(ended) == 1
     writes.set_(tree, b"/1/x", now_ns=0)
-    assert (told(waiting), told(neighbour)) == (0, 1)
+    assert (received(waiting), received(neighbour)) == (0, 1)
     assert tree.hub.path_count == 0
 
 
@@ -245,10 +245,10 @@ def test_a_stream_that_is_not_read_is_dropped_after_a_hundred_events(tree: Tree)
     assert [event.index for event in watcher.take()] == list(range(5, 105))
 
 
-def test_a_stream_that_is_read_goes_on(tree: Tree) -> None:
+def test_a_stream_that_is_read_stays_open(tree: Tree) -> None:
     watcher = watch(tree, b"/1/d/f", "s")
     for _ in range(3 * PENDING_MAX):
         writes.set_(tree, b"/1/d/f", now_ns=0)
-        assert told(watcher) == 1
+        assert received(watcher) == 1
     assert watcher.is_registered
     assert watcher.owner is None

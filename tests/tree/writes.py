@@ -1,4 +1,4 @@
-"""Commands, made and done in one call: `writes.set_(tree, b"/1/a", value=b"v", now_ns=0)`."""
+"""Builds and applies a command in one call: `writes.set_(tree, b"/1/a", value=b"v", now_ns=0)`."""
 
 from functools import partial
 from typing import Any

@@ -13,7 +13,7 @@ from tests.cli.etcdctl import here
 from tests.conformance.v3.backups import ctl
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
-from tests.mvcc.real import Server
+from tests.mvcc.grpc_server import Server
 
 ETCDUTL = find_original("etcdutl")
 

@@ -14,9 +14,8 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.backups import ctl
 from tests.conformance.v3.restore_chains import ETCDUTL, Side, everything_at
 from tests.harness.process import Kind
-from tests.mvcc.chance import Chance
-from tests.mvcc.real import Server
-from tests.mvcc.test_live import keep_the_original_alive
+from tests.mvcc.grpc_server import Server
+from tests.mvcc.random_requests import RandomRequests, avoid_etcd_crash
 
 SNAPSHOT_COUNT = 3
 
@@ -54,7 +53,7 @@ def test_a_chain_with_two_revision_bumps_matches_etcd_3_5_30(tmp_path: Path) -> 
             assert client.ask("Maintenance/HashKV", rpc.HashKVRequest()).hash == 3906781660
 
 
-def write(rng: Chance, real: Server, own: Server) -> None:
+def write(rng: RandomRequests, real: Server, own: Server) -> None:
     for _ in range(rng.random.choice([0, 1, 3, 12])):
         name, request = rng.random.choice(
             [
@@ -65,9 +64,9 @@ def write(rng: Chance, real: Server, own: Server) -> None:
             ]
         )
         if name == "KV/Txn":
-            keep_the_original_alive(request)
+            avoid_etcd_crash(request)
         assert own.ask(name, request) == real.ask(name, request), request
-    if rng.is_so(0.3):
+    if rng.with_probability(0.3):
         now = real.ask("KV/Range", everything_at(0)).header.revision
         # Never compact at 0, after which etcd's HashKV keeps returning the hash from before the
         # compaction.
@@ -102,14 +101,14 @@ def report_of(backup: Path) -> tuple[int, dict[bytes, bytes]]:
 @pytest.mark.needs("etcdutl")
 @pytest.mark.parametrize("seed", range(8))
 def test_a_random_chain_is_the_same_on_etcd(seed: int, tmp_path: Path) -> None:
-    rng = Chance(seed)
+    rng = RandomRequests(seed)
     with Side(Kind.ETCD, tmp_path / "real") as real, ours(tmp_path / "own") as own:
         real.start()
         own.start()
         for step in range(5):
             with real.client() as one, own.client() as other:
                 write(rng, one, other)
-            if rng.is_so(0.5):
+            if rng.with_probability(0.5):
                 own.restart_from_a_snapshot()
             assert history_of(own) == history_of(real), step
             backups = [real.save(), own.save()]

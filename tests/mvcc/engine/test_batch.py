@@ -1,4 +1,4 @@
-"""Decoding the records of a run at once agrees with decoding each of them."""
+"""Decoding a run of records at once gives the same result as decoding each record."""
 
 from itertools import accumulate
 from random import Random

@@ -1,4 +1,4 @@
-"""Which version files are rewritten."""
+"""The choice of version files to rewrite."""
 
 from etcdpy.mvcc.engine.rewriting import (
     DEAD_BYTES_MIN,
@@ -19,7 +19,7 @@ def chosen(*sizes: tuple[int, int], is_last_open: bool = False) -> list[int]:
     return [file.number for file in choose_rewrite(files)]
 
 
-def test_a_file_is_rewritten_from_its_dead_share_on() -> None:
+def test_a_file_is_rewritten_once_its_dead_share_reaches_the_threshold() -> None:
     assert chosen((10**7, DEAD_PERCENT * 10**5 - 1)) == []
     assert chosen((10**7, DEAD_PERCENT * 10**5)) == [0]
 

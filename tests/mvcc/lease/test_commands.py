@@ -1,4 +1,4 @@
-"""Leases in the log: who may end them, and what goes with them.
+"""Lease commands in the log: grants, revocations, expirations and attached keys.
 
 Source: the v3 API's page on leases, "Grant", "Attached keys" and "Expiry: who and when".
 """
@@ -24,7 +24,7 @@ KINDS: dict[type[Request], int] = {
 }
 
 
-def do(keys: KVStateMachine, request: Request, index: int = 5, term: int = 2) -> Result:
+def apply(keys: KVStateMachine, request: Request, index: int = 5, term: int = 2) -> Result:
     entry = keys.decode(command.Command(KINDS[type(request)], request).encode())
     while (result := keys.apply(entry, EntryPosition(index, term, 2))) is UNFINISHED:
         pass
@@ -32,80 +32,80 @@ def do(keys: KVStateMachine, request: Request, index: int = 5, term: int = 2) ->
     return result
 
 
-def refusal_of(keys: KVStateMachine, request: Request, index: int = 5, term: int = 2) -> ErrorKind:
-    with pytest.raises(V3Error) as refused:
-        do(keys, request, index, term)
-    return refused.value.kind
+def error_of(keys: KVStateMachine, request: Request, index: int = 5, term: int = 2) -> ErrorKind:
+    with pytest.raises(V3Error) as rejected:
+        apply(keys, request, index, term)
+    return rejected.value.kind
 
 
 @pytest.fixture
 def keys() -> KVStateMachine:
-    """Return keys with a lease that entry 5 has granted, and three keys of it."""
+    """Return a state machine with a lease granted by entry 5, and three attached keys."""
     keys = KVStateMachine(slice_keys=2)
-    do(keys, LeaseGrant(-7, 60))
+    apply(keys, LeaseGrant(-7, 60))
     for key in (b"c", b"a", b"b"):
-        do(keys, PutRequest(key, b"", -7))
+        apply(keys, PutRequest(key, b"", -7))
     return keys
 
 
 def test_an_id_is_granted_once(keys: KVStateMachine) -> None:
-    assert refusal_of(keys, LeaseGrant(-7, 60)) is LEASE_EXISTS
+    assert error_of(keys, LeaseGrant(-7, 60)) is LEASE_EXISTS
 
 
-def test_a_lease_goes_with_its_keys_in_one_revision_and_in_order(keys: KVStateMachine) -> None:
+def test_revoking_a_lease_deletes_its_keys_in_order_in_one_revision(keys: KVStateMachine) -> None:
     revision = keys.store.revision + 1
-    assert do(keys, LeaseRevoke(-7)).revision == revision == keys.store.revision
+    assert apply(keys, LeaseRevoke(-7)).revision == revision == keys.store.revision
     assert [key_of(version) for version in changes_of(keys.store, revision)] == [
         b"a",
         b"b",
         b"c",
     ]
-    assert refusal_of(keys, LeaseRevoke(-7)) is LEASE_NOT_FOUND
+    assert error_of(keys, LeaseRevoke(-7)) is LEASE_NOT_FOUND
 
 
-def test_a_lease_without_keys_goes_without_a_revision(keys: KVStateMachine) -> None:
+def test_revoking_a_lease_without_keys_creates_no_revision(keys: KVStateMachine) -> None:
     for key in (b"a", b"b", b"c"):
-        do(keys, PutRequest(key))
+        apply(keys, PutRequest(key))
     revision = keys.store.revision
-    assert do(keys, LeaseRevoke(-7)).revision == revision == keys.store.revision
+    assert apply(keys, LeaseRevoke(-7)).revision == revision == keys.store.revision
 
 
-def test_an_expiry_counts_only_in_the_term_in_which_it_was_judged(keys: KVStateMachine) -> None:
-    assert refusal_of(keys, LeaseRevoke(-7, 2, 5), term=3) is LEASE_NOT_FOUND
+def test_an_expiry_applies_only_in_the_term_in_which_it_was_decided(keys: KVStateMachine) -> None:
+    assert error_of(keys, LeaseRevoke(-7, 2, 5), term=3) is LEASE_NOT_FOUND
     assert len(keys.store.leases.keys_of(-7)) == 3
-    do(keys, LeaseRevoke(-7, 2, 5), term=2)
+    apply(keys, LeaseRevoke(-7, 2, 5), term=2)
     assert keys.store.leases.find(-7) is None
 
 
-def test_an_expiry_means_the_lease_that_was_judged_not_a_later_one_of_its_id(
+def test_an_expiry_does_not_revoke_a_later_lease_with_the_same_id(
     keys: KVStateMachine,
 ) -> None:
-    do(keys, LeaseRevoke(-7))
-    do(keys, LeaseGrant(-7, 60), index=9)
-    assert refusal_of(keys, LeaseRevoke(-7, 2, 5)) is LEASE_NOT_FOUND
-    do(keys, LeaseRevoke(-7, 2, 9))
+    apply(keys, LeaseRevoke(-7))
+    apply(keys, LeaseGrant(-7, 60), index=9)
+    assert error_of(keys, LeaseRevoke(-7, 2, 5)) is LEASE_NOT_FOUND
+    apply(keys, LeaseRevoke(-7, 2, 9))
 
 
-def test_what_is_left_of_a_lease_is_kept_for_the_next_leader(keys: KVStateMachine) -> None:
+def test_the_remaining_ttl_is_kept_for_the_next_leader(keys: KVStateMachine) -> None:
     revision, digest = keys.store.revision, keys.digest()
-    assert do(keys, LeaseCheckpoint(-7, 2, 5, 40)).revision == revision
+    assert apply(keys, LeaseCheckpoint(-7, 2, 5, 40)).revision == revision
     lease = keys.store.leases.find(-7)
     assert lease is not None
     assert lease.remaining_s == 40
     assert keys.digest() != digest
-    assert refusal_of(keys, LeaseCheckpoint(-7, 1, 5, 30)) is LEASE_NOT_FOUND
+    assert error_of(keys, LeaseCheckpoint(-7, 1, 5, 30)) is LEASE_NOT_FOUND
 
 
-def test_who_counts_their_time_is_told_which_began_and_ended(keys: KVStateMachine) -> None:
-    told: list[list[int]] = []
+def test_the_listener_is_notified_of_granted_and_revoked_leases(keys: KVStateMachine) -> None:
+    notified: list[list[int]] = []
     keys.notify_watchers()
-    keys.on_lease_changes = lambda changed: told.append([lease.id for lease in changed])
+    keys.on_lease_changes = lambda changed: notified.append([lease.id for lease in changed])
     for request in (LeaseGrant(8, 60), PutRequest(b"d", b"", 8), LeaseRevoke(-7)):
-        do(keys, request)
+        apply(keys, request)
         keys.notify_watchers()
-    assert told == [[8], [-7]]
+    assert notified == [[8], [-7]]
 
 
-def test_who_has_no_lease_has_no_keys(keys: KVStateMachine) -> None:
+def test_an_unknown_lease_has_no_keys(keys: KVStateMachine) -> None:
     assert list(keys.store.leases.keys_of(1)) == []
-    keys.store.leases.detach(1, b"a")  # as a restorer may: leases come after the keys
+    keys.store.leases.detach(1, b"a")  # as during a restore, where leases follow the keys

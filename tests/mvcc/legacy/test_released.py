@@ -17,7 +17,7 @@ from etcdpy.mvcc.snapshot.rows import CHANGES, LEASES, PAUSE, VERSIONS
 from tests.mvcc.disk import MemoryDisk
 from tests.mvcc.hashes import entries_of
 from tests.mvcc.session import Session
-from tests.mvcc.test_state_machine import replay
+from tests.mvcc.twins import replay
 from tests.sizes.round_trips import contents
 
 HISTORIES = msgpack.unpackb(

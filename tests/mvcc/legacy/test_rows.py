@@ -1,4 +1,4 @@
-"""Rows make the same store again, and what can't be rows of a store is refused."""
+"""Rows in the old format restore the same store, and malformed rows are rejected."""
 
 from collections.abc import Callable
 from typing import Any
@@ -37,7 +37,7 @@ def put(session: Session, key: bytes, value: bytes = b"v", lease: int = 0) -> No
 
 
 def rows_of(session: Session, meanwhile: Callable[[], None] = lambda: None) -> list[Row]:
-    """Return the rows as they come back from the disk."""
+    """Return the rows as they are read back from disk."""
     capture = session.keys.capture(LEVEL)
     moving = capture.live_rows()
     rows = [next(moving)]
@@ -83,7 +83,7 @@ def filled() -> Session:
     return session
 
 
-def test_a_store_comes_back_with_its_leases_and_history() -> None:
+def test_a_store_is_restored_with_its_leases_and_history() -> None:
     session = filled()
     keys = restored(rows_of(session))
     assert keys.digest() == session.keys.digest()
@@ -95,7 +95,7 @@ def test_a_store_comes_back_with_its_leases_and_history() -> None:
     )
 
 
-def test_writes_go_on_while_rows_are_taken() -> None:
+def test_writes_continue_while_rows_are_captured() -> None:
     session = filled()
 
     def write() -> None:
@@ -103,7 +103,7 @@ def test_writes_go_on_while_rows_are_taken() -> None:
             put(session, b"%03d" % number, b"meanwhile")
         session.write(command.DELETE_RANGE, DeleteRangeRequest(b"2", b"3").encode())
         session.write(command.COMPACT, CompactionRequest(session.keys.store.revision).encode())
-        sweep(session)  # nothing goes that the rows still need
+        sweep(session)  # the sweep keeps what the capture still needs
 
     rows = rows_of(session, write)
     assert restored(rows).digest() == session.keys.digest()
@@ -112,7 +112,7 @@ def test_writes_go_on_while_rows_are_taken() -> None:
     assert session.keys.store.first == session.keys.store.revision
 
 
-def test_a_revision_of_many_changes_is_not_left_for_the_end() -> None:
+def test_a_revision_with_many_changes_is_not_left_for_the_final_rows() -> None:
     session = Session()
     for number in range(2 * CHANGES_LEFT_MAX):
         put(session, b"%d" % number)
@@ -125,7 +125,7 @@ def test_a_revision_of_many_changes_is_not_left_for_the_end() -> None:
     assert restored(moving + last).digest() == session.keys.digest()
 
 
-def test_a_sweep_that_is_under_way_is_finished_first() -> None:
+def test_a_sweep_in_progress_is_finished_first() -> None:
     session = filled()
     session.write(command.COMPACT, CompactionRequest(session.keys.store.revision).encode())
     session.keys.sweeper.sweep(1)
@@ -135,7 +135,7 @@ def test_a_sweep_that_is_under_way_is_finished_first() -> None:
     assert restored(rows).digest() == session.keys.digest()
 
 
-def test_a_capture_may_end_before_it_has_begun() -> None:
+def test_a_capture_can_be_closed_before_its_first_row() -> None:
     session = filled()
     session.keys.capture(LEVEL).close()
     assert restored(rows_of(session)).digest() == session.keys.digest()
@@ -154,7 +154,7 @@ GOOD: list[Row] = [
 ]
 
 
-def test_the_rows_that_others_are_measured_by_are_good() -> None:
+def test_the_undamaged_sample_rows_are_accepted() -> None:
     store = restored(GOOD).store
     assert (store.revision, store.compacted) == (6, 4)
     assert store.engine.sub_revision_of(store.find_serial(b"b", 6)) == 1
@@ -186,14 +186,14 @@ def test_the_rows_that_others_are_measured_by_are_good() -> None:
         (4, (PAUSE,), "the end row is missing"),
     ],
 )
-def test_what_is_no_row_of_a_store_is_refused(place: int, row: Row, reason: str) -> None:
+def test_malformed_rows_are_rejected(place: int, row: Row, reason: str) -> None:
     rows = [*GOOD]
     rows[place] = row
     with pytest.raises(ContentError, match=reason):
         restored(rows)
 
 
-def test_the_verifier_notices_each_row_that_is_missing() -> None:
+def test_the_verifier_detects_each_missing_row() -> None:
     session = filled()
     session.keys.store.users.note_change()
     session.keys.store.alarms.active.add((1, 1))

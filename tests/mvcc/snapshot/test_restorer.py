@@ -102,7 +102,7 @@ def test_every_flipped_byte_is_detected_or_in_a_dead_record(
     use_checksum(monkeypatch, is_crc32c)
     saved = Saved()
     assert next(read_blocks(saved.disk, saved.manifest[0])).table.is_crc32c == is_crc32c
-    use_checksum(monkeypatch, not is_crc32c)  # a file names its own kind
+    use_checksum(monkeypatch, not is_crc32c)  # each file records its checksum type
     saved.check()
     harmless_count = 0
     for name, data in saved.disk.data.items():

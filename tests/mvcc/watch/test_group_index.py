@@ -1,4 +1,4 @@
-"""Audiences are found by the keys that they hear of, in one order whatever came before."""
+"""The index finds the watcher groups of a key, in an order independent of insertion order."""
 
 from random import Random
 
@@ -14,7 +14,7 @@ def random_interval(random: Random) -> KeyInterval:
     return KeyInterval(key, random.choice([b"", b"\0", random.choice(KEYS), key + b"\0"]))
 
 
-def test_the_index_finds_who_hears_of_a_key() -> None:
+def test_the_index_finds_the_groups_that_watch_a_key() -> None:
     random = Random(5)
     for _ in range(40):
         index = GroupIndex()
@@ -36,7 +36,7 @@ def test_the_index_finds_who_hears_of_a_key() -> None:
         assert index.is_empty
 
 
-def test_what_is_found_has_the_order_of_the_intervals() -> None:
+def test_groups_are_returned_in_the_order_of_their_intervals() -> None:
     random = Random(6)
     intervals = [KeyInterval(low, high) for low in KEYS[:9] for high in (*KEYS[20:], b"\0")]
     orders = []
@@ -50,7 +50,7 @@ def test_what_is_found_has_the_order_of_the_intervals() -> None:
     assert len(orders[0]) == len(intervals)
 
 
-def test_those_who_wish_the_same_are_one_audience() -> None:
+def test_watchers_with_the_same_range_and_options_share_a_group() -> None:
     index = GroupIndex()
     for interval in (KeyInterval(b"a"), KeyInterval(b"a", b"b")):
         group = WatcherGroup(interval, NO_PUTS, 1)

@@ -1,4 +1,7 @@
-"""Watchers hear everything once and in order.  Source: the v3 API's page on watches."""
+"""Watchers receive every event once and in order.
+
+Source: the v3 API's page on watches.
+"""
 
 import pytest
 
@@ -17,7 +20,7 @@ def put(session: Session, key: bytes, value: bytes = b"") -> None:
 
 
 def caught_up(session: Session) -> list[EventBatch]:
-    """Return all news there is once everybody is in step."""
+    """Sync all watchers, and return the pending event batches."""
     hub = session.keys.hub
     while hub.has_unsynced:
         hub.catch_up(session.keys.store)
@@ -30,29 +33,29 @@ def watch(session: Session, key: bytes, since: int, range_end: bytes = b"") -> W
     return watcher
 
 
-def test_the_past_comes_a_thousand_revisions_at_a_time() -> None:
+def test_past_events_arrive_a_thousand_revisions_at_a_time() -> None:
     session = Session()
     for number in range(2 * REVISIONS_MAX + 300):
         put(session, b"a")
         if number % 2:
             put(session, b"b")
     watch(session, b"a", 1)
-    news = caught_up(session)
-    assert [len(each.events) for each in news] == [REVISIONS_MAX, REVISIONS_MAX, 300]
-    assert {each.revision for each in news} == {session.keys.store.revision}
+    batches = caught_up(session)
+    assert [len(each.events) for each in batches] == [REVISIONS_MAX, REVISIONS_MAX, 300]
+    assert {each.revision for each in batches} == {session.keys.store.revision}
 
 
 @pytest.mark.interpreted
-def test_large_events_come_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_events_arrive_a_few_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(unsynced, "SIZE_MAX_BYTES", 1_000)
     session = Session()
     for _ in range(7):
         put(session, b"a", b"x" * 400)
     watch(session, b"a", 1)
-    assert [len(news.events) for news in caught_up(session)] == [3, 3, 1]
+    assert [len(batch.events) for batch in caught_up(session)] == [3, 3, 1]
 
 
-def test_those_who_hear_the_same_share_it() -> None:
+def test_watchers_with_the_same_events_share_a_batch() -> None:
     session = Session()
     put(session, b"a")
     watchers = [watch(session, b"a", since) for since in (1, 1, 2, 1)]
@@ -62,10 +65,10 @@ def test_those_who_hear_the_same_share_it() -> None:
         [watchers[2]],
     )
     put(session, b"a")
-    assert [set(news.watchers) for news in session.keys.hub.take_batches()] == [set(watchers)]
+    assert [set(batch.watchers) for batch in session.keys.hub.take_batches()] == [set(watchers)]
 
 
-def test_who_has_missed_little_does_not_wait_for_who_has_missed_much() -> None:
+def test_a_slightly_lagging_watcher_does_not_wait_for_one_that_is_far_behind() -> None:
     session = Session()
     for _ in range(10 * PIECE_REVISIONS):
         put(session, b"a")
@@ -74,12 +77,12 @@ def test_who_has_missed_little_does_not_wait_for_who_has_missed_much() -> None:
     while not near.is_synced:
         session.keys.hub.catch_up(session.keys.store)
     assert not far.is_synced
-    assert [news.watchers for news in session.keys.hub.take_batches()][-1] == [near]
+    assert [batch.watchers for batch in session.keys.hub.take_batches()][-1] == [near]
     caught_up(session)
     assert far.is_synced
 
 
-def test_a_deletion_at_the_compacted_revision_is_told_and_what_was_before_is_not() -> None:
+def test_a_watch_can_start_at_the_compacted_revision_but_not_before() -> None:
     session = Session()
     put(session, b"a")
     session.write(command.DELETE_RANGE, DeleteRangeRequest(b"a").encode())
@@ -88,80 +91,84 @@ def test_a_deletion_at_the_compacted_revision_is_told_and_what_was_before_is_not
     session.write(command.COMPACT, CompactionRequest(revision).encode())
     session.keys.sweeper.sweep(100)
     at, before = watch(session, b"a", revision), watch(session, b"a", revision - 1)
-    goodbye, deletion = caught_up(session)
+    cancellation, deletion = caught_up(session)
     assert (deletion.watchers, len(deletion.events)) == ([at], 1)
-    assert (goodbye.watchers, goodbye.events, goodbye.compacted) == ([before], [], revision)
+    assert (cancellation.watchers, cancellation.events, cancellation.compacted) == (
+        [before],
+        [],
+        revision,
+    )
     session.keys.hub.leave(before)
 
 
-def test_a_negative_start_is_now_until_there_is_a_compaction() -> None:
+def test_a_negative_start_means_the_current_revision_until_a_compaction() -> None:
     session = Session()
     put(session, b"a")
     assert watch(session, b"a", -5).is_synced
     session.write(command.COMPACT, CompactionRequest(1).encode())
     watch(session, b"a", -5)
-    assert [news.compacted for news in caught_up(session)] == [1]
+    assert [batch.compacted for batch in caught_up(session)] == [1]
 
 
-def test_a_later_start_hears_nothing_before() -> None:
+def test_a_watch_from_a_future_revision_receives_no_earlier_events() -> None:
     session = Session()
     revision = session.keys.store.revision
     later, never = (watch(session, b"a", revision + 3) for _ in range(2))
     session.keys.hub.leave(never)
     alone = watch(session, b"a", revision + 9)
     session.keys.hub.leave(alone)
-    heard = []
+    received = []
     for _ in range(4):
         put(session, b"a")
-        heard += [(news.revision, news.watchers) for news in session.keys.hub.take_batches()]
-    assert heard == [(revision + 3, [later]), (revision + 4, [later])]
+        received += [(batch.revision, batch.watchers) for batch in session.keys.hub.take_batches()]
+    assert received == [(revision + 3, [later]), (revision + 4, [later])]
 
 
-def test_who_comes_while_a_revision_is_made_hears_all_of_it() -> None:
+def test_a_watcher_added_during_a_revision_receives_all_of_it() -> None:
     session = Session(slice_keys=2)
     for key in (b"a", b"b", b"c", b"d", b"e"):
         put(session, key)
-    there = watch(session, b"\0", 0, b"\0")
+    existing = watch(session, b"\0", 0, b"\0")
     late: list[Watcher] = []
 
-    def come() -> None:
-        late.extend(watch(session, b"a", 0, b"\0") for _ in range(2))  # as nobody before them
+    def add_watchers() -> None:
+        late.extend(watch(session, b"a", 0, b"\0") for _ in range(2))  # in a new watcher group
         session.keys.hub.leave(late.pop())
 
-    session.meanwhile = come
+    session.meanwhile = add_watchers
     session.write(command.DELETE_RANGE, DeleteRangeRequest(b"a", b"\0").encode())
-    heard = [
-        (watcher, len(news.events)) for news in caught_up(session) for watcher in news.watchers
+    received = [
+        (watcher, len(batch.events)) for batch in caught_up(session) for watcher in batch.watchers
     ]
     assert len(late) >= 2
-    assert dict(heard) == dict.fromkeys([there, *late], 5)
-    assert len(heard) == len(late) + 1
+    assert dict(received) == dict.fromkeys([existing, *late], 5)
+    assert len(received) == len(late) + 1
 
 
-def test_who_leaves_hears_no_more_even_of_a_revision_that_is_being_made() -> None:
+def test_a_watcher_cancelled_during_a_revision_receives_none_of_it() -> None:
     session = Session(slice_keys=2)
     for key in (b"a", b"b", b"c"):
         put(session, key)
     stays, leaves, alone = (watch(session, key, 0, b"\0") for key in (b"\0", b"\0", b"a"))
 
-    def go() -> None:
+    def cancel_watchers() -> None:
         for watcher in (leaves, alone):
             session.keys.hub.leave(watcher)
 
-    session.meanwhile = go
+    session.meanwhile = cancel_watchers
     session.write(command.DELETE_RANGE, DeleteRangeRequest(b"a", b"\0").encode())
-    assert [news.watchers for news in caught_up(session)] == [[stays]]
+    assert [batch.watchers for batch in caught_up(session)] == [[stays]]
 
 
-def test_a_received_store_moves_no_position() -> None:
+def test_a_received_store_does_not_move_the_start_of_a_watch() -> None:
     session, ahead = Session(), Session()
     for _ in range(5):
         put(ahead, b"a")
     put(session, b"a")
     present, future = watch(session, b"a", 0), watch(session, b"a", 9)
     session.keys.replace(ahead.keys.store)
-    (news,) = caught_up(session)
-    assert (news.watchers, len(news.events)) == ([present], 4)
+    (batch,) = caught_up(session)
+    assert (batch.watchers, len(batch.events)) == ([present], 4)
     assert present.is_synced
     assert (future.is_synced, future.since) == (True, 9)
 

@@ -22,7 +22,7 @@ POSITION = EntryPosition(1, 1, V3_ENGINE)
 
 
 def on_disk() -> tuple[KVStateMachine, MemoryDisk]:
-    """Return keys of revision 2 whose values all miss when they are read."""
+    """Return a state machine at revision 2 whose values are all on disk and not cached."""
     keys, disk = KVStateMachine(), MemoryDisk(Random(1), miss_probability=1, cache_bytes=1 << 20)
     for number, value in enumerate(VALUES):
         keys.store.put(b"k%03d" % number, value, 0)

@@ -36,7 +36,7 @@ from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.machine import TreeMachine
 from etcdpy.tree.snapshot_restore import Restorer as TreeRestorer
 from etcdpy.tree.tree import Tree
-from tests.mvcc.chance import Chance
+from tests.mvcc.random_requests import RandomRequests
 from tests.mvcc.session import READERS
 from tests.store.helpers import DATA, open_store, simulated
 
@@ -304,11 +304,13 @@ def write_randomly(member, rng):
     "count", [40, pytest.param(1500, marks=[pytest.mark.soak, pytest.mark.timeout(900)])]
 )
 def test_a_repair_is_never_wrong(monkeypatch, record_property, count):
-    monkeypatch.setattr("tests.mvcc.chance.VALUES", [b"", LARGE, LARGE + b"1", LARGE + b"2"])
-    monkeypatch.setattr("tests.mvcc.chance.KEYS", [b"a", b"b", b"c", b"d", b"k" + LARGE])
+    monkeypatch.setattr(
+        "tests.mvcc.random_requests.VALUES", [b"", LARGE, LARGE + b"1", LARGE + b"2"]
+    )
+    monkeypatch.setattr("tests.mvcc.random_requests.KEYS", [b"a", b"b", b"c", b"d", b"k" + LARGE])
     outcomes = Counter()
     for seed in range(count):
-        member, rng = OldMember(), Chance(seed)
+        member, rng = OldMember(), RandomRequests(seed)
         for _ in range(150):
             write_randomly(member, rng)
         member.snapshot()

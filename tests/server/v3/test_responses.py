@@ -8,7 +8,7 @@ from etcdpy.mvcc.results import DeleteResult, PutResult, RangeResult, Result, Tx
 from etcdpy.mvcc.work_budget import Work
 from etcdpy.server.v3.headers import ResponseHeaders
 from etcdpy.server.v3.responses import KVS_PER_SLICE, PIECE_BYTES, ResponseBody, encode_result
-from tests.mvcc.answers import answer_of
+from tests.mvcc.responses import response_of
 from tests.server.v3.backend import SmallBackend
 
 REVISION = 7
@@ -46,7 +46,7 @@ def test_a_response_matches_protobufs_encoding(result: Result) -> None:
     backend.cluster_id = backend.member_id = backend.raft.term = 1
     body, _ = finish(encode_result(result, ResponseHeaders(backend).at(result.revision)))
     data = b"".join(body.pieces())
-    assert data == answer_of(result).SerializeToString()
+    assert data == response_of(result).SerializeToString()
     assert body.size == len(data)
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from etcdpy.consensus.core import Raft, Ready
 from tests.consensus.transcript import Case, Stage, parse
-from tests.mvcc import test_machine, test_state_machine
+from tests.mvcc import test_machine, twins
 from tests.simulation.directed import DIRECTED
 from tests.simulation.healing.plans import self_healing
 from tests.simulation.lost_disks import lost_disks
@@ -65,8 +65,8 @@ EXTRA_SEEDS = 20
 SINGLE_TESTS = (
     store.check_durable_end,
     admission.check_rules,
-    test_machine.test_a_received_store_takes_the_place_of_an_unfinished_command,
-    test_snapshot_content.test_a_capture_is_void_once_another_state_was_put_into_the_tree,
+    test_machine.test_a_received_store_replaces_an_unfinished_command,
+    test_snapshot_content.test_replacing_the_state_invalidates_a_capture,
 )
 
 #: Far above what any transcript takes.
@@ -158,7 +158,7 @@ def failing_history(seeds_max: int) -> int:
     """Return how many random histories of the keys it takes until one fails, 0 if none does."""
     for seed in range(seeds_max):
         try:
-            test_state_machine.run(seed)
+            twins.run(seed)
         except Exception:  # an edge: whatever a defect breaks is a catch
             return seed + 1
     return 0

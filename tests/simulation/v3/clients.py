@@ -29,7 +29,7 @@ from etcdpy.pb.requests import (
     RangeRequest,
 )
 from etcdpy.pb.txn import Compare, TxnRequest
-from tests.mvcc.answers import plain
+from tests.mvcc.responses import plain
 from tests.mvcc.session import READERS
 from tests.simulation.host import Promise
 from tests.simulation.member import APPLY_SLICE, SimulatedMember

@@ -36,7 +36,7 @@ def _keep(model: Model, request: Any) -> Any:
     """Do what a checkpoint of a lease does to keys: nothing."""
     if request.ID not in model.leases:
         raise V3Error(LEASE_NOT_FOUND)
-    return model.plain_answer()
+    return model.plain_response()
 
 
 #: By kind of command: its message, and what the twin does with it.
@@ -87,7 +87,7 @@ class KeysTruth:
             refusal = self.users.administer(request, command.user)
             if refusal:
                 raise V3Error(refusal)
-            return self.model.plain_answer()
+            return self.model.plain_response()
         kind, do = DEEDS[command.kind]
         message = kind.FromString(command.message)
         if not isinstance(request, FencedLeaseRequest) or not request.term:
@@ -104,7 +104,9 @@ class KeysTruth:
         leased: dict[int, set[bytes]] = {}
         for kv in self.model.state.values():
             leased.setdefault(kv.lease, set()).add(kv.key)
-        refusal = self.users.judge(needs_of(message, leased), command.user, command.auth_revision)
+        refusal = self.users.authorize(
+            needs_of(message, leased), command.user, command.auth_revision
+        )
         if refusal:
             raise V3Error(refusal)
 

@@ -16,7 +16,7 @@ from etcdpy.http.grpc.metrics import CallMetrics
 from etcdpy.pb import rpc_pb2
 from etcdpy.server.v3.watch.memory import WatchMemory
 from etcdpy.server.v3.watch.service import WatchStream
-from tests.mvcc.listeners import Heard, heard_from
+from tests.mvcc.listeners import Received, received_from
 from tests.mvcc.model import Model, selects
 from tests.simulation.scheduler import SECOND, Scheduler
 from tests.simulation.v3.keyspace import ALL, KEYS, PAIR
@@ -101,7 +101,7 @@ class Watching:
         self.began = self.expected = request.start_revision
         self._request = request
         self._random = random
-        self._heard: list[Heard] = []
+        self._heard: list[Received] = []
         self._gaps: list[tuple[int, int]] = []  # [low, high), told to be compacted
 
     def connect(self, services: "Services") -> None:
@@ -163,7 +163,7 @@ class Watching:
             if revision < next_revision:
                 raise Violation(HEARD_ONCE, f"{self} heard of {revision} after {next_revision - 1}")
             next_revision = revision
-            self._heard.append(heard_from(event))
+            self._heard.append(received_from(event))
         if response.header.revision < next_revision:
             raise Violation(HEARD_ONCE, f"{self} heard of {next_revision} before its time")
         self.expected = next_revision + 1
@@ -181,7 +181,7 @@ class Watching:
             if former != expected and (former is not None or not is_compacted):
                 raise Violation(HEARD_ALL, f"{self}: before {kv} was {expected}, told {former}")
 
-    def _events(self, model: Model) -> Iterator[Heard]:
+    def _events(self, model: Model) -> Iterator[Received]:
         request = self._request
         for revision in range(max(self.began, 2), model.revision + 1):
             if any(low <= revision < high for low, high in self._gaps):

@@ -36,7 +36,7 @@ from etcdpy.tree import machine as tree_machine
 from etcdpy.tree.digest import digest_of
 from etcdpy.tree.tree import Tree
 from tests.harness.snapshot_files import WRITES
-from tests.mvcc.chance import Chance
+from tests.mvcc.random_requests import RandomRequests
 from tests.sizes.round_trips import finished
 from tests.store.helpers import DATA, simulated
 from tests.store.simulated_files import SimulatedFiles
@@ -79,7 +79,7 @@ class Source:
         self.term = 2
         self.entries: list[Entry] = []
         self._start_ms = start_ms
-        self._chance = Chance(seed, [Random(seed).randbytes(600)])
+        self._chance = RandomRequests(seed, [Random(seed).randbytes(600)])
         self._shipped = 0
         self._dir = DataDir.open(simulated(page_bytes=1 << 16), DATA)
         self._dir.plan_creation(is_alone=True)
@@ -113,7 +113,7 @@ class Source:
         """Apply random commands of both APIs."""
         generator = self._chance
         for _ in range(count):
-            if self._replayer.level.current == V2 or generator.is_so(0.2):
+            if self._replayer.level.current == V2 or generator.with_probability(0.2):
                 path, value = b"/1/%d" % generator.random.randrange(4), b"%d" % len(self.entries)
                 change = tree_command.Command(tree_command.CommandKind.SET, 0, path, value)
                 self.apply(tree_machine.NUMBER, tree_command.encode(change))

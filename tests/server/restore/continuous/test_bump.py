@@ -19,9 +19,9 @@ from etcdpy.server.restore.continuous.bump import begin_new_history, far_above
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.tree import Tree, apply
 from tests.harness.snapshot_files import WRITES, history, through_a_file
-from tests.mvcc.chance import Chance
 from tests.mvcc.disk import MemoryDisk
 from tests.mvcc.hashes import hash_of
+from tests.mvcc.random_requests import RandomRequests
 from tests.mvcc.session import Session
 from tests.sizes.round_trips import contents, finished
 
@@ -42,7 +42,7 @@ def test_it_agrees_with_the_bump_of_a_snapshot_restore(seed: int, tmp_path: Path
     sent = [transfer.read(shipment) for batch in batches for shipment in pack_batch(batch)]
     assert sum(len(batch.serials) for batch in sent) == len(store.live)
 
-    generator = Chance(seed)
+    generator = RandomRequests(seed)
     for level in (LATEST, V3_ALARMS, LATEST):
         disk.restart(ours.keys, level)
         store = ours.keys.store

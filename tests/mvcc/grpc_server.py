@@ -1,4 +1,4 @@
-"""A server asked over gRPC, for comparisons: the real etcd, or a member of ours."""
+"""A gRPC client for comparing a running etcd with an etcdpy member."""
 
 import json
 from collections.abc import Iterator
@@ -11,7 +11,7 @@ import grpc
 from etcdpy.pb import rpc_pb2
 from tests.harness.process import AS_3_5, Kind, Member
 
-ANSWERS: dict[str, Any] = {
+RESPONSES: dict[str, Any] = {
     "KV/Range": rpc_pb2.RangeResponse,
     "KV/Put": rpc_pb2.PutResponse,
     "KV/DeleteRange": rpc_pb2.DeleteRangeResponse,
@@ -24,7 +24,7 @@ ANSWERS: dict[str, Any] = {
 
 
 class Server:
-    """Calls to a server; what it refuses is returned as code and text."""
+    """Sends requests to a server. An error is returned as its code and message."""
 
     def __init__(self, channel: grpc.Channel, version: str) -> None:
         self.version = version
@@ -32,27 +32,27 @@ class Server:
             name: channel.unary_unary(
                 f"/etcdserverpb.{name}",
                 request_serializer=lambda message: message.SerializeToString(),
-                response_deserializer=answer.FromString,
+                response_deserializer=response.FromString,
             )
-            for name, answer in ANSWERS.items()
+            for name, response in RESPONSES.items()
         }
 
     def ask(self, name: str, request: Any) -> Any:
-        """Return the answer, whose header has nothing but the revision."""
+        """Return the response, with only the revision left in its header."""
         try:
-            answer = self._calls[name](request, timeout=20)
+            response = self._calls[name](request, timeout=20)
         except grpc.RpcError as error:
             call: Any = error
             return call.code().value[0], call.details()
-        revision = answer.header.revision
-        answer.header.Clear()
-        answer.header.revision = revision
-        return answer
+        revision = response.header.revision
+        response.header.Clear()
+        response.header.revision = revision
+        return response
 
 
 @contextmanager
 def server(kind: Kind, directory: Path) -> Iterator[Server]:
-    """Run one."""
+    """Start a server, and yield a client for it."""
     with Member(kind, directory, AS_3_5) as member:
         member.start()
         version = json.loads(member.request("GET", "/version").body)["etcdserver"]

@@ -1,4 +1,4 @@
-"""Random requests of KV and Lease about few keys, so that they meet."""
+"""Random KV and Lease requests on a few keys, so that the requests often overlap."""
 
 from collections.abc import Sequence
 from random import Random
@@ -9,14 +9,14 @@ from etcdpy.pb.interval import KeyInterval
 
 KEYS = [b"\0", b"a", b"a\0", b"aa", b"ab", b"b", b"b\xff", b"c", b"\xff", b"\xff\xff"]
 VALUES = [b"", b"1", b"2", b"\0\xff"]
-#: Every id but 0 is one like any other.
+#: Any ID except 0 is valid.
 LEASE_IDS = [1, -(1 << 63), (1 << 63) - 1]
 LEASES = [0, 0, 0, *LEASE_IDS]
 TTLS_S = [10_000, 1 << 31, 9_000_000_000]
 
 
-class Chance:
-    """Draws requests from one seed; `revision` and `compacted` are what they are near to."""
+class RandomRequests:
+    """Draws requests from one seed, with revisions near `revision` and `compacted`."""
 
     def __init__(self, seed: int, extra_values: Sequence[bytes] = ()) -> None:
         self.random = Random(seed)
@@ -24,7 +24,7 @@ class Chance:
         self.revision = 1
         self.compacted = -1
 
-    def is_so(self, probability: float) -> bool:
+    def with_probability(self, probability: float) -> bool:
         return self.random.random() < probability
 
     def near(self) -> int:
@@ -35,9 +35,9 @@ class Chance:
         )
 
     def select(self, request: Any) -> Any:
-        """Choose the keys of a request, which has none yet."""
+        """Set a random key or range in a request that has none yet."""
         request.key = self.random.choice(KEYS)
-        if self.is_so(0.4):
+        if self.with_probability(0.4):
             request.range_end = self.random.choice([b"\0", b"\0\0", *KEYS])
         return request
 
@@ -47,30 +47,38 @@ class Chance:
 
     def range(self) -> Any:
         request = self.select(rpc_pb2.RangeRequest(revision=self.near()))
-        if self.is_so(0.3):
+        if self.with_probability(0.3):
             request.limit = self.random.randint(-1, 4)
-        if self.is_so(0.3):
+        if self.with_probability(0.3):
             request.sort_order = self.random.randint(0, 2)
             request.sort_target = self.random.randint(0, 4)
-        if self.is_so(0.2):
-            request.keys_only, request.count_only = self.is_so(0.5), self.is_so(0.5)
-        if self.is_so(0.2):
+        if self.with_probability(0.2):
+            request.keys_only, request.count_only = (
+                self.with_probability(0.5),
+                self.with_probability(0.5),
+            )
+        if self.with_probability(0.2):
             name = self.random.choice(["mod", "create"])
             setattr(request, f"min_{name}_revision", self.near())
             setattr(request, f"max_{name}_revision", self.near())
         return request
 
     def put(self) -> Any:
-        request = rpc_pb2.PutRequest(key=self.random.choice(KEYS), prev_kv=self.is_so(0.3))
-        request.ignore_value, request.ignore_lease = self.is_so(0.1), self.is_so(0.1)
-        if not request.ignore_value or self.is_so(0.1):
+        request = rpc_pb2.PutRequest(
+            key=self.random.choice(KEYS), prev_kv=self.with_probability(0.3)
+        )
+        request.ignore_value, request.ignore_lease = (
+            self.with_probability(0.1),
+            self.with_probability(0.1),
+        )
+        if not request.ignore_value or self.with_probability(0.1):
             request.value = self.random.choice(self.values)
-        if not request.ignore_lease or self.is_so(0.1):
+        if not request.ignore_lease or self.with_probability(0.1):
             request.lease = self.random.choice(LEASES)
         return request
 
     def delete_range(self) -> Any:
-        return self.select(rpc_pb2.DeleteRangeRequest(prev_kv=self.is_so(0.3)))
+        return self.select(rpc_pb2.DeleteRangeRequest(prev_kv=self.with_probability(0.3)))
 
     def compare(self) -> Any:
         compare = self.select(rpc_pb2.Compare())
@@ -114,3 +122,16 @@ class Chance:
 
     def revoke(self) -> Any:
         return rpc_pb2.LeaseRevokeRequest(ID=self.random.choice(LEASE_IDS))
+
+
+def avoid_etcd_crash(request: Any) -> None:
+    """Rewrite a transaction so that it cannot delete a key and then put it again.
+
+    Only an open-ended deletion passes validation in that case. If the put has `ignore_value`, etcd
+    crashes and cannot restart. If that revision is compacted, etcd loses the key.
+    """
+    for operation in (*request.success, *request.failure):
+        if operation.HasField("request_txn"):
+            avoid_etcd_crash(operation.request_txn)
+        elif operation.request_delete_range.range_end == b"\0":
+            operation.request_delete_range.range_end = KEYS[-1]

@@ -1,4 +1,4 @@
-"""A driver with all its parts on a real loop; its storage's writes end when the test says so."""
+"""A complete driver on a real event loop, whose storage writes finish when the test allows it."""
 
 import asyncio
 import random
@@ -23,11 +23,11 @@ from tests.consensus.harness import MemoryStorage
 
 DEADLINE_S = 10.0
 
-NEVER = WriteTiming(0.0)  # is a write for the loop
+NEVER = WriteTiming(0.0)  # never write on the event loop
 
 
 class GatedStorage(MemoryStorage):
-    """Writes wait for the gate, and fail when told to."""
+    """A storage whose writes wait until `gate` is set, and raise `error` if there is one."""
 
     def __init__(self, base: MemoryStorage) -> None:
         super().__init__(base.hard_state, base.meta, base.log)
@@ -36,7 +36,7 @@ class GatedStorage(MemoryStorage):
         self.error: Exception | None = None
         self.threads: set[int] = set()
         self.began = threading.Event()
-        self.shuts_after_next = False  # the gate
+        self.shuts_after_next = False  # close the gate after the next write
 
     def mark_persisted(self, hard_state: HardState | None, entries: Sequence[Entry]) -> None:
         super().mark_persisted(hard_state, entries)
@@ -54,11 +54,12 @@ class GatedStorage(MemoryStorage):
 
 
 class Collector:
-    """Applier and transport that note what they are given."""
+    """An applier and a transport that record what they receive."""
 
     def __init__(self) -> None:
         self.applied: list[Entry] = []
-        self.slow: dict[bytes, int] = {}  # data of an entry -> turns that it still needs
+        # Entry data -> the number of apply calls that it still needs.
+        self.slow: dict[bytes, int] = {}
         self.slices: list[int] = []
         self.messages: list[Message] = []
         self.sends: list[list[MessageKind]] = []  # the kinds in each call of `send`
@@ -99,8 +100,8 @@ class Collector:
         return [entry.data for entry in self.applied if entry.kind == 0 and entry.data]
 
 
-class Rig:
-    """A driver with its parts."""
+class DriverFixture:
+    """A driver with its storage, applier and transport."""
 
     def __init__(
         self,
@@ -115,7 +116,7 @@ class Rig:
         self.soft_states: list[SoftState] = []
         self.fatal: list[FatalError] = []
         self.installed: list[SnapshotMeta] = []
-        self.places: list[SnapshotMeta | None] = []  # as told while one was being installed
+        self.positions: list[SnapshotMeta | None] = []  # `applied_meta` during an installation
         self.driver = Driver(
             RaftConfig(
                 1,
@@ -135,27 +136,27 @@ class Rig:
         )
 
     def read(self) -> "asyncio.Future[int]":
-        """Return a future of the index that a read has to see."""
+        """Start a linearizable read, and return a future of its read index."""
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
         self.driver.read_index(future)
         return future
 
     async def propose_and_hold(self, data: bytes) -> None:
-        """Propose, and return when the thread is in the midst of writing it; the gate is shut."""
+        """Close the gate, propose, and return once the writer thread is blocked in the write."""
         self.storage.gate.clear()
         self.storage.began.clear()
         self.driver.propose(data)
         loop = asyncio.get_running_loop()
         assert await loop.run_in_executor(None, self.storage.began.wait, DEADLINE_S)
 
-    def stand_still(self) -> None:
-        """Have the write that is held last for an election time-out: reads wait from then on."""
+    def stall_disk(self) -> None:
+        """Let the held write last for an election timeout, after which reads have to wait."""
         for _ in range(RaftConfig(1).election_ticks):
             self.driver._timer.cancel()
             self.driver._tick()
 
-    async def go_on_to_the_next(self) -> None:
-        """Let the write that is held end; return in the midst of the next one, which is held."""
+    async def hold_next_write(self) -> None:
+        """Finish the held write, and return once the next write is held."""
         self.storage.began.clear()
         self.storage.shuts_after_next = True
         self.storage.gate.set()
@@ -174,9 +175,9 @@ class Rig:
         assert threading.current_thread() is not threading.main_thread()
 
     def mark_persisted(self, hard_state: HardState, meta: SnapshotMeta) -> None:
-        self.places.append(self.driver.applied_meta())
+        self.positions.append(self.driver.applied_meta())
         self.storage.install(hard_state, meta)
-        self.places.append(self.driver.applied_meta())
+        self.positions.append(self.driver.applied_meta())
         self.installed.append(meta)
         self.collector.changed.set()
 
@@ -187,7 +188,7 @@ class Rig:
                 await self.collector.changed.wait()
 
     def snapshot(self) -> None:
-        """Have the storage hold a snapshot of what is applied."""
+        """Record a snapshot of the applied state in the storage."""
         meta = self.driver.applied_meta()
         assert meta is not None
         self.storage.snapshot(meta)
@@ -195,14 +196,14 @@ class Rig:
     async def until_applied(self, count: int) -> None:
         await self.until(lambda: len(self.collector.datas) == count)
 
-    async def started(self) -> "Rig":
+    async def started(self) -> "DriverFixture":
         self.driver.start()
         await self.until(lambda: self.driver.status.applied >= 2)
         return self
 
 
 def run(main: Callable[[], Coroutine[None, None, None]]) -> None:
-    """Run `main()` on a fresh loop and hold that it leaves no thread and no task."""
+    """Run `main()` on a new event loop, and check that it leaks no thread or task."""
     before = threading.active_count()
 
     async def body() -> None:
