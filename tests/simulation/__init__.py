@@ -1,11 +1,11 @@
-"""simulation: whole clusters in one thread, over virtual time, networks and disks.
+"""Deterministic simulation of clusters in one thread, with virtual time, network and disks.
 
-A run is a function of its seed.  `plan` draws a profile and a list of actions; `world` carries
-them out on members that are the real core, pump, store and tree (`member`), connected by a
-`network` and keeping their files on simulated disks; `invariants` looks at every step, `history`,
-`linearizability` and `watching` at what clients saw.  `python -m tests.simulation` runs many
-seeds, prints for a failing one the command that repeats it, and shrinks it (`shrink`).
+`plan` draws a profile and a list of actions from a seed. `world` executes them on members that use
+the real Raft core, pump, store and tree (`member`), a simulated `network` and simulated disks.
+`invariants` checks every step, and `history`, `linearizability` and `watching` check what clients
+saw. `python -m tests.simulation` runs many seeds. For a failing seed it prints the command that
+reproduces it, and shrinks the plan (`shrink`).
 
-Nothing here reads a clock or an unseeded source of randomness, and nothing depends on the order
-of a set: the same seed gives the same bytes of trace in every process.
+Nothing here may read a clock, use unseeded randomness or depend on the order of a set: the same
+seed must give the same trace in every process.
 """

@@ -1,4 +1,4 @@
-"""Acts: who carries out which action of a plan.  A new kind of action is a new row."""
+"""Maps each kind of action in a plan to its handler. Add a row to `HANDLERS` for a new kind."""
 
 from collections.abc import Callable, Sequence
 
@@ -44,7 +44,7 @@ HANDLERS: dict[Act, Callable[[World, Action], None]] = {
 
 
 def carry_out(world: World, actions: Sequence[Action]) -> None:
-    """Do all actions in their time."""
+    """Execute each action at its scheduled time."""
     for action in actions:
         world.scheduler.run_until(action.at)
         world.scheduler.steps += 1

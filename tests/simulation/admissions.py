@@ -56,7 +56,8 @@ class Admissions:
     def __init__(self, world: "World") -> None:
         self._world = world
         self.stores: dict[int, bytes] = {}  # by member ID: the store that has taken part
-        self._recorders: dict[int, set[int]] = {}  # by member ID: who admitted that store
+        # By member ID: the members that admitted that store.
+        self._recorders: dict[int, set[int]] = {}
         self.has_lost_records = False  # a member's file of records was destroyed
 
     # ---- streams

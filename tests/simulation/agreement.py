@@ -1,7 +1,8 @@
-"""Agreement: all members apply the same entries to the same tree, each once and in order.
+"""Checks that all members apply the same entries, once and in order, with the same result.
 
-The first member to have something makes it the truth, and every other is held to it: what is
-committed, what was applied, the events, the tree's digest and the configuration at each index.
+The first member to reach an index defines the truth, and the others are compared with it: the
+committed and applied entries, the events, the tree's digest and the configuration.
+
 Source: Raft (extended), Figure 3, State Machine Safety; DESIGN section 2.
 """
 
@@ -25,19 +26,20 @@ HASH_PERIOD = 16 * DIGEST_PERIOD  # applied entries between two comparisons of H
 
 
 class Truth:
-    """What has been committed and applied, as the first member to do so had it."""
+    """The committed and applied state, as recorded from the first member to reach each index."""
 
     def __init__(self) -> None:
-        self.terms: list[int] = [0]  # by index, of what is committed
-        self.datas: list[bytes | None] = [None]  # of what is committed
-        self.committed_in: list[int] = [0]  # by index: the term in which it was; ascending
+        self.terms: list[int] = [0]  # of the committed entries, by index
+        self.datas: list[bytes | None] = [None]  # of the committed entries
+        # By index: the term in which it was committed; ascending.
+        self.committed_in: list[int] = [0]
         self.applied = 0  # the highest index that any member has applied
         self.tree_indexes: dict[int, int] = {}  # applied index -> store index
         self.digests: dict[int, bytes] = {}  # applied index -> digest of the tree
-        self.notes: dict[int, Notes] = {}  # applied index -> the ledger's
+        self.notes: dict[int, Notes] = {}  # applied index -> digest of the ledger
         self.events: list[Event] = []  # events[0] has index 1
-        self.confs: list[tuple[int, ConfState]] = []  # as of which applied index; ascending
-        self.proposals: set[bytes] = set()  # heads of envelopes that were applied
+        self.confs: list[tuple[int, ConfState]] = []  # with the applied index of each; ascending
+        self.proposals: set[bytes] = set()  # envelope headers of the applied proposals
 
     @property
     def committed(self) -> int:
@@ -51,14 +53,14 @@ class Truth:
 
 
 class Agreement:
-    """Builds the truth from whoever is first, and holds the others to it."""
+    """Records the truth from the first member, and compares the others with it."""
 
     def __init__(self) -> None:
         self.truth = Truth()
-        self.keys = KeysTruth()  # what v3's are to be
+        self.keys = KeysTruth()  # the expected state of the v3 store
 
     def applied(self, member: SimulatedMember, entries: Sequence[Entry]) -> None:
-        """Check what has just been applied, a slice that ends where trees are compared."""
+        """Check a slice of entries that has just been applied. It ends where trees are compared."""
         truth = self.truth
         for entry in entries:
             index = entry.index
@@ -80,13 +82,13 @@ class Agreement:
             return
         head = entry.data[:24]  # member, boot, counter
         if head[16:] == bytes(8):
-            return  # nobody waits for it, and its counter names nothing
+            return  # no client waits for it, so its counter is not unique
         if head in self.truth.proposals:
             raise Violation(APPLIED_ONCE, f"entry {entry.index} is a proposal applied before")
         self.truth.proposals.add(head)
 
     def _note_events(self, member: SimulatedMember) -> None:
-        """Compare the events that the tree has since the last look, or learn them."""
+        """Compare the tree's new events with the truth, or record them if they are the first."""
         events = self.truth.events
         count = member.tree.index - member.seen_event
         if count <= 0:
@@ -128,14 +130,14 @@ class Agreement:
         if self.truth.digests.setdefault(index, digest) != digest:
             raise Violation(MACHINE_SAFETY, f"at {index} the tree of {member.id} is another one")
         store = member.keys.store
-        if store.next_revision == store.revision:  # else it is amid the next entry
+        if store.next_revision == store.revision:  # otherwise it is in the middle of the next entry
             with inspected(store):
                 self.keys.compare_digest(member.keys.digest(), index)
             if index % HASH_PERIOD == 0 and not member.keys.sweeper.is_in_progress:
                 self.keys.compare_hash(store)
 
     def installed(self, member: SimulatedMember, index: int, term: int) -> None:
-        """Check a snapshot at that place that took the place of log and tree."""
+        """Check a received snapshot that has replaced the log and the tree."""
         truth = self.truth
         if index > truth.committed or truth.terms[index] != term:
             raise Violation(MACHINE_SAFETY, f"{member.id} installed {index}, never committed")
@@ -147,7 +149,7 @@ class Agreement:
         self._compare(member, index)
 
     def conf_applied(self, member: SimulatedMember, index: int) -> None:
-        """Note the configuration after the change at `index`, and compare it with others."""
+        """Record the configuration after the change at `index`, and compare it with others."""
         conf = member.core.state.conf
         confs = self.truth.confs
         for at, known in reversed(confs):

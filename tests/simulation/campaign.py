@@ -1,6 +1,6 @@
-"""Campaign: many seeds, in one process or several.
+"""Runs many seeds, in one process or several.
 
-Apart from `__main__`, which a worker cannot import.
+This is separate from `__main__`, which a worker process cannot import.
 """
 
 import gc
@@ -27,22 +27,22 @@ class Job(NamedTuple):
     seed: int
     action_count: int
     voter_count: int
-    only: str = ""  # the one of `SHORT_RUNS` to run, if not all runs
+    only: str = ""  # the one entry of `SHORT_RUNS` to run, instead of all runs
 
 
 class Summary(NamedTuple):
-    """What comes back from a worker."""
+    """The result that a worker returns for one seed."""
 
     job: Job
     steps: int
-    seconds: float  # of processor time
+    seconds: float  # CPU time
     violation: str
     counts: dict[str, int]
     voter_count: int
 
 
 def do(job: Job) -> Summary:
-    """Run one seed.  Its garbage is collected at its end: a run makes little that is cyclic."""
+    """Run one seed. Garbage is collected only at the end, since a run creates few cycles."""
     gc.disable()
     began = time.process_time()
     seed, action_count, voter_count, only = job
@@ -62,17 +62,17 @@ def do(job: Job) -> Summary:
 
 
 def results(jobs: Iterator[Job], processes: int) -> Iterator[Summary]:
-    """Run all jobs and yield what came of each, in no order if there are several processes."""
+    """Run all jobs and yield their summaries, unordered if there are several processes."""
     if processes < 2:
         yield from map(do, jobs)
         return
     with get_context("spawn").Pool(processes) as pool:
-        # Few at a time, so that a time limit is one: a pool would take all jobs at once.
+        # A pool would consume all jobs at once, which would defeat the time limit.
         for batch in batches(jobs, 8 * processes):
             yield from pool.imap_unordered(do, batch)
 
 
 def batches(jobs: Iterator[Job], size: int) -> Iterator[list[Job]]:
-    """Yield all jobs, `size` at a time, each taken only when its batch is asked for."""
+    """Yield lists of `size` jobs, consuming `jobs` lazily."""
     while batch := list(islice(jobs, size)):
         yield batch

@@ -1,8 +1,7 @@
-"""Clients: what they ask of which member, and what they are told, written into the history.
+"""The v2 clients, which send requests to members and record the responses in the history.
 
-Every client operation is a process of its own that asks once and waits; so any number of them
-is concurrent, and the history has what a checker needs.  They know of a key what some answer
-showed them last, as clients that compare and swap do.
+Each operation is an independent client that sends one request and waits, so any number of them can
+be concurrent. For compare-and-swap they use the key's state from the latest response.
 """
 
 from typing import Protocol
@@ -46,20 +45,21 @@ VALUE_WRITERS = frozenset({Ask.SET, Ask.CREATE, Ask.UPDATE, Ask.SWAP})
 
 
 class Traced(Protocol):
-    """Where clients write what happens to them."""
+    """The trace that clients write to."""
 
     def note(self, line: str) -> None:
         """Add a line to the trace."""
 
 
 class Clients:
-    """All clients of one run.  `acknowledged` is the highest store index in any answer."""
+    """All v2 clients of one run. `acknowledged` is the highest store index in any response."""
 
     def __init__(self, traced: Traced, key_count: int) -> None:
         self.history = History()
         self.acknowledged = 0
         self.sessions: list[Session] = []
-        self.writes: dict[int, tuple[bytes, bytes | None]] = {}  # acknowledged: key, value
+        # The key and value of each acknowledged write.
+        self.writes: dict[int, tuple[bytes, bytes | None]] = {}
         self._traced = traced
         self._key_count = key_count
         self._seen: dict[bytes, Seen] = {}
@@ -78,7 +78,7 @@ class Clients:
     # ---- keys
 
     def ask(self, member: SimulatedMember, ask: Ask, b: int, c: int) -> None:
-        """Ask `member` something of key `b`; `c` chooses how."""
+        """Send `member` a request for key `b`. `c` selects the variant."""
         key = KEYS + b"%d" % (b % self._key_count)
         if ask is Ask.GET:
             self._read(member, key)
@@ -106,7 +106,7 @@ class Clients:
             prev_value=prev_value,
             prev_index=prev_index,
         )
-        member.propose(command, lambda outcome: self._answered(member, operation, outcome))
+        member.propose(command, lambda outcome: self._on_outcome(member, operation, outcome))
 
     def _read(self, member: SimulatedMember, key: bytes) -> None:
         operation = self.history.call(Ask.GET, key)
@@ -123,9 +123,9 @@ class Clients:
                     key, is_recursive=False, is_sorted=False, now_ns=member.now_ns
                 )
             except EtcdError as refusal:
-                self._answer(operation, Answer(refusal.code, refusal.index))
+                self._response_of(operation, Answer(refusal.code, refusal.index))
             else:
-                self._answer(operation, Answer(0, event.index, node=_seen_of(event.node)))
+                self._response_of(operation, Answer(0, event.index, node=_seen_of(event.node)))
 
         member.read(ready)
 
@@ -134,18 +134,18 @@ class Clients:
         operation = self.history.call(Ask.CREATE, QUEUE + value, value)
         command = Command(CommandKind.CREATE, member.now_ns, QUEUE, value, is_unique=True)
 
-        def answered(outcome: Outcome) -> None:
+        def on_outcome(outcome: Outcome) -> None:
             if isinstance(outcome, Event) and outcome.node.key != QUEUE + b"/%020d" % outcome.index:
                 raise Violation(ACKNOWLEDGED, f"an in-order key is {outcome.node}")
-            self._answered(member, operation, outcome)
+            self._on_outcome(member, operation, outcome)
 
-        member.propose(command, answered)
+        member.propose(command, on_outcome)
 
-    def _answered(self, member: SimulatedMember, operation: Operation, outcome: Outcome) -> None:
+    def _on_outcome(self, member: SimulatedMember, operation: Operation, outcome: Outcome) -> None:
         if outcome is None:
-            return  # unknown: that is what the history says already
+            return  # the outcome is unknown, which is the history's default
         if isinstance(outcome, EtcdError):
-            self._answer(operation, Answer(outcome.code, outcome.index))
+            self._response_of(operation, Answer(outcome.code, outcome.index))
             return
         if member.tree.index < outcome.index:
             raise Violation(ACKNOWLEDGED, f"{member.id} answered {outcome} before it was applied")
@@ -156,9 +156,9 @@ class Clients:
                 operation.value, outcome.node.modified_index, outcome.node.created_index
             )
         prev = None if outcome.prev_node is None else _seen_of(outcome.prev_node)
-        self._answer(operation, Answer(0, outcome.index, prev=prev))
+        self._response_of(operation, Answer(0, outcome.index, prev=prev))
 
-    def _answer(self, operation: Operation, answer: Answer) -> None:
+    def _response_of(self, operation: Operation, answer: Answer) -> None:
         self._traced.note(f"answer {operation.number} {answer.code} {answer.index}")
         self.history.answer(operation, answer)
         self.acknowledged = max(self.acknowledged, answer.index)
@@ -186,9 +186,9 @@ class Clients:
         self.reconnect(session, member)
 
     def reconnect(self, session: Session, member: SimulatedMember) -> None:
-        """Have a session that waits watch on `member`, again and again until it is live."""
+        """Reconnect a disconnected session to `member`, repeatedly until its watch is live."""
         self._traced.note(f"session {session.number} {session.expected} to {member.id}")
-        while session.watcher is None:  # an event of the past answers and ends a watch
+        while session.watcher is None:  # an event from the history completes a watch at once
             session.connect(member.tree)
         member.sessions[session.number] = session
 
@@ -199,7 +199,7 @@ def _seen_of(view: NodeView) -> Seen:
 
 
 def _noise(now_ns: int, b: int, c: int) -> Command:
-    """Return one of the rarer commands; what it does is compared between members only."""
+    """Return one of the rarer commands, whose effect is only compared between members."""
     path = b"/1/d/%d" % (b % 4)
     soon = now_ns + (b % 3) * SECOND
     commands = (
@@ -218,5 +218,5 @@ def _noise(now_ns: int, b: int, c: int) -> Command:
 
 
 def _ignore(outcome: Outcome) -> None:
-    """Nobody asked."""
+    """Discard an outcome that no client waits for."""
     del outcome

@@ -1,6 +1,6 @@
-"""Directed plans: cases that chance seldom reaches, on the same harness as the drawn ones.
+"""Scripted plans for cases that random plans seldom reach. They use the same harness.
 
-Each is a function from a seed, which still decides delays and timeouts, to a plan.
+Each function turns a seed, which still decides delays and timeouts, into a plan.
 """
 
 from collections.abc import Callable
@@ -15,9 +15,9 @@ from tests.simulation.scheduler import MS, US
 
 
 def deposed_leader_with_learners(seed: int) -> Plan:
-    """A leader is alone with learners, while the voters elect another one; all are read from.
+    """Isolate a leader with the learners while the voters elect another, and read from all.
 
-    Two learners and the leader are as many as a quorum of the voters, and are none.
+    The leader and two learners are as many as a quorum of the voters, but must not count as one.
     """
     profile = replace(
         draw_plan(seed, 1, 3).profile,
@@ -44,11 +44,11 @@ def deposed_leader_with_learners(seed: int) -> Plan:
 
 
 def torn_ends_of_segments(seed: int) -> Plan:
-    """A disk fills up amid long frames, then short ones end the segment, then the member restarts.
+    """Fill a disk during long frames, end the segment with short ones, then restart the member.
 
-    What is left of a torn frame does no harm while frames are written over it, for it holds no
-    head where one is looked for.  But a segment that has another one after it must end with a
-    good frame: what still lies behind that would keep the member from starting.
+    The remains of a torn frame are harmless while new frames overwrite them, because they have no
+    header where one is expected. But every segment except the last must end with a good frame, so
+    any remains after that frame would prevent the member from starting.
     """
     profile = replace(
         draw_plan(seed, 1, 1).profile,
@@ -59,7 +59,7 @@ def torn_ends_of_segments(seed: int) -> Plan:
         sync_min=1 * MS,
         sync_max=3 * MS,
         snapshot_count=1_000,
-        segment_bytes=280,  # a few frames: the one of a new term often ends it
+        segment_bytes=280,  # only a few frames, so a new term's frame often ends a segment
         key_count=2,
         turn=0,
     )
@@ -68,12 +68,12 @@ def torn_ends_of_segments(seed: int) -> Plan:
     actions: list[Action] = []
     at = 500
     for _ in range(24):
-        for _ in range(random.randrange(4)):  # so that the tear is anywhere in a segment
+        for _ in range(random.randrange(4)):  # so that the torn write can be anywhere in a segment
             actions.append(Action(at * MS, Act.SET, 0, random.randrange(1 << 16), 0))
             at += 10
         free_bytes = random.randrange(100, 200)
         actions.append(Action(at * MS, Act.FULL_DISK, 0, election_ms // 2, free_bytes))
-        for step in range(20):  # several to a frame, since a frame takes longer
+        for step in range(20):  # several per frame, since writing a frame takes longer
             actions.append(Action(at * MS + step * 200 * US, Act.SET, 0, step, 0))
         at += 4 * election_ms
         actions.append(Action(at * MS, Act.SET, 0, 0, 0))
@@ -84,9 +84,9 @@ def torn_ends_of_segments(seed: int) -> Plan:
 
 
 def snapshot_under_load(seed: int) -> Plan:
-    """A member comes back while clients write more than the log keeps, in the time of a transfer.
+    """A member returns while clients write more than the log's tail during a snapshot transfer.
 
-    Without what is kept for it, the snapshot that it gets is followed by nothing but the next one.
+    Unless the leader retains entries for it, the member would receive one snapshot after another.
     """
     profile = replace(
         draw_plan(seed, 1, 3).profile,
@@ -104,16 +104,17 @@ def snapshot_under_load(seed: int) -> Plan:
         turn=0,
     )
     election_ms = 8 * 20
-    down_ms = 3 * election_ms  # who remain elect a leader if it led, and write past the tail
+    down_ms = 3 * election_ms  # the others elect a leader if necessary, and write past the tail
     actions = [Action(500 * MS, Act.STOP, 0, down_ms, 0)]
     actions += [Action((500 + step) * MS, Act.SET, step, step, 0) for step in range(1_400)]
     return Plan(seed, profile, tuple(actions))
 
 
 def leases_of_a_stuck_leader(seed: int) -> Plan:
-    """A leader stands still for longer than leases last, which are renewed at others, or at itself.
+    """Pause a leader for longer than the leases last, while clients keep renewing them.
 
-    When it goes on it takes them for over, and itself for the leader, until it hears of the next.
+    The renewals go to another member or to the paused one. When it resumes, it considers the leases
+    expired and itself the leader, until it learns of the new leader.
     """
     profile = replace(
         draw_plan(seed, 1, 3).profile,
@@ -132,21 +133,23 @@ def leases_of_a_stuck_leader(seed: int) -> Plan:
     for number in range(6):
         at, stuck = 1_000 + 2_500 * number, number % 3
         actions.append(Action(at * MS, Act.PAUSE, stuck, 2_000, 0))
-        asked = stuck if number // 3 % 2 else stuck + 1
+        target = stuck if number // 3 % 2 else stuck + 1
         actions += [
-            Action((at + step) * MS, Act.LEASE, asked, step // 40, 10)  # a second, then renewals
+            # A grant for one second, then renewals.
+            Action((at + step) * MS, Act.LEASE, target, step // 40, 10)
             for step in range(0, 2_400, 40)
         ]
-    for stuck in range(3):  # for less than a lease lasts, and cut off when it goes on
+    for stuck in range(3):  # a pause shorter than the lease, and isolated when it resumes
         at = 17_000 + 4_000 * stuck
         actions += [Action((at + step) * MS, Act.LEASE, stuck, 0, 11) for step in (0, 50, 100)]
         actions.append(Action((at + 150) * MS, Act.ISOLATE_LEADER, 0, 3_500, 0))
         actions.append(Action((at + 150) * MS, Act.PAUSE, stuck, 1_600, 0))
-        actions.append(Action((at + 1_755) * MS, Act.LEASE, stuck, 0, 11))  # of two seconds
+        # The lease lasts two seconds.
+        actions.append(Action((at + 1_755) * MS, Act.LEASE, stuck, 0, 11))
     return Plan(seed, profile, tuple(actions))
 
 
-#: Chances of the acts in `busy_engine`.
+#: The weights of the actions in `busy_engine`.
 _ENGINE_WEIGHTS = {
     Act.PUT: 60,
     Act.TXN: 50,
@@ -163,7 +166,7 @@ _ENGINE_WEIGHTS = {
 
 
 def busy_engine(seed: int) -> Plan:
-    """Only v3's clients and disk faults, so that files are written and rewritten all the time.
+    """Run only v3 clients and disk faults, so that files are written and rewritten constantly.
 
     An even seed begins below feature level 5, and upgrades its members during the run.
     """

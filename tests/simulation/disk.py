@@ -1,7 +1,7 @@
-"""What a member does with its disk besides the log: start-up, and snapshots on their way.
+"""A simulated member's disk operations other than the log: start-up and snapshot transfers.
 
-Start-up runs the steps of `etcdpy.server.bootstrap.bootstrap` that need no settings. The streaming
-of a snapshot is that of the transport without its sockets.
+Start-up runs the steps of `etcdpy.server.bootstrap.bootstrap` that need no settings. A snapshot is
+streamed by the transport's own code, without sockets.
 """
 
 from collections.abc import Callable, Generator, Iterable
@@ -54,7 +54,7 @@ def restorers_of(data_dir: DataDir) -> Restorers:
 
 
 def limits_of(profile: Profile) -> Limits:
-    """Return the sizes of a run's logs."""
+    """Return the WAL limits of a run."""
     return Limits(
         profile.segment_bytes,
         profile.ahead_bytes,
@@ -87,7 +87,7 @@ def open_store(
 
 
 class Sent(NamedTuple):
-    """A snapshot on its way."""
+    """A snapshot in transit."""
 
     level: int
     version: int  # of the file format
@@ -136,9 +136,9 @@ def save_snapshot(
     last_blocks: Iterable[PackedRows] = (),
     verify: Callable[[SnapshotReader], None] = SnapshotReader.verify,
 ) -> None:
-    """Write a snapshot of rows, each with its machine, and of blocks that are already packed.
+    """Write a snapshot from rows, each tagged with its state machine, and from packed blocks.
 
-    Raises: FatalError if the disk refused.
+    Raises: FatalError on a disk error.
     """
     writer = storage.begin_snapshot(meta if level == V2 else None)
     for machine, some in groupby(rows, key=itemgetter(0)):

@@ -1,4 +1,4 @@
-"""Faults: what is done to machines, disks and the network.  Each ends by itself after a while."""
+"""Faults of machines, disks and the network. Each one ends by itself after a while."""
 
 import errno
 from contextlib import suppress
@@ -11,13 +11,14 @@ from tests.simulation.plan import Act, Action
 from tests.simulation.scheduler import MS
 from tests.simulation.world import World
 
-SLOWNESS = 20  # of a slow disk
-STALE_ELECTIONS = 2.5  # how old the words are that a stale leader hears, in election timeouts
-SLOWNESSES = (20, 100, 400)  # of slow links
+SLOWNESS = 20  # how many times slower a slow disk is
+# The delay of the messages that a stale leader receives, in election timeouts.
+STALE_ELECTIONS = 2.5
+SLOWNESSES = (20, 100, 400)  # how many times slower a slow link can be
 
 
 def crash(world: World, action: Action) -> None:
-    """CRASH, STOP: now, or in the midst of the next write."""
+    """Handle CRASH and STOP: end a member now, or during its next write."""
     machine = world.machine_at(action.a)
     is_crash = action.act is Act.CRASH
     doom = Doom(is_crash and action.c % 8 > 1, action.b * MS)
@@ -34,7 +35,7 @@ def crash(world: World, action: Action) -> None:
 
 
 def partition(world: World, action: Action) -> None:
-    """PARTITION, ONE_WAY, ISOLATE_LEADER."""
+    """Handle PARTITION, ONE_WAY and ISOLATE_LEADER: block links for a while."""
 
     def unblock(ends: tuple[int, int]) -> None:
         world.network.unblock(*ends)
@@ -57,19 +58,19 @@ def _severed(world: World, action: Action) -> list[tuple[int, int]]:
         return []
     out = [(leader.id, other) for other in ids if other != leader.id]
     into = [(receiver, sender) for sender, receiver in out]
-    # The last: learners stay on its side, who are no quorum however many they are.
+    # In the last variant the learners stay with the leader. No number of them makes a quorum.
     voters = set(leader.core.state.voters) - {leader.id}
-    mine = [other for other in ids if other not in voters]
-    away = [(one, other) for one in mine for other in sorted(voters)]
-    away += [(other, one) for one, other in away]
-    return (out + into, out, into, away)[action.c % 4]
+    leader_side = [other for other in ids if other not in voters]
+    across = [(one, other) for one in leader_side for other in sorted(voters)]
+    across += [(other, one) for one, other in across]
+    return (out + into, out, into, across)[action.c % 4]
 
 
 def make_stale(world: World, action: Action) -> None:
-    """STALE_LEADER: a leader that is heard by nobody, and still hears one other, of long ago.
+    """Handle STALE_LEADER: isolate the leader, except for delayed messages from one follower.
 
-    So it may believe in itself for longer than is true: the case that reads must survive.  First
-    the one is delayed; when the leader gets its old words, it loses all the others.
+    It then considers itself the leader for longer than it is, and reads must still be correct. The
+    follower's link is delayed first. The other links are blocked when the delayed messages arrive.
     """
     leader = world.leader()
     others = [machine.member_id for machine in world.machines if machine.member_id]
@@ -77,11 +78,11 @@ def make_stale(world: World, action: Action) -> None:
         return
     leader_id = leader.id
     others.remove(leader_id)
-    heard = others[action.a % len(others)]
-    link = world.network.link(heard, leader_id)
+    delayed_id = others[action.a % len(others)]
+    link = world.network.link(delayed_id, leader_id)
     link.extra_delay = int(STALE_ELECTIONS * world.profile.election_ticks * world.profile.tick)
     ends = [(leader_id, other) for other in others]
-    ends += [(other, leader_id) for other in others if other != heard]
+    ends += [(other, leader_id) for other in others if other != delayed_id]
 
     def sever(_: None) -> None:
         if world.is_healed:
@@ -99,7 +100,7 @@ def make_stale(world: World, action: Action) -> None:
 
 
 def slow_link(world: World, action: Action) -> None:
-    """SLOW_LINK."""
+    """Handle SLOW_LINK: multiply a link's delays for a while."""
     ends = world.machine_at(action.a).member_id, world.machine_at(action.c).member_id
     _slow_down(world, world.network.link(*ends), action.b)
 
@@ -114,21 +115,21 @@ def _slow_down(world: World, link: Link, duration_ms: int) -> None:
 
 
 def cut(world: World, action: Action) -> None:
-    """CUT."""
+    """Handle CUT: drop the messages in flight between two members."""
     one, other = world.machine_at(action.a).member_id, world.machine_at(action.c).member_id
     world.network.cut(one, other)
     world.network.cut(other, one)
 
 
 def pause(world: World, action: Action) -> None:
-    """PAUSE."""
+    """Handle PAUSE: suspend a member for a while."""
     member = world.member_at(action.a)
     if member is not None:
         member.pause(world.scheduler.now + action.b * MS)
 
 
 def slow_disk(world: World, action: Action) -> None:
-    """SLOW_DISK."""
+    """Handle SLOW_DISK: slow down a member's disk for a while."""
     member = world.member_at(action.a)
     if member is None:
         return
@@ -141,7 +142,7 @@ def slow_disk(world: World, action: Action) -> None:
 
 
 def full_disk(world: World, action: Action) -> None:
-    """FULL_DISK."""
+    """Handle FULL_DISK: limit a disk's free space for a while."""
     machine = world.machine_at(action.a)
     machine.files.free_bytes = action.c % 200
 
@@ -152,15 +153,15 @@ def full_disk(world: World, action: Action) -> None:
 
 
 def fail_sync(world: World, action: Action) -> None:
-    """FAIL_SYNC."""
+    """Handle FAIL_SYNC: make a member's next fsync fail."""
     machine = world.machine_at(action.a)
     if machine.member is None:
         return
 
-    def refuse(operation: str, path: str) -> None:
+    def fail(operation: str, path: str) -> None:
         if operation in ("fdatasync", "fsync_dir"):
             machine.files.on_operation = None
             machine.has_refused = True
             raise OSError(errno.EIO, "Input/output error", path)
 
-    machine.files.on_operation = refuse
+    machine.files.on_operation = fail

@@ -61,7 +61,7 @@ class ForkWatch:
         path = self.paths[member.id] if meta is None else self._offered[member.id, *meta[:2]]
         return self._extended(path[: log.offset], log.unstable)
 
-    # ---- the disk
+    # ---- disk
 
     def rolled_back(self, member_id: int, path: Path) -> None:
         """Record that a member's disk is now a copy that holds `path`."""

@@ -1,8 +1,8 @@
-"""What clients asked and were told: the operations of one run, as the checkers want them.
+"""The clients' operations in one run, in the form that the checkers need.
 
-Stamps are drawn from one counter, at each call and each return: `a` precedes `b` in real time if
-and only if `a.returned < b.called`.  An operation without an answer (its client gave up, its
-member died) returned at `NEVER`: it may have taken effect at any time after its call, or not.
+Every call and every return takes a stamp from one counter, so `a` precedes `b` in real time if and
+only if `a.returned < b.called`. An operation without a response (its client timed out or its member
+died) returns at `NEVER`. It may have taken effect at any time after its call, or never.
 """
 
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ NEVER = 1 << 62
 
 
 class Ask(IntEnum):
-    """What is asked of one key.  EXPIRE is nobody's: a TTL that may have run out."""
+    """The kind of an operation on one key. EXPIRE stands for a TTL that may have run out."""
 
     GET = 0
     SET = 1
@@ -26,7 +26,7 @@ class Ask(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """One node as a client saw it.  Values are unique: each names the write that made it."""
+    """A node as a client saw it. Values are unique, so each identifies the write that made it."""
 
     value: bytes
     modified: int
@@ -35,11 +35,11 @@ class Seen:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What came back.
+    """A response.
 
-    `code` is 0 for success, else the API's error code.  `index` is the write's own index, for
-    reads and refusals the store index at which they were decided.  `node` is what a read
-    returned; `prev` what a write replaced (None: nothing was there, or a CREATE).
+    `code` is 0 for success, and otherwise the API's error code. `index` is the index of a write, or
+    the store index at which a read or an error was decided. `node` is what a read returned. `prev`
+    is the node that a write replaced, or None if there was none or for a CREATE.
     """
 
     code: int
@@ -50,7 +50,7 @@ class Answer:
 
 @dataclass(slots=True)
 class Operation:
-    """One operation on one key; `value` is None for those that write none."""
+    """One operation on one key. `value` is None if it writes no value."""
 
     number: int
     ask: Ask
@@ -64,7 +64,7 @@ class Operation:
 
     @property
     def is_write(self) -> bool:
-        """Whether it could change something."""
+        """Whether the operation can change the key."""
         return self.ask is not Ask.GET
 
 
@@ -77,7 +77,7 @@ class History:
         self._stamp = 0
 
     def stamp(self) -> int:
-        """Return a number above all that were returned before."""
+        """Return a number greater than all earlier stamps."""
         self._stamp += 1
         return self._stamp
 
@@ -89,14 +89,14 @@ class History:
         prev_value: bytes | None = None,
         prev_index: int = 0,
     ) -> Operation:
-        """Note a call, now."""
+        """Record the start of an operation."""
         self.count += 1
         operation = Operation(self.count, ask, key, self.stamp(), value, prev_value, prev_index)
         self.by_key.setdefault(key, []).append(operation)
         return operation
 
     def answer(self, operation: Operation, answer: Answer) -> None:
-        """Note the answer to `operation`, now."""
+        """Record the response to `operation`."""
         assert operation.answer is None
         operation.returned = self.stamp()
         operation.answer = answer

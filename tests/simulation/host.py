@@ -1,4 +1,4 @@
-"""What a simulated member needs of the world around it, and the future that it answers through."""
+"""The interface between a simulated member and its world, and the future for its results."""
 
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
@@ -12,12 +12,12 @@ from tests.simulation.scheduler import Scheduler
 if TYPE_CHECKING:
     from tests.simulation.member import SimulatedMember
 
-Outcome = Event | EtcdError | None  # None: unknown, the member gave up or ended
+Outcome = Event | EtcdError | None  # None if the outcome is unknown: the member timed out or ended
 R = TypeVar("R")
 
 
 class Promise(Generic[R]):
-    """Who waits for a result `R` of a machine; what it gets goes to a function at once."""
+    """A future that passes a state machine's result `R` to a callback at once."""
 
     __slots__ = ("_is_done", "_on_done")
 
@@ -26,64 +26,64 @@ class Promise(Generic[R]):
         self._is_done = False
 
     def done(self) -> bool:
-        """See replica.apply.Outcome."""
+        """Return whether the result has been delivered."""
         return self._is_done
 
     def set_result(self, result: R) -> None:
-        """See replica.apply.Outcome."""
+        """Deliver a result."""
         self._is_done = True
         self._on_done(result)
 
     def set_exception(self, error: EtcdError) -> None:
-        """See replica.apply.Outcome."""
+        """Deliver an error."""
         self._is_done = True
         self._on_done(None if error.code >= 300 else error)
 
 
 class Host(Protocol):
-    """What a member needs of the world around it, and whom it shows what it does."""
+    """The services that a member needs from the world, and the hooks that report its actions."""
 
     scheduler: Scheduler
     profile: Profile
 
     def send(self, member: "SimulatedMember", messages: Sequence[Message]) -> None:
-        """Take messages to the network."""
+        """Pass messages to the network."""
 
     def send_service_message(self, member: "SimulatedMember", to: int, note: bytes) -> bool:
-        """Take a note to the services of another member; it may be lost."""
+        """Send a message to another member's services. It may be lost."""
 
     def send_snapshot(self, member: "SimulatedMember", request: SnapshotRequest) -> None:
-        """Begin to stream the newest snapshot; `SnapshotReport` follows."""
+        """Start streaming the newest snapshot. A `SnapshotReport` follows."""
 
     def stepped(self, member: "SimulatedMember") -> None:
-        """Look at the member: its core has just been stepped."""
+        """Check a member whose core has just been stepped."""
 
     def soft_state_changed(self, member: "SimulatedMember", soft_state: SoftState) -> None:
-        """Note another role or leader."""
+        """Record a change of role or leader."""
 
     def writing(self, member: "SimulatedMember", delay: int) -> None:
-        """Note that a write began, which will be done after `delay`."""
+        """Record the start of a write that will finish after `delay`."""
 
     def persisted(self, member: "SimulatedMember", entries: Sequence[Entry]) -> None:
-        """Note what has just become durable and visible."""
+        """Record what has just become durable and visible."""
 
     def applied(self, member: "SimulatedMember", entries: Sequence[Entry]) -> None:
-        """Note what has just been applied, before the core is told."""
+        """Record the entries that were just applied, before the core is notified."""
 
     def conf_applied(self, member: "SimulatedMember", index: int) -> None:
-        """Note that the core goes by the configuration after the change at `index`."""
+        """Record that the core uses the configuration after the change at `index`."""
 
     def installed(self, member: "SimulatedMember") -> None:
-        """Note that a snapshot took the place of log and tree."""
+        """Record that a snapshot has replaced the log and the tree."""
 
     def levels_said(self, member: "SimulatedMember") -> list[int]:
-        """Return the level that each member knows, as `cluster.apply.level_upgrade` wants it."""
+        """Return the feature level that each member supports, for `cluster.apply.level_upgrade`."""
 
     def count(self, what: str) -> None:
-        """Count something for the report."""
+        """Count an event for the report."""
 
     def snapshot_given_up(self) -> None:
-        """Note that a received snapshot made one of the member's own void."""
+        """Record that a received snapshot invalidated one that the member was taking."""
 
     def failed(self, member: "SimulatedMember", error: FatalError) -> None:
-        """Note that the member ends because it can't go on."""
+        """Record that the member exits because of a fatal error."""

@@ -1,8 +1,8 @@
-"""Invariants: what must be true at each step, whatever happens.
+"""The Raft invariants that must hold after every step, under any fault.
 
-The watch sees every member's core and disk from outside; what is applied is `agreement`'s part.
-Each check costs little, because it looks only at what has just changed; by induction over the
-steps that is all.
+`Watch` inspects each member's core and disk from outside, and `agreement` checks what is applied.
+Each check is cheap because it covers only what has just changed, which is enough by induction.
+
 Source: Raft (extended), Figure 3, and DESIGN sections 2 to 4.
 """
 
@@ -37,20 +37,20 @@ CONF_DURABLE = "a change in effect is in effect after a restart"
 NO_WITHDRAWAL = "no member withdraws unless a disk was rolled back"
 CATCHING_UP = "the log goes on after a snapshot"
 
-#: Snapshots that a member may get without one entry in between: cut off after one for long enough,
-#: again and again, it has no claim on what followed.
+#: How many snapshots a member may receive with no entry in between. If it is isolated for long
+#: enough after each one, the leader stops retaining the entries that follow.
 SNAPSHOTS_IN_A_ROW_MAX = 8
 
 
 class Watch:
-    """Holds members to the invariants.  `members` gives all that are alive."""
+    """Checks the members against the invariants. `members` returns those that are running."""
 
     def __init__(
         self, members: Callable[[], Iterable[SimulatedMember]], agreement: Agreement
     ) -> None:
         self.truth = agreement.truth
         self._agreement = agreement
-        self.lost_ids: set[int] = set()  # members whose disk is gone for good
+        self.lost_ids: set[int] = set()  # members whose disk is permanently lost
         self.dead_logs: dict[int, dict[int, int]] = {}  # of members that are down: index -> term
         self._members = members
         self._entries: dict[tuple[int, int], tuple[int, bytes]] = {}  # (index, term): log matching
@@ -60,10 +60,10 @@ class Watch:
         self._durable: dict[int, tuple[int, int, int]] = {}  # member -> term, vote, commit
         self._in_a_row: dict[int, int] = {}  # member -> snapshots since its last entry
 
-    # ---- what members promise
+    # ---- messages
 
     def sending(self, member: SimulatedMember, messages: Sequence[Message]) -> None:
-        """Check that what `messages` promise is on the member's disk."""
+        """Check that everything that `messages` promise is on the member's disk."""
         for message in messages:
             kind = message.kind
             if kind is MessageKind.APPEND_RESPONSE:
@@ -76,10 +76,11 @@ class Watch:
 
     @staticmethod
     def _is_unfounded(member: SimulatedMember, message: Message) -> bool:
-        """Whether an acknowledgement is of more than is on disk.
+        """Return whether an acknowledgement covers more than is on disk.
 
-        What was replaced in the same batch, by a later term's leader, is as good as replaced a
-        moment after: nobody can tell, since the later term is on disk before the word leaves.
+        Entries that a later term's leader replaced in the same batch count as replaced just
+        afterwards. No peer can see the difference, since the later term is on disk before the
+        message is sent.
         """
         hard_state, _ = member.storage.initial_state()
         return message.term >= hard_state.term and message.index > member.storage.last_index()
@@ -87,13 +88,13 @@ class Watch:
     def _check_vote(self, member: SimulatedMember, candidate: int, message: Message) -> None:
         kind = message.kind
         hard_state, _ = member.storage.initial_state()
-        # A durable later term keeps the promise as well: in an earlier one it votes no more.
+        # A durable later term also keeps the promise: the member cannot vote in an earlier one.
         if hard_state.term <= message.term and hard_state[:2] != (message.term, candidate):
             raise Violation(PERSIST_FIRST, f"{member.id} sent {message} with {hard_state} on disk")
-        # Its log may have been replaced in the same batch, by whom it then follows: a candidate
-        # no more, it can't win with the log that it asked for votes with.
-        is_asking = kind is MessageKind.VOTE and member.core.state.role is Role.CANDIDATE
-        if is_asking and message.index > member.storage.last_index():
+        # A new leader may have replaced its log in the same batch. It is then a follower, and
+        # cannot win with the log that it requested votes for.
+        is_request = kind is MessageKind.VOTE and member.core.state.role is Role.CANDIDATE
+        if is_request and message.index > member.storage.last_index():
             raise Violation(PERSIST_FIRST, f"{member.id} sent {message}: its log is not on disk")
         voted = self._votes.setdefault((member.id, message.term), candidate)
         if voted != candidate:
@@ -101,7 +102,7 @@ class Watch:
                 ONE_VOTE, f"{member.id} voted for {voted} and {candidate} in {message.term}"
             )
 
-    # ---- what members hold
+    # ---- logs and hard state
 
     def persisted(self, member: SimulatedMember, entries: Sequence[Entry]) -> None:
         """Check what has just become durable."""
@@ -131,12 +132,12 @@ class Watch:
         self._match(member, entries)
 
     def _match(self, member: SimulatedMember, entries: Sequence[Entry]) -> None:
-        """An entry's index and term name its data, and its predecessor: so whole logs match."""
+        """Check log matching: an index and a term determine an entry's data and its predecessor."""
         first = entries[0]
         try:
             before = member.storage.term(first.index - 1)
         except LookupError:
-            before = -1  # compacted since
+            before = -1  # it has been compacted
         known = self._entries
         committed = self.truth.committed
         for entry in entries:
@@ -147,7 +148,7 @@ class Watch:
                 known[place] = content
             elif other != content and before >= 0:
                 raise Violation(LOG_MATCHING, f"{member.id} has {entry}, others have {other}")
-            # Who leads a later term than that of the commit has the committed entry.
+            # The leader of any term after the commit must have the committed entry.
             if entry.index <= committed and entry.term > self.truth.committed_in[entry.index]:
                 raise Violation(
                     COMPLETENESS,
@@ -157,7 +158,7 @@ class Watch:
             before = entry.term
 
     def began(self, member: SimulatedMember) -> None:
-        """Check that a restarted member has all that it had made durable."""
+        """Check that a restarted member has everything that it had made durable."""
         hard_state, _ = member.storage.initial_state()
         before = self._durable.get(member.id)
         if before is not None:
@@ -185,7 +186,7 @@ class Watch:
             raise Violation(MONOTONIC, f"{member.id} came back with another entry {last}")
 
     def ended(self, member: SimulatedMember) -> None:
-        """Remember what a member had on disk when it ended, and was not about to replace."""
+        """Record the entries that a member had on disk at its end and was not about to replace."""
         storage = member.storage
         first, last = storage.first_index(), storage.last_index()
         if isinstance(member.writing, Install):
@@ -198,7 +199,7 @@ class Watch:
         self._led.pop(member.id, None)
 
     def installed(self, member: SimulatedMember) -> None:
-        """Check a snapshot that took the place of log and tree."""
+        """Check a snapshot that has replaced the log and the tree."""
         _, meta = member.storage.initial_state()
         self._durable[member.id] = member.storage.initial_state()[0]
         self._check_counted(member)
@@ -209,9 +210,10 @@ class Watch:
             raise Violation(CATCHING_UP, f"{member.id} got {count} snapshots and no entry between")
 
     def conf_applied(self, member: SimulatedMember, index: int) -> None:
-        """Check that a member knows on disk that the change at `index` is committed.
+        """Check that a member's durable commit index covers the change at `index`.
 
-        The operator and the removed act on what is in effect: it must not be forgotten.
+        The operator and removed members act on a change once it is in effect, so it must survive a
+        restart.
         """
         hard_state, meta = member.storage.initial_state()
         if max(hard_state.commit, meta.index) < index:
@@ -222,7 +224,7 @@ class Watch:
         if withdrawal is not None:
             raise Violation(NO_WITHDRAWAL, f"{member.id}: {withdrawal.evidence}")
 
-    # ---- who leads
+    # ---- leaders
 
     def leads(self, member: SimulatedMember) -> None:
         """Check a member that has just become leader."""
@@ -247,7 +249,7 @@ class Watch:
             )
 
     def stepped(self, member: SimulatedMember) -> None:
-        """Look at a core that has just been stepped."""
+        """Check a core that has just been stepped."""
         state = member.core.state
         log = state.log
         is_leader = state.role is Role.LEADER
@@ -264,7 +266,7 @@ class Watch:
         self._check_matches(member)
 
     def _check_matches(self, member: SimulatedMember) -> None:
-        """Check what a leader counts towards its commits."""
+        """Check the match indexes that a leader counts towards its commits."""
         seen = member.seen_matches
         for member_id, progress in member.core.state.progress.items():
             match = progress.match
@@ -293,7 +295,7 @@ class Watch:
                     )
 
     def _last_durable(self, member_id: int, term: int) -> int | None:
-        """Return the last index on a member's disk, None if it is down or past `term`."""
+        """Return the last index on a member's disk, or None if it is down or past `term`."""
         for member in self._members():
             if member.id == member_id:
                 hard_state, _ = member.storage.initial_state()
@@ -301,7 +303,7 @@ class Watch:
         return None
 
     def _committed(self, member: SimulatedMember, commit: int) -> None:
-        """Take note of what `member` knows to be committed."""
+        """Record the entries that `member` knows to be committed."""
         log = member.core.state.log
         terms = self.truth.terms
         low = member.seen_commit + 1
@@ -332,7 +334,7 @@ class Watch:
         """Check that a majority has a newly committed entry on disk."""
         conf = member.core.state.conf
         if not conf.voters:
-            return  # the founders' entries, which are committed by being the first
+            return  # the bootstrap entries, which are committed from the start
         holders = set(self.lost_ids)
         for other in self._members():
             if _holds(other.storage, index, term):
@@ -350,7 +352,7 @@ class Watch:
 
 
 def _holds(storage: Storage, index: int, term: int) -> bool:
-    """Whether the entry is durable there, as an entry or in a snapshot."""
+    """Return whether the entry is durable in a storage, in the log or in a snapshot."""
     if storage.first_index() - 1 > index:
         return True
     return storage.last_index() >= index and storage.term(index) == term

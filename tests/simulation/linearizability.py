@@ -1,15 +1,13 @@
-"""Is a history of one key linearizable?  And do the indexes of all keys agree with real time?
+"""Checks that each key's history is linearizable, and that all indexes agree with real time.
 
-Two ways, one result.  `search` is the algorithm of Wing and Gong with Lowe's memory of visited
-configurations: it looks for any order that respects real time and in which every answer is what
-the sequential model gives.  `find_witness` first tries the one order that the answers' own
-indexes suggest; if that order respects real time and the model, it is a linearization, and its
-existence is the proof.  Only its failure means nothing, so then `search` decides.
+There are two methods. `search` is the algorithm of Wing and Gong with Lowe's cache of visited
+configurations. It looks for any order that respects real time and in which every response matches
+the sequential model. `find_witness` runs first, and tries only the order that the indexes in the
+responses suggest. If that order is valid, it is a linearization. Otherwise `search` decides.
 
-The model is etcd's keys API on one key.  The index is part of the answers, so it is part of the
-model: it grows with each write, and no answer may show one that is older than what came before.
-Hence the order of all that shows an index is forced, and what remains to be searched is where
-the operations without an answer took effect, if they did.
+The model is etcd's v2 keys API on one key. It includes the index, which grows with each write and
+never goes back in a later response. That fixes the order of all operations with a known index, so
+the search only has to find whether and where the operations without a response took effect.
 """
 
 from collections.abc import Sequence
@@ -22,20 +20,20 @@ from tests.simulation.violation import Violation
 LINEARIZABILITY = "linearizability"
 INDEXES = "indexes follow real time"
 
-#: Configurations that one search may visit before it gives up undecided.
+#: The number of configurations that a search may visit before it gives up undecided.
 VISITS_MAX = 200_000
 
-#: Unanswered operations that may take effect one after the other with nothing seen between.  To
-#: get from any state to any that an answer can tell apart takes three at most: a write with a
-#: TTL that nobody saw, its expiry, another write.
+#: How many operations without a response may take effect in a row. Three are enough to get from any
+#: state to any other that a response can distinguish: an unobserved write with a TTL, its expiry,
+#: and another write.
 CHAIN_MAX = 4
 
 
 class State(NamedTuple):
-    """One key.  `node` None: absent.  `floor`: the highest index that any answer so far shows.
+    """The state of one key. `node` is None if the key is absent.
 
-    A node written by an operation without an answer has the indexes that others saw of it, 0
-    where nobody did.
+    `floor` is the highest index in any response so far. A node written by an operation without a
+    response has the indexes that other operations observed, or 0 if none did.
     """
 
     node: Seen | None
@@ -44,18 +42,18 @@ class State(NamedTuple):
 
 ABSENT = State(None, 0)
 
-# Indexes by value, as anybody saw them: (modified, created).
+# The observed (modified, created) indexes of each value.
 Known = dict[bytes, tuple[int, int]]
 
 
 class Undecided(Exception):
-    """The search gave up: too much is concurrent."""
+    """The search gave up because too many operations are concurrent."""
 
 
 def learn(operations: Sequence[Operation]) -> Known:
-    """Return what all answers say of each value's indexes.
+    """Return the indexes of each value, collected from all responses.
 
-    Raises: Violation when two of them say different things: one write has one index.
+    Raises: Violation if two responses give different indexes for one write.
     """
     known: Known = {}
     for operation in operations:
@@ -75,12 +73,12 @@ def learn(operations: Sequence[Operation]) -> Known:
 
 
 def step(state: State, operation: Operation, known: Known) -> State | None:
-    """Return the state after `operation`, None if its answer is not what the model gives."""
+    """Return the state after `operation`, or None if its response contradicts the model."""
     answer = operation.answer
     if answer is None:
         return _step_unknown(state, operation, known)
     node = state.node
-    if answer.index < state.floor or answer.code != _refusal(node, operation):
+    if answer.index < state.floor or answer.code != _error_code(node, operation):
         return None
     if answer.code:
         return State(node, answer.index)
@@ -93,11 +91,11 @@ def step(state: State, operation: Operation, known: Known) -> State | None:
 
 
 def _step_unknown(state: State, operation: Operation, known: Known) -> State | None:
-    """An operation without an answer takes effect, if it would; a refusal leaves no trace.
+    """Apply an operation that has no response. If the model rejects it, nothing changes.
 
-    Where nobody saw its index, nothing is asked of it: only of what others were answered.
+    Its index is checked only if another operation observed it.
     """
-    if operation.ask is Ask.GET or _refusal(state.node, operation):
+    if operation.ask is Ask.GET or _error_code(state.node, operation):
         return None
     index = 0
     if operation.value is not None and operation.value in known:
@@ -108,7 +106,7 @@ def _step_unknown(state: State, operation: Operation, known: Known) -> State | N
 
 
 def _checked(state: State, known: Known) -> State | None:
-    """Return `state`, None if somebody saw its node with other indexes."""
+    """Return `state`, or None if its node was observed with other indexes."""
     node = state.node
     if node is not None and node.value in known:
         modified, created = known[node.value]
@@ -117,8 +115,8 @@ def _checked(state: State, known: Known) -> State | None:
     return state
 
 
-def _refusal(node: Seen | None, operation: Operation) -> int:
-    """Return the code with which the model refuses, 0 if it does not."""
+def _error_code(node: Seen | None, operation: Operation) -> int:
+    """Return the model's error code for an operation, or 0 if it succeeds."""
     ask = operation.ask
     if ask is Ask.SET:
         return 0
@@ -145,7 +143,7 @@ def _written(node: Seen | None, operation: Operation, index: int) -> Seen | None
 
 
 def _is_same(seen: Seen | None, node: Seen | None) -> bool:
-    """Whether what was seen is the model's node; an index of 0 in the model is one unknown."""
+    """Return whether an observed node is the model's. An index of 0 in the model is unknown."""
     if seen is None or node is None:
         return seen is node
     return (
@@ -156,7 +154,7 @@ def _is_same(seen: Seen | None, node: Seen | None) -> bool:
 
 
 def index_of(operation: Operation, known: Known) -> int | None:
-    """Return the index that shows where `operation` took place, None if nothing does."""
+    """Return the index at which `operation` took effect, or None if it is unknown."""
     if operation.answer is not None:
         return operation.answer.index
     if operation.value is not None and operation.value in known:
@@ -167,10 +165,10 @@ def index_of(operation: Operation, known: Known) -> int | None:
 def _split(
     operations: Sequence[Operation], known: Known
 ) -> tuple[list[Operation], list[Operation]]:
-    """Return those that certainly took place, in the order of their indexes, and the others.
+    """Return the operations that certainly took effect, in index order, and the others.
 
-    No other order of the former can be right: a write needs an index above all before it, what
-    only looks must not show one below.  Those that looked at the same index commute.
+    No other order is possible: a write needs an index above all earlier ones, and a read must not
+    return a lower one. Reads at the same index commute.
     """
     placed: list[tuple[int, bool, int, Operation]] = []
     others: list[Operation] = []
@@ -187,7 +185,7 @@ def _split(
 
 
 def _respects_time(order: Sequence[Operation]) -> bool:
-    """Whether nothing in `order` had returned before something that precedes it was called."""
+    """Return whether no operation in `order` returned before an earlier one was called."""
     latest_call = 0
     for operation in order:
         if operation.returned < latest_call:
@@ -197,9 +195,9 @@ def _respects_time(order: Sequence[Operation]) -> bool:
 
 
 def find_witness(operations: Sequence[Operation], known: Known) -> list[Operation] | None:
-    """Return the order of the indexes if it is a linearization, else None: that proves nothing.
+    """Return the index order if it is a linearization. None proves nothing.
 
-    Operations of which nobody saw anything are taken for such that never took place.
+    Operations whose effects were never observed are assumed not to have happened.
     """
     order, _ = _split(operations, known)
     if not _respects_time(order):
@@ -214,17 +212,19 @@ def find_witness(operations: Sequence[Operation], known: Known) -> list[Operatio
 
 
 def search(operations: Sequence[Operation], known: Known) -> bool:
-    """Tell whether any order linearizes `operations`.
+    """Return whether any order linearizes `operations`.
 
-    Depth first over configurations (how many of the certain ones, which of the others, state).
-    The others, of which nobody saw an index or a value, are tried only where a certain one does
-    not fit: whatever else they could precede fits after them as well, so they can wait.
+    This is a depth-first search over configurations: the number of certain operations placed, the
+    set of uncertain ones used, and the state. An uncertain operation, whose index and value were
+    never observed, is tried only where the next certain one does not fit. It can always wait until
+    then.
+
     Raises: Undecided after `VISITS_MAX` configurations.
     """
     order, others = _split(operations, known)
     if not _respects_time(order):
         return False
-    earliest = _earliest_places(order, others)
+    earliest = _earliest_positions(order, others)
     seen: set[tuple[int, int, State]] = set()
     work: list[tuple[int, int, int, State]] = [(0, 0, 0, ABSENT)]
     while work:
@@ -255,10 +255,10 @@ def search(operations: Sequence[Operation], known: Known) -> bool:
     return False
 
 
-def _earliest_places(order: Sequence[Operation], others: Sequence[Operation]) -> list[int]:
-    """Return for each of `others` the first position of `order` that it may stand before.
+def _earliest_positions(order: Sequence[Operation], others: Sequence[Operation]) -> list[int]:
+    """Return, for each of `others`, the first position in `order` at which it can be inserted.
 
-    Not before one that had returned when it was called.
+    It must follow every operation that had returned when it was called.
     """
     places: list[int] = []
     for other in others:
@@ -273,7 +273,7 @@ def _earliest_places(order: Sequence[Operation], others: Sequence[Operation]) ->
 def check_key(key: bytes, operations: Sequence[Operation]) -> None:
     """Check the operations of one key.
 
-    Raises: Violation if no order explains them, Undecided if that can't be found out.
+    Raises: Violation if no order explains them, or Undecided if the search gives up.
     """
     known = learn(operations)
     if find_witness(operations, known) is not None:
@@ -285,10 +285,11 @@ def check_key(key: bytes, operations: Sequence[Operation]) -> None:
 
 
 def check_indexes(operations: Sequence[Operation]) -> None:
-    """Check the indexes of all keys together, against each other and against real time.
+    """Check the indexes of all keys against each other and against real time.
 
-    No two writes share an index, and who was called after an answer had shown index i is
-    answered with i at least, a write with more.
+    No two writes share an index. An operation called after a response with index i gets at least i,
+    and a write gets more.
+
     Raises: Violation.
     """
     moments: list[tuple[int, bool, Operation, Answer]] = []

@@ -30,7 +30,7 @@ _WEIGHTS = {
 
 
 def lost_disks(seed: int) -> Plan:
-    """Return a plan with wipes and damaged files amid other faults and membership changes."""
+    """Return a plan that mixes wipes and damaged files with other faults and membership changes."""
     random = Random(f"{seed}/lost disks")
     _, profile, actions = draw_plan(seed + SEED_OFFSET, ACTION_COUNT)
     profile = replace(profile, snapshot_count=random.choice((3, 10, 40)))
@@ -53,7 +53,7 @@ def lost_disks(seed: int) -> Plan:
 
 
 def _with_damaged_engine(seed: int, random: Random) -> Plan:
-    """Return a plan whose members have many version files, and lose no disk but through damage."""
+    """Return a plan whose members have many version files, and lose disks only through damage."""
     _, profile, actions = busy_engine(random.randrange(1 << 16))
     changed = [
         one._replace(act=Act.DAMAGE_FILE) if one.act is Act.DAMAGE_SNAPSHOT else one
@@ -63,7 +63,7 @@ def _with_damaged_engine(seed: int, random: Random) -> Plan:
 
 
 def lose_disks(world: World, action: Action) -> None:
-    """LOSE_DISKS: usually one, but up to all of them."""
+    """Handle LOSE_DISKS: wipe usually one disk, but up to all of them."""
     settled = [machine for machine in world.machines if machine.member_id]
     count = 1 + (action.c % 4 == 0) * (action.c // 4 % len(settled))
     for machine in Random(action.a).sample(settled, count):

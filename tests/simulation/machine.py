@@ -1,4 +1,4 @@
-"""Machine: a place where a member can live, its disk, and how it will die."""
+"""A simulated machine: its disk, the member that runs on it, and its pending crash."""
 
 from random import Random
 from typing import NamedTuple
@@ -11,14 +11,14 @@ from tests.store.simulated_files import SimulatedFiles
 
 
 class Doom(NamedTuple):
-    """How a machine will die, in the midst of a write, and for how long."""
+    """A crash that will happen during the next write, and the downtime that follows."""
 
     is_power_lost: bool
     duration: int
 
 
 class Machine:
-    """A slot: a disk, and the member on it.  `member_id` 0: nobody lives here."""
+    """A disk and the member that uses it. `member_id` is 0 while the machine is unused."""
 
     def __init__(self, slot: int, random: Random, files: SimulatedFiles) -> None:
         self.slot = slot
@@ -29,15 +29,15 @@ class Machine:
         self.applicant: Applicant | None = None  # runs instead, until its store is admitted
         self.initial_members: tuple[Member, ...] = ()
         self.boot = 0
-        self.knows = LATEST  # the level of the release that is started here
+        self.knows = LATEST  # the feature level of the release that is started here
         self.down_until = 0
-        self.doom: Doom | None = None  # the crash that its next write meets
+        self.doom: Doom | None = None  # the crash that interrupts its next write
         self.tick = 0  # virtual nanoseconds
         self.ticks = 0
         self.clock_skew = 0
         self.damaged_snapshot = ""  # the name of the one that a restart may skip
         self.is_damaged = False  # any of its files may be corrupt or missing
-        self.has_refused = False  # the disk failed a sync: the member has to stop
+        self.has_refused = False  # an fsync has failed, so the member has to stop
 
     @property
     def is_down(self) -> bool:
@@ -46,5 +46,5 @@ class Machine:
 
     @property
     def is_disk_faulty(self) -> bool:
-        """Whether a member may stop for its disk's sake."""
+        """Whether a disk fault would explain that the member stops."""
         return self.has_refused or self.files.free_bytes is not None

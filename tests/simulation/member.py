@@ -1,10 +1,10 @@
-"""SimulatedMember: one boot of one member.  Core, pump, store, apply and engine are the real ones.
+"""One boot of a simulated member, with the real core, pump, store, applier and engine.
 
-What is stood in for is what knows asyncio, threads and sockets: here the driver's loop is
-events of the scheduler, under the same rules (consensus/driver.py): what arrives while a frame is
-being written is the next batch; an action is begun when the one before it is done; a write or an
-fsync takes virtual time, and its effect on the disk happens at its end, or at a crash in part.
-`snapshots` takes its snapshots, between batches.
+Only the parts that use asyncio, threads and sockets are replaced. The driver's loop becomes
+scheduler events that follow the rules of `consensus/driver.py`. Input that arrives during a write
+forms the next batch, and each action starts when the previous one has finished. A write or an fsync
+takes virtual time, and reaches the disk when it finishes, or in part at a crash. `snapshots` takes
+the member's snapshots between batches.
 """
 
 from collections.abc import Callable, Generator, Sequence
@@ -73,23 +73,23 @@ from tests.store.simulated_files import SimulatedCrash
 
 LEFT_BEHIND = "the level is raised only when every member can go by it"
 
-CLIENT_PATIENCE = 2 * SECOND  # virtual; several elections
-EPOCH_NS = 1_700_000_000 * SECOND  # what the simulated clocks show at the start
-PENDING_MAX = 1 << 16  # proposals: as many as any run has
+CLIENT_PATIENCE = 2 * SECOND  # virtual time; several election timeouts
+EPOCH_NS = 1_700_000_000 * SECOND  # the simulated wall clock at the start
+PENDING_MAX = 1 << 16  # more proposals than any run has
 SYNC_TICKS = 25  # half a second of the profile's ticks
-RAISE_TICKS = 10  # between two looks whether the level can be raised
+RAISE_TICKS = 10  # between two checks whether the feature level can be raised
 ENGINE_TICKS = 3  # between two checks for the storage engine's background work
 PUBLISH_TICKS = 20  # between two attempts to publish its attributes
 END_TICKS = 25  # between two records of the end of the log
-SYNC_LIMIT = 2  # small, so that what expires at once takes several entries
-DIGEST_PERIOD = 16  # applied entries between two looks at the whole tree
-APPLY_SLICE = 1 * MS  # how long a machine keeps the loop before it says that it is unfinished
-READ_FAILURES = 0.1  # of all reads of the log
-READ_DELAYS = 10  # times as long as an fsync one takes
+SYNC_LIMIT = 2  # small, so that simultaneous expirations take several entries
+DIGEST_PERIOD = 16  # applied entries between two comparisons of the whole tree
+APPLY_SLICE = 1 * MS  # how long a state machine may run before it yields
+READ_FAILURES = 0.1  # the share of the log's reads that fail
+READ_DELAYS = 10  # how many times longer than an fsync a read of the log takes
 
 
 class SimulatedMember:
-    """A member from its start to its end; a restart is another object on the same disk."""
+    """A member from its start to its end. A restart creates a new object on the same disk."""
 
     def __init__(
         self,
@@ -103,14 +103,16 @@ class SimulatedMember:
     ) -> None:
         """Run on a store that has been admitted."""
         self.id = member_id = start.member_id
-        self.start_state = start._replace(states={}, held_files=[])  # or they would be kept
+        # So that the tree does not retain them.
+        self.start_state = start._replace(states={}, held_files=[])
         self.bindings = start.bindings
-        self.connected: set[SimulatedMember] = set()  # with which a handshake has succeeded
+        # The peers with which a handshake has succeeded.
+        self.connected: set[SimulatedMember] = set()
         self.is_dead = False
         self.paused_until = 0
         self.disk_slowness = 1
-        self.sessions: dict[int, Session] = {}  # connected here
-        self.knows = knows  # the level of its release
+        self.sessions: dict[int, Session] = {}  # the watch sessions that are connected here
+        self.knows = knows  # the feature level of its release
         self._host = host
         self._random = random
         self._clock_skew = clock_skew
@@ -150,7 +152,7 @@ class SimulatedMember:
         self._actions: Sequence[Action] = ()
         self._position = 0
         self._is_scheduled = False
-        self._is_running = False  # in the midst of a batch: what comes in waits
+        self._is_running = False  # a batch is running, so new input waits
         self._ticks = 0
         self._reads: dict[int, Callable[[int], None]] = {}
         self._last_token = 0
@@ -176,7 +178,7 @@ class SimulatedMember:
         self.engine.attach(state.engine_runner)
 
     def _init_seen(self) -> None:
-        """Begin with what the invariants have looked at."""
+        """Initialize the positions up to which the invariants have been checked."""
         self.seen_commit = 0
         self.seen_event = self.tree.index
         self.seen_revision = self.keys.store.revision
@@ -195,10 +197,10 @@ class SimulatedMember:
         self._reports: list[SnapshotReport] = []
         self._recalled: list[EntriesRead] = []
         self._has_input = False
-        self._has_rare = False  # anything but messages and ticks
+        self._has_rare = False  # input other than messages and ticks
 
     def _prepare(self, level: int) -> bool:
-        """Take a turn or more, as a thread would."""
+        """Finish after one or more loop iterations, as a thread would."""
         if level > self.knows:
             raise Violation(LEFT_BEHIND, f"{self.id} knows {self.knows} and is to go by {level}")
         if self._random.random() < 0.5:
@@ -211,37 +213,36 @@ class SimulatedMember:
     def _apply_conf_change(self, change: ConfChange) -> bool:
         return apply_change(self.tree, change, CLUSTER_ID) is None
 
-    # ---- what can be seen of it
+    # ---- state
 
     @property
     def is_leader(self) -> bool:
-        """Whether it leads."""
         return self.core.state.role is Role.LEADER
 
     @property
     def now_ns(self) -> int:
-        """Its wall clock."""
+        """The member's wall clock."""
         return EPOCH_NS + self._host.scheduler.now + self._clock_skew
 
     @property
     def applied(self) -> int:
-        """The last index that is applied."""
+        """The last applied index."""
         return self.applier.applied
 
-    # ---- what comes in
+    # ---- input
 
     def receive(self, message: Message) -> None:
-        """Take a message of a peer."""
+        """Queue a message from a peer."""
         self._messages.append(message)
         self._wake(is_rare=False)
 
     def report_snapshot(self, to: int, is_ok: bool) -> None:
-        """Hear how the sending of a snapshot ended."""
+        """Report the outcome of a snapshot transfer."""
         self._reports.append(SnapshotReport(to, is_ok))
         self._wake()
 
     def report_unreachable(self, member_id: int) -> None:
-        """Hear that messages to a member may have been lost."""
+        """Report that messages to a member may have been lost."""
         self._unreachable.append(member_id)
         self._wake()
 
@@ -256,11 +257,11 @@ class SimulatedMember:
         self._propose(ledger.NUMBER, note, ledger.encode(note), Promise(on_done))
 
     def send_service_message(self, to: int, note: bytes) -> bool:
-        """Say something to the services of another member; tell whether it is on its way."""
+        """Send a message to another member's services, and return whether it was sent."""
         return self._host.send_service_message(self, to, note)
 
     def propose_for_keys(self, command: KeysCommand, waiter: Waiter) -> None:
-        """Replicate a command for v3's keys."""
+        """Replicate a command for the v3 store."""
         self._propose(KEYS, command, command.encode(), waiter)
 
     def _propose(self, machine: int, command: Any, data: bytes, promise: Waiter) -> None:
@@ -270,7 +271,7 @@ class SimulatedMember:
         self._wake()
 
     def propose_without_result(self, command: Command) -> None:
-        """Replicate a command that nobody waits for."""
+        """Replicate a command that no client waits for."""
         self._proposals.append(self.applier.wrap(TREE, encode(command)))
         self._wake()
 
@@ -280,9 +281,10 @@ class SimulatedMember:
         self._wake()
 
     def read(self, on_ready: Callable[[int], None]) -> None:
-        """Call `on_ready` with the applied index when a read here is current."""
+        """Call `on_ready` with the applied index once a linearizable read can be served."""
         self._last_token += 1
-        # As the driver does, even amid a write; every other one as if the disk stood still.
+        # Like the driver, serve it even during a write. Every second read acts as if the disk were
+        # stalled.
         if self._last_token % 2 and Status(self.core).is_current:
             on_ready(self.applied)
             return
@@ -291,12 +293,12 @@ class SimulatedMember:
         self._wake()
 
     def transfer(self, to: int) -> None:
-        """Have `to` lead."""
+        """Transfer the leadership to `to`."""
         self._transfer_to = to
         self._wake()
 
     def tick(self) -> None:
-        """Let its clock tick once."""
+        """Advance the member's clock by one tick."""
         self._ticks += 1
         self.applier.expire(self._host.scheduler.now / SECOND, lambda _: b"timed out")
         if self._ticks % SYNC_TICKS == 0 and self.is_leader and self.tree.has_expiring:
@@ -326,7 +328,7 @@ class SimulatedMember:
         self._wake(is_rare=False)
 
     def start(self) -> None:
-        """Begin: announce itself, and run a first batch."""
+        """Publish the member's attributes, and run the first batch."""
         urls = (f"http://{self.id:x}",)
         name, store_id = f"m{self.id:x}", self.bindings.store_id
         self.propose_without_result(members.publish(self.id, name, urls, self.now_ns, store_id))
@@ -335,10 +337,10 @@ class SimulatedMember:
         """Do nothing before `until`."""
         self.paused_until = max(self.paused_until, until)
 
-    # ---- its end
+    # ---- stopping
 
     def end(self) -> None:
-        """Die: nothing of it happens any more."""
+        """Stop the member, so that none of its scheduled events runs."""
         self.is_dead = True
         for session in list(self.sessions.values()):
             session.disconnect()
@@ -360,7 +362,7 @@ class SimulatedMember:
         self.sending.clear()
 
     def write_in_part(self) -> None:
-        """Do what was being written, on a disk that is armed to end the process in its midst."""
+        """Run the pending write on a disk that is set to crash during it."""
         self.engine.write_in_part()
         if self.writing is not None:
             self._write(self.writing)
@@ -411,7 +413,7 @@ class SimulatedMember:
 
     def _take_batch(self) -> Batch:
         messages, has_ticked = self._messages, self._has_ticked
-        if not self._has_rare:  # most batches are messages and a tick at most
+        if not self._has_rare:  # most batches have only messages and at most one tick
             self._messages = []
             self._has_ticked = self._has_input = False
             return Batch(messages, int(has_ticked))
@@ -467,7 +469,7 @@ class SimulatedMember:
         self._host.writing(self, delay)
 
     def _wake_later(self) -> None:
-        """Run the next batch in an event of its own: the loop does not starve its timers."""
+        """Run the next batch in a separate event, so that timers are not starved."""
         if not self._is_scheduled:
             self._is_scheduled = True
             at = self._host.scheduler.now + (APPLY_SLICE if self.pump.is_entry_in_progress else 0)
@@ -507,7 +509,7 @@ class SimulatedMember:
             try:
                 if self._random.random() >= READ_FAILURES:
                     found = job()
-            except FatalError:  # what it would have read was removed meanwhile
+            except FatalError:  # the entries were removed meanwhile
                 self._host.count("reads of the log that came too late")
             if not found:
                 self.want_snapshot()
@@ -578,7 +580,7 @@ class SimulatedMember:
     # ---- snapshots
 
     def want_snapshot(self) -> None:
-        """Take a snapshot soon, however few entries it is worth."""
+        """Take a snapshot soon, however few entries are new."""
         self.snapshotter.due_after = self.storage.snapshot_meta().index
         self._wake()
 
@@ -605,7 +607,7 @@ class SimulatedMember:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a crash now would be in the midst of a write."""
+        """Whether a crash now would interrupt a write."""
         is_saving = self.snapshotter.saving is not None
         return self.writing is not None or is_saving or bool(self.engine.tasks.pending)
 

@@ -1,8 +1,8 @@
-"""Network: who hears what, when, how often.  Every directed link has its own seeded source.
+"""The simulated network. Each directed link has its own seeded source of randomness.
 
-A link delays, loses, duplicates and reorders messages; it can be cut (nothing passes, in one
-direction only if so wished), slow, or congested for a while.  A message that is on its way when
-its link is cut is lost with it, as it is with a connection.
+A link delays, loses, duplicates and reorders messages. It can be cut, in one or both directions,
+and it can be slow or congested for a while. Cutting a link loses the messages in flight, as closing
+a connection does.
 """
 
 from dataclasses import dataclass
@@ -11,20 +11,20 @@ from random import Random
 from etcdpy.consensus.messages import Message
 from tests.simulation.scheduler import Handler, Scheduler
 
-#: How often a transport notices that it can't send, instead of just losing what it is given.
+#: The probability that the transport reports a failed send, instead of losing it silently.
 REPORT_CHANCE = 0.3
 
 
 @dataclass(frozen=True, slots=True)
 class LinkFaults:
-    """What links do to messages: chances of 0 to 1, delays in virtual nanoseconds."""
+    """The faults of a link: probabilities from 0 to 1, and delays in virtual nanoseconds."""
 
     delay_min: int
     delay_max: int
     loss: float = 0.0
     duplication: float = 0.0
-    reordering: float = 0.0  # chance to be overtaken; else a link keeps the order
-    overtaken_max: int = 0  # extra delay of those
+    reordering: float = 0.0  # the probability of being overtaken; otherwise a link keeps the order
+    overtaken_max: int = 0  # the maximum extra delay of an overtaken message
 
 
 class Link:
@@ -34,10 +34,10 @@ class Link:
 
     def __init__(self, random: Random) -> None:
         self.random = random.random
-        self.blocks = 0  # partitions in force; a message passes when there is none
-        self.slowness = 1  # factor on delays
+        self.blocks = 0  # the number of active partitions; messages pass only at 0
+        self.slowness = 1  # multiplies the delays
         self.extra_delay = 0
-        self.generation = 0  # counts cuts: what was sent in an earlier one is lost
+        self.generation = 0  # counts cuts; messages of an earlier generation are lost
         self.last_arrival = 0
 
 
@@ -69,7 +69,7 @@ class Network:
         return link
 
     def send(self, message: Message) -> None:
-        """Take `message`; it arrives later, once, several times or never."""
+        """Send `message`, which arrives later once, several times or never."""
         link = self.link(message.sender, message.to)
         faults = self._faults
         chance = link.random()
@@ -83,24 +83,25 @@ class Network:
             self._schedule(link, message)
 
     def block(self, sender: int, receiver: int) -> None:
-        """Let nothing pass until as many calls of `unblock`."""
+        """Block a link until a matching call of `unblock`."""
         link = self.link(sender, receiver)
         link.blocks += 1
         link.generation += 1
 
     def unblock(self, sender: int, receiver: int) -> None:
-        """Take back one `block`; harmless when all have been healed since."""
+        """Undo one `block`. This is harmless if the network has been healed since."""
         link = self.link(sender, receiver)
         link.blocks = max(link.blocks - 1, 0)
 
     def cut(self, sender: int, receiver: int) -> None:
-        """Lose what is on its way."""
+        """Drop the messages in flight."""
         self.link(sender, receiver).generation += 1
 
     def heal(self, faults: LinkFaults) -> None:
-        """Take back all partitions and slowness; from now on links have `faults`.
+        """Remove all partitions and slowdowns, and give all links `faults` from now on.
 
-        What is on its way is lost: words of long ago are no part of a healthy network.
+        Messages in flight are dropped, because a healthy network does not deliver very old
+        messages.
         """
         self._faults = faults
         for link in self._links.values():
@@ -111,11 +112,11 @@ class Network:
             link.last_arrival = 0
 
     def is_blocked(self, sender: int, receiver: int) -> bool:
-        """Whether nothing passes."""
+        """Return whether the link is blocked."""
         return self.link(sender, receiver).blocks > 0
 
     def draw_delay(self, sender: int, receiver: int) -> int:
-        """Return how long a connection of its own (a snapshot's) takes on this link."""
+        """Return the delay of a separate connection on this link, such as a snapshot transfer's."""
         link = self.link(sender, receiver)
         faults = self._faults
         spread = faults.delay_max - faults.delay_min

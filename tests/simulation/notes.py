@@ -1,7 +1,7 @@
-"""Notes: what clients write into the ledger, the machine that is not done with a command at once.
+"""Clients that write notes to the ledger, a state machine whose commands take several steps.
 
-It stands for a second state machine under the same log: that one waits for the other, and that both
-survive what happens to a member, is all that is looked at here.
+The ledger stands for a second state machine on the same log. The checks cover only that one state
+machine waits for the other, and that both survive a member's faults.
 """
 
 from etcdpy.base.errors import EtcdError
@@ -19,24 +19,24 @@ class Notes:
     def __init__(self, turns_max: int) -> None:
         self._turns_max = turns_max
         self._count = 0
-        self._acknowledged: dict[int, bytes] = {}  # how many there were then -> the last one
+        self._acknowledged: dict[int, bytes] = {}  # number of notes after a write -> its text
 
     def write(self, member: SimulatedMember, number: int) -> None:
-        """Have `member` write another note, if this run has any."""
+        """Write another note through `member`, if this run has a ledger."""
         if not self._turns_max or not member.level.has(V3):
             return
         self._count += 1
         text = b"%d" % self._count
 
-        def answered(outcome: int | EtcdError | None) -> None:
-            assert not isinstance(outcome, EtcdError)  # no two texts are the same
+        def on_outcome(outcome: int | EtcdError | None) -> None:
+            assert not isinstance(outcome, EtcdError)  # every text is unique
             if outcome is not None:
                 self._acknowledged[outcome] = text
 
-        member.write_service_message(Note(1 + number % self._turns_max, text), answered)
+        member.write_service_message(Note(1 + number % self._turns_max, text), on_outcome)
 
     def read(self, member: SimulatedMember) -> None:
-        """See whether a quorum read of `member` has all that is acknowledged now."""
+        """Check that a quorum read on `member` sees every note acknowledged so far."""
         if not self._turns_max:
             return
         floor = max(self._acknowledged, default=0)
@@ -48,8 +48,8 @@ class Notes:
 
         member.read(ready)
 
-    def judge(self, notes: tuple[Written, ...]) -> None:
-        """Compare what was acknowledged with what there is at the end."""
+    def check(self, notes: tuple[Written, ...]) -> None:
+        """Check that the final notes contain every acknowledged one."""
         for count, text in self._acknowledged.items():
             if len(notes) < count or notes[count - 1].text != text:
                 raise Violation(ACKNOWLEDGED, f"note {count} was {text!r}, now there are {notes}")

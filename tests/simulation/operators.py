@@ -1,8 +1,8 @@
-"""The operator: adds, promotes, removes and replaces members, has leadership moved.
+"""The simulated operator, who changes the membership and transfers the leadership.
 
-It behaves as a careful one does: it gives up a disk only while a quorum of the others remains,
-whatever of its own earlier changes may still commit, and while a disk is lost it removes only that
-member. Nothing else in a run is careful: `lost_disks` wipes any disk at any moment.
+The operator is careful. It wipes a disk only if a quorum remains without it, whichever of its
+earlier changes still commit. While a disk is lost, it removes only that disk's member. In contrast,
+`lost_disks` wipes any disk at any moment.
 """
 
 from etcdpy.cluster.membership import admission
@@ -19,10 +19,10 @@ DOWNTIME_MS_MAX = 300
 
 
 def add(world: World, action: Action) -> None:
-    """ADD_VOTER, ADD_LEARNER: start a member on a free machine and have it added."""
+    """Handle ADD_VOTER and ADD_LEARNER: start a member on a free machine, and add it."""
     conf = world.agreement.truth.conf
-    asked = world.member_at(action.a)
-    if asked is None or len(conf.voters) + len(conf.learners) >= SLOT_COUNT - 1:
+    contacted = world.member_at(action.a)
+    if contacted is None or len(conf.voters) + len(conf.learners) >= SLOT_COUNT - 1:
         return
     machine = _free_machine(world)
     if machine is None:
@@ -30,7 +30,7 @@ def add(world: World, action: Action) -> None:
     world.settle(machine)
     world.boot(machine)
     is_learner = action.act is Act.ADD_LEARNER
-    _propose(world, asked, change_to_add(member_row(machine.member_id, is_learner=is_learner)))
+    _propose(world, contacted, change_to_add(member_row(machine.member_id, is_learner=is_learner)))
 
 
 def _free_machine(world: World) -> Machine | None:
@@ -47,7 +47,7 @@ def _free_machine(world: World) -> Machine | None:
 
 
 def _removed_ids(world: World) -> set[int]:
-    """Return the ids of which some member has applied the removal."""
+    """Return the IDs whose removal some member has applied."""
     removed: set[int] = set()
     for member in world.alive():
         removed |= member.core.state.removed
@@ -55,18 +55,18 @@ def _removed_ids(world: World) -> set[int]:
 
 
 def promote(world: World, action: Action) -> None:
-    """PROMOTE."""
-    asked = world.member_at(action.a)
+    """Handle PROMOTE: make a learner a voter."""
+    contacted = world.member_at(action.a)
     learners = world.agreement.truth.conf.learners
-    if asked is not None and learners:
-        _propose(world, asked, change_to_add(member_row(learners[action.b % len(learners)])))
+    if contacted is not None and learners:
+        _propose(world, contacted, change_to_add(member_row(learners[action.b % len(learners)])))
 
 
 def remove(world: World, action: Action) -> None:
-    """REMOVE, REMOVE_LEADER; while a disk is lost, only its member is removed."""
+    """Handle REMOVE and REMOVE_LEADER. While a disk is lost, only its member is removed."""
     conf = world.agreement.truth.conf
-    asked = world.member_at(action.a)
-    if asked is None or len(conf.voters) < 2:
+    contacted = world.member_at(action.a)
+    if contacted is None or len(conf.voters) < 2:
         return
     known = (*conf.voters, *conf.learners)
     lost = [member_id for member_id in known if member_id in world.lost_ids]
@@ -76,44 +76,44 @@ def remove(world: World, action: Action) -> None:
         target = lost[0]
     elif action.act is Act.REMOVE_LEADER and leader is not None:
         target = leader.id
-    _propose(world, asked, change_to_remove(target))
+    _propose(world, contacted, change_to_remove(target))
 
 
 def update_member(world: World, action: Action) -> None:
-    """UPDATE_MEMBER."""
+    """Handle UPDATE_MEMBER: propose an update of a member."""
     conf = world.agreement.truth.conf
-    asked = world.member_at(action.a)
-    if asked is not None and conf.voters:
+    contacted = world.member_at(action.a)
+    if contacted is not None and conf.voters:
         target = conf.voters[action.b % len(conf.voters)]
         change = change_to_add(member_row(target))
-        _propose(world, asked, change._replace(kind=ConfChangeKind.UPDATE))
+        _propose(world, contacted, change._replace(kind=ConfChangeKind.UPDATE))
 
 
 def wipe(world: World, action: Action) -> None:
-    """WIPE: lose a disk, if the others can do without, and remove its member."""
+    """Handle WIPE: lose a disk if the others keep a quorum, and remove its member."""
     machine = world.machine_at(action.a)
     if world.can_spare(machine.member_id):
         lose_disk(world, machine, action.b % DOWNTIME_MS_MAX)
 
 
 def lose_disk(world: World, machine: Machine, downtime_ms: int) -> None:
-    """Wipe a machine, which starts again with its old settings, and have its member removed."""
+    """Wipe a machine, which restarts with its old settings, and request its member's removal."""
     world.wipe(machine, downtime_ms * MS)
-    asked = world.member_at(downtime_ms)
-    if asked is not None:
-        _propose(world, asked, change_to_remove(machine.member_id))
+    contacted = world.member_at(downtime_ms)
+    if contacted is not None:
+        _propose(world, contacted, change_to_remove(machine.member_id))
 
 
-def _propose(world: World, asked: SimulatedMember, change: ConfChange) -> None:
-    if admission.find_unbound(change, list_members(asked.tree), asked.bindings):
+def _propose(world: World, contacted: SimulatedMember, change: ConfChange) -> None:
+    if admission.find_unbound(change, list_members(contacted.tree), contacted.bindings):
         return
     world.proposed.append(change)
-    world.note(f"change {change.kind} {change.member_id} by {asked.id}")
-    asked.propose_change(change)
+    world.note(f"change {change.kind} {change.member_id} by {contacted.id}")
+    contacted.propose_change(change)
 
 
 def transfer(world: World, action: Action) -> None:
-    """TRANSFER."""
+    """Handle TRANSFER: request a leadership transfer."""
     member = world.member_at(action.a)
     voters = world.agreement.truth.conf.voters
     if member is not None and voters:
@@ -121,7 +121,7 @@ def transfer(world: World, action: Action) -> None:
 
 
 def snapshot(world: World, action: Action) -> None:
-    """SNAPSHOT."""
+    """Handle SNAPSHOT: make a member take a snapshot."""
     member = world.member_at(action.a)
     if member is not None:
         member.want_snapshot()

@@ -1,9 +1,9 @@
-"""Plan: all that a seed decides beforehand: the profile of a run and its list of actions.
+"""A plan is everything that a seed decides in advance: a run's profile and its actions.
 
-Actions are drawn before the run and know nothing of it: they name slots (places for members) and
-small numbers, which `world` resolves when their time comes.  So any part of the list is a list
-too, and a failing one can be shrunk.  Which kinds of faults a seed has at all is drawn as well
-(swarm testing): a bug often needs the absence of the fault that would hide it.
+Actions are drawn before the run and do not depend on it. They name slots (machines) and small
+numbers, which `world` resolves when it executes them. So any subset of the actions is a valid plan,
+and a failing plan can be shrunk. The kinds of faults in a run are random too (swarm testing),
+because one fault often hides the bug that another would reveal.
 """
 
 from dataclasses import dataclass, replace
@@ -20,7 +20,7 @@ from tests.sizes.draws import NO_PADDING, Padding
 
 
 class Act(IntEnum):
-    """What is done.  `a`, `b`, `c` of an Action are numbers whose use stands with each."""
+    """The kind of an action. The comments give the meaning of its arguments `a`, `b` and `c`."""
 
     SET = 1  # a: slot, b: key, c: with a TTL if 1
     CREATE = 2
@@ -29,40 +29,40 @@ class Act(IntEnum):
     DELETE = 5
     COMPARE_DELETE = 6
     POST = 7  # an in-order key
-    READ = 8  # quorum
+    READ = 8  # a quorum read
     NOISE = 9  # c: one of the rarer commands (directories, refreshes, hidden keys)
-    WATCH = 10  # a: slot, b: key, c: kind; a session begins, or one that waits reconnects
-    PUT = 11  # v3's keys, from here on.  a: slot, b: key, c: how
+    WATCH = 10  # a: slot, b: key, c: kind; starts a session, or reconnects one
+    PUT = 11  # v3 from here on. a: slot, b: key, c: variant
     DELETE_RANGE = 12
     TXN = 13
     RANGE = 14
-    COMPACT = 15  # b: how far from the present
-    LISTEN = 16  # b: which keys, c: kind; as WATCH, or a client asks how far it was told
+    COMPACT = 15  # b: how far behind the current revision
+    LISTEN = 16  # b: which keys, c: kind; like WATCH, or a progress request
     LEASE = 17  # b: which client, c: what it does with its lease
-    ADMINISTER = 18  # b: what is done to users, roles and rights, c: to which
+    ADMINISTER = 18  # b: which change of users, roles or permissions, c: its target
     SIZED = 19  # a: slot, b: seed of writes near a size threshold, c: of v2 if a multiple of 3
-    CRASH = 20  # a: slot, b: duration in ms, c: when 1, in the midst of a write
-    STOP = 21  # as CRASH, but the process ends orderly: nothing unsynced is lost
+    CRASH = 20  # a: slot, b: duration in ms, c: during a write if 1
+    STOP = 21  # like CRASH, but a clean stop that loses no unsynced data
     PARTITION = 22  # a: bit set of slots on one side, b: duration in ms
     ONE_WAY = 23  # a, c: from slot, to slot; b: duration in ms
     ISOLATE_LEADER = 24  # b: duration in ms; c: both ways, only out, only in, with learners
     SLOW_LINK = 25  # a, c: from, to; b: duration in ms
-    CUT = 26  # a, c: the two ends: what is on its way is lost
-    PAUSE = 27  # a: slot, b: duration in ms: it does nothing at all, its clock stands
+    CUT = 26  # a, c: the two ends of a link, whose messages in flight are lost
+    PAUSE = 27  # a: slot, b: duration in ms; the member and its clock are suspended
     SLOW_DISK = 28  # a: slot, b: duration in ms
     FULL_DISK = 29  # a: slot, b: duration in ms
     FAIL_SYNC = 30  # a: slot; the next fsync fails
-    STALE_LEADER = 31  # a: the one follower whose words reach it, late
+    STALE_LEADER = 31  # a: the only follower whose messages reach the leader, late
     BAD_READ = 32  # a: slot; c: whether its next read of a version file fails or is corrupt
-    DAMAGE_SNAPSHOT = 33  # as CRASH, and its newest snapshot or a file of it is corrupt
-    ADD_VOTER = 40  # a: slot asked; a new member in a free slot
+    DAMAGE_SNAPSHOT = 33  # like CRASH, and its newest snapshot or one of its files is corrupt
+    ADD_VOTER = 40  # a: slot of the contacted member; the new member gets a free slot
     ADD_LEARNER = 41
-    PROMOTE = 42  # a: slot asked, b: which learner
-    REMOVE = 43  # a: slot asked, b: which member
-    REMOVE_LEADER = 44  # a: slot asked
-    UPDATE_MEMBER = 45  # a: slot asked, b: which member
-    WIPE = 46  # a: slot; its disk is lost for good, the operator replaces the member
-    TRANSFER = 47  # a: slot asked, b: to which member
+    PROMOTE = 42  # a: contacted slot, b: which learner
+    REMOVE = 43  # a: contacted slot, b: which member
+    REMOVE_LEADER = 44  # a: contacted slot
+    UPDATE_MEMBER = 45  # a: contacted slot, b: which member
+    WIPE = 46  # a: slot; its disk is lost permanently, and the operator replaces the member
+    TRANSFER = 47  # a: contacted slot, b: to which member
     SNAPSHOT = 48  # a: slot
     UPGRADE = 49  # the members of an older release restart, one after the other
     # Only in the plans of `lost_disks`:
@@ -77,7 +77,7 @@ class Act(IntEnum):
     LOSE = 71  # a: slot, b: downtime in ms, c: whether it is wiped, damaged, rolled back or dead
     BACK_UP = 72  # a: slot; a copy of its disk, for a rollback
     MOVE = 73  # a: slot, b: downtime in ms, c: whether its new address was another machine's
-    OPERATE = 74  # a: slot asked, b: which member or machine, c: which change
+    OPERATE = 74  # a: contacted slot, b: which member or machine, c: which change
     REPLAY = 75  # a: which earlier join request reaches the leader once more
 
 
@@ -94,7 +94,7 @@ class Action(NamedTuple):
         return f"{self.at / MS:.3f} ms {self.act.name} {self.a} {self.b} {self.c}"
 
 
-#: Chances of the acts that every seed has.
+#: The weights of the actions that every seed has.
 CLIENT_WEIGHTS: dict[Act, int] = {
     Act.SET: 220,
     Act.CREATE: 80,
@@ -108,7 +108,7 @@ CLIENT_WEIGHTS: dict[Act, int] = {
     Act.WATCH: 40,
 }
 
-#: Chances of the acts of v3's clients, in seeds that have such.
+#: The weights of the v3 clients' actions, in seeds that have v3 clients.
 V3_WEIGHTS: dict[Act, int] = {
     Act.PUT: 30,
     Act.DELETE_RANGE: 8,
@@ -118,12 +118,12 @@ V3_WEIGHTS: dict[Act, int] = {
     Act.LISTEN: 12,
     Act.LEASE: 40,
 }
-V3_SHARE = 4  # a client's act of v3 to so many others
-#: All that is asked of v3's services.
+V3_SHARE = 4  # one v3 client action per this many other actions
+#: All actions that send v3 requests.
 V3_ACTS = frozenset({*V3_WEIGHTS, Act.ADMINISTER})
-USERS_SHARE = 12  # an act that changes users, in seeds that have such, to so many of v3's
+USERS_SHARE = 12  # one change of users per this many v3 actions, in seeds with users
 
-#: Acts by groups; a seed has each group or not, see FAULT_CHANCE.
+#: Faults by group. A seed has each group with the probability FAULT_CHANCE.
 FAULT_GROUPS: dict[str, dict[Act, int]] = {
     "crash": {Act.CRASH: 12, Act.STOP: 3},
     "partition": {Act.PARTITION: 8, Act.ISOLATE_LEADER: 8, Act.STALE_LEADER: 4},
@@ -151,9 +151,9 @@ SMALL_PADDING = Padding(0.25, 4_096)
 #: Real sizes cost time at every later digest and snapshot, so few seeds have them, near their end.
 SIZED_CHANCE = 0.2
 SIZED_COUNT = 4
-SIZED_FROM = 0.9  # as a part of the run
+SIZED_FROM = 0.9  # as a fraction of the run
 
-#: Chances of the acts for the storage engine, in seeds that have v3's clients.
+#: The weights of the storage engine's actions, in seeds that have v3 clients.
 ENGINE_WEIGHTS: dict[Act, int] = {
     Act.COMPACT: 4,
     Act.SNAPSHOT: 4,
@@ -161,7 +161,7 @@ ENGINE_WEIGHTS: dict[Act, int] = {
     Act.DAMAGE_SNAPSHOT: 2,
     Act.CRASH: 1,
 }
-ENGINE_SHARE = 40  # one such act to so many others
+ENGINE_SHARE = 40  # one engine action per this many other actions
 #: Writes near the real thresholds would need thousands of smaller files.
 SIZED_FILE_BYTES = 256 * 1024
 
@@ -176,7 +176,7 @@ class EngineSizes(NamedTuple):
     file_bytes: int = 400
     inline_bytes: int = 0
     cache_bytes: int = 0
-    miss_share: float = 0.2  # of the reads, which the page cache cannot serve
+    miss_share: float = 0.2  # the share of reads that miss the page cache
 
 
 _ENGINE_SIZES = EngineSizes()
@@ -188,26 +188,26 @@ class Healing(NamedTuple):
     join: str  # "list" or "dns" for the value of --join; "" for --auto-repair alone
     machine_count: int  # those beyond `Profile.voter_count` are spares
     is_guarded: bool  # a disk is lost only while the cluster is whole
-    is_first_alone: bool  # the first machine's flags come to list only itself, as with kubeadm
-    kill_share: float  # of the repair steps, at which the member or the leader is killed
+    is_first_alone: bool  # the first machine's flags later list only itself, as with kubeadm
+    kill_share: float  # the share of repair steps that kill the member or the leader
 
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """What is drawn once per run."""
+    """The settings of a run, drawn once from its seed."""
 
     voter_count: int
     groups: tuple[str, ...]
     faults: LinkFaults
     tick: int  # virtual nanoseconds
-    drift: float  # a member's tick lasts up to this much more or less, as a part of 1
+    drift: float  # the largest deviation of a member's tick, as a fraction
     election_ticks: int
     heartbeat_ticks: int
     sync_min: int  # how long one fsync takes
     sync_max: int
     snapshot_count: int  # entries between two snapshots
-    tail_count: int  # entries kept behind a snapshot
-    transfer_delays: int  # how many times as long as a message a snapshot is on its way
+    tail_count: int  # entries kept in the log before a snapshot's index
+    transfer_delays: int  # how many times longer than a message a snapshot transfer takes
     append_bytes_max: int
     inflight_count_max: int
     apply_count_max: int  # entries in one slice of applying
@@ -215,22 +215,22 @@ class Profile:
     ahead_bytes: int
     key_count: int
     history_count: int  # events that the tree keeps
-    turn: int  # how long a member gathers before it handles a batch, 0 for not at all
-    is_wired: bool  # messages travel as bytes, through encode and decode
-    turns_max: int = 0  # for which a note may keep the ledger busy; 0: there is no ledger
-    founders_know: int = LATEST  # the level of the release that founds the cluster
-    slice_keys: int = 0  # v3's keys that are done in one turn; 0: v3 has no clients
-    memory_bytes: int = 1 << 26  # for the log's entries; the others are on disk alone
-    checkpoint_s: float = 0.0  # how often what is left of a lease is kept in the log; 0: never
+    turn: int  # how long a member collects input before it runs a batch; may be 0
+    is_wired: bool  # whether messages are encoded and decoded on the way
+    turns_max: int = 0  # iterations for which a note may occupy the ledger; 0: no ledger
+    founders_know: int = LATEST  # the feature level of the release that founds the cluster
+    slice_keys: int = 0  # v3 keys handled in one slice; 0: no v3 clients
+    memory_bytes: int = 1 << 26  # for the log's entries; the rest are only on disk
+    checkpoint_s: float = 0.0  # between two checkpoints of the leases' remaining TTLs; 0: never
     block_bytes: int = BLOCK_BYTES  # of a snapshot file
     padding: Padding = NO_PADDING  # of the values of v3's ordinary writes
-    level_max: int = LATEST  # the level of the release that restarted and new members run
+    level_max: int = LATEST  # the feature level of the release that restarted and new members run
     engine: EngineSizes = _ENGINE_SIZES
     healing: Healing | None = None
 
 
 class Plan(NamedTuple):
-    """A whole run."""
+    """The seed, profile and actions of one run."""
 
     seed: int
     profile: Profile
@@ -238,14 +238,14 @@ class Plan(NamedTuple):
 
 
 def draw_plan(seed: int, action_count: int = ACTIONS_MIN, voter_count: int = 0) -> Plan:
-    """Return the plan that `seed` stands for; `voter_count` 0 leaves that to the seed too."""
+    """Return the plan for `seed`. If `voter_count` is 0, the seed decides that too."""
     random = Random(f"{seed}/plan")
     profile = _draw_profile(random, voter_count)
     weights = dict(CLIENT_WEIGHTS)
     for group in profile.groups:
         weights.update(FAULT_GROUPS[group])
     acts = random.choices(list(weights), list(weights.values()), k=action_count)
-    # Drawn apart: so a seed has the actions that it had before there was a ledger.
+    # A separate random source, so that these draws do not change the seed's other actions.
     apart = Random(f"{seed}/levels")
     turns_max = apart.choice((0, 0, 1, 4, 40))
     profile = replace(profile, turns_max=turns_max, founders_know=apart.choice((V2, LATEST)))

@@ -105,7 +105,7 @@ class RollbackWorld(World):
 
     def _snapshot_arrives(self, what: tuple[SimulatedMember, SnapshotRequest, Sent]) -> None:
         sender, request, _ = what
-        if not sender.is_dead:  # its disk may be another one by now
+        if not sender.is_dead:  # its disk may have been replaced by now
             self.forks.offered(sender, request.message)
             super()._snapshot_arrives(what)
 
@@ -162,7 +162,7 @@ def _is_protected(member: SimulatedMember) -> bool:
 
 
 def write(world: World, action: Action) -> None:
-    """WRITE."""
+    """Handle WRITE: propose a write that no client waits for."""
     member = world.member_at(action.a)
     if member is not None:
         value = b"%d" % action.c
@@ -170,7 +170,7 @@ def write(world: World, action: Action) -> None:
 
 
 def copy_disk(world: World, action: Action) -> None:
-    """COPY_DISK: as a snapshot of the volume would, whatever the member is doing."""
+    """Handle COPY_DISK: copy a disk at any moment, as a volume snapshot would."""
     assert isinstance(world, RollbackWorld)
     member = world.member_at(action.a)
     if member is not None and world.is_protected():
@@ -179,7 +179,7 @@ def copy_disk(world: World, action: Action) -> None:
 
 
 def roll_back(world: World, action: Action) -> None:
-    """ROLL_BACK. The operator leaves a withdrawn member alone."""
+    """Handle ROLL_BACK: restart from a copy of the disk, unless the member has withdrawn."""
     assert isinstance(world, RollbackWorld)
     machine = world.machine_at(action.a)
     member_id = machine.member_id

@@ -1,4 +1,4 @@
-"""One run: a plan carried out, healed, and judged at its end."""
+"""One run: execute a plan, heal the cluster, and check the final state."""
 
 import gc
 import logging
@@ -37,13 +37,13 @@ NO_EXCEPTION = "no assertion or exception"
 STABILITY = "healed, nobody deposes the leader"
 UNDECIDED = "linearizability is decided"
 
-#: Election timeouts that a healed cluster may take to elect, commit and catch up.  A generous
-#: bound, hence a sharp one against what never ends: typical is below ten.
+#: The election timeouts that a healed cluster may take to elect, commit and catch up. Fewer than
+#: ten are typical, so exceeding this limit means that the cluster is stuck.
 PATIENCE_ELECTIONS = 150
-#: Election timeouts for which a leader must then lead on.
+#: The election timeouts for which the leader must then stay in office.
 STABLE_ELECTIONS = 4
 PROBE = b"/1/probe"
-#: See tree_of.
+#: See `small_limits`.
 CHANGES_LEFT_MAX = 3
 VERSIONS_MAX = 4
 RECENT_REVISIONS = 20
@@ -52,7 +52,7 @@ PIECE_REVISIONS = 6
 
 @dataclass
 class Result:
-    """How one run ended.  `violation` is None where nothing was found."""
+    """The outcome of one run. `violation` is None if all checks passed."""
 
     plan: Plan
     steps: int
@@ -62,9 +62,9 @@ class Result:
 
 
 def run(plan: Plan, actions: Sequence[Action] | None = None, *, is_kept: bool = False) -> Result:
-    """Carry out `plan`, or only `actions` of it; `is_kept` keeps the lines of the trace."""
+    """Execute `plan`, or only the given `actions`. `is_kept` keeps the lines of the trace."""
     trace = Trace(is_kept=is_kept)
-    with tree_of(plan.profile), _without_collector():
+    with small_limits(plan.profile), _without_collector():
         world = None
         violation = None
         try:
@@ -76,7 +76,7 @@ def run(plan: Plan, actions: Sequence[Action] | None = None, *, is_kept: bool = 
                 healing_ending.finish(world)
                 _check_histories(world)
             elif _recovers(world):
-                _judge(world)
+                _check_final_state(world)
                 restart_and_restore(world, [m for m in world.alive() if _is_member(world, m)])
             else:
                 world.count("runs that end without a quorum")
@@ -85,12 +85,12 @@ def run(plan: Plan, actions: Sequence[Action] | None = None, *, is_kept: bool = 
             violation = found
         except Undecided as undecided:
             violation = Violation(UNDECIDED, str(undecided))
-        except Exception as error:  # an edge: whatever the code under test raises is a finding
+        except Exception as error:  # any exception from the code under test is a violation
             violation = Violation(NO_EXCEPTION, f"{type(error).__name__}: {error}")
             violation.__cause__ = error
         if world is not None:
             world.abandon_work()
-    gc.unfreeze()  # an entry that takes long has put this world out of the collector's sight
+    gc.unfreeze()  # a long entry may have frozen this world, hiding it from the collector
     if violation is not None:
         trace.add(f"violation {violation}")
     if world is None:
@@ -132,14 +132,15 @@ def _has_quorum(world: World) -> bool:
 
 
 def _finish(world: World) -> None:
-    """Heal, and wait until every member has all that is committed, and each can write."""
+    """Heal, and wait until every member has all committed entries and can write."""
     world.heal()
     acknowledged: set[int] = set()
     _converge(world, acknowledged)
     while not _is_leader_kept(world):
         _converge(world, acknowledged)
     world.keys_clients.tenants.wait()
-    _converge(world, acknowledged)  # commands of the leader's own go on: end between two
+    # The leader keeps proposing internal commands, so stop between two.
+    _converge(world, acknowledged)
 
 
 def _converge(world: World, acknowledged: set[int]) -> None:
@@ -160,9 +161,9 @@ def _converge(world: World, acknowledged: set[int]) -> None:
 
 
 def _is_leader_kept(world: World) -> bool:
-    """Let some time pass in which no member, removed or not, has a reason to campaign.
+    """Let time pass in which no member, even a removed one, has a reason to campaign.
 
-    False if the leader left by itself: its removal, asked for long ago, came true only now.
+    Return False if the leader stepped down because its own earlier removal took effect only now.
     """
     leader = world.leader()
     term = leader.core.state.term if leader is not None else 0
@@ -182,19 +183,19 @@ def _is_member(world: World, member: SimulatedMember) -> bool:
 
 
 def _probe(world: World, member: SimulatedMember, acknowledged: set[int]) -> None:
-    """Write through `member`, and remember it when that was answered."""
+    """Write through `member`, and record it if the write is acknowledged."""
 
-    def answered(outcome: Outcome) -> None:
+    def on_outcome(outcome: Outcome) -> None:
         if outcome is not None:
             acknowledged.add(member.id)
             world.note(f"probe {member.id}")
 
     key = PROBE + b"/%d" % member.id
-    member.propose(Command(CommandKind.SET, member.now_ns, key, b"probe"), answered)
+    member.propose(Command(CommandKind.SET, member.now_ns, key, b"probe"), on_outcome)
 
 
 def _is_converged(world: World, acknowledged: set[int]) -> bool:
-    """Whether all members have applied the same, answered, and nothing is under way."""
+    """Return whether all members have applied the same entries, responded, and are idle."""
     conf = world.agreement.truth.conf
     expected = {*conf.voters, *conf.learners}
     present = {member.id: member for member in world.alive()}
@@ -217,18 +218,18 @@ def _is_gone(world: World, member: SimulatedMember) -> bool:
     return any(member.id in other.core.state.removed for other in world.alive())
 
 
-def _judge(world: World) -> None:
-    """Check all that can only be known at the end."""
+def _check_final_state(world: World) -> None:
+    """Run the checks that are only possible at the end."""
     truth = world.agreement.truth
     for member in world.alive():
         if _is_member(world, member):
             world.agreement.compare_digest(member, member.applied)
-            world.notes.judge(member.ledger.notes)
+            world.notes.check(member.ledger.notes)
             if member.tree.index != len(truth.events):
                 raise Violation(MACHINE_SAFETY, f"{member.id} ends at {member.tree.index}")
     _check_histories(world)
     _check_watchers(world)
-    _judge_keys(world)
+    _check_v3(world)
 
 
 def _check_histories(world: World) -> None:
@@ -239,13 +240,13 @@ def _check_histories(world: World) -> None:
         check_key(key, operations)
 
 
-def _judge_keys(world: World) -> None:
-    """Check what clients of v3 were told, and what is there in the end."""
+def _check_v3(world: World) -> None:
+    """Check the v3 clients' responses and the final v3 state."""
     members = [member for member in world.alive() if _is_member(world, member)]
     keys = world.agreement.keys
-    for refusal in world.keys_clients.judge():
-        world.count(f"refused: {refusal.text}")
-    world.watching.judge(members, world.scheduler, keys.model)
+    for error_kind in world.keys_clients.check():
+        world.count(f"refused: {error_kind.text}")
+    world.watching.check(members, world.scheduler, keys.model)
     for member in members:
         finished(member.keys.end_sweep())
         keys.compare_history(member.keys.store)
@@ -253,7 +254,7 @@ def _judge_keys(world: World) -> None:
 
 
 def _check_writes(world: World) -> None:
-    """Every acknowledged write stands in the one history, as it was answered."""
+    """Check that every acknowledged write is in the agreed history, as it was acknowledged."""
     events = world.agreement.truth.events
     for index, (key, value) in world.clients.writes.items():
         if index > len(events):
@@ -264,13 +265,13 @@ def _check_writes(world: World) -> None:
 
 
 def _check_watchers(world: World) -> None:
-    """Bring every session up to date, then compare what it saw with all that happened."""
+    """Bring every session up to date, then compare its events with the full history."""
     truth = world.agreement.truth
     members = [member for member in world.alive() if _is_member(world, member)]
     for machine in world.machines:
         member = machine.member
         if member is not None and not _is_member(world, member):
-            member.end()  # its clients find another one
+            member.end()  # its clients move to another member
     for session in world.clients.sessions:
         while session.watcher is None:
             before = session.expected
@@ -293,10 +294,8 @@ def _without_collector() -> Iterator[None]:
 
 
 @contextmanager
-def tree_of(profile: Profile) -> Iterator[None]:
-    """Have trees keep fewer events than etcd's thousand, snapshots leave fewer changes to the last
-    slice of their rows, watches hear less at once: a run is too short to pass the real bounds.
-    """
+def small_limits(profile: Profile) -> Iterator[None]:
+    """Shrink the limits of histories, snapshots and watches, which a short run would not reach."""
     history_count = profile.history_count
     smaller = (
         *replacements(profile.engine),

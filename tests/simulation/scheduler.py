@@ -1,4 +1,4 @@
-"""Scheduler: virtual time.  Events happen in the order of their time, ties in order of arrival."""
+"""Virtual time. Events run in time order, and ties run in the order they were scheduled."""
 
 from collections.abc import Callable
 from heapq import heappop, heappush
@@ -8,14 +8,17 @@ US = 1_000  # virtual nanoseconds
 MS = 1_000_000
 SECOND = 1_000_000_000
 
-#: Far above the events of any plan: a run that gets here goes round in a circle.
+#: Far more events than any plan needs. A run that reaches this is in an endless loop.
 STEPS_MAX = 1_000_000
 
 Handler = Callable[[Any], None]
 
 
 class Scheduler:
-    """A heap of what will happen.  `now` is virtual nanoseconds, `steps` counts events handled."""
+    """A heap of future events.
+
+    `now` is in virtual nanoseconds, and `steps` counts handled events.
+    """
 
     __slots__ = ("_heap", "_sequence", "now", "steps")
 
@@ -26,21 +29,21 @@ class Scheduler:
         self._sequence = 0
 
     def at(self, when: int, handler: Handler, argument: Any) -> None:
-        """Have `handler(argument)` called at `when`, which must not be past."""
+        """Schedule `handler(argument)` for `when`, which must not be in the past."""
         assert when >= self.now
         self._sequence = sequence = self._sequence + 1
         heappush(self._heap, (when, sequence, handler, argument))
 
     def after(self, delay: int, handler: Handler, argument: Any) -> None:
-        """Have `handler(argument)` called in `delay`."""
+        """Schedule `handler(argument)` to run after `delay`."""
         assert delay >= 0
         self._sequence = sequence = self._sequence + 1
         heappush(self._heap, (self.now + delay, sequence, handler, argument))
 
     def run_until(self, end: int) -> None:
-        """Handle all events up to and including `end`; afterwards it is `end`.
+        """Handle all events up to and including `end`, and advance the time to `end`.
 
-        Raises: RuntimeError after `STEPS_MAX` events in all.
+        Raises: RuntimeError after a total of `STEPS_MAX` events.
         """
         heap = self._heap
         while heap and heap[0][0] <= end:

@@ -9,11 +9,11 @@ Element = TypeVar("Element")
 def shrink(
     elements: Sequence[Element], is_failing: Callable[[list[Element]], bool], runs_max: int
 ) -> list[Element]:
-    """Return a part of `elements` that `is_failing`, from which no single piece can be left out.
+    """Return a subset of `elements` that still fails, and from which no piece can be removed.
 
-    Zeller's ddmin without the subset step, which rarely helps here: one after the other, pieces of
-    half, a quarter, ... of the list are left out.  Gives up after `runs_max` runs with the best
-    that it has.  `elements` itself must fail.
+    This is Zeller's ddmin without the subset step, which rarely helps here. It tries to remove
+    halves of the list, then quarters, and so on. After `runs_max` runs it returns the best result
+    so far. `elements` itself must fail.
     """
     rest = list(elements)
     size = max(len(rest) // 2, 1)

@@ -12,7 +12,7 @@ from tests.sizes.draws import draw_bytes, draw_count, filled
 from tests.sizes.writes import KEY_SHAPES, Reach
 
 REACH = Reach(total_bytes=2 << 20, key_count=1_024, request_count=256)
-#: Where a member applies only a few keys in each turn, many would take longer than clients wait.
+#: For members that apply few keys per slice, where many keys would outlast the clients' timeout.
 SLOW_REACH = REACH._replace(key_count=128)
 TREE_FOLDER = b"/1/d/0/"  # the rarer v2 commands remove it, or let it expire
 
@@ -34,7 +34,7 @@ def write(world: World, action: Action) -> None:
 
 
 def _write_to_tree(member: SimulatedMember, random: Random) -> None:
-    """Members compare what these do, as with the rarer v2 commands."""
+    """Send v2 writes, whose effect is only compared between members."""
     if random.random() < 0.7:
         nodes = [(b"large", filled(random, draw_bytes(random, REACH.value_bytes)))]
     else:

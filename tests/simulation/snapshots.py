@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from tests.simulation.member import SimulatedMember
 
 ROW_PAUSE_S = 0.000_2  # between two closing rows of a snapshot
-SLICE_ROWS_MAX = 8  # rows of a snapshot taken at a time, of a tree of some fifty nodes
+SLICE_ROWS_MAX = 8  # rows captured at a time; a tree has about fifty nodes
 
-Captures = dict[int, Capture]  # by machine
+Captures = dict[int, Capture]  # by state machine
 MachineRow = tuple[int, SnapshotRow]
 
 
@@ -43,14 +43,15 @@ class SimulatedSnapshotter:
         self._member = member
         self._random = random
         self.saving: SnapshotMeta | None = None
-        self._captures: Captures = {}  # of the next snapshot's rows
-        self._level_then = member.level.current  # when their taking began
+        self._captures: Captures = {}  # the feature level of the next snapshot's rows
+        self._level_then = member.level.current  # the feature level when the capture began
         self._moving_rows: Iterator[MachineRow] = iter(())
-        self._rows: list[MachineRow] = []  # the moving rows taken so far
-        self._last_blocks: list[PackedRows] = []  # what follows them, while `saving`
+        self._rows: list[MachineRow] = []  # the live rows captured so far
+        self._last_blocks: list[PackedRows] = []  # the blocks that follow them, while `saving`
         self._manifest: Sequence[FileState] = ()  # the version files that they name
         self._verify: Callable[[SnapshotReader], None] = SnapshotReader.verify  # that file
-        self.due_after = index + host.profile.snapshot_count  # the next snapshot is later
+        # The next snapshot is due after this index.
+        self.due_after = index + host.profile.snapshot_count
 
     def postpone(self, index: int) -> None:
         """Count the entries until the next snapshot from the one at `index`."""
@@ -77,7 +78,7 @@ class SimulatedSnapshotter:
         self._host.scheduler.after(member.draw_disk_time(), self._take_rows, self._captures)
 
     def _take_rows(self, captures: Captures) -> None:
-        """Take some rows; what is applied before the next ones changes the tree under them."""
+        """Capture some rows. Entries applied before the next call change the tree meanwhile."""
         member = self._member
         if member.is_dead:
             return
@@ -190,7 +191,7 @@ def _is_invalidated(captures: Captures) -> bool:
 
 
 def _moving_rows(captures: Captures) -> Iterator[MachineRow]:
-    """Yield each machine's rows, and once more what has changed since."""
+    """Yield each state machine's rows, and then the rows that have changed meanwhile."""
     for number, capture in (*captures.items(), *captures.items()):
         for row in capture.live_rows():
             yield number, row

@@ -1,4 +1,4 @@
-"""The directed plans hold, and do reach what they are for."""
+"""The directed plans pass, and each catches the defects that it was written for."""
 
 from collections.abc import Callable
 
@@ -20,7 +20,7 @@ from tests.simulation.run import run
 
 @pytest.mark.parametrize("plan", DIRECTED, ids=lambda plan: plan.__name__)
 @pytest.mark.parametrize("seeds", [range(1), pytest.param(range(1, 10), marks=pytest.mark.soak)])
-def test_no_promise_is_broken(plan: Callable[[int], Plan], seeds: range) -> None:
+def test_no_invariant_is_violated(plan: Callable[[int], Plan], seeds: range) -> None:
     for seed in seeds:
         violation = run(plan(seed)).violation
         assert violation is None, f"seed {seed}: {violation}"
@@ -49,7 +49,9 @@ def test_no_promise_is_broken(plan: Callable[[int], Plan], seeds: range) -> None
     ],
     ids=lambda value: getattr(value, "__name__", value),
 )
-def test_the_defect_is_met_that_it_is_for(plan: Callable[[int], Plan], name: str) -> None:
+def test_each_plan_catches_the_defects_that_it_targets(
+    plan: Callable[[int], Plan], name: str
+) -> None:
     mutants = {mutant.name: mutant for mutant in all_mutants()}
     with sabotaged(mutants[name]):
         assert any(run(plan(seed)).violation for seed in range(8))

@@ -1,4 +1,4 @@
-"""Simulated runs reach every part of the storage engine, and notice defects in it."""
+"""Simulated runs reach every part of the storage engine, and detect defects in it."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from tests.simulation.mutants.harness import MUTANTS, sabotaged
 from tests.simulation.plan import Act, Plan, draw_plan
 from tests.simulation.run import run
 
-#: What a run counts of the engine, without the prefix.
+#: The engine events that a run counts, without their prefix.
 EVENTS = {
     "files removed",
     "installs in the old format",
@@ -39,7 +39,7 @@ ENGINE_MUTANTS = tuple(
 
 
 def missing_events(plans: list[Plan]) -> set[str]:
-    """Run plans until everything has happened; return what has not."""
+    """Run plans until all `EVENTS` have happened, and return those that have not."""
     missing = set(EVENTS)
     for plan in plans:
         result = run(plan)
@@ -86,7 +86,7 @@ def test_a_run_with_a_busy_engine_replays_exactly() -> None:
 
 
 @pytest.mark.parametrize("name", sampled(ENGINE_MUTANTS, 6))
-def test_the_directed_plan_catches(name: str) -> None:
+def test_the_directed_plan_catches_the_mutant(name: str) -> None:
     with sabotaged(MUTANTS[name]):
         # Some defects show in only one run of twelve, and any change of timing changes which one.
         assert any(run(busy_engine(seed)).violation for seed in range(60))

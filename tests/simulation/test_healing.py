@@ -7,7 +7,7 @@ from tests.simulation.run import run
 
 
 def run_until_seen(seeds: range, *events: str) -> None:
-    """Run as many seeds as it takes for all `events`, because any change may alter a run."""
+    """Run seeds until all `events` have happened. Any change in the code may alter a run."""
     missing = {f"healing: {event}" for event in events}
     for seed in seeds:
         result = run(self_healing(seed))

@@ -1,4 +1,4 @@
-"""Linearizability: the fast way and the complete way agree, with each other and with the truth."""
+"""The fast and the exhaustive linearizability check agree with each other and a brute force."""
 
 from itertools import permutations
 from random import Random
@@ -53,7 +53,7 @@ def test_a_lost_write_is_caught() -> None:
         check_key(KEY, history.by_key[KEY])
 
 
-def test_a_write_without_an_answer_may_take_effect_late_or_never() -> None:
+def test_a_write_without_a_response_may_take_effect_late_or_never() -> None:
     for is_seen in (False, True):
         history = History()
         history.call(Ask.SET, KEY, b"late")
@@ -65,7 +65,7 @@ def test_a_write_without_an_answer_may_take_effect_late_or_never() -> None:
         check_key(KEY, history.by_key[KEY])
 
 
-def test_a_write_without_an_answer_takes_effect_once() -> None:
+def test_a_write_without_a_response_takes_effect_at_most_once() -> None:
     history = History()
     history.call(Ask.SET, KEY, b"late")
     for index, value in ((5, b"a"), (7, b"b")):
@@ -75,7 +75,7 @@ def test_a_write_without_an_answer_takes_effect_once() -> None:
         check_key(KEY, history.by_key[KEY])
 
 
-def test_a_deletion_without_an_answer_explains_an_absence() -> None:
+def test_a_deletion_without_a_response_explains_a_missing_key() -> None:
     history = History()
     write = history.call(Ask.SET, KEY, b"a")
     history.answer(write, Answer(0, 4))
@@ -87,7 +87,7 @@ def test_a_deletion_without_an_answer_explains_an_absence() -> None:
     check_key(KEY, operations)
 
 
-def test_a_ttl_may_run_out_but_only_of_the_node_that_has_it() -> None:
+def test_only_a_node_with_a_ttl_may_expire() -> None:
     for expires, is_right in ((4, True), (3, False)):
         history = History()
         write = history.call(Ask.SET, KEY, b"a")
@@ -121,11 +121,11 @@ def test_an_index_does_not_go_back_in_real_time() -> None:
         check_indexes(history.operations())
 
 
-def test_both_ways_agree_with_trying_all_orders() -> None:
-    """Small random histories, right ones and spoilt ones: three judges, one verdict."""
+def test_both_checks_agree_with_trying_all_orders() -> None:
+    """All three methods give the same verdict on small random histories, valid or corrupted."""
     verdicts = []
     for seed in range(3_000):
-        operations = _random_history(Random(seed), 5, is_spoilt=seed % 2 == 1)
+        operations = _random_history(Random(seed), 5, is_corrupted=seed % 2 == 1)
         try:
             known = learn(operations)
         except Violation:
@@ -142,20 +142,20 @@ def test_both_ways_agree_with_trying_all_orders() -> None:
     assert verdicts.count(False) > 50
 
 
-def test_true_histories_are_accepted() -> None:
+def test_valid_histories_are_accepted() -> None:
     for seed in range(150):
-        operations = _random_history(Random(seed), 60, is_spoilt=False)
+        operations = _random_history(Random(seed), 60, is_corrupted=False)
         check_key(KEY, operations)
         check_indexes(operations)
 
 
-def _random_history(random: Random, count: int, *, is_spoilt: bool) -> list[Operation]:
-    """Return what a correct store answers to random clients, spoilt afterwards if asked."""
+def _random_history(random: Random, count: int, *, is_corrupted: bool) -> list[Operation]:
+    """Return a correct store's history for random clients, optionally corrupted afterwards."""
     history = History()
     state: Seen | None = None
     index = 3
     running: list[Operation] = []  # called, without effect yet
-    done: list[tuple[Operation, Answer]] = []  # with effect, not yet answered
+    done: list[tuple[Operation, Answer]] = []  # in effect, without a response yet
     called = 0
     while called < count or running or done:
         choice = random.random()
@@ -168,7 +168,7 @@ def _random_history(random: Random, count: int, *, is_spoilt: bool) -> list[Oper
         elif choice < 0.7 and running:
             operation = running.pop(random.randrange(len(running)))
             if random.random() < 0.1:
-                continue  # never takes effect, never answered
+                continue  # never takes effect and gets no response
             answer, state, index = _serve(state, operation, index)
             done.append((operation, answer))
         elif done:
@@ -176,13 +176,13 @@ def _random_history(random: Random, count: int, *, is_spoilt: bool) -> list[Oper
             if random.random() < 0.9:
                 history.answer(operation, answer)
     operations = history.by_key.get(KEY, [])
-    if is_spoilt:
-        _spoil(random, operations)
+    if is_corrupted:
+        _corrupt(random, operations)
     return operations
 
 
 def _seen_index(history: History) -> int:
-    """Return the newest index that a client has seen of the key, as clients do before they swap."""
+    """Return the key's newest index that a client has seen, for use in a compare-and-swap."""
     indexes = [
         seen.modified
         for operation in history.by_key.get(KEY, [])
@@ -194,7 +194,7 @@ def _seen_index(history: History) -> int:
 
 
 def _serve(state: Seen | None, operation: Operation, index: int) -> tuple[Answer, Seen | None, int]:
-    """Do `operation` as etcd does; independent of the checker's model."""
+    """Execute `operation` as etcd does, independently of the checker's model."""
     ask = operation.ask
     if ask is Ask.GET:
         return Answer(0 if state else KEY_NOT_FOUND, index, node=state), state, index
@@ -212,8 +212,8 @@ def _serve(state: Seen | None, operation: Operation, index: int) -> tuple[Answer
     return answer, Seen(operation.value, index, created), index
 
 
-def _spoil(random: Random, operations: list[Operation]) -> None:
-    """Give one operation the answer of another of its kind, or take it away from real time."""
+def _corrupt(random: Random, operations: list[Operation]) -> None:
+    """Give one operation the response of another of its kind, or move it in real time."""
     answered = [operation for operation in operations if operation.answer is not None]
     if len(answered) < 2:
         return
@@ -228,9 +228,9 @@ def _spoil(random: Random, operations: list[Operation]) -> None:
 
 
 def _is_linearizable_by_trial(operations: list[Operation], *, is_strict: bool) -> bool:
-    """Try all orders of all subsets that hold every answered operation.
+    """Try all orders of all subsets that contain every operation with a response.
 
-    `is_strict` asks of writes that nobody saw that they, too, move the index.
+    With `is_strict`, unobserved writes must advance the index too.
     """
     known = learn(operations)
     certain = [operation for operation in operations if operation.answer is not None]

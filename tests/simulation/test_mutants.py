@@ -1,6 +1,6 @@
-"""The simulator and the transcripts tried on defects: tests that nothing fails prove nothing.
+"""The simulator, the transcripts and the random histories catch deliberate defects.
 
-Here those that a few seeds catch; `python -m tests.simulation.mutants` hunts all of them.
+This file covers the mutants that a few seeds catch. `python -m tests.simulation.mutants` runs all.
 """
 
 from dataclasses import replace
@@ -24,7 +24,7 @@ from tests.simulation.run import run
 
 LARGE_ROW = "snapshot drops the first of its last rows if it fills a block"
 
-#: Caught by the first seeds, in the table that the hunt prints.
+#: Mutants that the first seeds catch, according to `python -m tests.simulation.mutants`.
 QUICK = (
     "append acknowledged before the fsync",
     "change in effect before its commit is on disk",
@@ -51,7 +51,7 @@ QUICK = (
 )
 QUICK_SEEDS = 24
 
-#: Caught by transcripts alone, or by them long before a seed does.
+#: Mutants that only transcripts catch, or that take the simulator many seeds.
 BY_TRANSCRIPT = (
     "any member's read request confirms the leader",
     "campaign with an unapplied change",
@@ -67,7 +67,7 @@ BY_TRANSCRIPT = (
 )
 
 
-#: Of v3's keys and watches; caught by the first random histories of the keys alone.
+#: Mutants of the v3 store and watches that the first random histories in `tests/mvcc` catch.
 BY_HISTORY = (
     "changes at the compacted revision are dropped, deletions too",
     "compacted revision left out of the snapshot",
@@ -111,19 +111,19 @@ def test_each_edit_of_a_function_still_applies() -> None:
 
 # These test the simulator, not the product, and take seconds each: most run only in `make soak`.
 @pytest.mark.parametrize("name", sampled(QUICK, 12))
-def test_the_simulator_catches(name: str) -> None:
+def test_the_simulator_catches_the_mutant(name: str) -> None:
     with sabotaged(MUTANTS[name]):
         assert any(run(draw_plan(seed, HUNT_ACTIONS)).violation for seed in range(QUICK_SEEDS))
 
 
 @pytest.mark.parametrize("name", sampled(BY_TRANSCRIPT, 4))
-def test_a_transcript_catches(name: str) -> None:
+def test_a_transcript_catches_the_mutant(name: str) -> None:
     with sabotaged(MUTANTS[name]):
         assert list(failing_transcripts()) != []
 
 
 @pytest.mark.parametrize("name", sampled(BY_HISTORY, 6))
-def test_a_history_of_keys_catches(name: str) -> None:
+def test_a_random_v3_history_catches_the_mutant(name: str) -> None:
     with sabotaged(MUTANTS[name]):
         assert failing_history(HISTORIES)
 

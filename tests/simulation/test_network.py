@@ -1,4 +1,4 @@
-"""The virtual network: what it loses, what it keeps in order."""
+"""The simulated network: loss, ordering, partitions and healing."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ CALM = LinkFaults(delay_min=MS, delay_max=5 * MS)
 
 
 class _Ends:
-    """A network, and the indexes of what arrived."""
+    """A network, and the indexes of the messages that arrived."""
 
     def __init__(self, faults: LinkFaults = CALM) -> None:
         self.scheduler = Scheduler()
@@ -32,14 +32,14 @@ class _Ends:
         self.scheduler.run_until(self.scheduler.now + 1_000 * MS)
 
 
-def test_a_calm_link_keeps_order_and_loses_nothing() -> None:
+def test_a_link_without_faults_keeps_order_and_loses_nothing() -> None:
     ends = _Ends()
     ends.send(100)
     ends.settle()
     assert ends.arrived == list(range(100))
 
 
-def test_a_blocked_link_passes_nothing_one_way() -> None:
+def test_a_block_affects_only_one_direction() -> None:
     ends = _Ends()
     ends.network.block(1, 2)
     ends.send(50)
@@ -49,7 +49,7 @@ def test_a_blocked_link_passes_nothing_one_way() -> None:
     assert 0 < len(ends.reported) < 50
 
 
-def test_what_is_on_its_way_is_lost_with_the_connection() -> None:
+def test_messages_in_flight_are_lost_with_the_connection() -> None:
     ends = _Ends()
     ends.send(5)
     ends.network.cut(1, 2)
@@ -68,7 +68,7 @@ def test_partitions_overlap() -> None:
     assert not ends.network.is_blocked(1, 2)
 
 
-def test_faults_do_what_they_are_called() -> None:
+def test_loss_duplication_and_reordering_take_effect() -> None:
     lossy = _Ends(LinkFaults(MS, 2 * MS, loss=0.5))
     doubling = _Ends(LinkFaults(MS, 2 * MS, duplication=0.5))
     shuffling = _Ends(LinkFaults(MS, 2 * MS, reordering=0.5, overtaken_max=50 * MS))
@@ -81,7 +81,7 @@ def test_faults_do_what_they_are_called() -> None:
     assert sorted(shuffling.arrived) == list(range(200))
 
 
-def test_healing_ends_everything() -> None:
+def test_healing_ends_all_faults() -> None:
     ends = _Ends(LinkFaults(MS, 2 * MS, loss=1.0))
     ends.network.block(1, 2)
     ends.network.heal(CALM)

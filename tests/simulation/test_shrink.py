@@ -1,4 +1,4 @@
-"""Shrinking: what is left still fails, and nothing of it can be left out."""
+"""Shrinking returns a list that still fails and has no removable element."""
 
 from tests.simulation.shrink import shrink
 
@@ -10,7 +10,7 @@ def test_only_the_culprits_are_left() -> None:
     assert shrink(list(range(100)), is_failing, 1_000) == [17, 60, 61]
 
 
-def test_it_stops_at_its_bound_with_a_list_that_fails() -> None:
+def test_shrinking_stops_at_its_run_limit_with_a_failing_list() -> None:
     runs = []
 
     def is_failing(elements: list[int]) -> bool:
@@ -23,5 +23,5 @@ def test_it_stops_at_its_bound_with_a_list_that_fails() -> None:
     assert len(rest) < 100
 
 
-def test_a_failure_that_needs_nothing_shrinks_to_nothing() -> None:
+def test_a_failure_that_needs_no_element_shrinks_to_an_empty_list() -> None:
     assert shrink([1, 2, 3], lambda elements: True, 100) == []

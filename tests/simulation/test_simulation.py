@@ -1,6 +1,6 @@
-"""The simulator on a fixed choice of seeds; `make simulate` runs many more.
+"""Runs the simulator on a fixed set of seeds. `make simulate` runs many more.
 
-How long it takes is decided by counts, never by a clock: the same seeds are run on every machine.
+The amount of work is set by counts, never by a clock, so every machine runs the same seeds.
 """
 
 import os
@@ -14,20 +14,20 @@ from tests.simulation.lost_disks import lost_disks
 from tests.simulation.plan import draw_plan
 from tests.simulation.run import run
 
-#: Seeds by blocks, so that a failure names a block and several processes share the work.
+#: Seeds run in blocks, so that a failure names a block and several processes share the work.
 BLOCK_SEEDS = 6
 LOST_DISK_SEEDS = 8
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("block", range(1, 16))
-def test_no_promise_is_broken(block: int) -> None:
-    """The first block is that of `test_runs_see_the_rare`."""
+def test_no_invariant_is_violated(block: int) -> None:
+    """`test_rare_events_happen_within_a_few_seeds` runs the first block."""
     run_block(block)
 
 
 def run_block(block: int) -> set[str]:
-    """Run the seeds of a block; return what happened in them."""
+    """Run the seeds of a block, and return the events that happened."""
     seen: set[str] = set()
     for seed in range(block * BLOCK_SEEDS, (block + 1) * BLOCK_SEEDS):
         result = run(draw_plan(seed))
@@ -39,14 +39,14 @@ def run_block(block: int) -> set[str]:
 
 @pytest.mark.parametrize("voter_count", [1, 2, 4, pytest.param(7, marks=pytest.mark.soak)])
 @pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.soak)])
-def test_no_promise_is_broken_in_clusters_of_unusual_size(voter_count: int, seed: int) -> None:
+def test_no_invariant_is_violated_in_clusters_of_unusual_size(voter_count: int, seed: int) -> None:
     violation = run(draw_plan(seed, voter_count=voter_count)).violation
     repeat = f"python -m tests.simulation --seed {seed} --members {voter_count}"
     assert violation is None, f"{repeat}: {violation}"
 
 
-def test_the_same_seed_gives_the_same_bytes() -> None:
-    """In another process too, where sets and dicts of strings have another order."""
+def test_the_same_seed_gives_the_same_trace() -> None:
+    """This holds in another process too, where sets of strings have a different order."""
     seeds = (3, 14)
     code = (
         "from tests.simulation.plan import draw_plan; from tests.simulation.run import run;"
@@ -66,20 +66,19 @@ def test_the_same_seed_gives_the_same_bytes() -> None:
     assert done.stdout.split() == digests
 
 
-def test_two_seeds_are_two_runs() -> None:
+def test_different_seeds_give_different_traces() -> None:
     assert run(draw_plan(1, 300)).trace.digest() != run(draw_plan(2, 300)).trace.digest()
 
 
-def test_a_part_of_a_plan_is_a_plan() -> None:
-    """What shrinking rests on: any part of the actions can be carried out."""
+def test_a_subset_of_a_plan_is_a_valid_plan() -> None:
+    """Shrinking relies on this."""
     plan = draw_plan(5, 600)
     for start in range(0, 600, 150):
         assert run(plan, plan.actions[start : start + 150]).violation is None
     assert run(plan, ()).violation is None
 
 
-def test_runs_see_the_rare() -> None:
-    """Each kind of event that the simulator is there for does happen within a few seeds."""
+def test_rare_events_happen_within_a_few_seeds() -> None:
     assert run_block(0) >= {
         "crashes in a write",
         "disks lost for good",

@@ -1,4 +1,4 @@
-"""The watching client and its checker."""
+"""The v2 watch client and its checker."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def _set(tree: Tree, path: bytes) -> Event:
     return event
 
 
-def test_a_session_that_resumes_sees_all() -> None:
+def test_a_session_that_resumes_sees_every_event() -> None:
     tree = Tree()
     session = _session()
     session.connect(tree)
@@ -35,7 +35,7 @@ def test_a_session_that_resumes_sees_all() -> None:
     assert [index for index, _ in session.seen] == [1, 3]
 
 
-def test_a_missed_event_is_found() -> None:
+def test_a_missed_event_is_detected() -> None:
     tree = Tree()
     session = _session(is_stream=True)
     session.connect(tree)
@@ -46,7 +46,7 @@ def test_a_missed_event_is_found() -> None:
         session.check(truth, 2)
 
 
-def test_an_event_that_comes_again_is_found() -> None:
+def test_a_duplicate_event_is_detected() -> None:
     tree = Tree()
     session = _session(is_stream=True)
     session.connect(tree)
@@ -57,7 +57,7 @@ def test_an_event_that_comes_again_is_found() -> None:
         session.take()
 
 
-def test_a_cleared_history_excuses_what_it_held(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_events_in_a_cleared_history_may_be_missed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("etcdpy.tree.history.EVENTS_MAX", 2)
     tree = Tree()
     session = _session(is_stream=True)
@@ -70,7 +70,7 @@ def test_a_cleared_history_excuses_what_it_held(monkeypatch: pytest.MonkeyPatch)
     session.check(truth, 6)
 
 
-def test_a_stream_may_be_told_of_a_removal_twice() -> None:
+def test_a_stream_may_receive_a_removal_twice() -> None:
     tree = Tree()
     session = _session(is_stream=True)
     session.connect(tree)

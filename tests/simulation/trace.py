@@ -1,14 +1,13 @@
-"""Trace: what happened, as lines of text and as one hash.
+"""The trace of a run, as lines of text and as a hash.
 
-The hash alone is kept by default: lines cost memory and are wanted only for the seed that is
-looked at.
+By default only the hash is kept, because the lines cost memory and are needed only for debugging.
 """
 
 import hashlib
 
 
 class Trace:
-    """Takes one line per thing that happened.  `lines` is None unless they are kept."""
+    """Collects one line per event. `lines` is None unless they are kept."""
 
     def __init__(self, *, is_kept: bool = False) -> None:
         self.lines: list[str] | None = [] if is_kept else None
@@ -16,7 +15,7 @@ class Trace:
         self._pending: list[str] = []
 
     def add(self, line: str) -> None:
-        """Take a line, without a line break."""
+        """Add a line, which must not contain a line break."""
         self._pending.append(line)
         if len(self._pending) >= 256:
             self._flush()

@@ -1,8 +1,8 @@
-"""Violation: a promise that was broken.  A leaf, so that all checkers can share it."""
+"""The exception for a violated invariant, in its own module so that every checker can use it."""
 
 
 class Violation(Exception):
-    """What was seen contradicts a promise; `invariant` names it, the text says how."""
+    """An invariant was violated. `invariant` names it, and the message gives the details."""
 
     def __init__(self, invariant: str, text: str) -> None:
         super().__init__(f"{invariant}: {text}")

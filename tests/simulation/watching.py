@@ -1,8 +1,9 @@
-"""What a watching client must see, and the client itself: one that resumes as clients should.
+"""A v2 watch client that resumes correctly, and the check of the events that it saw.
 
-The truth is the list of events by index that the members agree on (`world` checks that they do).
-A session sees of it each event that matches, once and in order, from the index at which it began
-to the last it could know of; a gap is allowed only where a member told it 401.
+The reference is the list of events by index on which the members agree (`world` checks that). A
+session must see each matching event once and in order, from its start index to the last index that
+it could know of. A gap is allowed only where a member responded with error 401.
+
 Source: spec/v2/watch.md sections 3, 4 and 6.
 """
 
@@ -20,7 +21,7 @@ REMOVALS = (DELETE, COMPARE_AND_DELETE, EXPIRE)
 
 
 def matches(path: bytes, is_recursive: bool, event: Event) -> bool:
-    """Whether a watch on `path`, which has no hidden part and no file above it, sees `event`."""
+    """Return whether a watch sees `event`. `path` has no hidden part and no file above it."""
     if event.is_refresh:
         return False
     key = event.node.key
@@ -30,15 +31,15 @@ def matches(path: bytes, is_recursive: bool, event: Event) -> bool:
 
 
 def is_optional(path: bytes, event: Event) -> bool:
-    """Whether `event` is hidden from a watch on `path` while it happens, and not afterwards."""
+    """Return whether `event` is hidden from a live watch on `path`, but visible in the history."""
     key = event.node.key
     return key.startswith(path) and b"/_" in key[len(path) :]
 
 
 class Session:
-    """One watching client.  `expected` is the next index that it has not seen.
+    """One watch client. `expected` is the next index that it has not seen.
 
-    `seen` holds what it was told, `gaps` the [low, high) ranges that a 401 excused.
+    `seen` holds the events that it received, and `gaps` the [low, high) ranges skipped after a 401.
     """
 
     def __init__(self, number: int, path: bytes, *, is_recursive: bool, is_stream: bool) -> None:
@@ -55,7 +56,7 @@ class Session:
         self.is_repeat_due = False  # the same removal may come twice on one stream
 
     def connect(self, tree: Tree) -> None:
-        """Watch on `tree`, from where it stopped; a 401 is noted as a gap and started over."""
+        """Resume the watch on `tree`. After a 401, record a gap and start again."""
         assert self.watcher is None
         while True:
             try:
@@ -78,22 +79,22 @@ class Session:
         self.take()
 
     def wake(self) -> None:
-        """Be told that there is something to take; as `owner` of a watcher."""
+        """Called by the watcher, whose `owner` this is, when it has events."""
         self.take()
 
     def abort(self) -> None:
-        """Be cut off, since the member can't tell it all; as `owner` of a watcher."""
+        """Called by the watcher, whose `owner` this is, when it cannot deliver every event."""
         self.disconnect()
 
     def disconnect(self) -> None:
-        """Lose the connection; what the member still held for it is lost too."""
+        """Lose the connection, and the events that the member still had queued."""
         if self.watcher is not None and self._tree is not None:
             self._tree.unwatch(self.watcher)
         self.watcher = None
         self._tree = None
 
     def take(self) -> None:
-        """Take what the member has for it.  Raises: Violation for what may not come now."""
+        """Read the queued events. Raises: Violation if one is not allowed now."""
         watcher = self.watcher
         if watcher is None:
             return
@@ -108,7 +109,7 @@ class Session:
             raise Violation(WATCHERS, f"{self} was told of {event}, which is not its matter")
         is_repeat = bool(self.seen) and self.seen[-1] == (index, event.node.key)
         if is_repeat and self.is_stream and event.action in REMOVALS:
-            return  # the API's own oddity: a removal comes twice to a stream at that very key
+            return  # as in etcd, a stream on the removed key itself receives the removal twice
         if index < self.expected:
             raise Violation(
                 WATCHERS, f"{self} was told of {event} after it had seen {self.expected - 1}"
@@ -117,9 +118,9 @@ class Session:
         self.expected = index + 1
 
     def check(self, truth: Sequence[Event], last_index: int) -> None:
-        """Compare with all events, `truth[0]` having index 1, up to `last_index`.
+        """Compare with the events up to `last_index`, where `truth[0]` has index 1.
 
-        Raises: Violation naming the first difference.
+        Raises: Violation, naming the first difference.
         """
         if not self.began:
             return

@@ -1,7 +1,7 @@
-"""World: the machines of one run, what connects them, and all that looks at them.
+"""The machines of one run, their network, and the checkers that observe them.
 
-It starts members and ends them, carries what they send, and shows the watch what they do.  What
-is done to it is in `faults` and `operators`, in the order of a plan by `acts`.
+The world starts and stops members, delivers their messages, and reports their actions to the
+checkers. `acts` executes a plan on it, using the handlers in `faults` and `operators`.
 """
 
 from collections.abc import Iterator, Sequence
@@ -46,14 +46,14 @@ from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
 NO_FATAL = "no member stops but for its disk"
 INTACT = "the log and the saved snapshots are intact, and so are their files"
 UNCHANGED = "a member that refuses to start changes no file"
-SECTOR_BYTES = 512  # what a disk writes whole; smaller than most frames, so that they tear
-CRASH_OPERATIONS_MAX = 16  # a write is two operations, the cut of a segment or a snapshot ten
-NOTE_LOSS = 0.05  # as a part of 1
+SECTOR_BYTES = 512  # the unit of atomic disk writes; smaller than most frames, so they can tear
+CRASH_OPERATIONS_MAX = 16  # a write takes two operations, and a segment rotation or a snapshot ten
+NOTE_LOSS = 0.05  # the share of service messages that are lost
 NO_FAULTS = LinkFaults(delay_min=100 * US, delay_max=300 * US)
 
 
 class World:
-    """One run.  `carry_out` does the plan's actions, `heal` ends all faults."""
+    """One run, and the `Host` of its members. `heal` ends all faults."""
 
     machine_class = Machine
 
@@ -75,7 +75,8 @@ class World:
         self.may_be_stuck = False  # so many disks are lost that there may be no quorum
         self.admissions = Admissions(self)
         self.is_healed = False
-        self.proposed: list[ConfChange] = []  # by the operator, not seen applied yet
+        # Changes that the operator proposed and has not seen applied.
+        self.proposed: list[ConfChange] = []
         self.counts: dict[str, int] = {}
         seed = str(plan.seed)
         self.random = Random(f"{seed}/world")
@@ -109,7 +110,7 @@ class World:
             self.boot(machine)
 
     def settle(self, machine: Machine) -> None:
-        """Give a machine a new id and an empty disk."""
+        """Give a machine a new member ID and an empty disk."""
         self._last_id += 1
         machine.member_id = self._last_id
         machine.files = self._new_files(machine.random)
@@ -117,21 +118,21 @@ class World:
         machine.has_refused = machine.is_damaged = False
         self.by_id[machine.member_id] = machine
 
-    # ---- who is there
+    # ---- finding members
 
     def alive(self) -> Iterator[SimulatedMember]:
-        """Yield the members that run."""
+        """Yield the running members."""
         for machine in self.machines:
             if machine.member is not None:
                 yield machine.member
 
     def member_at(self, number: int) -> SimulatedMember | None:
-        """Return the running member that `number` chooses."""
+        """Return the running member that `number` selects."""
         alive = list(self.alive())
         return alive[number % len(alive)] if alive else None
 
     def machine_at(self, number: int) -> Machine:
-        """Return the settled machine that `number` chooses."""
+        """Return the machine that `number` selects among those that have a member ID."""
         settled = [machine for machine in self.machines if machine.member_id]
         return settled[number % len(settled)] if settled else self.machines[0]
 
@@ -149,7 +150,7 @@ class World:
         self.trace.add(f"{self.scheduler.now} {line}")
 
     def levels_said(self, member: SimulatedMember) -> list[int]:
-        """See Host: a member that is down, or cut off from this one, has said none."""
+        """Return the members' feature levels. One that is down or unreachable has reported none."""
         rows = list_members(member.tree)
         return [self._level_said(member.id, row.id) for row in rows]
 
@@ -161,13 +162,13 @@ class World:
         return machine.member.announces
 
     def count(self, what: str) -> None:
-        """Count something for the report."""
+        """Count an event for the report."""
         self.counts[what] = self.counts.get(what, 0) + 1
 
     # ---- starting and ending members
 
     def boot(self, machine: Machine) -> None:
-        """Start the member of a machine that is down, if its disk lets it."""
+        """Start the member of a machine that is down, if its disk allows that."""
         assert machine.is_down
         if machine.boot:
             machine.knows = self.profile.level_max  # upgraded one by one, as they are restarted
@@ -241,7 +242,7 @@ class World:
             self.count(f"engine: restarts {format_name(member.level.current)}")
 
     def end(self, machine: Machine, *, is_power_lost: bool, is_in_write: bool) -> None:
-        """End the member of a machine: its process killed, or the whole machine's power lost."""
+        """End a machine's member, by killing its process or by cutting the power."""
         member, machine.applicant = machine.member, None
         if member is not None:
             self.note(f"end {member.id} {is_power_lost}")
@@ -266,12 +267,11 @@ class World:
 
     @staticmethod
     def _arm(machine: Machine) -> None:
-        """Let one of the next operations on the disk be the process's last."""
+        """Make the process crash at one of its next disk operations."""
         files = machine.files
         files.crash_at = files.operation_count + machine.random.randrange(CRASH_OPERATIONS_MAX)
 
     def failed(self, member: SimulatedMember, error: FatalError) -> None:
-        """See Host."""
         machine = self.by_id[member.id]
         if member.engine.is_explained(error):
             self.count("engine: members stopped by a read")
@@ -327,7 +327,7 @@ class World:
         return remaining - 1 >= remaining // 2 + 1
 
     def boot_later(self, machine: Machine, delay: int) -> None:
-        """Start the member of a machine in `delay`, if it is down then."""
+        """Start a machine's member after `delay`, if it is down then."""
         machine.down_until = self.scheduler.now + delay
         self.scheduler.after(delay, self._boot_due, (machine, machine.member_id))
 
@@ -352,9 +352,10 @@ class World:
             self._dial(machine, member)
 
     def _dial(self, machine: Machine, member: SimulatedMember) -> None:
-        """Stand for the transport: who dials a member that knows of its removal is told so.
+        """Simulate the transport's handshake, in which a peer tells a removed member of its
+        removal.
 
-        Without it a learner that missed the leader's word would wait for ever.
+        Without it, a learner that missed the leader's message would wait forever.
         """
         other = self.member_at(machine.random.randrange(SLOT_COUNT))
         if other is None or member.id not in other.core.state.removed:
@@ -364,10 +365,9 @@ class World:
         term = other.core.state.term
         self.network.send(Message(MessageKind.REMOVED, member.id, other.id, term))
 
-    # ---- Host: what members do
+    # ---- the `Host` interface
 
     def send(self, member: SimulatedMember, messages: Sequence[Message]) -> None:
-        """See Host."""
         self.watch.sending(member, messages)
         if self.profile.is_wired:
             messages = decode_messages(encode_messages(messages))
@@ -391,7 +391,7 @@ class World:
         member.receive(message)
 
     def _lost(self, message: Message) -> None:
-        """Tell a sender, an event later as a transport would, that a member can't be reached."""
+        """Report an unreachable member to the sender, in a later event as a transport would."""
         self.scheduler.after(0, self._unreachable, message)
 
     def _unreachable(self, message: Message) -> None:
@@ -400,7 +400,6 @@ class World:
             machine.member.report_unreachable(message.to)
 
     def send_service_message(self, member: SimulatedMember, to: int, note: bytes) -> bool:
-        """See Host."""
         machine = self.by_id.get(to)
         receiver = machine.member if machine is not None else None
         if receiver not in member.connected or self.network.is_blocked(member.id, to):
@@ -413,7 +412,6 @@ class World:
         return True
 
     def send_snapshot(self, member: SimulatedMember, request: SnapshotRequest) -> None:
-        """See Host."""
         self.count("snapshots sent")
         meta = request.message.snapshot
         assert meta is not None
@@ -469,11 +467,9 @@ class World:
         self.boot_later(machine, doom.duration)
 
     def stepped(self, member: SimulatedMember) -> None:
-        """See Host."""
         self.watch.stepped(member)
 
     def soft_state_changed(self, member: SimulatedMember, soft_state: SoftState) -> None:
-        """See Host."""
         self.note(f"soft {member.id} {soft_state.role} {soft_state.leader_id}")
         self.watch.withdrawn(member, soft_state.withdrawal)
         if member.is_leader:
@@ -483,13 +479,12 @@ class World:
             self._linger(self.by_id[member.id])
 
     def writing(self, member: SimulatedMember, delay: int) -> None:
-        """See Host."""
         machine = self.by_id[member.id]
         if machine.doom is not None:
             delay = int(delay * machine.random.random())
-            self.scheduler.after(delay, self._meet_doom, (machine, member))
+            self.scheduler.after(delay, self._crash_if_pending, (machine, member))
 
-    def _meet_doom(self, what: tuple[Machine, SimulatedMember]) -> None:
+    def _crash_if_pending(self, what: tuple[Machine, SimulatedMember]) -> None:
         machine, member = what
         doom = machine.doom
         if doom is not None and machine.member is member and member.is_busy:
@@ -498,15 +493,12 @@ class World:
             self.boot_later(machine, doom.duration)
 
     def persisted(self, member: SimulatedMember, entries: Sequence[Entry]) -> None:
-        """See Host."""
         self.watch.persisted(member, entries)
 
     def applied(self, member: SimulatedMember, entries: Sequence[Entry]) -> None:
-        """See Host."""
         self.agreement.applied(member, entries)
 
     def conf_applied(self, member: SimulatedMember, index: int) -> None:
-        """See Host."""
         self.note(f"conf {member.id} {index} {member.core.state.voters}")
         self.watch.conf_applied(member, index)
         self.agreement.conf_applied(member, index)
@@ -519,21 +511,19 @@ class World:
         ]
 
     def installed(self, member: SimulatedMember) -> None:
-        """See Host."""
         self.note(f"installed {member.id} {member.applied}")
         self.count("snapshots installed")
         self.watch.installed(member)
 
     def snapshot_given_up(self) -> None:
-        """See Host."""
         self.count("snapshots given up")
 
     # ---- members that were removed
 
     def _linger(self, machine: Machine) -> None:
-        """Shut a removed member down, but not before those who remain know of its removal.
+        """Shut down a removed member, once the remaining members know of its removal.
 
-        Of two members the one that remains needs the other to learn that it is alone.
+        In a cluster of two, the remaining member needs the other one to learn that it is alone.
         """
         delay = self.profile.election_ticks * self.profile.tick
         self.scheduler.after(delay, self._shut_down, (machine, machine.member_id))
@@ -541,7 +531,7 @@ class World:
     def _shut_down(self, what: tuple[Machine, int]) -> None:
         machine, member_id = what
         if machine.member_id != member_id or machine.member is None:
-            return  # it lingers again when it is back
+            return  # it lingers again after its restart
         if self.is_removal_known(member_id):
             self.note(f"shut down {member_id}")
             self.end(machine, is_power_lost=False, is_in_write=False)
@@ -560,7 +550,7 @@ class World:
         return True
 
     def vacate(self, machine: Machine) -> None:
-        """Leave a machine free for another member."""
+        """Free a machine for another member."""
         self.watch.dead_logs.pop(machine.member_id, None)
         self.by_id.pop(machine.member_id, None)
         machine.member_id = 0
@@ -568,12 +558,12 @@ class World:
     # ---- the end
 
     def abandon_work(self) -> None:
-        """Close what is suspended, which a collection would otherwise close."""
+        """Close the suspended tasks, which a garbage collection would otherwise close."""
         for member in self.alive():
             member.abandon_work()
 
     def heal(self) -> None:
-        """End all faults, start all that is down."""
+        """End all faults, and start all members that are down."""
         self.note("heal")
         self.is_healed = True
         self.network.heal(NO_FAULTS)

@@ -26,7 +26,7 @@ UPGRADE_GAP = 30 * MS  # between the restarts of two members
 
 
 def bad_read(world: World, action: Action) -> None:
-    """BAD_READ."""
+    """Handle BAD_READ: make a read of a version file fail or return damaged data."""
     member = world.member_at(action.a)
     if member is None:
         return
@@ -53,7 +53,7 @@ def _damage_record(world: World, member: SimulatedMember, random: Random) -> Non
 
 
 def _flip(member: SimulatedMember, path: str, bit: int) -> None:
-    files = member.data_dir.files  # it knows where the files are after the move to format 5
+    files = member.data_dir.files  # its store knows where the files are after the move to format 5
     with suppress(FatalError), opened(files, path) as handle:  # the disk may be faulty already
         byte = files.read(handle, bit >> 3, 1)[0]
         files.write(handle, bit >> 3, bytes((byte ^ 1 << (bit & 7),)))
@@ -61,7 +61,7 @@ def _flip(member: SimulatedMember, path: str, bit: int) -> None:
 
 
 def damage_snapshot(world: World, action: Action) -> None:
-    """DAMAGE_SNAPSHOT: an index, or the snapshot if the log reaches back to the one before."""
+    """Handle DAMAGE_SNAPSHOT: damage an index, or the snapshot if the older one is usable."""
     machine = world.machine_at(action.a)
     member = machine.member
     if member is None or machine.files.on_operation is not None:
@@ -121,7 +121,7 @@ def _joins(member: SimulatedMember, older: SnapshotInfo) -> bool:
 
 
 def upgrade(world: World, _: Action) -> None:
-    """UPGRADE."""
+    """Handle UPGRADE: restart the members of an older release one after another."""
 
     def restart(machine: Machine) -> None:
         is_old = machine.member is not None and machine.knows < world.profile.level_max

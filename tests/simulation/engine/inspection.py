@@ -18,7 +18,7 @@ _NO_CACHE = ValueCache(0)
 
 @contextmanager
 def inspected(store: Store) -> Iterator[None]:
-    """Make the store's reads block for the duration of the block."""
+    """Make the store use blocking reads within the `with` block."""
     engine = store.engine
     reader, cache, recover = engine.reader, engine.cache, engine.recover
     if isinstance(reader, BackgroundReader):

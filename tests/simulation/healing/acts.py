@@ -1,4 +1,4 @@
-"""What is done to a cluster that repairs itself, besides the usual faults."""
+"""The actions that only self-healing runs have, besides the usual faults."""
 
 from collections.abc import Callable
 from functools import partial
@@ -20,7 +20,7 @@ FIRST_ADDED_ID = 1_000
 
 
 def start(world: HealingWorld, action: Action) -> None:
-    """START."""
+    """Handle START: turn a machine on."""
     machine = world.machine_at(action.a)
     machine.is_on = not machine.is_dead
     if machine.is_down:
@@ -28,7 +28,7 @@ def start(world: HealingWorld, action: Action) -> None:
 
 
 def lose(world: HealingWorld, action: Action) -> None:
-    """LOSE: a disk is wiped, damaged or rolled back, or its machine dies."""
+    """Handle LOSE: a disk is wiped, damaged or rolled back, or its machine dies."""
     machine, kind = world.machine_at(action.a), action.c % 10
     member_id, is_whole = machine.member_id, world.can_spare(machine.member_id)
     if not machine.is_on or world.is_healed:
@@ -55,7 +55,7 @@ def lose(world: HealingWorld, action: Action) -> None:
 
 
 def back_up(world: HealingWorld, action: Action) -> None:
-    """BACK_UP: copy every disk, unless its member could elect itself from the copy."""
+    """Handle BACK_UP: copy every disk, unless its member could elect itself from the copy."""
     for machine in world.machines:
         member = machine.member
         if member is None or machine.is_damaged or member.id in world.observers:
@@ -91,7 +91,7 @@ def _roll_back(world: HealingWorld, machine: HealingMachine, action: Action) -> 
 
 
 def move(world: HealingWorld, action: Action) -> None:
-    """MOVE: a machine restarts at another address. The joiners restart with updated flags."""
+    """Handle MOVE: restart a machine at another address, and the joiners with updated flags."""
     machine = world.machine_at(action.a)
     if not world.checks.roster or (world.healing.is_guarded and not world.can_spare(0)):
         return
@@ -108,7 +108,7 @@ def move(world: HealingWorld, action: Action) -> None:
 
 
 def operate(world: HealingWorld, action: Action) -> None:
-    """OPERATE: an operator changes the members or the size, whatever the cluster is doing."""
+    """Handle OPERATE: change the members or the size by hand, whatever the cluster is doing."""
     asked, roster, kind = world.member_at(action.a), world.checks.roster, action.c % 5
     if asked is None or not roster:
         return
@@ -137,7 +137,7 @@ def operate(world: HealingWorld, action: Action) -> None:
 
 
 def replay(world: HealingWorld, action: Action) -> None:
-    """REPLAY."""
+    """Handle REPLAY: deliver an earlier join request again."""
     leader = world.leader()
     if leader is not None and world.requests:
         source, request = world.requests[action.a % len(world.requests)]

@@ -41,7 +41,7 @@ Roster = dict[int, tuple[bool, tuple[str, ...]]]
 
 
 class Leadership:
-    """When a leader last saw each member connected, and when it last did not."""
+    """When a leader last saw each member connected, and when it last saw it disconnected."""
 
     def __init__(self) -> None:
         self._term = 0
@@ -66,12 +66,12 @@ class _Decided(NamedTuple):
 
 
 class Checks:
-    """Follows the cluster's members, as the first member to apply each change has them."""
+    """Tracks the membership, as reported by the first member to apply each change."""
 
     def __init__(self, world: "HealingWorld") -> None:
         self._world = world
         self.roster: Roster = {}
-        self.change_count = 0  # of those that took effect
+        self.change_count = 0  # counts the changes that took effect
         self.managed_ids: set[int] = set()
         self.dismissed_ids: set[int] = set()  # removed by the operator
         self.removed_ids: set[int] = set()
@@ -96,9 +96,9 @@ class Checks:
         machine.committed_then = world.agreement.truth.committed
 
     def may_found(self, process: "Process", decision: JoinResponse | None) -> bool:
-        """Check a decision to found. Return False if it is right, but begins a second cluster.
+        """Check a decision to found a cluster. Return False if it is valid but starts a second one.
 
-        The other checks assume one history, so such a process goes on asking.
+        The other checks assume one history, so such a process keeps sending join requests.
         """
         world, config = self._world, process.config
         if decision is None:

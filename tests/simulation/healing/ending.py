@@ -14,7 +14,7 @@ REGAINS_SIZE = "healed, the cluster regains its size"
 STAYS = "a cluster that has its size makes no further change"
 
 PATIENCE_ELECTIONS = 150
-#: A cluster that has lost its quorum gets this long to prove that it has not.
+#: The time for which a cluster that seems to have lost its quorum may still recover.
 STUCK_ELECTIONS = 15
 #: Longer than any of the timers that could still cause a change.
 QUIET = PROMOTE_AFTER + EVICT_AFTER
@@ -26,7 +26,7 @@ def finish(world: HealingWorld) -> None:
     if not world.has_losses:
         world.count("healing: runs with only crashes and partitions")
     scheduler = world.scheduler
-    scheduler.run_until(scheduler.now + 3 * ELECTION)  # for the requests that were on their way
+    scheduler.run_until(scheduler.now + 3 * ELECTION)  # for the requests in flight
     stuck_count = 0
     for _ in range(PATIENCE_ELECTIONS):
         scheduler.run_until(scheduler.now + ELECTION)
@@ -43,7 +43,7 @@ def finish(world: HealingWorld) -> None:
 
 
 def _find_problem(world: HealingWorld) -> str:
-    """Return what the cluster has yet to do, or ""."""
+    """Describe what the cluster still has to repair, or return an empty string."""
     leader, roster = world.leader(), world.checks.roster
     if leader is None or leader.id not in roster or leader.level.current < SELF_HEALING:
         return "no leader can make changes"
@@ -59,7 +59,7 @@ def _find_problem(world: HealingWorld) -> str:
 
 
 def _find_due_change(world: HealingWorld, leader: SimulatedMember, running: set[int]) -> str:
-    """Return what the leader has yet to do, or ""."""
+    """Describe the change that the leader still has to make, or return an empty string."""
     size, voters = cluster_size(leader.tree), {*leader.core.state.voters}
     learners = world.checks.managed_ids & {*leader.core.state.learners}
     if world.healing.join and not size:

@@ -33,12 +33,13 @@ DELETING_OPERATIONS = 25
 
 
 class SimulatedHealer:
-    """It responds to joiners even while its store waits for admission."""
+    """The healer of one store. It responds to joiners even while the store awaits admission."""
 
     def __init__(self, world: "HealingWorld", machine: HealingMachine, start: InitialState) -> None:
         self._world = world
         self._machine = machine
-        self.start = start._replace(states={}, held_files=[])  # or they would be kept
+        # So that the tree does not retain them.
+        self.start = start._replace(states={}, held_files=[])
         self._founders = read_founders(start.storage, start.bindings)
         self._planner = Planner()
         self._leadership = Leadership()

@@ -20,7 +20,7 @@ class Copy(NamedTuple):
 
 
 class HealingMachine(Machine):
-    """`member_id` is that of its latest store, or a small number until it has had one."""
+    """A machine whose `member_id` is that of its latest store, or a small number at first."""
 
     def __init__(self, slot: int, random: Random, files: SimulatedFiles) -> None:
         super().__init__(slot, random, files)
@@ -29,7 +29,7 @@ class HealingMachine(Machine):
         self.is_on = False
         self.is_dead = False  # it is never turned on again
         self.is_rejected = False  # its process exits, because an operator has removed it
-        self.is_added = False  # by hand, so its flags never found a cluster
+        self.is_added = False  # added by the operator, so its flags never found a cluster
         self.experienced_at: int | None = None  # when its store left term 1
         self.committed_then = 0  # the cluster's commit index when it last asked for a new store
         self.copies: list[Copy] = []

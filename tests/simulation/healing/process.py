@@ -44,7 +44,7 @@ _running: ContextVar["Process"] = ContextVar("running")
 
 
 class Process:
-    """It has a `joiner` while it has no store, and a `healer` once it has one."""
+    """A process, which has a `joiner` while it has no store and a `healer` once it has one."""
 
     def __init__(self, world: "HealingWorld", machine: HealingMachine) -> None:
         self.world = world
@@ -103,7 +103,7 @@ class Process:
             world.checks.asks(machine, outcome.request)
             self._ask_all(outcome)
         elif isinstance(outcome, InitialState):
-            self._loading = None  # which holds on to the store
+            self._loading = None  # the exception keeps the store alive
             world.started(machine, outcome)
         elif isinstance(outcome, SimulatedCrash):
             is_moving = set_aside.is_unfinished(machine.files, repair.layout_of(self.config))
@@ -181,13 +181,13 @@ class Process:
 
 @coroutine
 def ask(_config: Config, _files: object, joiner: Joiner, *_: object) -> Generator[Joiner, Any, Any]:
-    """Take the place of `repair._ask`."""
+    """Replace `repair._ask`."""
     decision: JoinResponse | None = yield joiner
     return decision
 
 
 def has_store(path: str) -> bool:
-    """Take the place of `layout.has_store`, which looks at the real disk."""
+    """Replace `layout.has_store`, which checks the real disk."""
     contents = _running.get().machine.files.contents()
     return any(join(path, name) in contents for name in (FORMAT_NAME, STORE_NAME))
 
@@ -195,7 +195,7 @@ def has_store(path: str) -> bool:
 async def recover(
     config: Config, data_dir: DataDir, _listeners: None, _tls: None, placement: Placement | None
 ) -> InitialState:
-    """Take the place of `bootstrap.start_up`, whose checks of the flags use the network."""
+    """Replace `bootstrap.start_up`, whose checks of the flags use the network."""
     limits = limits_of(_running.get().world.profile)
     if not data_dir.is_fresh:
         start = bootstrap.reopen(data_dir, limits, {ledger.NUMBER: ledger.LedgerRestorer})

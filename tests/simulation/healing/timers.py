@@ -1,4 +1,4 @@
-"""The durations of a self-healing run, in virtual nanoseconds. They keep the real ones' order."""
+"""The durations of a self-healing run, in virtual nanoseconds and in the real ones' order."""
 
 from tests.simulation.scheduler import MS
 

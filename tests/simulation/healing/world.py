@@ -47,13 +47,16 @@ _VOTING = (MessageKind.PRE_VOTE, MessageKind.VOTE, MessageKind.TIMEOUT_NOW)
 class Observer(NamedTuple):
     """The leader that knows what a rolled-back member had acknowledged."""
 
-    leader_id: int  # 0 if the member had been removed, which any peer can tell it
+    leader_id: int  # 0 if the member had been removed, which any peer can report
     term: int
     until: int
 
 
 class HealingWorld(World):
-    """A rollback that no leader observes is a stated limit, so such a disk is wiped instead."""
+    """A self-healing cluster. A disk is wiped instead if no leader would observe its rollback.
+
+    An unobserved rollback is a documented limit.
+    """
 
     machine_class = HealingMachine
     machines: list[HealingMachine]
@@ -117,7 +120,7 @@ class HealingWorld(World):
         return next((one for one in self.machines if one.url == url), None)
 
     def resolve(self, seeds: Sequence[str]) -> Sequence[str]:
-        """Return the addresses that `--join` stands for now."""
+        """Return the addresses that `--join` currently resolves to."""
         if DNS_NAME not in seeds:
             return seeds
         if self.is_healed:
@@ -307,7 +310,7 @@ class HealingWorld(World):
         self.scheduler.after(self._chance.randrange(3 * MS), kill, None)
 
     def kill(self, machine: HealingMachine, step: str) -> None:
-        """End a process amid its writes, and start it again soon."""
+        """Kill a process during its writes, and start it again soon."""
         self.kill_count += 1
         self.count(f"healing: kills while {step}")
         self.end(machine, is_power_lost=self._chance.random() < 0.5, is_in_write=True)
@@ -439,7 +442,7 @@ class _HealingAdmissions(Admissions):
     def _is_beyond_limits(
         self, applicant: Applicant, founder_ids: Collection[int], dialers: Collection[int]
     ) -> bool:
-        """Start such a store over, because it would keep its machine from being repaired."""
+        """Reset such a store, because it would keep its machine from being repaired."""
         if not super()._is_beyond_limits(applicant, founder_ids, dialers):
             return False
         self._world.wipe(self._world.by_id[applicant.start.member_id], 3 * ELECTION)

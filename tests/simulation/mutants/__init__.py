@@ -1,7 +1,6 @@
-"""mutants: deliberate defects of kinds that real systems had, each of which must be caught.
+"""Deliberate defects, like those found in real systems, which the tests must catch.
 
-Most modules hold the defects of one component, and `harness` puts one in and takes it out
-again.  `python -m tests.simulation.mutants` prints who caught which: a transcript, or
-the simulator with how many seeds and by which invariant.  A mutant that nothing catches is a hole
-in the tests.
+Most modules hold the defects of one component, and `harness` injects and removes them. `python -m
+tests.simulation.mutants` prints what caught each mutant: a transcript, or the simulator, with the
+number of seeds and the invariant. A mutant that survives shows a gap in the tests.
 """

@@ -1,4 +1,4 @@
-"""`python -m tests.simulation.mutants`: the table of who catches which mutant."""
+"""`python -m tests.simulation.mutants`: print which test catches each mutant."""
 
 import argparse
 import sys
@@ -8,7 +8,7 @@ from tests.simulation.mutants.hunt import Catch, all_mutants, hunt
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Return the exit status: 1 if a mutant lives."""
+    """Return the exit status: 1 if a mutant survives."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.mutants")
     parser.add_argument("--seeds", type=int, default=200, help="how many to try on each")
     parser.add_argument("--only", default="", help="mutants whose name holds this text")

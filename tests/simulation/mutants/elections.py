@@ -1,4 +1,4 @@
-"""Defects of elections and membership, most of them of kinds that were found in real systems."""
+"""Defects in elections and membership changes, mostly of kinds found in real systems."""
 
 from collections.abc import Sequence
 
@@ -159,7 +159,7 @@ def transfer_two_leaders(patches: Patches) -> None:
 
     def on_timeout_now(state: State, message: Message) -> None:
         del message
-        # The old leader said so: what need is there of votes?
+        # Become leader on the old leader's request, without an election.
         state.reset(state.term + 1)
         state.role = Role.CANDIDATE
         election._become_leader(state)

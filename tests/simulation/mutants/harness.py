@@ -1,4 +1,4 @@
-"""The harness: a defect is a set of replaced attributes, for the time of a `with` block."""
+"""Injects a defect by replacing attributes for the duration of a `with` block."""
 
 import inspect
 import re
@@ -12,20 +12,20 @@ from typing import Any
 
 
 class Patches:
-    """Replaced attributes of modules and classes, and what they were."""
+    """Replaced attributes of modules and classes, with their original values."""
 
     def __init__(self) -> None:
         self._saved: list[tuple[Any, str, Any]] = []
 
     def replace(self, owner: Any, name: str, value: Any) -> Any:
-        """Put `value` in the place of `owner.name`, and return what stood there."""
+        """Set `owner.name` to `value`, and return the previous value."""
         before = vars(owner)[name]
         self._saved.append((owner, name, before))
         setattr(owner, name, value)
         return before
 
     def replace_handler(self, table: Any, value: Any, before: Any) -> None:
-        """Put `value` in the place of the handler `before`, in each row of a dispatch table."""
+        """Replace the handler `before` with `value` in each row of a dispatch table."""
         for row in table.values():
             for kind, handler in list(row.items()):
                 if handler is before:
@@ -47,7 +47,7 @@ class Patches:
         function.__code__ = code
 
     def undo(self) -> None:
-        """Put everything back."""
+        """Restore all original values."""
         for owner, name, before in reversed(self._saved):
             if isinstance(owner, dict):
                 owner[name] = before
@@ -61,10 +61,11 @@ Sabotage = Callable[[Patches], None]
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """One defect: what it is called, and what puts it in.
+    """One defect: its name, and the function that injects it.
 
-    `is_of_keys`: v3's machine has it, whose own tests are tried on it, and not the core's.
-    `tests`: the files of the unit tests that are tried on it instead of the transcripts.
+    `is_of_keys` means that the defect is in the v3 store, so the store's random histories run
+    against it instead of the Raft transcripts. `tests` lists unit test files to run instead of the
+    transcripts.
     """
 
     name: str
@@ -77,7 +78,7 @@ MUTANTS: dict[str, Mutant] = {}
 
 
 def mutant(name: str, *, is_of_keys: bool = False) -> Callable[[Sabotage], Sabotage]:
-    """Add the function under this decorator to the list of mutants."""
+    """Register the decorated function as a mutant."""
 
     def register(sabotage: Sabotage) -> Sabotage:
         assert name not in MUTANTS
@@ -88,7 +89,7 @@ def mutant(name: str, *, is_of_keys: bool = False) -> Callable[[Sabotage], Sabot
 
 
 def rewriting(prefix: str, function: Any, tests: str, **edits: tuple[str, str]) -> None:
-    """Add a mutant for each edit of a function's source. Its name ends with the keyword's words."""
+    """Register a mutant for each edit of a function's source, named after the edit's keyword."""
     for words, (old, new) in edits.items():
         name = f"{prefix}: {words.replace('_', ' ')}"
         assert name not in MUTANTS
@@ -97,13 +98,13 @@ def rewriting(prefix: str, function: Any, tests: str, **edits: tuple[str, str]) 
 
 
 def keys_mutant(name: str) -> Callable[[Sabotage], Sabotage]:
-    """Add a defect of v3's keys, or of the way to those who watch them."""
+    """Register a defect in the v3 store or in the delivery of its watch events."""
     return mutant(name, is_of_keys=True)
 
 
 @contextmanager
 def sabotaged(defect: Mutant) -> Iterator[None]:
-    """Have the defect in for as long as the block lasts."""
+    """Inject the defect for the duration of the block."""
     patches = Patches()
     defect.sabotage(patches)
     try:

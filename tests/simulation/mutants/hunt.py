@@ -1,4 +1,4 @@
-"""Hunt: who catches a mutant, a transcript of the core or the simulator, and after how much."""
+"""Finds out which test catches a mutant, and how many seeds that takes."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import redirect_stdout
@@ -37,7 +37,7 @@ from tests.tree import test_snapshot_content
 
 TESTS = Path(__file__).parents[2]
 TRANSCRIPTS = TESTS / "consensus" / "data"
-#: Importing them is what fills MUTANTS.
+#: Importing these modules fills MUTANTS.
 SOURCES = (
     admission,
     elections,
@@ -52,7 +52,7 @@ SOURCES = (
     healing,
 )
 
-#: Actions per seed of a hunt: more short runs find more than few long ones.
+#: Actions per seed. Many short runs find more than a few long ones.
 HUNT_ACTIONS = 600
 #: By the module of a mutant: the plans that can reveal it, if they are not the usual ones.
 PLANS = {admission.__name__: lost_disks, comparison.__name__: rolled_back_disks}
@@ -61,7 +61,8 @@ PLAN_SEEDS = 25
 #: The limit on seeds for a defect that a unit test has caught already.
 EXTRA_SEEDS = 20
 
-#: For moments that no plan meets reliably, such as a snapshot that arrives amid other work.
+#: Tests for situations that no plan reaches reliably, such as a snapshot that interrupts other
+#: work.
 SINGLE_TESTS = (
     store.check_durable_end,
     admission.check_rules,
@@ -69,20 +70,20 @@ SINGLE_TESTS = (
     test_snapshot_content.test_replacing_the_state_invalidates_a_capture,
 )
 
-#: Far above what any transcript takes.
+#: Far more than any transcript needs.
 BATCHES_MAX = 20_000
 
 
 @dataclass(frozen=True, slots=True)
 class Catch:
-    """What caught a mutant.  `seeds` 0: no drawn plan did."""
+    """What caught a mutant. `seeds` is 0 if no random plan did."""
 
     mutant: str
     seeds: int
     invariant: str
-    directed: str  # the directed plan or single test that caught it where no drawn one did
+    directed: str  # the directed plan or single test that caught it, if no random plan did
     transcripts: tuple[str, ...] = ()
-    histories: int = 0  # of the keys' own random tests, up to the one that caught it; 0: none did
+    histories: int = 0  # the number of random v3 histories until one caught it; 0 if none did
 
     @property
     def is_caught(self) -> bool:
@@ -91,7 +92,7 @@ class Catch:
 
 
 def hunt(defect: Mutant, seeds_max: int) -> Catch:
-    """Let the tests of what has the defect, and up to `seeds_max` seeds, try to catch it."""
+    """Try to catch a defect with its component's tests and up to `seeds_max` seeds."""
     if defect.tests:
         _check_passing(defect.tests)
     with sabotaged(defect):
@@ -145,7 +146,7 @@ def _simulate(defect: Mutant, seeds_max: int) -> Catch:
     for test in SINGLE_TESTS:
         try:
             test()
-        except Exception:  # an edge: whatever a defect breaks is a catch
+        except Exception:  # any exception counts as catching the defect
             return Catch(defect.name, 0, "", test.__name__)
     for seed, plan in product(range(PLAN_SEEDS), DIRECTED):
         violation = run(plan(seed)).violation
@@ -155,11 +156,11 @@ def _simulate(defect: Mutant, seeds_max: int) -> Catch:
 
 
 def failing_history(seeds_max: int) -> int:
-    """Return how many random histories of the keys it takes until one fails, 0 if none does."""
+    """Return how many random v3 histories it takes until one fails, or 0 if none does."""
     for seed in range(seeds_max):
         try:
             twins.run(seed)
-        except Exception:  # an edge: whatever a defect breaks is a catch
+        except Exception:  # any exception counts as catching the defect
             return seed + 1
     return 0
 
@@ -182,14 +183,14 @@ def _replays(cases: list[Case]) -> bool:
     try:
         _limit_batches(patches)
         return cases == [replace(case, expected=stage.do(case.command)) for case in cases]
-    except Exception:  # an edge: whatever a defect breaks is a catch
+    except Exception:  # any exception counts as catching the defect
         return False
     finally:
         patches.undo()
 
 
 def _limit_batches(patches: Patches) -> None:
-    """Let a transcript fail whose members never settle."""
+    """Make a transcript fail if its members never become idle."""
     batches = count(1)
     ready = Raft.ready
 

@@ -1,4 +1,4 @@
-"""Defects of v3's keys: what a command does, what old revisions show, what a snapshot holds."""
+"""Defects in the v3 store: commands, reads of old revisions, and snapshots."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -184,7 +184,7 @@ def compaction_not_in_snapshot(patches: Patches) -> None:
 
 
 @keys_mutant("command that was under way goes on in a received store")
-def work_goes_on(patches: Patches) -> None:
+def work_continues(patches: Patches) -> None:
     before = machine.KVStateMachine.replace
 
     def replace(self: machine.KVStateMachine, state: Store) -> None:

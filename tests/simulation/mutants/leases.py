@@ -1,4 +1,4 @@
-"""Defects of v3's leases: time that is cut short, or never ends."""
+"""Defects in v3 leases, which make them expire too early or never."""
 
 from etcdpy.base.machine import EntryPosition
 from etcdpy.mvcc.lease import commands
@@ -26,7 +26,7 @@ def leader_unconfirmed(patches: Patches) -> None:
 
 
 @keys_mutant("what a deposed leader has judged of a lease counts")
-def judgement_outlives_term(patches: Patches) -> None:
+def expiry_outlives_term(patches: Patches) -> None:
     def get_fenced_lease(store: Store, request: FencedLeaseRequest, place: EntryPosition) -> Lease:
         del place
         lease = store.leases.find(request.id)
@@ -38,7 +38,7 @@ def judgement_outlives_term(patches: Patches) -> None:
 
 
 @keys_mutant("new leader takes all leases for long over")
-def taken_for_over(patches: Patches) -> None:
+def leases_considered_expired(patches: Patches) -> None:
     def end_of(self: Lessor, lease: Lease) -> float:
         end_s = self._ends.get(lease)
         return self._count(lease, 0.0) if end_s is None else end_s
@@ -47,7 +47,7 @@ def taken_for_over(patches: Patches) -> None:
 
 
 @keys_mutant("lease is renewed while it is being revoked")
-def renewed_while_dying(patches: Patches) -> None:
+def renewed_while_revoked(patches: Patches) -> None:
     def extend(self: Lessor, id_: int, now_s: float) -> TimeLeft:
         lease = self._keys.store.leases.find(id_)
         if lease is None:
@@ -59,5 +59,5 @@ def renewed_while_dying(patches: Patches) -> None:
 
 
 @keys_mutant("new leader does not count the leases that there are")
-def former_leases_forgotten(patches: Patches) -> None:
+def existing_leases_forgotten(patches: Patches) -> None:
     patches.replace(Lessor, "step", lambda self: False)

@@ -1,4 +1,4 @@
-"""Defects of replication and of the log, most of them of kinds that were found in real systems."""
+"""Defects in replication and the log, mostly of kinds found in real systems."""
 
 from collections.abc import Sequence
 
@@ -97,11 +97,11 @@ def learner_counted(patches: Patches) -> None:
 @mutant("stale append response moves match back")
 def match_moves_back(patches: Patches) -> None:
     def maybe_update(self: Progress, index: int) -> bool:
-        is_news = self.match < index
+        is_newer = self.match < index
         self.match = index
         self.is_probe_sent = False
         self.next = max(self.next, index + 1)
-        return is_news
+        return is_newer
 
     patches.replace(Progress, "maybe_update", maybe_update)
 
@@ -165,7 +165,7 @@ _ON_APPEND = replication.on_append
 
 
 def _on_append_below_commit(state: State, message: Message) -> None:
-    """Take an append that begins below the commit index instead of answering with that."""
+    """Accept an append from below the commit index, instead of responding with that index."""
     log = state.log
     replication.accept_leader(state, message.sender)
     last = log.maybe_append(message.index, message.log_term, message.entries)
@@ -188,7 +188,7 @@ def previous_not_compared(patches: Patches) -> None:
 
 
 @mutant("commit index believed beyond what was compared")
-def commit_believed(patches: Patches) -> None:
+def commit_trusted(patches: Patches) -> None:
     before = replication.on_append
 
     def on_append(state: State, message: Message) -> None:
@@ -241,7 +241,7 @@ def read_entries_sent_anywhere(patches: Patches) -> None:
     def on_entries_read(state: State, member_id: int, low: int, entries: Sequence[Entry]) -> None:
         progress = state.progress.get(member_id)
         if progress is not None and progress.reading and entries:
-            # As if they were what it needs next.
+            # Send them as if they were the entries that the member needs next.
             moved = [
                 entry._replace(index=progress.next + position)
                 for position, entry in enumerate(entries)
@@ -265,7 +265,7 @@ def failed_read_forgotten(patches: Patches) -> None:
 
 
 @mutant("entries leave memory before they are committed")
-def uncommitted_on_disk_alone(patches: Patches) -> None:
+def uncommitted_evicted(patches: Patches) -> None:
     before = Storage.mark_persisted
 
     def mark_persisted(

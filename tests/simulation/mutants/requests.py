@@ -1,4 +1,4 @@
-"""Defects of reads and proposals: what clients are answered, and how often it is done."""
+"""Defects in reads and proposals: stale responses, and proposals that are applied twice."""
 
 from collections.abc import Collection
 from typing import Any
@@ -65,7 +65,7 @@ def read_before_applied(patches: Patches) -> None:
 
 
 @mutant("read served while its entry is unfinished")
-def read_amid_entry(patches: Patches) -> None:
+def read_during_entry(patches: Patches) -> None:
     before = Pump._release_reads
 
     def release_reads(self: Pump, actions: list[Any]) -> None:

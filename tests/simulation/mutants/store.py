@@ -1,4 +1,4 @@
-"""Defects of the store: what the disk is asked, in which order, and what is read back."""
+"""Defects in the store: missing or misordered disk operations, and wrong recovery."""
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -40,7 +40,7 @@ def check_durable_end() -> None:
 
 
 class _WithoutSync:
-    """Files that skip some calls: `names` are those that do nothing."""
+    """Files whose methods listed in `names` do nothing."""
 
     def __init__(self, files: Any, names: Sequence[str]) -> None:
         self._files = files
@@ -208,14 +208,14 @@ def hard_state_left_out(patches: Patches) -> None:
 def failed_sync_ignored(patches: Patches) -> None:
     before = Wal._write
 
-    class Deaf(_WithoutSync):
+    class IgnoringSyncErrors(_WithoutSync):
         def fdatasync(self, handle: int) -> None:
             with suppress(OSError):
                 self._files.fdatasync(handle)
 
     def write(self: Wal, kind: int, body: bytes) -> None:
         files = self._files
-        self._files = Deaf(files, ())
+        self._files = IgnoringSyncErrors(files, ())
         try:
             before(self, kind, body)
         finally:
@@ -340,5 +340,5 @@ def removals_left_out(patches: Patches) -> None:
 
 
 @mutant("snapshot finished over a received one that took its tree's place")
-def void_not_minded(patches: Patches) -> None:
+def invalidation_ignored(patches: Patches) -> None:
     patches.replace(Capture, "is_invalidated", property(lambda self: False))

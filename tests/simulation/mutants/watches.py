@@ -1,4 +1,4 @@
-"""Defects of the way from a change of v3's keys to those who watch: gaps, repeats, wrong order."""
+"""Defects in the delivery of v3 watch events: gaps, duplicates and wrong order."""
 
 from collections.abc import Callable
 from typing import Any
@@ -18,8 +18,8 @@ from etcdpy.server.v3.watch.subscription import Subscription
 from tests.simulation.mutants.harness import Patches, keys_mutant
 
 
-class _AsItWas:
-    """A store whose present stands still."""
+class _FrozenStore:
+    """A view of a store that stays at one revision."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -34,13 +34,13 @@ def gap_before_live(patches: Patches) -> None:
     before = UnsyncedWatchers._read_piece
 
     def read_piece(self: UnsyncedWatchers, store: Any, budget: WorkBudget) -> Any:
-        return before(self, _AsItWas(store), budget)  # type: ignore[arg-type]
+        return before(self, _FrozenStore(store), budget)  # type: ignore[arg-type]
 
     patches.replace(UnsyncedWatchers, "_read_piece", read_piece)
 
 
 @keys_mutant("watch that begins amid a revision hears the rest of it")
-def joined_amid(patches: Patches) -> None:
+def joined_mid_revision(patches: Patches) -> None:
     def join(self: WatchHub, watcher: Watcher, store: Store) -> None:
         watcher.group, self.is_watched = None, True
         self._synced.add(watcher, store.revision + 1)
@@ -61,7 +61,7 @@ def future_ignored(patches: Patches) -> None:
 
 @keys_mutant("watches are silent after a received snapshot")
 def silent_after_snapshot(patches: Patches) -> None:
-    patches.replace(WatchHub, "replace", lambda self, former, store: None)
+    patches.replace(WatchHub, "replace", lambda self, prev_kv, store: None)
 
 
 @keys_mutant("watches hear old events again after a received snapshot")
@@ -72,8 +72,8 @@ def position_lowered(patches: Patches) -> None:
 
 @keys_mutant("watches go on from the present of a received snapshot")
 def position_raised(patches: Patches) -> None:
-    def replace(self: WatchHub, former: Store, store: Store) -> None:
-        for watcher in (*self._synced.leave(former.revision), *self._unsynced.leave()):
+    def replace(self: WatchHub, prev_kv: Store, store: Store) -> None:
+        for watcher in (*self._synced.leave(prev_kv.revision), *self._unsynced.leave()):
             watcher.since = max(watcher.since, store.revision + 1)
             self.watch(watcher, store)
 
@@ -81,7 +81,7 @@ def position_raised(patches: Patches) -> None:
 
 
 @keys_mutant("word that history is compacted gets lost")
-def compacted_unsaid(patches: Patches) -> None:
+def compaction_not_reported(patches: Patches) -> None:
     before = UnsyncedWatchers._end_compacted
 
     def end_compacted(self: UnsyncedWatchers, store: Store) -> None:
@@ -97,19 +97,19 @@ def compacted_skipped(patches: Patches) -> None:
 
 
 @keys_mutant("what is told of a piece is told again")
-def piece_told_again(patches: Patches) -> None:
+def events_sent_again(patches: Patches) -> None:
     before = UnsyncedWatchers._flush
 
-    def tell(self: UnsyncedWatchers, group: WatcherGroup, revision: int) -> None:
+    def deliver(self: UnsyncedWatchers, group: WatcherGroup, revision: int) -> None:
         last = group.events[-1:]
         before(self, group, revision)
         group.events += last
 
-    patches.replace(UnsyncedWatchers, "_flush", tell)
+    patches.replace(UnsyncedWatchers, "_flush", deliver)
 
 
 @keys_mutant("later revision is told before an earlier one")
-def told_out_of_order(patches: Patches) -> None:
+def sent_out_of_order(patches: Patches) -> None:
     def take_batches(self: WatchHub) -> list[EventBatch]:
         found, self._batches = self._batches[::-1], []
         return found
@@ -118,16 +118,16 @@ def told_out_of_order(patches: Patches) -> None:
 
 
 @keys_mutant("version before a change is that after it")
-def former_is_new(patches: Patches) -> None:
-    def former(store: Store, version: bytes, *_: object) -> bytes | None:
+def prev_kv_is_new(patches: Patches) -> None:
+    def prev_kv(store: Store, version: bytes, *_: object) -> bytes | None:
         kv = decode_kv(version)
         return None if kv.version == 1 else store.find(kv.key, kv.mod_revision)
 
-    patches.replace(events, "_find_prev_kv", former)
+    patches.replace(events, "_find_prev_kv", prev_kv)
 
 
 @keys_mutant("deletions go to those who wish none")
-def wishes_mixed_up(patches: Patches) -> None:
+def filters_mixed_up(patches: Patches) -> None:
     patches.replace(events, "NO_DELETES", NO_PUTS)
 
 
@@ -153,16 +153,16 @@ def slow_client_misses(patches: Patches) -> None:
 
 @keys_mutant("slow client goes on from the present")
 def slow_client_skips(patches: Patches) -> None:
-    def go_on(self: Subscription) -> None:
-        rests_at, self._blocked_at = self._blocked_at, 0
-        if rests_at:
+    def resume(self: Subscription) -> None:
+        blocked_at, self._blocked_at = self._blocked_at, 0
+        if blocked_at:
             self.listen(0)
 
-    patches.replace(Subscription, "resume", go_on)
+    patches.replace(Subscription, "resume", resume)
 
 
 @keys_mutant("watch from the past hears only the present")
-def past_unheard(patches: Patches) -> None:
+def past_ignored(patches: Patches) -> None:
     before = WatchHub.watch
 
     def watch(self: WatchHub, watcher: Watcher, store: Store) -> None:

@@ -1,6 +1,6 @@
-"""v3: clients of v3's keys in a simulated cluster, beside those of v2, and what they are owed.
+"""The v3 clients of a simulated cluster, and the checks of their guarantees.
 
-`truth` does the log once more on a naive twin: members, and all that clients are told, are held to
-it.  `backend` has the services' own watches and leases run on virtual time; `clients` write and
-read, `watching` are clients that watch.
+`truth` applies the log to a naive model, which members and responses are compared with. `backend`
+runs the real watch and lease services on virtual time. `clients` read and write, `watching` has the
+watch clients, `leasing` the lease clients, and `administering` the changes of users and roles.
 """

@@ -1,6 +1,8 @@
-"""Clients that administer users, roles and rights, and one that has only some of the rights.
+"""Clients that administer users, roles and permissions, and a user with limited permissions.
 
-So rights change while others write, while members are away, and between a request and its entry.
+Permissions thus change during other writes, while members are down, and between a request and its
+log entry.
+
 Source: "Auth" in spec/v3/lessons.md.
 """
 
@@ -16,11 +18,11 @@ if TYPE_CHECKING:
 
 BOB = b"bob"
 ROLES = (b"some", b"others")
-RIGHTS = ((KEYS + b"0", KEYS + b"2"), (KEYS + b"1", b""), (PAIR[0], b"p0"), ALL_BUT_LOCK)
-GRANTS = 3  # to read, to write, or both
+KEY_RANGES = ((KEYS + b"0", KEYS + b"2"), (KEYS + b"1", b""), (PAIR[0], b"p0"), ALL_BUT_LOCK)
+GRANTS = 3  # read, write, or both
 
-#: What is asked for first: users who may do something, and that it counts.
-BEGINNING = (
+#: The first requests, which create users and a role and enable authentication.
+SETUP = (
     UserRequest(Action.ADD_USER, ROOT),
     UserRequest(Action.GRANT_ROLE, ROOT, ROOT),
     UserRequest(Action.ADD_USER, BOB),
@@ -28,7 +30,7 @@ BEGINNING = (
     UserRequest(Action.GRANT_ROLE, BOB, ROLES[0]),
     UserRequest(Action.ENABLE),
 )
-#: What is asked for then, the usual more often.
+#: The later requests. Common ones are listed several times.
 ACTIONS = (
     *(Action.GRANT, Action.GRANT, Action.GRANT, Action.GRANT, Action.REVOKE, Action.REVOKE),
     *(Action.ADD_ROLE, Action.ADD_ROLE, Action.DELETE_ROLE, Action.GRANT_ROLE, Action.GRANT_ROLE),
@@ -38,20 +40,20 @@ ACTIONS = (
 
 
 def changes_of_users(member: "SimulatedMember", b: int, c: int) -> tuple[UserRequest, ...]:
-    """Return what an administrator asks a member for."""
+    """Return the requests that an administrator sends to a member."""
     if not member.level.has(V3_USERS):
         return ()
     if not member.keys.store.users.by_name:
-        return BEGINNING
+        return SETUP
     request = UserRequest(ACTIONS[b % len(ACTIONS)], BOB, ROLES[c % len(ROLES)])
     request.secret = b"%d" % c
-    request.key, request.range_end = RIGHTS[c // 2 % len(RIGHTS)]
+    request.key, request.range_end = KEY_RANGES[c // 2 % len(KEY_RANGES)]
     request.has_grant, request.grant = True, c // 8 % GRANTS
     return (request,)
 
 
-def asker_of(member: "SimulatedMember", number: int) -> tuple[bytes, int]:
-    """Return who asks, as the services write it into a command, and what a signed token names."""
+def user_of(member: "SimulatedMember", number: int) -> tuple[bytes, int]:
+    """Return the user for a command, and the auth revision that a signed token would carry."""
     users = member.keys.store.users
     if not users.is_enabled:
         return b"", 0

@@ -1,7 +1,6 @@
-"""Clients of v3's keys: what they ask of which member, and how their answers are judged.
+"""The v3 KV clients: the requests that they send, and the checks of the responses.
 
-An answer shows a revision, and that is never lower than what anybody had been answered before its
-question.
+A response's revision is never lower than that of any response received before the request.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -35,7 +34,7 @@ from tests.simulation.host import Promise
 from tests.simulation.member import APPLY_SLICE, SimulatedMember
 from tests.simulation.plan import Act, Action, Profile
 from tests.simulation.scheduler import Scheduler
-from tests.simulation.v3.administering import asker_of, changes_of_users
+from tests.simulation.v3.administering import changes_of_users, user_of
 from tests.simulation.v3.keyspace import ALL, ALL_BUT_LOCK, ALL_WITH_END, KEYS, PAIR
 from tests.simulation.v3.leasing import Tenants
 from tests.simulation.v3.truth import KeysTruth
@@ -45,27 +44,27 @@ from tests.sizes.writes import Write
 
 OPERATIONS_MAX = 128
 
-RIGHT_ANSWERS = "v3's answers are those of one revision, whole"
+RIGHT_RESPONSES = "v3's answers are those of one revision, whole"
 IN_TIME = "v3's revisions follow real time"
 TOGETHER = "what one transaction writes is seen together"
 
 
-class Question(NamedTuple):
-    """A read that is being answered."""
+class PendingRead(NamedTuple):
+    """A read in progress."""
 
     member: SimulatedMember
     request: Request
     reading: ReadOperation
-    floor: int  # the highest revision in any answer when it was asked, 0 if it may be stale
+    floor: int  # the highest acknowledged revision at its start; 0 if it may be stale
 
 
 class KeysClients:
-    """All clients of v3's keys in one run: `tenants` have leases, `watching` watch."""
+    """All v3 clients of one run. `tenants` hold leases, and `watching` has the watch clients."""
 
     def __init__(
         self, scheduler: Scheduler, truth: KeysTruth, watching: WatchingClients, profile: Profile
     ) -> None:
-        self.acknowledged = 0  # the highest revision in any answer
+        self.acknowledged = 0  # the highest revision in any response
         self._watching = watching
         self._scheduler = scheduler
         self._truth = truth
@@ -73,7 +72,7 @@ class KeysClients:
         self._slice_keys = profile.slice_keys
         self._padding = profile.padding
         self._count = 0
-        self._answers: list[tuple[int, Any]] = []  # of writes: index of the entry, what came back
+        self._outcomes: list[tuple[int, Any]] = []  # (entry index, outcome) of each write
         self.tenants = Tenants(scheduler, truth, self._write)
 
     def act(self, member: SimulatedMember, action: Action) -> None:
@@ -94,7 +93,7 @@ class KeysClients:
             compaction = CompactionRequest(max(1, self.acknowledged - kept))
             self._write(member, commands.COMPACT, compaction)
         elif act is Act.RANGE:
-            self._read(member, self._question(b, c), is_current=c % 4 != 0)
+            self._read(member, self._read_request(b, c), is_linearizable=c % 4 != 0)
         elif act is Act.LEASE:
             self.tenants.act(member, b, c)
         elif act is Act.ADMINISTER:
@@ -103,7 +102,7 @@ class KeysClients:
         else:
             self._watching.act(member, b, c, self.acknowledged)
 
-    # What they ask
+    # Requests
 
     def _key(self, number: int) -> bytes:
         return KEYS + b"%d" % (number % self._key_count)
@@ -120,7 +119,7 @@ class KeysClients:
         return request
 
     def _transaction(self, b: int, c: int) -> TxnRequest:
-        """Return one that writes the pair if a key is as it was at a revision, and else a key."""
+        """Return a transaction that writes `PAIR` if a comparison holds, and otherwise one key."""
         request, value = TxnRequest(), self._new_value()
         compare = Compare(self._key(b))
         compare.target, compare.number = TARGET_MOD, max(0, self.acknowledged - c % 4)
@@ -132,13 +131,15 @@ class KeysClients:
         request.success = [PutRequest(PAIR[0], value), RangeRequest(*ALL)]
         request.success += [PutRequest(self._key(b), value), PutRequest(PAIR[1], value)]
         past = RangeRequest(*ALL)
-        past.revision = max(1, self.acknowledged - b % 30)  # it may be compacted: nothing is done
+        # Fails the transaction if it is compacted.
+        past.revision = max(1, self.acknowledged - b % 30)
         request.failure = [PutRequest(self._key(b), value), past]
         if c % 16 == 0:
-            request.success.append(DeleteRangeRequest(*ALL_WITH_END))  # refused: all are put
+            # Rejected, because it overlaps the puts.
+            request.success.append(DeleteRangeRequest(*ALL_WITH_END))
         return request
 
-    def _question(self, b: int, c: int) -> Request:
+    def _read_request(self, b: int, c: int) -> Request:
         everything = RangeRequest(*ALL)
         if b % 3 == 0:
             everything.revision = max(1, self.acknowledged - c % 30)
@@ -170,101 +171,101 @@ class KeysClients:
             return
         floor = self.acknowledged + (kind == commands.PUT)
 
-        def answered(outcome: Result | EtcdError | None) -> None:
+        def on_outcome(outcome: Result | EtcdError | None) -> None:
             if outcome is None:
-                return  # unknown
-            index = member.applied + 1  # that of the entry that is being applied
+                return  # the outcome is unknown
+            index = member.applied + 1  # the entry that is being applied
             if isinstance(outcome, Result):
                 self._check_time(outcome, floor)
                 then(outcome)
-            self._answers.append((index, outcome))
+            self._outcomes.append((index, outcome))
 
-        user, auth_revision = asker_of(member, self._count)
+        user, auth_revision = user_of(member, self._count)
         if is_root and user:
             user, auth_revision = ROOT, 0
         command = Command(kind, request, None, user, auth_revision)
-        member.propose_for_keys(command, Promise(answered))
+        member.propose_for_keys(command, Promise(on_outcome))
 
     def _check_time(self, result: Result, floor: int) -> None:
         if result.revision < floor:
             raise Violation(IN_TIME, f"answered {result.revision}, {floor} was due before it")
         self.acknowledged = max(self.acknowledged, result.revision)
 
-    def judge(self) -> Iterator[ErrorKind]:
-        """Compare all answers to writes with what the log has made of them; yield the refusals."""
-        for index, outcome in self._answers:
+    def check(self) -> Iterator[ErrorKind]:
+        """Compare each write's response with the model's, and yield the errors among them."""
+        for index, outcome in self._outcomes:
             found = outcome.kind if isinstance(outcome, V3Error) else plain(outcome)
-            expected = self._truth.answers.get(index)
+            expected = self._truth.responses.get(index)
             if found != expected:
-                raise Violation(RIGHT_ANSWERS, f"entry {index}: {found}, and not {expected}")
+                raise Violation(RIGHT_RESPONSES, f"entry {index}: {found}, and not {expected}")
             if isinstance(found, ErrorKind):
                 yield found
 
     # Reads
 
-    def _read(self, member: SimulatedMember, request: Request, *, is_current: bool) -> None:
-        floor = self.acknowledged if is_current else 0
+    def _read(self, member: SimulatedMember, request: Request, *, is_linearizable: bool) -> None:
+        floor = self.acknowledged if is_linearizable else 0
 
         def begin(_: int) -> None:
             try:
                 reading = ReadOperation(member.keys.store, request, self._slice_keys)
             except V3Error as error:
-                self._check_refusal(request, error, floor)
+                self._check_error(request, error, floor)
             else:
-                self._go_on(Question(member, request, reading, floor))
+                self._continue_read(PendingRead(member, request, reading, floor))
 
-        if is_current:
+        if is_linearizable:
             member.read(begin)
         else:
             begin(0)
 
-    def _go_on(self, question: Question) -> None:
-        """Do a slice; what is written before the next one is not seen."""
-        if question.member.is_dead:
+    def _continue_read(self, read: PendingRead) -> None:
+        """Read one slice. The read must not see writes made before the next one."""
+        if read.member.is_dead:
             return
         try:
-            is_done = question.reading.step()
+            is_done = read.reading.step()
         except V3Error as error:
-            self._check_refusal(question.request, error, question.floor)
+            self._check_error(read.request, error, read.floor)
             return
         except FatalError:
-            if question.member.engine.failure is None:  # the member must stop for it
+            if read.member.engine.failure is None:  # the member must stop for it
                 raise
             return
         if is_done:
-            self._check_answer(question)
+            self._check_response(read)
         else:
-            self._scheduler.after(APPLY_SLICE, self._go_on, question)
+            self._scheduler.after(APPLY_SLICE, self._continue_read, read)
 
-    def _check_refusal(self, request: Request, error: V3Error, floor: int) -> None:
-        """See that a revision is refused only when it has to be."""
+    def _check_error(self, request: Request, error: V3Error, floor: int) -> None:
+        """Check that a read was rejected only for a compacted or a future revision."""
         ranges = request.success if isinstance(request, TxnRequest) else [request]
-        asked = max(each.revision for each in ranges if isinstance(each, RangeRequest))
-        is_right = {
-            COMPACTED: asked < self._truth.model.compacted,
-            FUTURE_REVISION: asked > floor,
+        revision = max(each.revision for each in ranges if isinstance(each, RangeRequest))
+        is_justified = {
+            COMPACTED: revision < self._truth.model.compacted,
+            FUTURE_REVISION: revision > floor,
         }
-        if not is_right.get(error.kind, False):
-            raise Violation(RIGHT_ANSWERS, f"a read at {asked} was refused: {error}")
+        if not is_justified.get(error.kind, False):
+            raise Violation(RIGHT_RESPONSES, f"a read at {revision} was refused: {error}")
 
-    def _check_answer(self, question: Question) -> None:
-        result, request = question.reading.result, question.request
-        self._check_time(result, question.floor)
+    def _check_response(self, read: PendingRead) -> None:
+        result, request = read.reading.result, read.request
+        self._check_time(result, read.floor)
         _check_pair([result])
-        twin = self._truth.at(result.revision)
+        model = self._truth.at(result.revision)
         if isinstance(request, TxnRequest):
-            expected = twin.txn(rpc_pb2.TxnRequest.FromString(request.encode()))
+            expected = model.txn(rpc_pb2.TxnRequest.FromString(request.encode()))
         else:
-            expected = twin.range(rpc_pb2.RangeRequest.FromString(request.encode()))
+            expected = model.range(rpc_pb2.RangeRequest.FromString(request.encode()))
         found = plain(result)
         if found != expected:
             raise Violation(
-                RIGHT_ANSWERS, f"{question.member.id} answered {found}, and not {expected}"
+                RIGHT_RESPONSES, f"{read.member.id} answered {found}, and not {expected}"
             )
 
 
 def _check_pair(results: Sequence[Result]) -> None:
-    """Look at each range whether it has both of the pair, of one revision, or none."""
+    """Check that each range has both keys of `PAIR` from one revision, or neither."""
     for result in results:
         if isinstance(result, TxnResult):
             _check_pair(result.responses)

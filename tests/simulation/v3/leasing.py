@@ -1,8 +1,9 @@
-"""Clients with leases and a lock: time that they are told is theirs, and one at a time holds it.
+"""Clients with leases and a lock. A lease never expires early, and the lock has one holder.
 
-Each counts from the moment of its question: what it is told to have left, it has from then on,
-whoever leads meanwhile.  It asks at the worst of times too, when its lease is being revoked.  The
-lock is a key with a lease, made only where there is none.
+A client counts a reported TTL from the moment of its request, and the lease must last that long
+under any leader. Clients also renew at the worst moment, while the lease is being revoked. The lock
+is a key with a lease, which is created only if it does not exist.
+
 Source: spec/v3/lease.md, and "Leases and locks" in spec/v3/lessons.md.
 """
 
@@ -32,11 +33,11 @@ ENDED = "v3's leases end once nobody renews them"
 
 TENANTS = 3
 TTL_MAX_S = 2
-WAIT_S_MAX = 30  # until all have ended in a healthy cluster: far more than it takes
+WAIT_S_MAX = 30  # far more than a healthy cluster needs to expire all leases
 
 
 class Writer(Protocol):
-    """How a client has something done at a member."""
+    """Sends a write to a member."""
 
     def __call__(
         self,
@@ -46,25 +47,25 @@ class Writer(Protocol):
         then: Callable[[Result], None],
         /,
     ) -> None:
-        """Call `then` with the result, if it is told of one."""
+        """Call `then` with the result, if one arrives."""
 
 
 @dataclass
 class Tenant:
-    """One client.  `lease` 0: it has none that it knows of."""
+    """One lease client. `lease` is 0 if it has no lease that it knows of."""
 
     number: int
     lease: int = 0
-    until: int = 0  # when its time is up, as far as it was told
-    is_holding: bool = False  # the lock, for as long as it has time
+    until: int = 0  # when the lease expires, according to the responses so far
+    is_holding: bool = False  # whether it holds the lock, as long as the lease lasts
 
-    def let_go(self) -> None:
-        """Have nothing any more."""
+    def release(self) -> None:
+        """Forget the lease and the lock."""
         self.lease, self.until, self.is_holding = 0, 0, False
 
 
 class Tenants:
-    """All of them in one run."""
+    """All lease clients of one run."""
 
     def __init__(self, scheduler: Scheduler, truth: KeysTruth, write: Writer) -> None:
         self._all = [Tenant(number) for number in range(TENANTS)]
@@ -72,100 +73,100 @@ class Tenants:
         self._truth = truth
         self._write = write
         self._count = 0
-        self._promised: dict[int, int] = {}  # by lease: until when it lives
-        self._ended: dict[int, int] = {}  # by lease: when its time was found to be up
+        self._promised: dict[int, int] = {}  # by lease: the time until which it is guaranteed
+        self._ended: dict[int, int] = {}  # by lease: when it was found to have expired
         truth.on_expired = self._expired
 
     def act(self, member: "SimulatedMember", b: int, c: int) -> None:
-        """Have one get a lease, renew it, ask for the rest of it, lock, or give it back."""
-        member.services.backend.on_own = lambda command: self._meet(member, command)
-        one = self._all[b % TENANTS]
-        if not one.lease:
-            self._grant(member, one, 1 + c % TTL_MAX_S)
+        """Let one client grant, renew, query or revoke its lease, or take the lock."""
+        member.services.backend.on_own = lambda command: self._renew_if_revoked(member, command)
+        tenant = self._all[b % TENANTS]
+        if not tenant.lease:
+            self._grant(member, tenant, 1 + c % TTL_MAX_S)
         elif c % 16 < 6:
-            self._lock(member, one)
+            self._lock(member, tenant)
         elif c % 16 == 6:
-            self._revoke(member, one)
+            self._revoke(member, tenant)
         elif c % 16 == 7:
-            self._hand_on(member, one)
+            self._propose_stale_expiry(member, tenant)
         else:
-            self._ask(member, one, is_renewal=c % 16 > 8)
+            self._query(member, tenant, is_renewal=c % 16 > 8)
 
-    def _grant(self, member: "SimulatedMember", one: Tenant, ttl_s: int) -> None:
+    def _grant(self, member: "SimulatedMember", tenant: Tenant, ttl_s: int) -> None:
         self._count += 1
         id_ = self._count if self._count % 2 else -self._count
-        asked_at = self._scheduler.now
+        sent_at = self._scheduler.now
 
         def granted(_: Result) -> None:
-            self._told(id_, asked_at + ttl_s * SECOND)
-            if not one.lease:
-                one.lease, one.until = id_, asked_at + ttl_s * SECOND
+            self._record_promise(id_, sent_at + ttl_s * SECOND)
+            if not tenant.lease:
+                tenant.lease, tenant.until = id_, sent_at + ttl_s * SECOND
 
         self._write(member, commands.LEASE_GRANT, LeaseGrant(id_, ttl_s), granted)
 
-    def _revoke(self, member: "SimulatedMember", one: Tenant) -> None:
-        id_ = one.lease
-        one.let_go()
+    def _revoke(self, member: "SimulatedMember", tenant: Tenant) -> None:
+        id_ = tenant.lease
+        tenant.release()
         self._promised.pop(id_, None)
         self._write(member, commands.LEASE_REVOKE, LeaseRevoke(id_), lambda _: None)
 
-    def _hand_on(self, member: "SimulatedMember", one: Tenant) -> None:
-        """Have the log get what a leader of long ago has judged: it does not count."""
-        judgement = LeaseRevoke(one.lease, 1, self._truth.granted[one.lease])
-        self._write(member, commands.LEASE_REVOKE, judgement, lambda _: None)
+    def _propose_stale_expiry(self, member: "SimulatedMember", tenant: Tenant) -> None:
+        """Propose an expiry that the leader of an old term decided. It must have no effect."""
+        expiry = LeaseRevoke(tenant.lease, 1, self._truth.granted[tenant.lease])
+        self._write(member, commands.LEASE_REVOKE, expiry, lambda _: None)
 
-    def _ask(self, member: "SimulatedMember", one: Tenant, *, is_renewal: bool) -> None:
-        id_, asked_at = one.lease, self._scheduler.now
+    def _query(self, member: "SimulatedMember", tenant: Tenant, *, is_renewal: bool) -> None:
+        id_, sent_at = tenant.lease, self._scheduler.now
 
-        def answered(left: TimeLeft | Any) -> None:
-            if not isinstance(left, TimeLeft) or one.lease != id_:
-                return  # nobody knows, or nobody cares
-            until = asked_at + left.left_s * SECOND
+        def on_response(left: TimeLeft | Any) -> None:
+            if not isinstance(left, TimeLeft) or tenant.lease != id_:
+                return  # the request failed, or the client no longer has this lease
+            until = sent_at + left.left_s * SECOND
             if left.left_s > 0:
-                self._told(id_, until)
-                one.until = max(one.until, until)
+                self._record_promise(id_, until)
+                tenant.until = max(tenant.until, until)
             elif left.left_s < 0:
                 self._expired(id_)
-                one.let_go()
+                tenant.release()
 
         times = member.services.lease_times
-        (times.renew if is_renewal else times.time_to_live)(id_, Promise(answered))
+        (times.renew if is_renewal else times.time_to_live)(id_, Promise(on_response))
 
-    def _meet(self, member: "SimulatedMember", command: commands.Command) -> None:
-        """Have a lease renewed whose revocation is on its way."""
+    def _renew_if_revoked(self, member: "SimulatedMember", command: commands.Command) -> None:
+        """Renew a lease whose revocation has just been proposed."""
         if isinstance(command.request, LeaseRevoke):
-            for one in self._all:
-                if one.lease == command.request.id:
-                    self._ask(member, one, is_renewal=True)
+            for tenant in self._all:
+                if tenant.lease == command.request.id:
+                    self._query(member, tenant, is_renewal=True)
 
-    def _lock(self, member: "SimulatedMember", one: Tenant) -> None:
-        """Make the key of the lock, if there is none: no time is up as long as it is there."""
-        id_, request = one.lease, TxnRequest()
-        put = PutRequest(LOCK, b"%d" % one.number)
+    def _lock(self, member: "SimulatedMember", tenant: Tenant) -> None:
+        """Create the lock key if it does not exist. No two clients may hold the lock at once."""
+        id_, request = tenant.lease, TxnRequest()
+        put = PutRequest(LOCK, b"%d" % tenant.number)
         put.lease = id_
         request.compare, request.success = [Compare(LOCK)], [put]
 
-        def answered(result: Result) -> None:
+        def on_response(result: Result) -> None:
             assert isinstance(result, TxnResult)
             now = self._scheduler.now
-            if not result.succeeded or one.lease != id_ or one.until <= now:
+            if not result.succeeded or tenant.lease != id_ or tenant.until <= now:
                 return
-            one.is_holding = True
+            tenant.is_holding = True
             holders = [each.number for each in self._all if each.is_holding and each.until > now]
             if len(holders) > 1:
                 raise Violation(ONE_HOLDER, f"{holders} hold it since revision {result.revision}")
 
-        self._write(member, commands.TXN, request, answered)
+        self._write(member, commands.TXN, request, on_response)
 
-    def _told(self, id_: int, until: int) -> None:
-        """Note until when a lease lives, unless its client gives it back."""
+    def _record_promise(self, id_: int, until: int) -> None:
+        """Record how long a lease is guaranteed to last, unless its client revokes it."""
         ended_at = self._ended.get(id_, until)
         if ended_at < until:
             raise Violation(NEVER_EARLY, f"lease {id_} ended at {ended_at}, told to last {until}")
         self._promised[id_] = max(self._promised.get(id_, 0), until)
 
     def _expired(self, id_: int) -> None:
-        """Hear that a lease is gone which no client has given back."""
+        """Record that a lease has expired, and check that it was not early."""
         now = self._scheduler.now
         self._ended.setdefault(id_, now)
         if now < self._promised.get(id_, 0):
@@ -174,7 +175,7 @@ class Tenants:
             )
 
     def wait(self) -> None:
-        """Let all leases end, in a cluster that is well.  Raises: Violation if one does not."""
+        """Wait until all leases have expired. Raises: Violation if one never does."""
         for _ in range(WAIT_S_MAX):
             if not self._truth.model.leases:
                 return

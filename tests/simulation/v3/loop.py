@@ -1,27 +1,29 @@
-"""VirtualLoop: a member's event loop for its services, on the scheduler's time."""
+"""The event loop of a simulated member's services, on the scheduler's virtual time."""
 
 from collections.abc import Callable
 
 from etcdpy.base.errors import FatalError
 from tests.simulation.scheduler import SECOND, US, Scheduler
 
-TURN = 50 * US  # virtual: how long others have between two turns of one thing
+TURN = 50 * US  # the virtual time between two loop iterations
 
 
 class VirtualTimer:
-    """What is due later."""
+    """A callback that is scheduled for later."""
 
     def __init__(self, call_back: Callable[[], object]) -> None:
         self.call_back = call_back
         self.is_cancelled = False
 
     def cancel(self) -> None:
-        """See v3.loop.Timer."""
         self.is_cancelled = True
 
 
 class VirtualLoop:
-    """See v3.loop.Loop.  `paused_until` tells until when nothing is done, -1 once it has ended."""
+    """Implements the services' `Loop`.
+
+    `paused_until` returns the time at which the member resumes, or -1 once it has ended.
+    """
 
     def __init__(
         self,
@@ -35,15 +37,12 @@ class VirtualLoop:
         self._paused_until = paused_until
 
     def call_soon(self, call_back: Callable[[], object], /) -> object:
-        """See v3.loop.Loop."""
         return self._after(TURN, call_back)
 
     def call_later(self, delay_s: float, call_back: Callable[[], object], /) -> VirtualTimer:
-        """See v3.loop.Loop."""
         return self._after(int(delay_s * SECOND), call_back)
 
     def time(self) -> float:
-        """See v3.loop.Loop."""
         return self._scheduler.now / SECOND
 
     def _after(self, delay: int, call_back: Callable[[], object]) -> VirtualTimer:

@@ -1,8 +1,8 @@
-"""KeysTruth: what the log makes of v3's keys, found out by a naive twin of the machine.
+"""The expected v3 state, computed by applying the log to a naive model.
 
-The twin does each entry once, when the first member has applied it.  So every member is held to
-what the API's pages say, not only to what the others have; and so is every answer: a write's, by
-its place in the log, and a read's, by its revision.
+The model applies each entry once, when the first member has applied it. So members are compared
+with the API specification, not only with each other. Responses are checked too: a write's by its
+log index, and a read's by its revision.
 """
 
 from collections.abc import Callable, Sequence
@@ -26,103 +26,109 @@ from tests.simulation.v3.keyspace import BOUNDS
 from tests.simulation.violation import Violation
 from tests.sizes.round_trips import finished
 
-AS_SAID = "v3's keys are what the log makes of them"
+MATCHES_MODEL = "v3's keys are what the log makes of them"
 ONCE = "a revision changes a key once"
 SAME_KEYS = "v3's keys are the same on all members"
 SAME_HASH = "HashKV is the same on all members"
 
 
-def _keep(model: Model, request: Any) -> Any:
-    """Do what a checkpoint of a lease does to keys: nothing."""
+def _checkpoint(model: Model, request: Any) -> Any:
+    """Apply a lease checkpoint, which changes no key."""
     if request.ID not in model.leases:
         raise V3Error(LEASE_NOT_FOUND)
     return model.plain_response()
 
 
-#: By kind of command: its message, and what the twin does with it.
-DEEDS: dict[int, tuple[Any, Callable[[Model, Any], Any]]] = {
+#: By kind of command: its protobuf message, and the model's method for it.
+HANDLERS: dict[int, tuple[Any, Callable[[Model, Any], Any]]] = {
     commands.PUT: (rpc_pb2.PutRequest, Model.put),
     commands.DELETE_RANGE: (rpc_pb2.DeleteRangeRequest, Model.delete_range),
     commands.TXN: (rpc_pb2.TxnRequest, Model.txn),
     commands.COMPACT: (rpc_pb2.CompactionRequest, Model.compact),
     commands.LEASE_GRANT: (rpc_pb2.LeaseGrantRequest, Model.grant),
     commands.LEASE_REVOKE: (rpc_pb2.LeaseRevokeRequest, Model.revoke),
-    commands.LEASE_CHECKPOINT: (rpc_pb2.LeaseRevokeRequest, _keep),  # the id is its first field
+    # Only the ID, its first field, is needed.
+    commands.LEASE_CHECKPOINT: (rpc_pb2.LeaseRevokeRequest, _checkpoint),
 }
 
 
 class KeysTruth:
-    """The twin, and what it was at each applied index."""
+    """The model, and its state at each applied index."""
 
     def __init__(self) -> None:
         self.model = Model()
         self.users = UserModel(BOUNDS)
-        self.answers: dict[int, Any] = {}  # by index of the entry: an answer, or a Refusal
-        self._places = [(1, -1)]  # by applied index: revision, compacted revision
-        self._changes: dict[int, Sequence[bytes]] = {}  # by revision, as the first member has them
+        self.responses: dict[int, Any] = {}  # by entry index: a response or an ErrorKind
+        self._positions = [(1, -1)]  # by applied index: revision, compacted revision
+        # By revision, from the first member to have it.
+        self._changes: dict[int, Sequence[bytes]] = {}
         self._digests: dict[int, bytes] = {}  # by applied index
         self._hashes: dict[tuple[int, int], int] = {}  # by revision and compacted revision
         self.granted: dict[int, int] = {}  # by lease: the entry that granted it
-        #: Told of a lease that has ended because its time was up.
+        #: Called with each lease that has expired.
         self.on_expired: Callable[[int], None] = lambda _: None
 
     def follow(self, entry: Entry) -> None:
-        """Do the next entry of the log."""
-        assert entry.index == len(self._places)
+        """Apply the next entry of the log."""
+        assert entry.index == len(self._positions)
         if entry.kind == EntryKind.NORMAL and entry.data[HEADER_BYTES - 1 : HEADER_BYTES] == _OURS:
             command = commands.decode(entry.data[HEADER_BYTES:])
             try:
-                self.answers[entry.index] = self._do(command, entry)
+                self.responses[entry.index] = self._do(command, entry)
             except V3Error as error:
-                self.answers[entry.index] = error.kind
-        self._places.append((self.model.revision, self.model.compacted))
+                self.responses[entry.index] = error.kind
+        self._positions.append((self.model.revision, self.model.compacted))
 
     def _do(self, command: commands.Command, entry: Entry) -> Any:
         request = command.request
         if isinstance(request, FencedLeaseRequest) and request.term:
-            judged = (request.term, request.granted_index)
-            if judged != (entry.term, self.granted.get(request.id)):
+            fence = (request.term, request.granted_index)
+            if fence != (entry.term, self.granted.get(request.id)):
                 raise V3Error(LEASE_NOT_FOUND)
         if isinstance(request, UserRequest):
-            refusal = self.users.administer(request, command.user)
-            if refusal:
-                raise V3Error(refusal)
+            error_kind = self.users.administer(request, command.user)
+            if error_kind:
+                raise V3Error(error_kind)
             return self.model.plain_response()
-        kind, do = DEEDS[command.kind]
+        kind, do = HANDLERS[command.kind]
         message = kind.FromString(command.message)
         if not isinstance(request, FencedLeaseRequest) or not request.term:
-            self._judge(message, command)
-        answer = do(self.model, message)
+            self._authorize(message, command)
+        response = do(self.model, message)
         if isinstance(request, LeaseGrant):
             self.granted[request.id] = entry.index
         if isinstance(request, LeaseRevoke) and request.term:
             self.on_expired(request.id)
-        return answer
+        return response
 
-    def _judge(self, message: Any, command: commands.Command) -> None:
-        """Refuse what its client may not do."""
+    def _authorize(self, message: Any, command: commands.Command) -> None:
+        """Raise an error if the command's user lacks the permission for it."""
         leased: dict[int, set[bytes]] = {}
         for kv in self.model.state.values():
             leased.setdefault(kv.lease, set()).add(kv.key)
-        refusal = self.users.authorize(
+        error_kind = self.users.authorize(
             needs_of(message, leased), command.user, command.auth_revision
         )
-        if refusal:
-            raise V3Error(refusal)
+        if error_kind:
+            raise V3Error(error_kind)
 
     def at(self, revision: int) -> Model:
-        """Return the twin as reads at `revision` see it."""
+        """Return the model as a read at `revision` sees it."""
         model = self.model
         return Model(model.states, model.events, model.leases, revision)
 
     # Members
 
     def compare(self, store: Store, index: int, seen: int) -> None:
-        """Hold a member that has applied `index` to the twin; `seen` revisions were looked at."""
-        place = (store.revision, store.compacted)
-        if place != self._places[index]:
+        """Compare a member at `index` with the model.
+
+        Revisions up to `seen` were checked before.
+        """
+        position = (store.revision, store.compacted)
+        if position != self._positions[index]:
             raise Violation(
-                AS_SAID, f"at {index} they are at {place}, and not {self._places[index]}"
+                MATCHES_MODEL,
+                f"at {index} they are at {position}, and not {self._positions[index]}",
             )
         if seen < store.revision:
             with inspected(store):
@@ -150,7 +156,7 @@ class KeysTruth:
         found = [_kv_of(version) for version in changes]
         expected = self.model.events.get(revision)
         if found != expected:
-            raise Violation(AS_SAID, f"revision {revision} is {found}, and not {expected}")
+            raise Violation(MATCHES_MODEL, f"revision {revision} is {found}, and not {expected}")
         if len({kv.key for kv in found}) < len(found):
             raise Violation(ONCE, f"revision {revision} is {found}")
         self._changes[revision] = changes
@@ -168,10 +174,12 @@ class KeysTruth:
             raise Violation(SAME_HASH, f"at revision {store.revision} one has another hash")
 
     def compare_history(self, store: Store) -> None:
-        """Look whether all that can be read of a store, and watched from, is there."""
+        """Check that a store has every revision that can be read or watched from."""
         first = max(store.compacted, 1)
         if store.first > max(first, 2):
-            raise Violation(AS_SAID, f"nobody can watch from {first} on, only from {store.first}")
+            raise Violation(
+                MATCHES_MODEL, f"nobody can watch from {first} on, only from {store.first}"
+            )
         with inspected(store):
             self._compare_changes(store, max(first, 2))
             self._compare_keys(store, first)
@@ -182,7 +190,9 @@ class KeysTruth:
             found = [_kv_of(store.engine.load(entry)) for entry in entries]
             expected = [kv for _, kv in sorted(self.model.states[revision].items())]
             if found != expected:
-                raise Violation(AS_SAID, f"at revision {revision} are {found}, and not {expected}")
+                raise Violation(
+                    MATCHES_MODEL, f"at revision {revision} are {found}, and not {expected}"
+                )
 
 
 _OURS = bytes((NUMBER,))
