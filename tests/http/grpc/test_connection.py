@@ -246,7 +246,7 @@ def test_a_disconnect_cancels_the_clients_calls() -> None:
     client.send(client.begin(CHAT), b"x", is_last=False)
     client.turn()
     client.server.connection_lost(None)
-    assert client.services.late.cancelled_count == client.services.chat.cut_count == 1
+    assert client.services.late.cancelled_count == client.services.chat.cancelled_count == 1
     client.services.late.calls[0].reply(b"nobody")
     client.loop.turn()
     assert client.port.connections == set()
