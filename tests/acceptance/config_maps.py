@@ -18,7 +18,7 @@ def config_map(number: int, value: str = "first") -> dict[str, Any]:
 
 
 async def count_statuses(count: int, work: Callable[[int], Awaitable[int]]) -> Counter[int]:
-    """Return how often `work` brought which status, some of it at once."""
+    """Run `work` for each number with limited concurrency, and count the statuses."""
     places = asyncio.Semaphore(AT_ONCE)
 
     async def one(number: int) -> int:

@@ -1,6 +1,6 @@
-"""What the acceptance tests share: either program under the same test, and both's times in a table.
+"""Runs acceptance tests on both etcdpy and etcd, and prints their timings side by side.
 
-A test that has measured something says `took("failover", seconds)`.
+To record a timing, a test calls `took("failover", seconds)`.
 """
 
 from collections import defaultdict
@@ -17,7 +17,7 @@ Took = Callable[[str, float], None]
 
 @pytest.fixture(params=list(Kind), ids=str)
 def kind(request: pytest.FixtureRequest) -> Kind:
-    """The server under test: ours, then the real one."""
+    """The server under test: first etcdpy, then the real etcd."""
     found: Kind = request.param
     if not found.is_present():
         pytest.skip("the real etcd is not on PATH: apt-get install etcd-server")
@@ -25,7 +25,7 @@ def kind(request: pytest.FixtureRequest) -> Kind:
 
 
 def took_on(kind: Kind, record_property: Callable[[str, object], None]) -> Took:
-    """Return what remembers how many seconds something took on a kind of server."""
+    """A function that records how many seconds something took on a given kind of server."""
 
     def remember(what: str, seconds: float) -> None:
         record_property(f"{TIME}{kind}", (what, seconds))
@@ -35,7 +35,7 @@ def took_on(kind: Kind, record_property: Callable[[str, object], None]) -> Took:
 
 @pytest.fixture
 def took(kind: Kind, record_property: Callable[[str, object], None]) -> Took:
-    """Remember how many seconds something took on the server under test."""
+    """A function that records how many seconds something took on the server under test."""
     return took_on(kind, record_property)
 
 

@@ -1,7 +1,6 @@
-"""Programs of others that are installed for one run, or whose test is skipped with the reason.
+"""Installs third-party programs for one test run, or skips the test if that fails.
 
-They may not share the environment that etcdpy is developed in: they want libraries as old as
-themselves.
+They get their own environments, because they need older libraries than etcdpy does.
 """
 
 import os
@@ -13,14 +12,14 @@ from pathlib import Path
 
 import pytest
 
-#: Some are built from their sources first.
+#: Some packages are built from source.
 INSTALL_DEADLINE_S = 600.0
 
 
 def run_or_skip(
     command: Sequence[str], directory: Path, deadline_s: float = INSTALL_DEADLINE_S
 ) -> None:
-    """Run a step of an installation; the test is skipped, with the step's words, if it fails."""
+    """Run an installation step. If it fails, skip the test with the step's output."""
     shown = " ".join(Path(word).name for word in command)
     try:
         done = subprocess.run(
@@ -38,7 +37,7 @@ def run_or_skip(
 
 
 def python_with(directory: Path, *requirements: str) -> Path:
-    """Return the Python of a new environment that has what is required."""
+    """Create an environment with these requirements, and return its Python."""
     python = directory / "bin" / "python"
     run_or_skip([sys.executable, "-m", "venv", str(directory)], directory.parent)
     pip = [str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
@@ -47,7 +46,7 @@ def python_with(directory: Path, *requirements: str) -> Path:
 
 
 def node_with(directory: Path, *requirements: str) -> str:
-    """Return the node command, after what is required was installed below `directory`."""
+    """Install the requirements below `directory`, and return the node command."""
     node, npm = shutil.which("node"), shutil.which("npm")
     if node is None or npm is None:
         pytest.skip("needs node and npm: apt-get install nodejs npm")
@@ -57,6 +56,6 @@ def node_with(directory: Path, *requirements: str) -> str:
 
 
 def plain_environment(**others: str) -> dict[str, str]:
-    """Return an environment without settings of etcd or of this Python."""
+    """Return the environment without the variables that configure etcd or Python."""
     kept = {k: v for k, v in os.environ.items() if not k.startswith(("ETCD", "PYTHON"))}
     return {**kept, **others}

@@ -1,4 +1,4 @@
-"""Kubernetes' API server on a store, and those who use it: kubectl, and clients that watch."""
+"""Runs a Kubernetes API server on a store, with kubectl and watching clients."""
 
 import asyncio
 import json
@@ -21,9 +21,9 @@ INSTALLED = ROOT / "build" / f"kubernetes-{VERSION}"
 READY_DEADLINE_S = 120.0
 TOKEN = "secret"
 
-#: So often does the API server compact: five minutes in production.
+#: The API server's compaction interval, which is five minutes in production.
 COMPACTION_S = 20
-#: So long does it keep an Event: an hour in production.
+#: The TTL of an Event, which is an hour in production.
 EVENT_TTL_S = 10
 
 
@@ -38,7 +38,7 @@ def program(name: str) -> str:
 
 
 class ApiServer:
-    """One API server, whose user may do everything."""
+    """One API server, with a user that has all permissions."""
 
     def __init__(self, directory: Path, store_urls: Sequence[str], *flags: str) -> None:
         directory.mkdir()
@@ -51,7 +51,7 @@ class ApiServer:
         self.url = f"https://127.0.0.1:{free_port()}"
 
     def start(self) -> Self:
-        """Start it, and wait until it has made what every cluster has."""
+        """Start the server, and wait until it has created the default objects."""
         key, tokens = self._directory / "key.pem", self._directory / "tokens.csv"
         write_key(key, ec.generate_private_key(ec.SECP256R1()))
         tokens.write_text(f"{TOKEN},admin,1,system:masters\n")
@@ -69,7 +69,8 @@ class ApiServer:
             "service-account-key-file": str(key),
             "service-account-signing-key-file": str(key),
             "service-cluster-ip-range": "10.0.0.0/24",
-            "disable-admission-plugins": "ServiceAccount",  # there is nobody who makes accounts
+            # No controller creates service accounts here.
+            "disable-admission-plugins": "ServiceAccount",
         }
         flags = [f"--{name}={value}" for name, value in options.items()]
         with self._log.open("ab") as log:
@@ -90,10 +91,10 @@ class ApiServer:
             and self._run("get", "namespace", "default").returncode == 0
         )
 
-    def _run(self, *words: str, stdin: str = "") -> "subprocess.CompletedProcess[str]":
+    def _run(self, *arguments: str, stdin: str = "") -> "subprocess.CompletedProcess[str]":
         access = [f"--server={self.url}", f"--token={TOKEN}", "--insecure-skip-tls-verify"]
         return subprocess.run(
-            [self._kubectl, *access, f"--cache-dir={self._directory}/cache", *words],
+            [self._kubectl, *access, f"--cache-dir={self._directory}/cache", *arguments],
             input=stdin,
             capture_output=True,
             text=True,
@@ -102,13 +103,13 @@ class ApiServer:
             env=plain_environment(KUBECONFIG=str(self._directory / "none")),
         )
 
-    def kubectl(self, *words: str, stdin: str = "") -> list[str]:
-        """Return what a command prints, its errors behind it."""
-        done = self._run(*words, stdin=stdin)
+    def kubectl(self, *arguments: str, stdin: str = "") -> list[str]:
+        """Run kubectl, and return its output followed by its errors."""
+        done = self._run(*arguments, stdin=stdin)
         return [*done.stdout.splitlines(), *done.stderr.splitlines()]
 
     def client(self) -> aiohttp.ClientSession:
-        """Return a session for any number of requests at once."""
+        """Return a session without a limit on concurrent requests."""
         return aiohttp.ClientSession(
             self.url,
             headers={"Authorization": f"Bearer {TOKEN}"},
@@ -117,7 +118,7 @@ class ApiServer:
         )
 
     def close(self) -> None:
-        """End it."""
+        """Stop the server."""
         if self._process is not None:
             self._process.terminate()
             try:
@@ -134,17 +135,17 @@ class ApiServer:
 
 
 class Watch:
-    """A client that is told of every change of the objects at a path."""
+    """A client that receives every change to the objects at a path."""
 
     def __init__(self, session: aiohttp.ClientSession, path: str, version: str) -> None:
-        """Changes from after `version` on are told."""
+        """The watch starts after the resource version `version`."""
         self.names: list[tuple[str, str]] = []
         self._session = session
         self._path = path
         self._version = version
 
     async def follow(self, count: int, deadline_s: float) -> None:
-        """Take in `count` changes; a watch that ends is begun anew where it was."""
+        """Read `count` changes, and resume the watch whenever it ends."""
         end_s = time.monotonic() + deadline_s
         while len(self.names) < count and time.monotonic() < end_s:
             query = {"watch": "1", "resourceVersion": self._version}
@@ -155,9 +156,9 @@ class Watch:
                 await asyncio.sleep(0.1)
 
     async def _read(self, query: dict[str, str], count: int) -> None:
-        async with self._session.get(self._path, params=query) as answer:
-            assert answer.status == 200, await answer.text()
-            async for line in answer.content:
+        async with self._session.get(self._path, params=query) as response:
+            assert response.status == 200, await response.text()
+            async for line in response.content:
                 change: dict[str, Any] = json.loads(line)
                 meta = change["object"]["metadata"]
                 self._version = meta["resourceVersion"]

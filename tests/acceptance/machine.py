@@ -1,7 +1,7 @@
-"""A machine of its own for what a test starts: whatever runs on it ends with its first process.
+"""Runs a command in namespaces that act as a separate machine, which stops with that command.
 
-That is a namespace of processes, which ends with the test, so that no daemon is left; and one of
-users, which lets root run what refuses root and lets everybody else run it without being root.
+The PID namespace ends with the test, so no daemon is left behind. The user namespace lets root run
+programs that reject root, and needs no privileges.
 """
 
 import shutil
@@ -13,12 +13,12 @@ from tests.harness.process import tied_to_parent
 
 
 def on_a_machine(command: Sequence[str], user: int) -> list[str]:
-    """Return `command` on a machine where it seems to be run by `user`."""
+    """Return `command`, wrapped to run in new namespaces as the user ID `user`."""
     return tied_to_parent([*_unshared(user), *command])
 
 
 def on_a_machine_alone(command: Sequence[str]) -> list[str]:
-    """Return `command` on a machine without a network but its own loopback: all ports are free."""
+    """Return `command`, wrapped to run with only a private loopback, where all ports are free."""
     if not shutil.which("ip"):
         pytest.skip("needs ip: apt-get install iproute2")
     shell = ["sh", "-c", 'ip link set lo up && exec "$@"', "sh"]

@@ -1,6 +1,6 @@
-// node-etcd's calls, one after the other, on the server whose URL is the argument.
-// Prints what each brought, one JSON text a line, without what no two runs share: time, and where
-// the index began.
+// Makes a series of node-etcd calls to the server whose URL is the argument.
+// Prints each result as one line of JSON, without what differs between runs: times, and the
+// starting index.
 "use strict";
 
 const Etcd = require("node-etcd");
@@ -10,7 +10,7 @@ let base = null;
 
 function plain(name, value) {
   if (/^(modifiedIndex|createdIndex|index)$/.test(name)) return value - base;
-  // The etcd beside us may be of another release.
+  // The real etcd may be of another release.
   if (name === "reason" || name === "storage") return undefined;
   if (/^(expiration|etcdserver|etcdcluster)$/.test(name)) return typeof value;
   // etcd lists a directory in any order.
@@ -40,7 +40,7 @@ function call(method, ...words) {
   });
 }
 
-// What a watcher tells first after `act`, which begins once the watch is due to be there.
+// Reports the first event of a watcher, after running `act` to cause it.
 function watched(name, watcher, event, act) {
   return new Promise((resolve) => {
     watcher.once(event, (body, headers) => {

@@ -1,4 +1,4 @@
-"""Patroni with its PostgreSQL, each pair on a machine of its own that can lose power."""
+"""Runs Patroni and its PostgreSQL in their own namespaces, so that both can be killed at once."""
 
 import importlib.util
 import os
@@ -21,11 +21,11 @@ from tests.harness.process import EXIT_DEADLINE_S, ServerError, wait_until
 
 SCOPE = "shop"
 FOLDER = f"/service/{SCOPE}"
-#: The shortest that Patroni allows, so that failovers are seen soon; loop and retry as they fit.
+#: The shortest TTL that Patroni allows, for fast failovers, with matching loop and retry times.
 TIMES_S = {"ttl": 20, "loop_wait": 1, "retry_timeout": 5}
-#: A database is made or copied, on a busy machine.
+#: Enough to create or copy a database on a busy machine.
 BOOT_DEADLINE_S = 90.0
-#: The key's life, a round of each, and the promotion.
+#: Enough for the leader key's TTL, one loop of each node, and the promotion.
 FAILOVER_DEADLINE_S = 60.0
 LOOPBACK = "127.0.0.1"
 
@@ -34,7 +34,7 @@ class Node:
     """One PostgreSQL and the Patroni that runs it."""
 
     def __init__(self, name: str, directory: Path, etcd: Mapping[str, Any]) -> None:
-        """`etcd` is that section of Patroni's configuration."""
+        """`etcd` is the section of that name in Patroni's configuration."""
         if importlib.util.find_spec("patroni") is None:
             pytest.skip("needs Patroni: make acceptance, or pip install -e '.[dev,acceptance]'")
         self.name = name
@@ -74,7 +74,7 @@ class Node:
         }
 
     def launch(self) -> None:
-        """Start the machine; on one that was killed PostgreSQL's files are as they were."""
+        """Start the node. After a kill, PostgreSQL finds its files as they were."""
         command = [sys.executable, "-m", "patroni", str(self.directory / "patroni.yml")]
         with self.log_path.open("ab") as log:
             self._process = subprocess.Popen(
@@ -91,13 +91,13 @@ class Node:
         return self._process is not None and self._process.poll() is None
 
     def kill(self) -> None:
-        """Lose power: Patroni and PostgreSQL are gone at once."""
+        """Kill Patroni and PostgreSQL at once, like a power failure."""
         if self._process is not None and self.is_running:
             os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait(EXIT_DEADLINE_S)
 
-    def ask(self, method: str, path: str, body: str | None = None) -> HttpResponse | None:
-        """Ask Patroni's own interface; None if it does not answer."""
+    def request(self, method: str, path: str, body: str | None = None) -> HttpResponse | None:
+        """Send a request to Patroni's REST API; return None without a response."""
         try:
             with Connection(f"http://{LOOPBACK}:{self._api_port}", 60.0) as connection:
                 return connection.request(method, path, body, {"Content-Type": "application/json"})
@@ -105,20 +105,20 @@ class Node:
             return None
 
     def has_role(self, role: str) -> bool:
-        """Tell whether Patroni says that it is `primary` or `replica` and well."""
-        answer = self.ask("GET", f"/{role}")
-        return answer is not None and answer.status == 200
+        """Return whether Patroni reports a healthy `primary` or `replica`."""
+        response = self.request("GET", f"/{role}")
+        return response is not None and response.status == 200
 
     def wait_role(self, role: str, deadline_s: float) -> None:
-        """Wait until `has_role`.  Raises: ServerError with the end of the log."""
+        """Wait until `has_role`. Raises: ServerError with the end of the log."""
         self.wait(lambda: self.has_role(role), deadline_s, f"{self.name} is {role}")
 
-    def wait_takes(self, statement: str, deadline_s: float) -> None:
-        """Wait until the database executes a statement.  Raises: ServerError."""
-        self.wait(lambda: self.database.takes(statement), deadline_s, f"{self.name}: {statement}")
+    def wait_until_accepts(self, statement: str, deadline_s: float) -> None:
+        """Wait until the database accepts a statement. Raises: ServerError."""
+        self.wait(lambda: self.database.accepts(statement), deadline_s, f"{self.name}: {statement}")
 
     def wait(self, condition: Any, deadline_s: float, what: str) -> None:
-        """Wait for a condition of this node.  Raises: ServerError with the end of the log."""
+        """Wait for a condition of this node. Raises: ServerError with the end of the log."""
         try:
             wait_until(condition, deadline_s, what)
         except ServerError as error:
@@ -132,14 +132,14 @@ class Node:
 
 
 class Pair:
-    """Two nodes of one scope; `primary` and `replica` are who had the role last."""
+    """Two nodes of one scope. `primary` and `replica` are the last known roles."""
 
     def __init__(self, directory: Path, etcd: Mapping[str, Any]) -> None:
         self.primary = Node("one", directory / "one", etcd)
         self.replica = Node("two", directory / "two", etcd)
 
     def swap(self) -> None:
-        """Note that the replica has taken over."""
+        """Record that the replica has become the primary."""
         self.primary, self.replica = self.replica, self.primary
 
     def __enter__(self) -> Self:

@@ -10,15 +10,15 @@ def insert(value: int) -> str:
 
 
 def bootstrap(pair: Pair) -> None:
-    """Make the first database."""
+    """Start the primary, and create the first database."""
     pair.primary.launch()
     pair.primary.wait_role("primary", BOOT_DEADLINE_S)
-    pair.primary.database.ask(TABLE)
-    pair.primary.database.ask(insert(1))
+    pair.primary.database.execute(TABLE)
+    pair.primary.database.execute(insert(1))
 
 
 def follow(pair: Pair, values: list[int]) -> None:
-    """Start the other node if it does not run, and wait until it has what the primary has."""
+    """Start the replica if necessary, and wait until it has these values."""
     replica = pair.replica
     if not replica.is_running:
         replica.launch()
@@ -29,17 +29,17 @@ def follow(pair: Pair, values: list[int]) -> None:
 
 
 def switch_over(pair: Pair) -> None:
-    """Have the two change their roles, as an operator does."""
+    """Swap the roles of the two nodes, as an operator would."""
     order = f'{{"leader": "{pair.primary.name}", "candidate": "{pair.replica.name}"}}'
-    answer = pair.primary.ask("POST", "/switchover", order)
-    assert answer is not None
-    assert answer.status == 200, answer.body
+    response = pair.primary.request("POST", "/switchover", order)
+    assert response is not None
+    assert response.status == 200, response.body
     pair.swap()
-    pair.primary.wait_takes(insert(2), FAILOVER_DEADLINE_S)
+    pair.primary.wait_until_accepts(insert(2), FAILOVER_DEADLINE_S)
 
 
 def fail_over(pair: Pair, value: int) -> None:
-    """Lose the primary's machine and wait until the other takes writes."""
+    """Kill the primary, and wait until the other node accepts writes."""
     pair.primary.kill()
     pair.swap()
-    pair.primary.wait_takes(insert(value), FAILOVER_DEADLINE_S)
+    pair.primary.wait_until_accepts(insert(value), FAILOVER_DEADLINE_S)

@@ -1,4 +1,4 @@
-"""PostgreSQL as the acceptance tests see it: what must be installed, and one database's answers."""
+"""Finds the installed PostgreSQL, and queries one database."""
 
 import pwd
 import time
@@ -11,7 +11,7 @@ import pytest
 from tests.harness.background import Background
 
 BINARIES = "/usr/lib/postgresql"
-#: How often the writer writes.
+#: The pause between two writes of the `Writer`.
 PAUSE_S = 0.05
 CONNECT_S = 2
 
@@ -25,12 +25,12 @@ def find_binaries() -> Path:
 
 
 def user_id() -> int:
-    """Return the id that PostgreSQL shall see itself run by: it refuses root's."""
+    """Return the user ID for PostgreSQL, which does not run as root."""
     return pwd.getpwnam("postgres").pw_uid
 
 
 class Database:
-    """The database behind one port: asked on a connection of its own each time."""
+    """The database at one port. Each statement uses a new connection."""
 
     def __init__(self, port: int) -> None:
         self._psycopg: Any = pytest.importorskip("psycopg", reason="needs psycopg: make acceptance")
@@ -44,37 +44,37 @@ class Database:
         }
 
     def connect(self) -> Any:
-        """Return an open connection that commits each statement.  Raises: psycopg.Error."""
+        """Return an open connection that commits each statement. Raises: psycopg.Error."""
         return self._psycopg.connect(**self._address)
 
     @property
     def error(self) -> type[Exception]:
-        """What a refused or unanswered statement raises."""
+        """The exception of a statement that fails or gets no response."""
         found: type[Exception] = self._psycopg.Error
         return found
 
-    def ask(self, statement: str) -> list[tuple[Any, ...]]:
-        """Execute a statement and return its rows.  Raises: psycopg.Error."""
+    def execute(self, statement: str) -> list[tuple[Any, ...]]:
+        """Execute a statement and return its rows. Raises: psycopg.Error."""
         with self.connect() as connection:
             cursor = connection.execute(statement)
             return cursor.fetchall() if cursor.description else []
 
-    def takes(self, statement: str) -> bool:
-        """Tell whether the statement was executed, which writes are on a primary only."""
+    def accepts(self, statement: str) -> bool:
+        """Return whether the statement succeeded. A write succeeds only on a primary."""
         with suppress(self.error):
-            self.ask(statement)
+            self.execute(statement)
             return True
         return False
 
     def values(self) -> list[int]:
-        """Return what is in the table `seen`, nothing if it cannot be read."""
+        """Return the rows of the table `seen`, or none if it cannot be read."""
         with suppress(self.error):
-            return [row[0] for row in self.ask("SELECT value FROM seen ORDER BY value")]
+            return [row[0] for row in self.execute("SELECT value FROM seen ORDER BY value")]
         return []
 
 
 class Writer(Background):
-    """Writes on one connection, again and again, and remembers every refusal: a thread."""
+    """A thread that writes repeatedly on one connection, and records every error."""
 
     def __init__(self, database: Database) -> None:
         super().__init__()
@@ -98,5 +98,5 @@ class Writer(Background):
             self.problems.append(f"after {self.written} writes: {error}")
 
     def __enter__(self) -> Self:
-        self._database.ask("CREATE TABLE IF NOT EXISTS written (at timestamp DEFAULT now())")
+        self._database.execute("CREATE TABLE IF NOT EXISTS written (at timestamp DEFAULT now())")
         return super().__enter__()

@@ -1,6 +1,6 @@
-"""Salt's functions for etcd, one after the other, as a minion calls them: `salt_calls.py CONFIG`.
+"""Calls Salt's etcd functions in sequence, as a minion does: `salt_calls.py CONFIG`.
 
-Prints what each returned, one JSON text a line.  Run by a Python that has Salt.
+It prints each result as one line of JSON, and needs a Python that has Salt.
 """
 
 import json
@@ -29,11 +29,11 @@ CALLS: list[tuple[str, list[Any], dict[str, Any]]] = [
 
 
 def main() -> None:
-    """Call all with the profile `store` of the minion's configuration."""
+    """Call each function with the profile `store` of the minion's configuration."""
     caller = salt.client.Caller(mopts=salt.config.minion_config(sys.argv[1]))
-    for name, words, options in CALLS:
-        told = caller.cmd(f"etcd.{name}", *words, profile="store", **options)
-        print(json.dumps({"call": name, "of": words[0], "told": told}))
+    for name, arguments, options in CALLS:
+        result = caller.cmd(f"etcd.{name}", *arguments, profile="store", **options)
+        print(json.dumps({"call": name, "of": arguments[0], "told": result}))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The ways that a client may have to its key-value store, each with what Patroni is told of it."""
+"""The etcd setups that Patroni is tested on, each with its Patroni configuration."""
 
 import json
 from collections.abc import Callable, Iterator, Mapping
@@ -12,7 +12,7 @@ from tests.harness.process import READY_DEADLINE_S, Kind, Member, wait_until
 from tests.harness.proxy import Proxy
 from tests.harness.secure import Files, SecureMember
 
-#: The user that may do what Patroni has to, and nothing else.
+#: A user with only the permissions that Patroni needs.
 USER, PASSWORD = "patroni", "secret"
 
 
@@ -39,7 +39,7 @@ def one(kind: Kind, directory: Path) -> Iterator[Store]:
 
 @contextmanager
 def three(kind: Kind, directory: Path) -> Iterator[Store]:
-    """Three members, all of which the client knows."""
+    """Three members, all of which the client is configured with."""
     with Cluster(kind, directory / "cluster", 3) as cluster:
         cluster.start()
         hosts = [_host(member) for member in cluster.members]
@@ -48,14 +48,14 @@ def three(kind: Kind, directory: Path) -> Iterator[Store]:
 
 @contextmanager
 def guarded(kind: Kind, directory: Path) -> Iterator[Store]:
-    """One member with auth on, where the client may do what it needs and others nothing."""
+    """One member with authentication, where only the client's user has permissions."""
     with Member(kind, directory / "member") as member:
         member.start()
-        _guard(member)
+        _enable_auth(member)
         yield Store({"host": _host(member), "username": USER, "password": PASSWORD}, [member])
 
 
-def _guard(member: Member) -> None:
+def _enable_auth(member: Member) -> None:
     nothing: dict[str, list[str]] = {"read": [], "write": []}
     ours = {"read": ["/service/*"], "write": ["/service/*"]}
     with member.connect() as connection:
@@ -66,13 +66,13 @@ def _guard(member: Member) -> None:
             ("roles/guest", {"role": "guest", "permissions": {"kv": nothing}}),
             ("enable", None),
         ):
-            answer = connection.request("PUT", f"/v2/auth/{path}", json.dumps(body))
-            assert answer.status in (200, 201), answer
+            response = connection.request("PUT", f"/v2/auth/{path}", json.dumps(body))
+            assert response.status in (200, 201), response
 
 
 @contextmanager
 def encrypted(kind: Kind, directory: Path) -> Iterator[Store]:
-    """One member with TLS that wants to see its clients' certificates."""
+    """One member with TLS that requires client certificates."""
     files = Files.make(directory / "files")
     tls = files.context()
     with SecureMember(kind, directory / "member", *files.flags(), tls=tls) as member:
@@ -89,7 +89,7 @@ def encrypted(kind: Kind, directory: Path) -> Iterator[Store]:
 
 @contextmanager
 def proxied(kind: Kind, directory: Path) -> Iterator[Store]:
-    """One member behind a proxy of its kind."""
+    """One member behind a v2 proxy of the same program."""
     with ExitStack() as stack:
         member = stack.enter_context(Member(kind, directory / "member")).start()
         proxy = stack.enter_context(Proxy(kind, directory / "proxy", [member])).start()

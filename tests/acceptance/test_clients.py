@@ -1,6 +1,6 @@
-"""Others' clients of the v3 API: each call brings the same on etcdpy as on the real etcd.
+"""Third-party v3 clients get the same result for each call from etcdpy and from the real etcd.
 
-On one member, which is killed and started again in the middle, and on three that lose their leader.
+They run against one member that is killed and restarted, and against three that lose their leader.
 """
 
 import json
@@ -24,12 +24,12 @@ SCRIPTS = Path(__file__).parent / "clients"
 
 
 def script(python: Path, name: str) -> Command:
-    """Return the words that run one of the scripts in Python."""
+    """Return the command that runs one of the Python scripts."""
     return [str(python), "-m", f"tests.acceptance.clients.{name}"]
 
 
 def python_etcd3(directory: Path) -> Command:
-    """What it was made for: its messages are refused by protobuf 4, its locks by tenacity 7."""
+    """Pin old dependencies: protobuf 4 rejects its messages, and tenacity 7 breaks its locks."""
     python = python_with(directory, "etcd3==0.12.0", "protobuf<3.21", "tenacity<7")
     return script(python, "etcd3_calls")
 
@@ -58,7 +58,7 @@ def clientv3(directory: Path) -> Command:
     return [str(go.build(SCRIPTS / "clientv3.go", directory))]
 
 
-#: By the name of the test: what installs the client and returns the command.
+#: By test ID: a function that installs the client and returns the script's command.
 CLIENTS: dict[str, Callable[[Path], Command]] = {
     "python-etcd3": python_etcd3,
     "aetcd": aetcd,
@@ -76,7 +76,7 @@ def command(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 
 
 def outcome(command: Command, kind: Kind, size: int, directory: Path) -> list[Any]:
-    """Return what the script says of each call on a new cluster."""
+    """Run the script on a new cluster, and return the result of each call."""
     with Cluster(kind, directory / kind, size) as cluster:
         leader = cluster.start().leader()
         urls = [
@@ -97,24 +97,24 @@ def outcome(command: Command, kind: Kind, size: int, directory: Path) -> list[An
         ):
             assert process.stdin is not None
             assert process.stdout is not None
-            told = []
+            results = []
             for line in process.stdout:
-                said = json.loads(line)
-                if isinstance(said, list):
-                    told.append(said)
+                report = json.loads(line)
+                if isinstance(report, list):
+                    results.append(report)
                     continue
-                if said["order"] == "kill":
+                if report["order"] == "kill":
                     leader.kill()
-                if said["order"] == "start" or size == 1:
+                if report["order"] == "start" or size == 1:
                     cluster.restart()
                 print("done", file=process.stdin, flush=True)
-    assert process.returncode == 0, f"{kind}: {told[-3:]}\n{log.read_text()[-3000:]}"
-    return told
+    assert process.returncode == 0, f"{kind}: {results[-3:]}\n{log.read_text()[-3000:]}"
+    return results
 
 
 @pytest.mark.skipif(not Kind.ETCD.is_present(), reason="needs etcd: apt-get install etcd-server")
 @pytest.mark.parametrize("size", [1, 3])
-def test_every_call_brings_the_same(command: Command, size: int, tmp_path: Path) -> None:
+def test_every_call_has_the_same_result(command: Command, size: int, tmp_path: Path) -> None:
     ours, theirs = (outcome(command, kind, size, tmp_path) for kind in Kind)
     assert theirs[-1][0] == "end"
     assert ours == theirs

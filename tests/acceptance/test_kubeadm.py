@@ -63,7 +63,7 @@ class Kubeadm:
         self._program = program("kubeadm")
         self._version = self._run("version", "--output=short").strip()
 
-    def phase(self, words: str, etcd: dict[str, Any]) -> str:
+    def phase(self, arguments: str, etcd: dict[str, Any]) -> str:
         """Run a phase with this `etcd` section in the configuration, and return its output."""
         node = {
             "kind": "InitConfiguration",
@@ -79,12 +79,12 @@ class Kubeadm:
         config = self.directory / "kubeadm.yaml"
         documents = [{"apiVersion": "kubeadm.k8s.io/v1beta4", **part} for part in (node, cluster)]
         config.write_text(yaml.safe_dump_all(documents))
-        return self._run("init", "phase", *words.split(), f"--config={config}")
+        return self._run("init", "phase", *arguments.split(), f"--config={config}")
 
-    def _run(self, *words: str) -> str:
+    def _run(self, *arguments: str) -> str:
         environment = plain_environment(KUBEADM_INIT_DRYRUN_DIR=str(self.directory / "dry-run"))
         return subprocess.check_output(
-            [self._program, *words], env=environment, stderr=subprocess.STDOUT, text=True
+            [self._program, *arguments], env=environment, stderr=subprocess.STDOUT, text=True
         )
 
 

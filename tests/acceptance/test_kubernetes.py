@@ -1,7 +1,7 @@
-"""Kubernetes keeps its objects in it: the API server and kubectl see the same as on the real etcd.
+"""The Kubernetes API server and kubectl behave the same on etcdpy as on the real etcd.
 
-Thousands of objects, pages of one revision, labels, 200 watches, conflicts, events that expire,
-compaction, and a member that is killed.
+The workload has thousands of objects, paginated lists, label selectors, 200 watches, conflicts,
+expiring Events, compaction, and a member that is killed.
 """
 
 import asyncio
@@ -31,17 +31,19 @@ WRITES_WATCHED = 50
 PAGE = 500
 EVENTS = "/api/v1/namespaces/shop/events"
 
-# What no two runs have alike: times, ids, ages.
-_OWN = re.compile(r"\b\d+(\.\d+)?m?s\b|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|\b\d{4}-\d\d-\S+")
+# What differs between runs: times, IDs and ages.
+_VOLATILE = re.compile(
+    r"\b\d+(\.\d+)?m?s\b|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|\b\d{4}-\d\d-\S+"
+)
 
 
-class Shop:
-    """The calls of one run, and what each brought."""
+class Workload:
+    """The requests of one run, and their results."""
 
     def __init__(self, session: aiohttp.ClientSession, size: int, took: Took) -> None:
         self.seen: list[tuple[str, Any]] = []
         self._session = session
-        self._size = size  # of the store's cluster
+        self._size = size  # the number of etcd members
         self._took = took
 
     async def fill(self) -> None:
@@ -49,20 +51,20 @@ class Shop:
             self._note("made", await count_statuses(OBJECTS, self._make))
 
     async def _make(self, number: int) -> int:
-        async with self._session.post(MAPS, json=config_map(number)) as answer:
-            return answer.status
+        async with self._session.post(MAPS, json=config_map(number)) as response:
+            return response.status
 
     async def get(self, path: str, **query: str) -> dict[str, Any]:
-        async with self._session.get(path, params=query) as answer:
-            found: dict[str, Any] = await answer.json()
-            return {**found, "status": answer.status}
+        async with self._session.get(path, params=query) as response:
+            found: dict[str, Any] = await response.json()
+            return {**found, "status": response.status}
 
     async def read_pages(self) -> str:
-        """Read all in pages while others are written; return where the second page would begin."""
+        """List in pages during other writes; return the continue token of the second page."""
         with self._timed(f"{OBJECTS} objects read in pages"):
             page = await self.get(MAPS, limit=str(PAGE))
             second, version = page["metadata"]["continue"], page["metadata"]["resourceVersion"]
-            await self._make(OBJECTS)  # is in no page: they are of one revision
+            await self._make(OBJECTS)  # in no page, because all pages are from one revision
             names, versions = [], {version}
             while True:
                 names += [item["metadata"]["name"] for item in page["items"]]
@@ -81,37 +83,37 @@ class Shop:
         self._note("by label", [item["metadata"]["name"] for item in found["items"]])
 
     async def conflict(self) -> None:
-        """Two have read the same version, and both write."""
+        """Update the same version of an object twice."""
         path = f"{MAPS}/item-00007"
         before = await self.get(path)
         del before["status"]
         for value in ("second", "third"):
-            async with self._session.put(path, json={**before, "data": {"v": value}}) as answer:
-                told = await answer.json()
-                self._note(f"put {value}", (answer.status, told.get("reason")))
+            async with self._session.put(path, json={**before, "data": {"v": value}}) as response:
+                received = await response.json()
+                self._note(f"put {value}", (response.status, received.get("reason")))
         self._note("after both", (await self.get(path))["data"])
 
     async def watch(self) -> None:
-        """Each of many clients is told of each change, in order."""
+        """Check that each of many clients receives every change, in order."""
         version = (await self.get(MAPS, limit="1"))["metadata"]["resourceVersion"]
         watches = [Watch(self._session, MAPS, version) for _ in range(WATCHES)]
-        with self._timed(f"{WATCHES} watches told of {WRITES_WATCHED} changes"):
+        with self._timed(f"{WATCHES} watches receive {WRITES_WATCHED} changes"):
             following = [asyncio.create_task(w.follow(WRITES_WATCHED, 60.0)) for w in watches]
             for number in range(WRITES_WATCHED):
-                async with self._session.delete(f"{MAPS}/item-{number + 100:05}") as answer:
-                    assert answer.status == 200
+                async with self._session.delete(f"{MAPS}/item-{number + 100:05}") as response:
+                    assert response.status == 200
             await asyncio.gather(*following)
         self._note("watched", sorted({tuple(watch.names) for watch in watches}))
 
     async def expire(self) -> None:
-        """An Event is there, and gone when its time is over."""
+        """Check that an Event disappears when its TTL expires."""
         event = {
             "metadata": {"name": "sold"},
             "involvedObject": {"kind": "ConfigMap", "name": "item-00001", "namespace": "shop"},
             "reason": "Sold",
         }
-        async with self._session.post(EVENTS, json=event) as answer:
-            self._note("event made", answer.status)
+        async with self._session.post(EVENTS, json=event) as response:
+            self._note("event made", response.status)
         made_s = time.monotonic()
         self._note("event", (await self.get(f"{EVENTS}/sold"))["status"])
         while (await self.get(f"{EVENTS}/sold"))["status"] == 200:
@@ -120,8 +122,8 @@ class Shop:
         assert time.monotonic() >= made_s + EVENT_TTL_S - 1
         self._note("event over", (await self.get(f"{EVENTS}/sold"))["status"])
 
-    async def outlive(self, token: str) -> None:
-        """A page that was begun before a compaction can't be gone on with."""
+    async def continue_after_compaction(self, token: str) -> None:
+        """Check that a paginated list cannot continue after a compaction."""
         deadline_s = time.monotonic() + 6 * COMPACTION_S
         while True:
             page = await self.get(MAPS, limit="1", **{"continue": token})
@@ -131,26 +133,28 @@ class Shop:
             await asyncio.sleep(1.0)
         self._note("compacted", (page["code"], page["reason"]))
 
-    async def write_through(self, cluster: Cluster) -> None:
-        """The leader is killed amid writes: what was acknowledged is there."""
+    async def write_through_failover(self, cluster: Cluster) -> None:
+        """Kill the leader during writes, and check that acknowledged ones survive."""
         kept = []
-        is_amid = asyncio.Event()
+        is_midway = asyncio.Event()
 
         async def change(number: int) -> int:
             path = f"{MAPS}/item-{number + 1000:05}"
             for _ in range(600):
-                async with self._session.put(path, json=config_map(number + 1000, "new")) as answer:
-                    if answer.status == 200:
+                async with self._session.put(
+                    path, json=config_map(number + 1000, "new")
+                ) as response:
+                    if response.status == 200:
                         kept.append(number)
                         if len(kept) == 100:
-                            is_amid.set()
+                            is_midway.set()
                         return 200
                 await asyncio.sleep(0.1)
             return 0
 
         with self._timed("500 writes, the leader killed amid them"):
             writing = asyncio.create_task(count_statuses(500, change))
-            await is_amid.wait()
+            await is_midway.wait()
             await asyncio.to_thread(cluster.leader().kill)
             self._note("through a failure", await writing)
         found = await self.get(MAPS)
@@ -161,13 +165,13 @@ class Shop:
 
     @contextmanager
     def _timed(self, what: str) -> Iterator[None]:
-        begin_s = time.monotonic()
+        start_s = time.monotonic()
         yield
-        self._took(f"{self._size}: {what}", time.monotonic() - begin_s)
+        self._took(f"{self._size}: {what}", time.monotonic() - start_s)
 
 
-def type_commands(server: ApiServer) -> list[tuple[str, list[str]]]:
-    """Return what an operator's usual commands print, without what no two runs have alike."""
+def run_kubectl_commands(server: ApiServer) -> list[tuple[str, list[str]]]:
+    """Return the output of common commands, without what differs between runs."""
     shown = []
     deployment = {
         "apiVersion": "apps/v1",
@@ -181,7 +185,7 @@ def type_commands(server: ApiServer) -> list[tuple[str, list[str]]]:
             },
         },
     }
-    for words, stdin in (
+    for arguments, stdin in (
         ("get namespaces", ""),
         ("apply -f -", json.dumps(deployment)),
         ("-n shop scale deployment web --replicas=3", ""),
@@ -198,30 +202,30 @@ def type_commands(server: ApiServer) -> list[tuple[str, list[str]]]:
         ("-n shop delete deployment web", ""),
         ("get componentstatus etcd-0 -o jsonpath={.conditions[0].type}{.conditions[0].status}", ""),
     ):
-        lines = server.kubectl(*words.split(" "), stdin=stdin)
-        shown.append((words, [_OWN.sub("…", line) for line in lines]))
+        lines = server.kubectl(*arguments.split(" "), stdin=stdin)
+        shown.append((arguments, [_VOLATILE.sub("…", line) for line in lines]))
     return shown
 
 
-async def use(server: ApiServer, cluster: Cluster, took: Took) -> list[tuple[str, Any]]:
-    """Return what each step in the life of a shop brought."""
+async def run_workload(server: ApiServer, cluster: Cluster, took: Took) -> list[tuple[str, Any]]:
+    """Run all steps, and return their results."""
     async with server.client() as session:
-        run = Shop(session, len(cluster.members), took)
+        run = Workload(session, len(cluster.members), took)
         await run.fill()
         token = await run.read_pages()
         await run.read_by_label()
         await run.conflict()
         await run.watch()
         await run.expire()
-        await run.outlive(token)
+        await run.continue_after_compaction(token)
         if len(cluster.members) > 1:
-            await run.write_through(cluster)
+            await run.write_through_failover(cluster)
     return run.seen
 
 
 @pytest.mark.skipif(not Kind.ETCD.is_present(), reason="needs etcd: apt-get install etcd-server")
 @pytest.mark.parametrize("size", [1, 3])
-def test_objects_are_kept_alike(
+def test_kubernetes_behaves_the_same_on_both_servers(
     size: int, tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     seen = {}
@@ -233,6 +237,9 @@ def test_objects_are_kept_alike(
             server.start()
             server.kubectl("create", "namespace", "shop")
             took = took_on(kind, record_property)
-            seen[kind] = [*type_commands(server), *asyncio.run(use(server, cluster, took))]
+            seen[kind] = [
+                *run_kubectl_commands(server),
+                *asyncio.run(run_workload(server, cluster, took)),
+            ]
     assert seen[Kind.ETCDPY] == seen[Kind.ETCD]
     assert ("made", Counter({201: OBJECTS})) in seen[Kind.ETCDPY]

@@ -121,7 +121,7 @@ class Load:
         self.acknowledged[(await client.put(key, value)).revision] = key, value
 
     def wait_for(self, count: int) -> None:
-        """Wait for so many more writes."""
+        """Wait for `count` more writes."""
         goal = len(self.acknowledged) + count
         wait_until(lambda: len(self.acknowledged) >= goal, DEADLINE_S, f"{goal} writes")
 

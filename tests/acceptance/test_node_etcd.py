@@ -1,4 +1,4 @@
-"""node-etcd, from npm: each call brings the same on etcdpy as on the real etcd."""
+"""The npm package node-etcd gets the same result for each call from etcdpy and the real etcd."""
 
 import shutil
 import subprocess
@@ -16,7 +16,7 @@ RUN_DEADLINE_S = 60.0
 
 
 def outcome(node: str, script: Path, kind: Kind, directory: Path) -> list[str]:
-    """Return what the script says of a new member, a line for each call."""
+    """Run the script on a new member, and return one line for each call."""
     with Member(kind, directory / kind) as member:
         member.start()
         done = subprocess.run(
@@ -32,7 +32,7 @@ def outcome(node: str, script: Path, kind: Kind, directory: Path) -> list[str]:
 
 
 @pytest.mark.skipif(not Kind.ETCD.is_present(), reason="needs etcd: apt-get install etcd-server")
-def test_every_call_brings_the_same(tmp_path: Path) -> None:
+def test_every_call_has_the_same_result(tmp_path: Path) -> None:
     node = node_with(tmp_path, "node-etcd@7")
     script = tmp_path / SCRIPT.name
     shutil.copy(SCRIPT, script)

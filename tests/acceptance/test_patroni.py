@@ -1,7 +1,7 @@
-"""Patroni runs PostgreSQL on the store: made, copied, switched, failed over, brought back.
+"""Patroni bootstraps, replicates, switches over and fails over PostgreSQL on the store.
 
-Whatever the way to the store, what happens is the same; and the failure of one of the store's
-members is no failure of the database.
+The results are the same for every setup of the store, and losing one of the store's members does
+not affect the database.
 """
 
 import base64
@@ -22,7 +22,7 @@ from tests.harness.process import Kind, wait_until
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.timeout(400)]
 
-#: So often does Patroni hold its key again before the store counts as well after a failure.
+#: How often Patroni must renew its leader key before the store counts as recovered.
 RENEWALS = 5
 
 
@@ -34,7 +34,7 @@ def measured(took: Took, what: str) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("way", STORES)
-def test_a_database_lives_through_switchover_and_failover(
+def test_a_database_survives_switchover_and_failover(
     way: str, kind: Kind, tmp_path: Path, took: Took
 ) -> None:
     with STORES[way](kind, tmp_path) as store, Pair(tmp_path, store.etcd) as pair:
@@ -73,7 +73,7 @@ def test_the_primary_stays_when_the_leader_of_three_is_killed(
 
 
 def wait_renewed(cluster: Cluster, pair: Pair) -> None:
-    """Wait until the primary has renewed its key often; it is the primary all the while."""
+    """Wait for several renewals of the leader key, during which the primary must not change."""
     seen: set[int] = set()
 
     def is_renewed() -> bool:

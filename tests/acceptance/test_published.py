@@ -1,7 +1,7 @@
-"""python-etcd's own tests, as it publishes them: the same pass and fail as on the real etcd.
+"""python-etcd's own test suite has the same results on etcdpy as on the real etcd.
 
-They start the `etcd` on the PATH, on ports that they have chosen for good.  Some fail everywhere:
-they were written for an etcd of their time.
+The tests start the `etcd` on the PATH, on hard-coded ports. Some fail on both servers, because they
+were written for an older etcd.
 """
 
 import shutil
@@ -22,28 +22,28 @@ from tests.harness.reference import Trait, lacks
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.timeout(900)]
 
-#: With what its tests import: the last pyOpenSSL that can do what they ask, and nose's successor.
+#: With the tests' dependencies: the last compatible pyOpenSSL, and the successor of nose.
 REQUIREMENTS = ("python-etcd==0.4.5", "pyOpenSSL>=23,<24.3", "pynose>=1.5,<2", "pytest>=8,<9")
 MODULES = ("etcd.tests.integration.test_simple", "etcd.tests.integration.test_ssl")
 AUTH = "etcd.tests.test_auth"
-PLUGIN = Path(__file__).with_name("published_patience.py")
+PLUGIN = Path(__file__).with_name("published_plugin.py")
 RUN_DEADLINE_S = 400.0
 
 
 def put_on_path(kind: Kind, folder: Path) -> None:
-    """Write a command `etcd` that runs this kind."""
-    words = {
+    """Write an `etcd` script that runs this kind of server."""
+    arguments = {
         Kind.ETCDPY: f"PYTHONPATH={ROOT} exec {sys.executable} -m etcdpy",
         Kind.ETCD: f"exec {find_original('etcd')} --enable-v2",
     }
     folder.mkdir()
     command = folder / "etcd"
-    command.write_text(f'#!/bin/sh\n{words[kind]} "$@"\n')
+    command.write_text(f'#!/bin/sh\n{arguments[kind]} "$@"\n')
     command.chmod(0o755)
 
 
 def outcomes(python: Path, kind: Kind, directory: Path) -> dict[str, str]:
-    """Return what became of each test on this kind of server."""
+    """Return the outcome of each test on this kind of server."""
     directory.mkdir()
     put_on_path(kind, directory / "bin")
     report = directory / "report.xml"
@@ -73,7 +73,7 @@ def _outcome(case: ElementTree.Element) -> str:
 
 
 @pytest.mark.skipif(not Kind.ETCD.is_present(), reason="needs etcd: apt-get install etcd-server")
-def test_the_same_pass_and_fail(
+def test_the_same_tests_pass_and_fail(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     python = python_with(tmp_path / "python", *REQUIREMENTS)

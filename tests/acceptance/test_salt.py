@@ -1,4 +1,4 @@
-"""Salt's execution module for etcd: each call tells the same on etcdpy as on the real etcd."""
+"""Salt's etcd module gets the same result for each call from etcdpy and from the real etcd."""
 
 import json
 import subprocess
@@ -13,14 +13,14 @@ from tests.harness.process import Kind, Member
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.timeout(900)]
 
-#: The next has left this module to an extension.
+#: The next release moved this module to an extension.
 REQUIREMENTS = ("salt>=3006,<3008", "python-etcd==0.4.5")
 SCRIPT = Path(__file__).with_name("salt_calls.py")
 RUN_DEADLINE_S = 120.0
 
 
 def outcome(python: Path, kind: Kind, directory: Path) -> list[dict[str, Any]]:
-    """Return what each call told on a new member."""
+    """Run the script on a new member, and return the result of each call."""
     with Member(kind, directory / kind) as member:
         member.start()
         config = directory / f"{kind}.yml"
@@ -40,7 +40,7 @@ def outcome(python: Path, kind: Kind, directory: Path) -> list[dict[str, Any]]:
 
 
 @pytest.mark.skipif(not Kind.ETCD.is_present(), reason="needs etcd: apt-get install etcd-server")
-def test_every_call_tells_the_same(tmp_path: Path) -> None:
+def test_every_call_has_the_same_result(tmp_path: Path) -> None:
     python = python_with(tmp_path / "python", *REQUIREMENTS)
     ours, theirs = (outcome(python, kind, tmp_path) for kind in Kind)
     assert {"call": "get", "of": "/site/name", "told": "one"} in ours

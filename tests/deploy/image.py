@@ -72,8 +72,8 @@ def context_files() -> set[Path]:
 def build(directory: Path, replaced: Mapping[str, Callable[[Path], None]]) -> Path:
     """Run the Dockerfile below `directory`, and return the root of the final stage.
 
-    This Python stands for the base images. A RUN command that is a key of `replaced` is not
-    executed; its function is called with the working directory instead.
+    This Python replaces the base images. A RUN command that is a key of `replaced` is not executed;
+    its function is called with the working directory instead.
     """
     root, base = directory / "root", directory / "base"
     base.mkdir()

@@ -25,7 +25,7 @@ import etcdpy
 from tests.harness.process import ROOT, tied_to_parent, wait_until
 
 DEPLOY = ROOT / "deploy"
-#: Takes the place of the image's /usr/local/bin.
+#: Replaces the image's /usr/local/bin.
 PROGRAMS = Path(sys.executable).parent
 #: Where the build that runs the tests, compiled or not, is imported from.
 SOURCES = Path(etcdpy.__file__).parents[1]
@@ -169,7 +169,7 @@ class Host:
         self.volumes[volume].mkdir()
 
     def localize(self, word: str) -> str:
-        """Replace a path of the deployment with the local path that stands for it."""
+        """Map a path of the deployment to the corresponding local path."""
         pattern = rf"(?<!\S)(?:{'|'.join(map(re.escape, self._paths))})(?![\w.-])"
         return re.sub(pattern, lambda match: str(self._paths[match[0]]), word)
 
@@ -182,14 +182,14 @@ class Host:
     ) -> None:
         unshare = ["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
         confine = ["sh", "-ec", _CONFINE, "sh", *map(str, self.volumes.values()), "--"]
-        words = ["setpriv", "--pdeathsig=KILL", *unshare, *confine, *self.privileged]
-        words += ["setpriv", "--no-new-privs", "--bounding-set=-all", *self.dropping]
-        words.append("--pdeathsig=KILL")  # a change of the user would clear it
-        words += ["env", f"--chdir={self.localize(cwd)}", *map(self.localize, command)]
+        arguments = ["setpriv", "--pdeathsig=KILL", *unshare, *confine, *self.privileged]
+        arguments += ["setpriv", "--no-new-privs", "--bounding-set=-all", *self.dropping]
+        arguments.append("--pdeathsig=KILL")  # a change of the user would clear it
+        arguments += ["env", f"--chdir={self.localize(cwd)}", *map(self.localize, command)]
         environment = self._environment | {k: self.localize(v) for k, v in variables.items()}
         with self._log.open("wb") as log:
             self.process = subprocess.Popen(
-                tied_to_parent([*self._enter(), *words]),
+                tied_to_parent([*self._enter(), *arguments]),
                 env=environment,
                 stdin=stdin,
                 stdout=log,
@@ -237,8 +237,8 @@ class Host:
             timeout=DEADLINE_S,
         )
 
-    def etcdctl(self, *words: str) -> str:
-        done = self.run("/usr/local/bin/etcdctl", "--command-timeout=60s", *words)
+    def etcdctl(self, *arguments: str) -> str:
+        done = self.run("/usr/local/bin/etcdctl", "--command-timeout=60s", *arguments)
         assert done.returncode == 0, done.stderr
         return done.stdout
 

@@ -1,7 +1,7 @@
-"""Becomes a command under the unit's restrictions on system call arguments: `sandbox.py COMMAND`.
+"""Runs a command under the unit's restrictions on system call arguments: `sandbox.py COMMAND`.
 
-`tests/harness/seccomp.py` adds the list of allowed calls. This is a program of its own, because a
-filter stays until the process ends. Source: systemd.exec(5).
+`tests/harness/seccomp.py` adds the list of allowed calls. This is a separate program because a
+filter cannot be removed. Source: systemd.exec(5).
 """
 
 import ctypes

@@ -67,12 +67,12 @@ class HardenedService(Service):
             [*sandbox, "env", f"TMPDIR={self.volumes['/private-tmp']}", *command]
         )
 
-    def offline(self, settings: dict[str, str], *words: str) -> str:
-        self.launch([ETCDPY, *words], settings)
+    def offline(self, settings: dict[str, str], *arguments: str) -> str:
+        self.launch([ETCDPY, *arguments], settings)
         return self.finish()
 
     def as_root(self, script: str, settings: dict[str, str]) -> str:
-        """Run the manual's commands in the state directory. The test stands in for systemctl."""
+        """Run the manual's commands in the state directory. The test emulates systemctl."""
         path = self.network.directory / f"{self.name}.env"
         own = {name: value for name, value in settings.items() if name != "ETCD_DATA_DIR"}
         path.write_text("".join(f"{k}={self.localize(v)}\n" for k, v in own.items()))
@@ -164,7 +164,7 @@ def test_a_secure_cluster_runs_and_is_restored(network_with_users: Network, user
     for source in (f"{STATE}/data", f"{STATE}/backup.db", backup):
         assert "result: intact" in first.offline(key, "verify", source)
     first.offline({}, "salvage", f"{STATE}/data", f"{STATE}/salvaged.db")
-    for number, words in enumerate(
+    for number, arguments in enumerate(
         (
             ("restore", backup),
             ("import", f"{STATE}/backup.db"),
@@ -172,7 +172,7 @@ def test_a_secure_cluster_runs_and_is_restored(network_with_users: Network, user
         )
     ):
         alone = f"--initial-cluster={first.name}=https://{first.address}:2380"
-        first.offline(settings[0] | {"ETCD_DATA_DIR": f"{STATE}/new{number}"}, *words, alone)
+        first.offline(settings[0] | {"ETCD_DATA_DIR": f"{STATE}/new{number}"}, *arguments, alone)
         assert "\nkeys: 1\n" in first.offline({}, "verify", f"{STATE}/new{number}")
 
     for service, own in zip(services, settings, strict=True):

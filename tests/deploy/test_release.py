@@ -31,8 +31,12 @@ pytestmark = pytest.mark.skipif(
 
 def commit(tree: Path) -> None:
     git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.invalid"]
-    for words in (["init", "-q"], ["add", "."], ["commit", "-q", "--no-gpg-sign", "-m", "Sources"]):
-        subprocess.run([*git, *words], cwd=tree, check=True, timeout=60)
+    for arguments in (
+        ["init", "-q"],
+        ["add", "."],
+        ["commit", "-q", "--no-gpg-sign", "-m", "Sources"],
+    ):
+        subprocess.run([*git, *arguments], cwd=tree, check=True, timeout=60)
 
 
 def make_release(tree: Path, version: str) -> "subprocess.CompletedProcess[str]":
@@ -170,9 +174,9 @@ def check_installation(network: Network, name: str, programs: Path, version: str
     host = Host(network, name, [cwd.rstrip("/"), run[1]], {"/usr/local/bin": programs})
     assert host.run("/usr/local/bin/etcd", "--version").stdout.endswith(version)
     assert host.run("/usr/local/bin/etcdutl", "version").returncode == 0
-    for words in (command, run[2].split()):
+    for arguments in (command, run[2].split()):
         for keys in (set(), {"kept"}):
-            host.start(words, {}, cwd)
+            host.start(arguments, {}, cwd)
             host.wait_until(lambda: READY in host.log, "ready")
             assert keys_of(host) == keys
             host.etcdctl("put", "kept", "1")

@@ -76,7 +76,7 @@ def test_pods_bootstrap_although_their_names_appear_late(pods: list[Pod]) -> Non
         pod.wait_for("startup")
     assert not pods[0].passes("readiness")
     pods[0].wait_for("liveness")
-    pods[1].stop(signal.SIGKILL)  # even a restart before the founding is harmless
+    pods[1].stop(signal.SIGKILL)  # even a restart before the bootstrap is harmless
     pods[1].up()
     for pod in pods[:2]:
         pod.publish()
@@ -136,10 +136,10 @@ def test_empty_pods_wait_while_the_pod_with_the_data_is_down(pods: list[Pod]) ->
     for pod in lost:
         pod.wait_until(lambda pod=pod: "run 'etcdpy recover'" in pod.log, "the remedy")
     manual = (ROOT / "docs" / "deployment.md").read_text()
-    (words,) = re.findall(r"`kubectl exec -it \S+ -- etcdpy (recover [^`]+)`", manual)
+    (arguments,) = re.findall(r"`kubectl exec -it \S+ -- etcdpy (recover [^`]+)`", manual)
     confirmation = f"--confirm-stopped={','.join(pod.name for pod in lost)}"
     program = ("env", f"PYTHONPATH={SOURCES}", "/usr/local/bin/etcdpy")
-    done = kept.run(*program, *words.split(), confirmation)
+    done = kept.run(*program, *arguments.split(), confirmation)
     assert done.returncode == 0, done.stdout + done.stderr
     for pod in pods:
         pod.wait_for("readiness")

@@ -1,4 +1,4 @@
-"""The list of what is compiled names files that exist; a wheel without it has plain Python."""
+"""The modules that `setup.py` lists for mypyc exist and compile, and the wheel can load them."""
 
 import ast
 import os
@@ -29,16 +29,16 @@ CAN_COMPILE = shutil.which("cc") and Path(sysconfig.get_path("include"), "Python
 
 
 @parametrize_batched("pattern", compiled_patterns())
-def test_what_is_to_be_compiled_is_there(pattern: str) -> None:
+def test_every_compiled_pattern_matches_a_file(pattern: str) -> None:
     assert list((ROOT / "etcdpy").glob(f"{pattern}.py"))
 
 
-def test_nothing_is_named_twice() -> None:
+def test_no_module_is_listed_twice() -> None:
     assert len(compiled_patterns()) == len(set(compiled_patterns()))
 
 
 def test_no_plain_class_has_a_compiled_base() -> None:
-    """A compiled build could make no object of it."""
+    """A compiled build could not instantiate such a class."""
     names = [one.name for one in pkgutil.walk_packages(etcdpy.__path__, "etcdpy.")]
     dotted = [f"etcdpy.{one.replace('/', '.')}" for one in compiled_patterns()]
     compiled = {name for name in names if any(fnmatch(name, one) for one in dotted)}
@@ -175,7 +175,7 @@ def test_mypyc_accepts_the_source(tmp_path: Path) -> None:
     )
     assert result.returncode == 0, result.stdout + result.stderr
     assert (tmp_path / "build/bundle0.c").read_text().startswith("#include")
-    # mypyc may take `not (flag or count)` for a chain of booleans, which then raises TypeError.
+    # mypyc may treat `not (flag or count)` as a chain of booleans, which then raises TypeError.
     assert not [
         function.partition("\n")[0]
         for function in (tmp_path / "build/ops.txt").read_text().split("\ndef ")

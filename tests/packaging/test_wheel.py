@@ -1,4 +1,4 @@
-"""The wheel has what an installed etcdpy needs, and nothing else; the command runs from it."""
+"""The wheel contains exactly what an installed etcdpy needs, and its commands run."""
 
 import ast
 import shutil
@@ -34,8 +34,8 @@ STATIC = ROOT / "etcdpy/server/console" / "static"
 PYTHONS = ("python3.11", "python3.12", "python3.13", "python3.14")
 
 
-class Installed(Member):
-    """A member that runs from an installation, not from these sources."""
+class InstalledMember(Member):
+    """A member that runs from an installed wheel instead of this checkout."""
 
     program: Path
 
@@ -46,11 +46,11 @@ class Installed(Member):
         return {k: v for k, v in super().environment().items() if k != "PYTHONPATH"}
 
 
-class SecureInstalled(Installed, SecureMember):
-    """The same with TLS for its clients."""
+class SecureInstalledMember(InstalledMember, SecureMember):
+    """An installed member that uses TLS for clients."""
 
 
-def test_it_has_every_module_and_no_test(wheel: Path) -> None:
+def test_the_wheel_has_every_module_and_no_tests(wheel: Path) -> None:
     names = set(zipfile.ZipFile(wheel).namelist())
     modules = {str(path.relative_to(ROOT)) for path in python_files("etcdpy")}
     assert modules | {"etcdpy/py.typed"} <= names
@@ -61,7 +61,7 @@ def test_it_has_every_module_and_no_test(wheel: Path) -> None:
     }
 
 
-def test_its_metadata_names_version_licence_and_command(wheel: Path) -> None:
+def test_the_metadata_has_the_version_licence_and_command(wheel: Path) -> None:
     archive = zipfile.ZipFile(wheel)
     folder = f"etcdpy_server-{__version__}.dist-info"
     metadata = Parser().parsestr(archive.read(f"{folder}/METADATA").decode())
@@ -80,7 +80,7 @@ def test_its_metadata_names_version_licence_and_command(wheel: Path) -> None:
     ]
 
 
-def test_whatever_a_module_imports_comes_with_every_installation(wheel: Path) -> None:
+def test_every_imported_package_is_a_declared_dependency(wheel: Path) -> None:
     imported = {
         name.partition(".")[0]
         for path in python_files("etcdpy")
@@ -90,7 +90,7 @@ def test_whatever_a_module_imports_comes_with_every_installation(wheel: Path) ->
     others = imported - sys.stdlib_module_names - {"etcdpy"}
     packages = packages_distributions()
     required = {r.name.lower() for r in requirements_of(wheel) if _is_required(r)}
-    required |= {"multidict", "yarl"}  # aiohttp's, in whose calls they stand
+    required |= {"multidict", "yarl"}  # dependencies of aiohttp, whose API uses their types
     required.add("websockets")  # an extra: the gateway catches the ImportError
     required |= {"boto3", "botocore"}  # an extra: `open_target` checks that it is installed
     assert {name for name in others if packages[name][0].lower() not in required} == set()
@@ -111,16 +111,16 @@ def programs(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Install the wheel into an empty environment that sees the packages it needs."""
     place = install_alone(wheel, tmp_path_factory.mktemp("installed") / "venv")
     (packages,) = place.glob("lib/python*/site-packages")
-    # What is linked there in turn, such as these sources, is not followed.
+    # That environment's own links, such as the one to this checkout, are not followed.
     needed = [path for path in sys.path if path.endswith("-packages")]
     (packages / "needed.pth").write_text("\n".join(needed))
     return place / "bin"
 
 
-def test_its_programs_work(programs: Path, tmp_path: Path) -> None:
-    def run(*words: str, url: str = "") -> str:
+def test_the_installed_programs_work(programs: Path, tmp_path: Path) -> None:
+    def run(*arguments: str, url: str = "") -> str:
         return subprocess.run(
-            [programs / words[0], *words[1:]],
+            [programs / arguments[0], *arguments[1:]],
             env={"ETCDCTL_ENDPOINTS": url},
             cwd=tmp_path,
             capture_output=True,
@@ -133,7 +133,7 @@ def test_its_programs_work(programs: Path, tmp_path: Path) -> None:
         versions = run(name, "--version").splitlines()
         assert versions[0] == f"etcd Version: {ETCD_VERSION}"
         assert versions[-1] == f"etcdpy Version: {__version__}"
-        member = Installed(Kind.ETCDPY, tmp_path / name)
+        member = InstalledMember(Kind.ETCDPY, tmp_path / name)
         member.program = programs / name
         with member.start():
             assert run("etcdctl", "put", "/a", name, url=member.client_url) == "OK\n"
@@ -151,7 +151,7 @@ def static_files() -> list[Path]:
 def test_an_installed_member_serves_the_console_and_its_licences(
     programs: Path, tmp_path: Path
 ) -> None:
-    member = Installed(Kind.ETCDPY, tmp_path / "m", "--enable-console")
+    member = InstalledMember(Kind.ETCDPY, tmp_path / "m", "--enable-console")
     member.program = programs / "etcdpy"
     with member.start():
         for path in static_files():
@@ -173,8 +173,10 @@ def test_the_sdist_has_the_console_and_its_licences(tmp_path: Path) -> None:
 @pytest.mark.soak
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("versions", ["newest", "lowest"])
-def test_it_installs_with_what_it_needs(wheel: Path, tmp_path: Path, versions: str) -> None:
-    """Into an empty environment, from the package index; a member with TLS of its own answers."""
+def test_the_wheel_installs_with_its_dependencies(
+    wheel: Path, tmp_path: Path, versions: str
+) -> None:
+    """Install from the package index into an empty environment, and serve with automatic TLS."""
     lowest = [
         f"{needed.name}=={bound.version}\n"
         for needed in requirements_of(wheel)
@@ -186,9 +188,11 @@ def test_it_installs_with_what_it_needs(wheel: Path, tmp_path: Path, versions: s
     place = tmp_path / "venv"
     subprocess.run([sys.executable, "-m", "venv", place], check=True, timeout=DEADLINE_S)
     python = place / "bin" / "python"
-    words = ["install", "--quiet", "--constraint", str(bounds), f"{wheel}[auto-tls]"]
-    subprocess.run([python, "-m", "pip", *words], check=True, timeout=600)
-    member = SecureInstalled(Kind.ETCDPY, tmp_path / "m", "--auto-tls", tls=client_context(None))
+    arguments = ["install", "--quiet", "--constraint", str(bounds), f"{wheel}[auto-tls]"]
+    subprocess.run([python, "-m", "pip", *arguments], check=True, timeout=600)
+    member = SecureInstalledMember(
+        Kind.ETCDPY, tmp_path / "m", "--auto-tls", tls=client_context(None)
+    )
     member.program = place / "bin" / "etcdpy"
     with member.start():
         assert member.request("PUT", "/v2/keys/a", {"value": "1"}).status == 201
@@ -203,8 +207,12 @@ def git_url(tmp_path_factory: pytest.TempPathFactory) -> str:
     """Commit a copy of the sources, so that uncommitted changes are tested too."""
     tree = copy_sources(tmp_path_factory.mktemp("repository"))
     git = ["git", "-c", "user.name=test", "-c", "user.email=test@example.invalid"]
-    for words in (["init", "-q"], ["add", "."], ["commit", "-q", "--no-gpg-sign", "-m", "Sources"]):
-        subprocess.run([*git, *words], cwd=tree, check=True, timeout=DEADLINE_S)
+    for arguments in (
+        ["init", "-q"],
+        ["add", "."],
+        ["commit", "-q", "--no-gpg-sign", "-m", "Sources"],
+    ):
+        subprocess.run([*git, *arguments], cwd=tree, check=True, timeout=DEADLINE_S)
     return f"git+{tree.as_uri()}"
 
 
@@ -222,8 +230,14 @@ def test_the_python_examples_run_in_a_fresh_environment(
     place = tmp_path / "venv"
     # Each environment gets its own pip, because an older pip does not run on a newer Python.
     subprocess.run([python, "-m", "venv", place], check=True, timeout=DEADLINE_S)
-    words = ["install", "--quiet", "--no-compile", str(request.getfixturevalue(source)), "pytest"]
+    arguments = [
+        "install",
+        "--quiet",
+        "--no-compile",
+        str(request.getfixturevalue(source)),
+        "pytest",
+    ]
     pip = [place / "bin" / "python", "-m", "pip"]
-    subprocess.run([*pip, *words], cwd=tmp_path, check=True, timeout=600)
+    subprocess.run([*pip, *arguments], cwd=tmp_path, check=True, timeout=600)
     run_examples(place / "bin", tmp_path / "linux", is_macos=False)
     run_examples(place / "bin", tmp_path / "macos", is_macos=True)

@@ -77,9 +77,9 @@ def run_examples(programs: Path, project: Path, *, is_macos: bool) -> None:
         (project / "test_more.py").write_text(MORE_TESTS)
         environment |= macos.environment(project / "site")
 
-    def run(*words: str) -> str:
+    def run(*arguments: str) -> str:
         done = subprocess.run(
-            [programs / "python", *words],
+            [programs / "python", *arguments],
             env=environment,
             cwd=project,
             capture_output=True,

@@ -1,4 +1,4 @@
-"""aetcd's calls; it knows one member, here the last of the list."""
+"""Calls with aetcd. It connects to a single member, the last in the list."""
 
 import asyncio
 import sys
@@ -7,35 +7,35 @@ from typing import Any
 
 import aetcd
 
-from tests.acceptance.clients.told import PATIENCE_S, Told, order
+from tests.acceptance.clients.reporting import RETRY_DEADLINE_S, Reporter, order
 
 DEADLINE_S = 10
 LOSS_COUNT = 30
-told = Told()
+reporter = Reporter()
 
 
 async def attempt(
-    name: str, call: Callable[..., Awaitable[Any]], *words: Any, **named: Any
+    name: str, call: Callable[..., Awaitable[Any]], *arguments: Any, **named: Any
 ) -> None:
-    """Make a call and say what it has brought, or which exception."""
+    """Make a call, and report its result or its exception."""
     try:
-        told.tell(name, await call(*words, **named))
+        reporter.report(name, await call(*arguments, **named))
     except Exception as error:
-        told.tell_error(name, error)
+        reporter.report_error(name, error)
 
 
-async def keep_trying(call: Callable[..., Awaitable[Any]], *words: Any) -> Any:
-    """Make a call until it succeeds."""
-    async with asyncio.timeout(PATIENCE_S):
+async def retry(call: Callable[..., Awaitable[Any]], *arguments: Any) -> Any:
+    """Retry a call until it succeeds."""
+    async with asyncio.timeout(RETRY_DEADLINE_S):
         while True:
             try:
-                return await call(*words)
+                return await call(*arguments)
             except aetcd.ClientError:
                 await asyncio.sleep(0.05)
 
 
 async def keys(client: Any) -> None:
-    """Put, get and delete, alone and by ranges."""
+    """Put, get and delete single keys and ranges."""
     await attempt("get absent", client.get, b"a")
     for key, value in ((b"a", b"1"), (b"b", b"3"), (b"c", b"2"), (b"d/x", b"\0\xff")):
         await attempt(f"put {key!r}", client.put, key, value)
@@ -57,7 +57,7 @@ async def keys(client: Any) -> None:
 
 
 async def transactions(client: Any) -> None:
-    """Both branches, and one that is refused."""
+    """Run both branches of a transaction, and one that is rejected."""
     parts = client.transactions
     compare = [parts.value(b"a") == b"12", parts.version(b"a") > 1, parts.create(b"absent") == 0]
     success = [parts.put(b"t", b"1"), parts.get(b"a"), parts.delete(b"a", prev_kv=True)]
@@ -68,13 +68,13 @@ async def transactions(client: Any) -> None:
 
 
 async def leases(client: Any) -> None:
-    """One that is revoked, one that is refreshed, one whose id is taken, one that ends."""
+    """Revoke a lease, refresh one, request a duplicate ID, and let one expire."""
     lease = await client.lease(60, lease_id=77)
-    told.tell("lease", [lease.id, lease.ttl])
+    reporter.report("lease", [lease.id, lease.ttl])
     await attempt("lease again", client.lease, 60, lease_id=77)
     await client.put(b"leased", b"1", lease=lease)
-    told.tell("granted, keys", [await lease.granted_ttl(), list(await lease.keys())])
-    told.tell("refresh", (await lease.refresh()).TTL)
+    reporter.report("granted, keys", [await lease.granted_ttl(), list(await lease.keys())])
+    reporter.report("refresh", (await lease.refresh()).TTL)
     await attempt("revoke", lease.revoke)
     await attempt("revoked", client.get, b"leased")
     await attempt("revoke again", lease.revoke)
@@ -85,47 +85,47 @@ async def leases(client: Any) -> None:
 
 
 async def locks(client: Any, other: Any) -> None:
-    """A lock is held by one, and had by who waits for it when it is free."""
+    """Hold a lock, and pass it to a waiting client."""
     async with client.lock(b"door", ttl=20) as lock:
-        told.tell("held", await lock.is_acquired())
+        reporter.report("held", await lock.is_acquired())
         next_one = other.lock(b"door", ttl=20)
-        told.tell("held by another", await next_one.acquire(timeout=0))
-        told.tell("lock's refresh", (await lock.refresh()).TTL)
+        reporter.report("held by another", await next_one.acquire(timeout=0))
+        reporter.report("lock's refresh", (await lock.refresh()).TTL)
         waiting = asyncio.create_task(next_one.acquire(timeout=DEADLINE_S))
         await asyncio.sleep(0.2)
-        told.tell("waiting", waiting.done())
-    told.tell("held after", await lock.is_acquired())
-    told.tell("free", [await waiting, await next_one.is_acquired(), await next_one.release()])
+        reporter.report("waiting", waiting.done())
+    reporter.report("held after", await lock.is_acquired())
+    reporter.report("free", [await waiting, await next_one.is_acquired(), await next_one.release()])
 
 
 async def watches(client: Any) -> None:
-    """From now, from the past, of one kind, cancelled, and of what is compacted."""
+    """Watch from the current, a past and a compacted revision, with a filter, and cancel."""
     begin = (await client.put(b"w/a", b"1")).header.revision
     watch = await client.watch_prefix(b"w/", prev_kv=True)
     await client.put(b"w/a", b"2")
     await client.put(b"w/b", b"1")
     await client.delete_prefix(b"w/")
-    told.tell("watch", await first(watch, 4))
+    reporter.report("watch", await first_events(watch, 4))
     await watch.cancel()
-    told.tell("after cancel", await first(watch, 1))
+    reporter.report("after cancel", await first_events(watch, 1))
     past = await client.watch_prefix(b"w/", start_revision=begin)
-    told.tell("watch the past", await first(past, 5))
+    reporter.report("watch the past", await first_events(past, 5))
     removals = await client.watch_prefix(
         b"w/", start_revision=begin, kind=aetcd.rtypes.EventKind.DELETE
     )
-    told.tell("watch removals", await first(removals, 2))
+    reporter.report("watch removals", await first_events(removals, 2))
     await attempt("nothing to see", client.watch_once, b"w/a", timeout=0.2)
     await attempt("compact", client.compact, begin + 2, physical=True)
     await attempt("compact again", client.compact, begin + 2)
     await attempt("compact the future", client.compact, begin + 1000)
     try:
-        await first(await client.watch_prefix(b"w/", start_revision=begin), 1)
+        await first_events(await client.watch_prefix(b"w/", start_revision=begin), 1)
     except aetcd.RevisionCompactedError as error:
-        told.tell("watch what is compacted", error.compacted_revision - told.base)
+        reporter.report("watch what is compacted", error.compacted_revision - reporter.base)
 
 
-async def first(watch: Any, count: int) -> list[Any]:
-    """Return so many events of a watch, fewer if it ends before."""
+async def first_events(watch: Any, count: int) -> list[Any]:
+    """Return the first `count` events of a watch, or fewer if it ends."""
     events: list[Any] = []
     async with asyncio.timeout(DEADLINE_S):
         async for event in watch:
@@ -137,13 +137,13 @@ async def first(watch: Any, count: int) -> list[Any]:
 
 async def cluster(client: Any) -> None:
     names = [member.name async for member in client.members()]
-    told.tell("members", sorted(names))
+    reporter.report("members", sorted(names))
     status = await client.status()
-    told.tell("status", [bool(status.leader), status.raft_index > 0, status.raft_term > 0])
+    reporter.report("status", [bool(status.leader), status.raft_index > 0, status.raft_term > 0])
 
 
-async def loss(client: Any) -> None:
-    """Lose the leader, and have it come back: writes and watches go on."""
+async def leader_loss(client: Any) -> None:
+    """Kill and restart the leader, while writes and watches continue."""
     watch = await client.watch_prefix(b"loss/")
     lease = await client.lease(30)
     await client.put(b"kept", b"1", lease=lease)
@@ -152,18 +152,18 @@ async def loss(client: Any) -> None:
             await asyncio.to_thread(order, "kill")
         if count == 2 * LOSS_COUNT // 3:
             await asyncio.to_thread(order, "start")
-        await keep_trying(client.put, b"loss/%02d" % count, b"x")
-    told.tell("written", [kv.key for kv in await client.get_prefix(b"loss/")])
-    told.tell("kept", [(await client.get(b"kept")).value, (await lease.refresh()).TTL])
-    heard: dict[bytes, None] = {}
+        await retry(client.put, b"loss/%02d" % count, b"x")
+    reporter.report("written", [kv.key for kv in await client.get_prefix(b"loss/")])
+    reporter.report("kept", [(await client.get(b"kept")).value, (await lease.refresh()).TTL])
+    received: dict[bytes, None] = {}
     try:
         async for event in watch:
-            heard[event.kv.key] = None
-            if len(heard) == LOSS_COUNT:
+            received[event.kv.key] = None
+            if len(received) == LOSS_COUNT:
                 break
     except aetcd.ClientError as error:
-        told.tell("watch has ended", type(error).__name__)
-    told.tell("heard", list(heard))
+        reporter.report("watch has ended", type(error).__name__)
+    reporter.report("heard", list(received))
 
 
 async def main() -> None:
@@ -174,14 +174,14 @@ async def main() -> None:
         aetcd.Client("127.0.0.1", port, timeout=DEADLINE_S) as other,
     ):
         for is_last in (False, True):
-            await keep_trying(client.delete_range, b"\0", b"\0")
-            told.base = (await client.put(b"begin", b"x")).header.revision
+            await retry(client.delete_range, b"\0", b"\0")
+            reporter.base = (await client.put(b"begin", b"x")).header.revision
             for part in (keys, transactions, leases, watches, cluster):
                 await part(client)
             await locks(client, other)
             if not is_last:
-                await loss(client)
-    told.tell("end", None)
+                await leader_loss(client)
+    reporter.report("end", None)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-// The calls of etcd's own client, Go's clientv3, with its recipes; it knows all members.
+// Calls with etcd's own Go client, clientv3, and its recipes. It connects to all members.
 package main
 
 import (
@@ -81,7 +81,7 @@ func all(kvs []*mvccpb.KeyValue) (list []interface{}) {
 	return
 }
 
-// Tells what an operation of KV has brought, or its error.
+// Reports the result or the error of a KV operation.
 func do(client *clientv3.Client, name string, op clientv3.Op) {
 	answer, err := client.Do(ctx, op)
 	if err != nil {
@@ -183,7 +183,7 @@ func leases(client *clientv3.Client) {
 	tell("expired", events(changes, 2))
 }
 
-// Returns the next so many events, fewer if the watch ends before.
+// Returns the requested number of events, or fewer if the watch ends.
 func events(changes clientv3.WatchChan, count int) (list []interface{}) {
 	late := time.After(deadline)
 	for len(list) < count {
@@ -267,7 +267,7 @@ func recipes(client *clientv3.Client) {
 	tell("counted", count(client))
 }
 
-// Has ten count to ten in one key, by transactions that are done again when others were faster.
+// Ten clients increment one key, with transactions that are retried after a conflict.
 func count(client *clientv3.Client) string {
 	var writers sync.WaitGroup
 	for writer := 0; writer < 10; writer++ {
@@ -308,7 +308,7 @@ func cluster(client *clientv3.Client) {
 	tell("synced", len(client.Endpoints()))
 }
 
-// Loses the leader, and has it come back: writes, watches, leases and locks go on.
+// Kills and restarts the leader, while writes, watches, leases and locks continue.
 func loss(client *clientv3.Client) {
 	changes := client.Watch(ctx, "loss/", clientv3.WithPrefix())
 	session, err := concurrency.NewSession(client, concurrency.WithTTL(20))

@@ -1,4 +1,4 @@
-// The calls of node's etcd3; it knows all members.  How it speaks with the test: told.py.
+// Calls with the npm package etcd3, which connects to all members. See reporting.py for the output.
 "use strict";
 
 const readline = require("node:readline");
@@ -134,7 +134,7 @@ async function elections() {
   tell("none leads", (await election.leader()) === undefined);
 }
 
-// Resolves to the next so many events of a watcher.
+// Resolves to the requested number of events of a watcher.
 function seen(watcher, count) {
   const events = [];
   return new Promise((resolve) => {

@@ -1,62 +1,62 @@
-"""etcd3gw's calls, which go through the JSON gateway; it knows one member, the last of the list."""
+"""Calls with etcd3gw, through the JSON gateway of a single member, the last in the list."""
 
 import sys
 from typing import Any
 
 import etcd3gw
 
-from tests.acceptance.clients.told import Told, keep_trying, order
+from tests.acceptance.clients.reporting import Reporter, order, retry
 
 DEADLINE_S = 10
-told = Told()
+reporter = Reporter()
 
 
 def keys(client: Any) -> None:
-    """Put, get, replace and delete, alone and by prefix."""
-    told.attempt("get absent", client.get, "a")
+    """Put, get, replace and delete single keys and prefixes."""
+    reporter.attempt("get absent", client.get, "a")
     for key, value in (("a", "1"), ("b", "3"), ("c", "2"), ("ü/x", "zwei drei")):
-        told.attempt(f"put {key}", client.put, key, value)
-    told.attempt("get", client.get, "ü/x")
-    told.tell("get with metadata", client.get("a", metadata=True)[0][1]["version"])
-    told.tell("get_prefix", [value for value, _ in client.get_prefix("ü/")])
+        reporter.attempt(f"put {key}", client.put, key, value)
+    reporter.attempt("get", client.get, "ü/x")
+    reporter.report("get with metadata", client.get("a", metadata=True)[0][1]["version"])
+    reporter.report("get_prefix", [value for value, _ in client.get_prefix("ü/")])
     for order_ in ("ascend", "descend"):
-        told.tell(f"all {order_}", [value for value, _ in client.get_all(order_, "value")])
-    told.attempt("create", client.create, "d", "yes")
-    told.attempt("create again", client.create, "d", "no")
-    told.attempt("replace", client.replace, "d", "yes", "no")
-    told.attempt("replace other", client.replace, "d", "yes", "no")
-    told.attempt("delete", client.delete, "d")
-    told.attempt("delete absent", client.delete, "d")
-    told.attempt("delete_prefix", client.delete_prefix, "ü")
+        reporter.report(f"all {order_}", [value for value, _ in client.get_all(order_, "value")])
+    reporter.attempt("create", client.create, "d", "yes")
+    reporter.attempt("create again", client.create, "d", "no")
+    reporter.attempt("replace", client.replace, "d", "yes", "no")
+    reporter.attempt("replace other", client.replace, "d", "yes", "no")
+    reporter.attempt("delete", client.delete, "d")
+    reporter.attempt("delete absent", client.delete, "d")
+    reporter.attempt("delete_prefix", client.delete_prefix, "ü")
 
 
 def leases_and_locks(client: Any, other: Any) -> None:
-    """A lease with a key, and a lock that two want."""
+    """Attach a key to a lease, and let two clients compete for a lock."""
     lease = client.lease(60)
     client.put("leased", "1", lease=lease)
-    told.tell("lease", [lease.ttl() > 50, lease.keys(), lease.refresh()])
-    told.attempt("revoke", lease.revoke)
-    told.attempt("revoked", client.get, "leased")
+    reporter.report("lease", [lease.ttl() > 50, lease.keys(), lease.refresh()])
+    reporter.attempt("revoke", lease.revoke)
+    reporter.attempt("revoked", client.get, "leased")
     with client.lock("door", ttl=20) as lock:
-        told.tell("held", lock.is_acquired())
-        told.tell("held by another", other.lock("door", ttl=20).acquire())
-        told.tell("lock's refresh", lock.refresh())
+        reporter.report("held", lock.is_acquired())
+        reporter.report("held by another", other.lock("door", ttl=20).acquire())
+        reporter.report("lock's refresh", lock.refresh())
     next_one = other.lock("door", ttl=20)
-    told.tell("free", [next_one.acquire(), next_one.release()])
+    reporter.report("free", [next_one.acquire(), next_one.release()])
 
 
 def watches(client: Any) -> None:
-    """Events of a key and of a prefix, until they are cancelled."""
+    """Watch a key and a prefix, and cancel the watches."""
     events, cancel = client.watch_prefix("w/")
     client.put("w/a", "1")
     client.put("w/b", "2")
     client.delete("w/a")
-    told.tell("watch", [seen(next(events)) for _ in range(3)])
+    reporter.report("watch", [describe_event(next(events)) for _ in range(3)])
     cancel()
-    told.attempt("nothing to see", client.watch_once, "w/a", timeout=1)
+    reporter.attempt("nothing to see", client.watch_once, "w/a", timeout=1)
 
 
-def seen(event: Any) -> list[Any]:
+def describe_event(event: Any) -> list[Any]:
     pair = event["kv"]
     return [event.get("type"), pair["key"], pair.get("value"), pair.get("version")]
 
@@ -68,16 +68,16 @@ def main() -> None:
         etcd3gw.client("127.0.0.1", port, timeout=DEADLINE_S, api_path=None) for _ in range(2)
     )
     for is_last in (False, True):
-        keep_trying(client.put, "begin", "x")
+        retry(client.put, "begin", "x")
         keys(client)
         leases_and_locks(client, other)
         watches(client)
-        told.tell("members", sorted(member["name"] for member in client.members()))
-        told.tell("status", int(client.status()["raftTerm"]) > 0)
+        reporter.report("members", sorted(member["name"] for member in client.members()))
+        reporter.report("status", int(client.status()["raftTerm"]) > 0)
         if not is_last:
             order("kill")
             order("start")
-    told.tell("end", True)
+    reporter.report("end", True)
 
 
 if __name__ == "__main__":

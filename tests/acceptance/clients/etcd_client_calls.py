@@ -1,6 +1,6 @@
-"""etcd-client-py's calls: a client written in Rust, on tonic; it knows all members.
+"""Calls with etcd-client-py, a Rust client based on tonic. It connects to all members.
 
-Its locks ask the server's Lock service and are left out.
+Its locks use the server's Lock service, and are not covered.
 """
 
 import asyncio
@@ -19,23 +19,23 @@ from etcd_client import (
     TxnOp,
 )
 
-from tests.acceptance.clients.told import PATIENCE_S, Told, order
+from tests.acceptance.clients.reporting import RETRY_DEADLINE_S, Reporter, order
 
 DEADLINE_S = 10.0
 LOSS_COUNT = 30
-told = Told()
+reporter = Reporter()
 
 
-async def attempt(name: str, call: Callable[..., Awaitable[Any]], *words: Any) -> None:
-    """Make a call and say what it has brought, or which exception."""
+async def attempt(name: str, call: Callable[..., Awaitable[Any]], *arguments: Any) -> None:
+    """Make a call, and report its result or its exception."""
     try:
-        told.tell(name, shown(await call(*words)))
+        reporter.report(name, shown(await call(*arguments)))
     except Exception as error:
-        told.tell_error(name, error)
+        reporter.report_error(name, error)
 
 
 def shown(value: Any) -> Any:
-    """Return the client's lists of numbers as the bytes that they are."""
+    """Convert the client's lists of integers to bytes."""
     if isinstance(value, list) and value and all(isinstance(one, int) for one in value):
         return bytes(value)
     if isinstance(value, list | tuple):
@@ -43,18 +43,18 @@ def shown(value: Any) -> Any:
     return value if isinstance(value, bytes | str | int | None) else str(type(value).__name__)
 
 
-async def keep_trying(call: Callable[..., Awaitable[Any]], *words: Any) -> Any:
-    """Make a call until it succeeds."""
-    async with asyncio.timeout(PATIENCE_S):
+async def retry(call: Callable[..., Awaitable[Any]], *arguments: Any) -> Any:
+    """Retry a call until it succeeds."""
+    async with asyncio.timeout(RETRY_DEADLINE_S):
         while True:
             try:
-                return await call(*words)
+                return await call(*arguments)
             except Exception:
                 await asyncio.sleep(0.05)
 
 
 async def keys(client: Any) -> None:
-    """Put, get and delete, alone and by prefix."""
+    """Put, get and delete single keys and prefixes."""
     await attempt("get absent", client.get, b"a")
     for key, value in ((b"a", b"1"), (b"d", b"root"), (b"d/1", b"1"), (b"d/2/3", b"\0\xff")):
         await attempt(f"put {key!r}", client.put, key, value)
@@ -69,7 +69,7 @@ async def keys(client: Any) -> None:
 
 
 async def transactions(client: Any) -> None:
-    """Comparisons of every kind, and what they decide."""
+    """Run transactions with every kind of comparison."""
     compares = {
         "value": Compare.value(b"a", CompareOp.EQUAL, b"1"),
         "version": Compare.version(b"a", CompareOp.GREATER, 1),
@@ -81,23 +81,23 @@ async def transactions(client: Any) -> None:
     for name, compare in compares.items():
         succeeded = [TxnOp.put(b"t", name.encode()), TxnOp.get(b"t")]
         txn = Txn().when([compare]).and_then(succeeded).or_else([TxnOp.delete(b"t")])
-        told.tell(f"txn {name}", (await client.txn(txn)).succeeded())
+        reporter.report(f"txn {name}", (await client.txn(txn)).succeeded())
         await attempt(f"after {name}", client.get, b"t")
     twice = Txn().and_then([TxnOp.put(b"t", b"1"), TxnOp.put(b"t", b"2")])
     await attempt("txn twice", client.txn, twice)
 
 
 async def leases(client: Any) -> None:
-    """What the client tells of them: whether the calls succeed."""
+    """Make the lease calls. The client reports only whether they succeed."""
     await attempt("lease_grant", client.lease_grant, 60)
     for name in ("lease_time_to_live", "lease_keep_alive", "lease_revoke"):
         await attempt(name, getattr(client, name), 12345)
 
 
 async def watches(client: Any) -> None:
-    """A key, a prefix, and the first event alone.
+    """Watch a key, a prefix, and a single event.
 
-    Each of its own keys: a watch may begin on a member that has yet to hear of the last changes.
+    Each watch has its own keys, because it may start on a member that lags behind the last writes.
     """
     for name, watch, key, count, is_once in (
         ("watch", client.watch, b"w1", 2, False),
@@ -106,17 +106,17 @@ async def watches(client: Any) -> None:
     ):
         ready = CondVar()
         events = watch(key, once=is_once, ready_event=ready)
-        waiting = asyncio.create_task(first(events, count))
+        waiting = asyncio.create_task(first_events(events, count))
         await ready.wait()
         await client.put(key, b"123")
         await client.delete(key)
         await client.put(key + b"/child", b"hello")
         await client.delete_prefix(key)
-        told.tell(name, await waiting)
+        reporter.report(name, await waiting)
 
 
-async def first(watch: Any, count: int) -> list[Any]:
-    """Return so many events of a watch."""
+async def first_events(watch: Any, count: int) -> list[Any]:
+    """Return the first `count` events of a watch."""
     events: list[Any] = []
     async with asyncio.timeout(DEADLINE_S):
         async for event in watch:
@@ -126,14 +126,14 @@ async def first(watch: Any, count: int) -> list[Any]:
     return events
 
 
-async def loss(client: Any) -> None:
-    """Lose the leader, and have it come back: writes go on."""
+async def leader_loss(client: Any) -> None:
+    """Kill and restart the leader, while writes continue."""
     for count in range(LOSS_COUNT):
         if count == LOSS_COUNT // 3:
             await asyncio.to_thread(order, "kill")
         if count == 2 * LOSS_COUNT // 3:
             await asyncio.to_thread(order, "start")
-        await keep_trying(client.put, b"loss/%02d" % count, b"x")
+        await retry(client.put, b"loss/%02d" % count, b"x")
     await attempt("written", client.keys_prefix, b"loss/")
 
 
@@ -142,12 +142,12 @@ async def main() -> None:
     options = ConnectOptions().with_timeout(DEADLINE_S).with_connect_timeout(DEADLINE_S)
     async with Client(sys.argv[1:], options).connect() as client:
         for is_last in (False, True):
-            await keep_trying(client.delete_prefix, b"")
+            await retry(client.delete_prefix, b"")
             for part in (keys, transactions, leases, watches):
                 await part(client)
             if not is_last:
-                await loss(client)
-    told.tell("end", GRPCStatusError.__name__)
+                await leader_loss(client)
+    reporter.report("end", GRPCStatusError.__name__)
 
 
 if __name__ == "__main__":

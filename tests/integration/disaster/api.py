@@ -20,7 +20,7 @@ V2_DIRECTORY = "/v2/keys/ledger"
 
 
 class RequestError(Exception):
-    """A request failed or got no response.  It may still be applied, even much later."""
+    """A request failed or got no response. It may still be applied, even much later."""
 
 
 class Api:
@@ -44,7 +44,7 @@ class Api:
         self._choose()
 
     def call(self, method: str, request: Message) -> Any:
-        """Make the v3 call `Service/Method` and return its response.  Raises: RequestError."""
+        """Make the v3 call `Service/Method` and return its response. Raises: RequestError."""
         path, message = f"/etcdserverpb.{method}", request.SerializeToString()
         result = self.grpc.call(path, message, timeout_s=self._deadline_s)
         if not result.status.is_ok:
@@ -54,7 +54,7 @@ class Api:
         return response.FromString(result.message)
 
     def v2(self, method: str, path: str, form: dict[str, str] | str | None = None) -> HttpResponse:
-        """Make a v2 request; a string is sent as JSON.  Raises: RequestError."""
+        """Make a v2 request; a string is sent as JSON. Raises: RequestError."""
         headers = {"Content-Type": "application/json"} if isinstance(form, str) else None
         try:
             with Connection(self._url, self._deadline_s) as connection:

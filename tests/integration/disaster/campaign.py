@@ -47,13 +47,13 @@ class Disaster(NamedTuple):
     """What remains of a cluster, apart from its backup."""
 
     history: History
-    reachable_s: float  # the wall-clock time from which the backup was no longer behind an outage
+    reachable_s: float  # the wall-clock time from which no outage delayed the backup any more
     destroyed_s: float
     counts: Counter[str]  # of the faults
 
 
 class Campaign:
-    """The faults of one round.  The cluster must be closed by the caller."""
+    """The faults of one round. The cluster must be closed by the caller."""
 
     def __init__(self, directory: Path, s3: SeaweedFS, flags: list[str], label: str) -> None:
         """`flags` are the members' backup flags, and `label` seeds all random choices."""
@@ -105,7 +105,7 @@ class Campaign:
         return Disaster(history, reachable_s, destroyed_s, self._counts)
 
     def _interrupt_s3(self) -> None:
-        """Have the leader change or fail while S3 is unresponsive, and again while it is down."""
+        """Change or kill the leader while S3 is unresponsive, and again while it is down."""
         for name, outage in (("S3 paused", self._s3.paused), ("S3 killed", self._s3.killed)):
             time.sleep(self._random.uniform(1.0, 3.0))
             self._counts[name] += 1
@@ -115,7 +115,7 @@ class Campaign:
             wait_until_shipped(self.cluster.members, DEADLINE_S)
 
     def _strike(self) -> None:
-        """Inject a fault, recover, and run for a while.  All faults occur before one repeats."""
+        """Inject a fault, recover, and run for a while. All faults occur before one repeats."""
         self._deck = self._deck or self._random.sample(FAULTS, len(FAULTS))
         fault = self._deck.pop()
         self._counts[str(fault)] += 1

@@ -31,7 +31,7 @@ class Client(Background):
 
     @abstractmethod
     def _step(self) -> None:
-        """Make one request or a few.  Raises: RequestError, which is expected under faults."""
+        """Make one request or a few. Raises: RequestError, which is expected under faults."""
 
     def _run(self) -> None:
         try:
@@ -86,7 +86,7 @@ class Writer(Client):
             self._record(done.header.revision, sent_s, {kv.key: None for kv in done.prev_kvs})
 
     def _transact(self) -> None:
-        """Write other keys in each branch, so that a replay that takes the wrong one shows."""
+        """Write different keys in each branch, so that replaying the wrong one is detected."""
         branches = [{self._key(): self._value() for _ in range(3)} for _ in range(2)]
         success, failure = (
             [{"request_put": {"key": key, "value": value}} for key, value in values.items()]
@@ -108,7 +108,7 @@ class Writer(Client):
 
 
 class Recorder(Client):
-    """Watches all keys.  It changes member every few seconds, in case its member is cut off."""
+    """Watches all keys. It changes member every few seconds, in case its member is cut off."""
 
     def _step(self) -> None:
         history = self._history

@@ -1,7 +1,7 @@
 """What clients saw of a cluster, from which its state at every revision follows.
 
 A watcher records every v3 event, and the writers' acknowledgements are checked against those.
-Leases, users, roles and v2 keys have no revision.  A single client therefore changes them one at a
+Leases, users, roles and v2 keys have no revision. A single client therefore changes them one at a
 time and puts a v3 marker key after each change, which places the change between two revisions.
 """
 
@@ -33,7 +33,7 @@ Objects = dict[tuple[str, str], object]
 
 
 class Write(NamedTuple):
-    """An acknowledged write.  The times are wall-clock times, as `--to-time` takes them."""
+    """An acknowledged write. The times are wall-clock times, as `--to-time` takes them."""
 
     revision: int
     sent_s: float
@@ -53,14 +53,14 @@ class Step(NamedTuple):
 class History:
     """Client threads append to it, and it is evaluated after they have ended."""
 
-    #: By revision, ascending without gaps.  None is a deletion.
+    #: By revision, ascending without gaps. None is a deletion.
     events: dict[int, dict[bytes, Version | None]] = field(default_factory=dict)
     writes: list[Write] = field(default_factory=list)
     steps: list[Step] = field(default_factory=list)  # ascending by marker revision
 
     @property
     def revision(self) -> int:
-        """The last revision that the watcher has received.  An empty store has revision 1."""
+        """The last revision that the watcher has received. An empty store has revision 1."""
         return len(self.events) + 1
 
     def check(self) -> None:
@@ -81,7 +81,7 @@ class History:
     def objects_at(self, revision: int, *, is_exact: bool) -> list[Objects]:
         """Return the one or two states that the other objects can have at a revision.
 
-        `is_exact` selects the moment at which the revision was created.  If that revision is a
+        `is_exact` selects the moment at which the revision was created. If that revision is a
         marker, no change was in flight.
         """
         count = bisect_right(self.steps, revision, key=lambda step: step.marker_revision)

@@ -1,6 +1,6 @@
 """The one client that changes leases, users, roles and v2 keys, one at a time.
 
-Each request is repeated until it is known to be applied.  An attempt that failed can still be
+Each request is repeated until it is known to be applied. An attempt that failed can still be
 applied much later, so its object is never changed again, which makes that duplicate harmless.
 """
 
@@ -19,7 +19,7 @@ from tests.integration.disaster.history import History, Objects, Step
 
 SETTLE_DEADLINE_S = 120.0
 LONG_TTL_S = 1_000_000
-#: Of each kind.  Beyond this number, objects are changed or deleted instead of created.
+#: Per kind. Beyond this number, objects are changed or deleted instead of created.
 OBJECT_COUNT = 12
 
 _T = TypeVar("_T")
@@ -111,9 +111,9 @@ class Ledger(Client):
         ttl = self._random.choice([{}, {"ttl": str(LONG_TTL_S)}])
         form = {"value": str(number), **ttl, **condition}
         self._settle(partial(self._api.v2, "PUT", path, form), ": 412 ")
-        answer = self._settle(partial(self._api.v2, "GET", f"{path}?quorum=true"))
-        assert answer is not None
-        node = answer.json()["node"]
+        response = self._settle(partial(self._api.v2, "GET", f"{path}?quorum=true"))
+        assert response is not None
+        node = response.json()["node"]
         assert (node["value"], "expiration" in node) == (str(number), bool(ttl)), node
         return describe_node(node)
 

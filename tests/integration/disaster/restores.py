@@ -25,7 +25,7 @@ ROOT_OBJECTS: Objects = {("user", "root"): ("root",), ("role", "root"): ()}
 
 
 class Restores:
-    """Checks the backup of one disaster.  `durations_s` has an entry for each command."""
+    """Checks the backup of one disaster. `durations_s` has an entry for each command."""
 
     def __init__(self, directory: Path, url: str, key_flag: str, disaster: Disaster) -> None:
         self._directory = directory
@@ -93,7 +93,7 @@ class Restores:
         assert (ended.canceled, ended.compact_revision) == (True, BUMPED_REVISION)
 
     def _identify(self, keys: Keys, objects: Objects, what: str) -> list[int]:
-        """Return the revisions that had this state.  No marker lies between them."""
+        """Return the revisions that had this state. No marker lies between them."""
         revisions = self._history.revisions_with(keys)
         assert revisions, f"{what}: the cluster never had these keys"
         self._compare(objects, revisions[0], what, is_exact=False)
@@ -126,10 +126,10 @@ class Restores:
             f"--initial-advertise-peer-urls={member.advertised_peer_url}",
             f"--initial-cluster={member.initial_cluster}",
         )
-        words = [*Kind.ETCDPY.command(), "restore", *self._source, *identity, *flags]
+        arguments = [*Kind.ETCDPY.command(), "restore", *self._source, *identity, *flags]
         began_s = time.monotonic()
         done = subprocess.run(
-            tied_to_parent(words),
+            tied_to_parent(arguments),
             env=member.environment(),
             capture_output=True,
             text=True,
@@ -142,7 +142,7 @@ class Restores:
 
 
 def draw_revisions(disaster: Disaster, last: int, count: int, source: random.Random) -> list[int]:
-    """Return revisions up to `last`.  Half are markers, at which only one state is correct."""
+    """Return revisions up to `last`. Half are markers, at which only one state is correct."""
     steps = disaster.history.steps
     markers = [step.marker_revision for step in steps if step.marker_revision <= last]
     chosen = source.sample(markers, count // 2)

@@ -29,7 +29,7 @@ REVISION_COUNT, TIME_COUNT = 20, 4
 
 
 def run_round(directory: Path, label: str) -> str:
-    """Run a campaign, check its backup and return the figures."""
+    """Run a campaign, check its backup and return the statistics."""
     source = random.Random(label)
     with SeaweedFS(directory / "s3") as s3:
         url, key = s3.url("cluster"), key_flag(directory)

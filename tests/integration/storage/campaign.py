@@ -1,6 +1,6 @@
 """A storage round: three members on loop devices, under load, with faults drawn from one seed.
 
-After each fault, all members must have the same HashKV.  At the end, all of them must serve the
+After each fault, all members must have the same HashKV. At the end, all of them must serve the
 same data, before and after a last power cut, and the clients' history must be consistent with it.
 """
 
@@ -44,7 +44,8 @@ SESSION_COUNT, WATCH_COUNT = 4, 2
 #: With this pause, the clients and the three members together use about half a core.
 PAUSE_S = 0.1
 REWRITTEN = "etcdpy_version_files_rewritten_bytes_total"
-#: Of a member's own snapshot. A received one that was not yet installed is rightly removed.
+#: Logged when a member skips its own snapshot. Removing a received one before its installation is
+#: correct.
 SKIPPED = ".snapshot.broken"
 FAULT_WEIGHTS = {
     Fault.POWER_CUT: 5,
@@ -118,7 +119,7 @@ def draw_plan(label: str, strike_count: int) -> Plan:
 
 
 def run_round(directory: Path, plan: Plan) -> Tally:
-    """Run `plan` on a new cluster.  Raises: AssertionError or ServerError, with the logs."""
+    """Run `plan` on a new cluster. Raises: AssertionError or ServerError, with the logs."""
     with ExitStack() as stack:
         disks = {
             name: stack.enter_context(open_or_skip(directory / name, DISK_BYTES))
@@ -149,7 +150,7 @@ class Round:
         self._rewritten_bytes: dict[int, float] = {}  # by process, as last seen
 
     def run(self) -> Tally:
-        """Inject the faults while clients use the cluster, then judge."""
+        """Inject the faults while clients use the cluster, then check the history."""
         began_s = time.monotonic()
         with self._watching() as watches:
             with self._writing():
@@ -163,7 +164,7 @@ class Round:
             for watch in watches:
                 wait_until(partial(watch.has_received, last), DEADLINE_S, f"{watch.name} at {last}")
         self._read_back()
-        self._judge()
+        self._check_history()
         self._compare_members()
         self._counts["seconds"] = round(time.monotonic() - began_s)
         return self._tally()
@@ -230,7 +231,7 @@ class Round:
         self._counts["equal hashes under load"] += len(hashes) == 1
 
     def _write_last(self) -> int:
-        """Write behind every request that may still be in flight, and return the revision."""
+        """Write after every request that may still be in flight, and return the revision."""
         history, key, revision = self._history, b"k/last", 0
         history.sent.add((key, served.fingerprint(b"")))
         for member in self._cluster.members:
@@ -240,13 +241,13 @@ class Round:
         return revision
 
     def _read_back(self) -> None:
-        """Add every member's keys to the history, in which a lost write then stands out."""
+        """Add every member's keys to the history, which reveals any lost write."""
         for member in self._cluster.members:
             call = self._history.call(RequestKind.LIST, b"k/")
             last = served.find_span(member).last
             note_keys(self._history, call, last, dict(served.keys_at(member, last)))
 
-    def _judge(self) -> None:
+    def _check_history(self) -> None:
         faults = [*revisions.find_faults(self._history), *self._history.find_invented()]
         if faults:
             raise RoundFailedError(

@@ -1,6 +1,6 @@
 """Clients that make a member write, read and discard stored values of every size.
 
-They record into the `History` of the general campaign, and `revisions.find_faults` judges it.
+They record into the `History` of the general campaign, which `revisions.find_faults` checks.
 """
 
 import random
@@ -21,10 +21,10 @@ from tests.integration.storage.served import fingerprint, version_of
 from tests.integration.v3_sessions import COMPACTED, KeysSession
 from tests.integration.v3_watches import KeysWatch, event_of
 
-#: The keys in the first folder are overwritten all the time.  The others outlive their neighbours
+#: The keys in the first folder are overwritten all the time. The others outlive their neighbours
 #: in a version file, so that the file has to be rewritten before it can be deleted.
 FOLDER_COUNT, FOLDER_KEYS, HOT_SHARE = 24, 4, 0.7
-#: Ranges of value sizes, and their weights.  Versions of up to 512 bytes stay in memory.
+#: Ranges of value sizes, and their weights. Versions of up to 512 bytes stay in memory.
 SIZES_BYTES = {
     (0, 0): 1.0,
     (1, 440): 2.0,
@@ -41,7 +41,7 @@ COMPARED_BYTES_MAX = 400_000
 class Workload(NamedTuple):
     """How much the clients write, and how much of it the compactions keep."""
 
-    pause_s: float  # the longest between two requests of a session
+    pause_s: float  # the longest pause between two requests of a session
     kept_revisions: int
     compaction_weight: float = 0.3  # among requests whose weights add up to about 20
 
@@ -58,7 +58,11 @@ class StorageHistory(History):
 
     def find_invented(self) -> Iterator[str]:
         """Yield the values that were served for a key although no client had sent them."""
-        shown = [(sight.key, sight.found) for call in self.calls for sight in call.observations]
+        shown = [
+            (observation.key, observation.found)
+            for call in self.calls
+            for observation in call.observations
+        ]
         for watch in self.watches:
             shown += [(e.key, version) for e in watch.events for version in (e.left, e.before)]
         for key, version in shown:

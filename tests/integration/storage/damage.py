@@ -1,4 +1,4 @@
-"""Data for the tests of damaged files, the damage itself, and the judgement of a member."""
+"""Writes test data, damages files, and checks how a member reacts."""
 
 import os
 import random
@@ -19,21 +19,21 @@ from etcdpy.store.storage import Storage
 from tests.harness.process import Member, ServerError
 from tests.integration.campaign import TRACEBACK
 from tests.integration.storage.clients import draw_value
-from tests.integration.storage.served import DEADLINE_S, READERS, Served, UnansweredError, call
+from tests.integration.storage.served import DEADLINE_S, READERS, NoResponseError, Served, call
 
 FILE_BYTES = 128 << 10
 KEY_COUNT, VALUE_BYTES_MAX = 20, 20_000
 
 
 class Damage(StrEnum):
-    """What happens to a file."""
+    """The kinds of damage to a file."""
 
     FLIP = "flip"
     TRUNCATE = "truncate"
     DELETE = "delete"
 
     def apply(self, path: Path, source: random.Random) -> None:
-        """Damage the file in place, at a drawn offset before the zeros that a segment ends in."""
+        """Damage the file in place, at a random offset before a segment's trailing zeros."""
         offset = source.randrange(len(path.read_bytes().rstrip(b"\0")))
         print(f"{self} {path} at offset {offset}")
         if self is Damage.FLIP:
@@ -106,19 +106,19 @@ def check_exit(member: Member, path: Path) -> None:
     code, log = member.wait_exit(DEADLINE_S), member.log_text()
     assert code == 1, log
     assert TRACEBACK not in log, log
-    last_words = [line for line in log.splitlines() if " C | " in line or " W | " in line]
-    assert any(_names(line, path) for line in last_words), f"{path} is not named in:\n{log}"
+    fatal_line = [line for line in log.splitlines() if " C | " in line or " W | " in line]
+    assert any(_names(line, path) for line in fatal_line), f"{path} is not named in:\n{log}"
 
 
 def _names(line: str, path: Path) -> bool:
-    """No other file records the name of a segment or a snapshot, so a deleted one is nameless."""
+    """A deleted segment or snapshot cannot be named, because no other file records its name."""
     if path.suffix in (".segment", ".snapshot") and not path.exists():
         return str(path.parent) in line
     return path.name in line and str(path.parent) in line
 
 
 def try_start(member: Member, damaged: Path) -> bool:
-    """Return whether the member starts.  If it does not, it must have named `damaged`."""
+    """Return whether the member starts. If it does not, it must have named `damaged`."""
     member.launch()
     try:
         member.wait_ready(DEADLINE_S)
@@ -149,7 +149,7 @@ def check_serves_or_stops(member: Member, expected: Served, damaged: Path) -> li
             return [*stopped_by, "start"]
         try:
             expected.check(member, reader)
-        except UnansweredError:
+        except NoResponseError:
             check_exit(member, damaged)
             stopped_by.append(reader)
     return stopped_by

@@ -1,4 +1,4 @@
-"""Plays another program that fills a member's disk at a chosen step, and then keeps it full.
+"""Simulates another program that fills a member's disk at a chosen step, and keeps it full.
 
 It runs inside the member, so that it can act just before a file operation. The test arms it by
 writing a trigger file elsewhere, and stops it by removing that file.
@@ -19,14 +19,14 @@ from tests.harness.process import Kind, Member
 
 
 class Filler:
-    """The test's side. Create it before the member starts."""
+    """The test's handle on the filler. Create it before the member starts."""
 
     def __init__(self, member: Member, disk: LoopDisk) -> None:
         self._trigger = member.directory / "trigger"
         self._mark = member.directory / "filled"
         self._disk = disk
         arguments, constants = member.arguments, member.constants
-        member.constants = {}  # only a copy of a template can take them
+        member.constants = {}  # only a member forked from a template accepts them
 
         def with_filler() -> list[str]:
             own = [str(self._trigger), str(self._mark), str(disk.path / "ballast")]
@@ -37,7 +37,7 @@ class Filler:
         member.arguments = with_filler
 
     def arm(self, suffix: str, skipped_count: int = 0) -> None:
-        """Fill the disk before a file with this suffix is created or written, after some times."""
+        """Fill the disk before an operation on a file with this suffix, skipping the first few."""
         temporary = self._trigger.with_suffix(".tmp")
         temporary.write_text(f"{suffix}\n{skipped_count}")
         temporary.replace(self._trigger)
@@ -48,7 +48,7 @@ class Filler:
         return self._mark.exists()
 
     def stop(self) -> None:
-        """End the other program, and remove its file."""
+        """Stop the filler, and remove its file."""
         self._trigger.unlink()
         self._disk.free()
 

@@ -79,7 +79,7 @@ def gauge(member: Member, name: str, label: str = "") -> float:
 
 
 def await_reserve(member: Member, size_bytes: int = 4 * MIB, volume: str = "data") -> None:
-    """Wait until the member has set that much aside."""
+    """Wait until the member's disk reserve has this size."""
     is_there = lambda: gauge(member, "etcdpy_disk_reserve_bytes", volume) >= size_bytes  # noqa: E731
     wait_until(is_there, DEADLINE_S, f"{member.name} has a reserve")
 

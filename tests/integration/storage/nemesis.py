@@ -16,7 +16,7 @@ from tests.integration.nemesis import INSTALLED
 from tests.integration.storage.served import DEADLINE_S
 
 Members = Sequence[ClusterMember]
-#: What a full disk has left.  More than a few blocks lets some writes succeed first.
+#: The free space on a full disk. More than a few blocks lets some writes succeed first.
 LEFT_BYTES = (0, 4096, 300_000, 3 << 20)
 #: Short, so that a fault lands between the steps that create, sync and rename a file.
 POLL_S = 0.003
@@ -37,7 +37,7 @@ class Fault(StrEnum):
 
 
 class Scope(StrEnum):
-    """Which members a fault hits.  A transfer always goes to one."""
+    """Which members a fault affects. A snapshot transfer always has one receiver."""
 
     ONE = "one"
     LEADER = "leader"
@@ -66,7 +66,7 @@ class StorageNemesis:
         }
 
     def strike(self, fault: Fault, scope: Scope, hold_s: float) -> None:
-        """Inject a fault, then wait until every member serves.  Raises: ServerError."""
+        """Inject a fault, then wait until every member serves. Raises: ServerError."""
         self.check_alive()
         self._faults[fault](self._choose(scope), hold_s)
         self.counts[f"{fault} ({scope})"] += 1
@@ -79,7 +79,7 @@ class StorageNemesis:
                 raise ServerError(f"{member.name} exited by itself\n{member.log_tail()}")
 
     def wait_ready(self) -> None:
-        """Wait until every member serves and there is a leader.  Raises: ServerError."""
+        """Wait until every member serves and there is a leader. Raises: ServerError."""
         for member in self._cluster.members:
             member.wait_ready(DEADLINE_S)
         self._cluster.leader(DEADLINE_S)
@@ -135,7 +135,7 @@ class StorageNemesis:
         _launch(members)
 
     def _fill(self, members: Members, hold_s: float) -> None:
-        """A member whose reserve is too small may exit, but must say why."""
+        """Fill the disks. A member whose reserve is too small may exit, but must log the reason."""
         for member in members:
             self._disks[member.name].fill(self._random.choice(LEFT_BYTES))
         for _ in range(2):
@@ -170,8 +170,10 @@ class StorageNemesis:
         for pause_s in (0.0, EXIT_S):
             time.sleep(pause_s)
             for member in members:
-                answer = member.try_request("PUT", "/v2/keys/alive", {"value": ""}, deadline_s=2.0)
-                if answer is None or answer.status not in (200, 201):
+                response = member.try_request(
+                    "PUT", "/v2/keys/alive", {"value": ""}, deadline_s=2.0
+                )
+                if response is None or response.status not in (200, 201):
                     return False
         return True
 

@@ -24,11 +24,11 @@ PAGE_KEYS = 16
 DAMAGED = "is damaged on this member"
 
 
-class UnansweredError(ServerError):
+class NoResponseError(ServerError):
     """The member exited, or was unavailable until the deadline."""
 
 
-class UnreadableError(UnansweredError):
+class UnreadableError(NoResponseError):
     """The member is running, but the request needs a value that is damaged."""
 
 
@@ -51,7 +51,7 @@ def version_of(kv: kv_pb2.KeyValue) -> Version:
 
 
 def call(member: Member, method: str, request: Any, response: Any) -> Any:
-    """Return the response, retrying while the member is unavailable.  Raises: ServerError."""
+    """Return the response, retrying while the member is unavailable. Raises: ServerError."""
     end_s = time.monotonic() + DEADLINE_S
     while True:
         with BlockingClient([member.client_url]) as client:
@@ -65,7 +65,7 @@ def call(member: Member, method: str, request: Any, response: Any) -> Any:
         if status.code not in UNKNOWN and not is_refused(status):
             raise ServerError(f"{method} on {member.name} failed: {status}")
         if not member.is_running or time.monotonic() > end_s:
-            raise UnansweredError(f"{method} on {member.name} failed: {status}")
+            raise NoResponseError(f"{method} on {member.name} failed: {status}")
         time.sleep(0.05)
 
 
@@ -115,8 +115,8 @@ def _events(member: Member, span: Span) -> Iterator[object]:
                 yield event_of(event, version_of)._replace(received_s=0.0)
 
 
-def _ended(what: str, member: Member, stream: BlockingStream) -> UnansweredError:
-    kind = UnreadableError if DAMAGED in str(stream.status) else UnansweredError
+def _ended(what: str, member: Member, stream: BlockingStream) -> NoResponseError:
+    kind = UnreadableError if DAMAGED in str(stream.status) else NoResponseError
     return kind(f"{what} on {member.name} ended: {stream.status}")
 
 
@@ -143,7 +143,7 @@ def _blobs(stream: BlockingStream) -> Iterator[bytes]:
         yield rpc.SnapshotResponse.FromString(message).blob
 
 
-#: Each yields what it receives as it arrives, and raises UnansweredError if the rest does not.
+#: Each yields items as they arrive, and raises NoResponseError if the rest does not arrive.
 READERS: Mapping[str, Callable[[Member, Span], Iterator[object]]] = {
     "Range": _ranges,
     "Watch": _events,
@@ -160,12 +160,12 @@ class Served(NamedTuple):
 
     @classmethod
     def read(cls, member: Member) -> "Served":
-        """Read everything.  Raises: UnansweredError."""
+        """Read everything. Raises: NoResponseError."""
         span = find_span(member)
         return cls(span, {name: list(read(member, span)) for name, read in READERS.items()})
 
     def check(self, member: Member, reader: str) -> None:
-        """Assert that `member` serves the same.  Raises: UnansweredError after a correct part."""
+        """Assert that `member` serves the same. Raises: NoResponseError after a correct part."""
         expected = iter(self.items[reader])
         for item in READERS[reader](member, self.span):
             wanted = next(expected, None)

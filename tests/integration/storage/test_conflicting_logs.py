@@ -159,8 +159,8 @@ def test_a_member_restored_from_another_backup_withdraws(tmp_path: Path) -> None
         for member, backup in ((a, newer), (b, newer), (odd, older)):
             member.peers = [f"{one.name}={one.peer_url}" for one in cluster.members]
             flags = member.arguments()[len(member.kind.command()) :]
-            words = ("snapshot", "restore", str(backup), *flags)
-            assert run_to_end(Kind.ETCDPY, member.directory / "restore", *words)[0] == 0
+            arguments = ("snapshot", "restore", str(backup), *flags)
+            assert run_to_end(Kind.ETCDPY, member.directory / "restore", *arguments)[0] == 0
         restart_led_by(cluster, a, b)
         cluster.identify()
         odd.launch()

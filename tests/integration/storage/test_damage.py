@@ -1,7 +1,7 @@
 """A member with a damaged file serves exactly the right data, or stops and names the file.
 
-A member that stops is then salvaged, which brings back all data or says truly what is lost.
-The seeds are fixed, but the layout of the files also depends on when the snapshots were taken.
+A member that stops is then salvaged, which recovers all data or reports exactly what is lost. The
+seeds are fixed, but the layout of the files also depends on when the snapshots were taken.
 """
 
 import os
@@ -92,7 +92,7 @@ def member(original: Original) -> Iterator[Member]:
 
 
 def inflict(member: Member, kind: str, damage: Damage, seed: int) -> Path:
-    """Damage a file of this kind and return it.  Even seeds take the newest snapshot."""
+    """Damage a file of this kind and return it. Even seeds take the newest snapshot."""
     source = random.Random(f"{kind}/{damage}/{seed}")
     paths = sorted(path for path in member.data_dir.rglob(KINDS[kind]) if path.stat().st_size)
     path = paths[-1] if kind == "snapshot" and seed % 2 == 0 else source.choice(paths)
@@ -100,7 +100,7 @@ def inflict(member: Member, kind: str, damage: Damage, seed: int) -> Path:
     return path
 
 
-def test_every_file_of_a_member_is_of_a_kind_that_gets_damaged(original: Original) -> None:
+def test_every_kind_of_file_in_a_data_directory_is_covered(original: Original) -> None:
     files = {path for path in original.copy.rglob("*") if path.is_file() and path.stat().st_size}
     files -= {*original.copy.rglob("etcdpy.reserve")}  # it is never read
     files -= {*original.copy.rglob("scrub.json")}  # only a hint, and written after a minute

@@ -180,7 +180,7 @@ def test_deleting_v2_keys_frees_a_disk_that_they_have_filled(tmp_path: Path) -> 
 
 
 @pytest.mark.soak
-def test_a_full_member_raises_an_alarm_that_the_previous_release_heeds(tmp_path: Path) -> None:
+def test_a_full_member_raises_an_alarm_that_the_previous_release_respects(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3) as cluster:
         new, *others = cluster.members
         for old in others:

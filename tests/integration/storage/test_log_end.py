@@ -1,4 +1,4 @@
-"""Real members record the durable end of their log, and do not take its loss for a torn write."""
+"""Members record the durable end of their log, and do not mistake its loss for a torn write."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The manual's remedies: a salvage, and that for the CORRUPT alarm."""
+"""The manual's remedies work: salvaging a data directory, and clearing the CORRUPT alarm."""
 
 import base64
 import json
@@ -48,8 +48,8 @@ def connect(member: Member, password: str | None = None) -> Client:
     )
 
 
-def ask_v2(member: Member, method: str, path: str, body: Any = None, password: str = "") -> int:
-    """Return the status of a request, which is root's if there is a password."""
+def v2_status(member: Member, method: str, path: str, body: Any = None, password: str = "") -> int:
+    """Return the status of a v2 request, sent as root if a password is given."""
     login = base64.b64encode(f"root:{password}".encode()).decode()
     headers = {"Authorization": f"Basic {login}"} if password else {}
     with member.connect(deadline_s=DEADLINE_S) as connection:
@@ -92,8 +92,8 @@ def test_both_apis_stay_closed_if_the_entries_that_enabled_authentication_are_lo
         expected = Contents.read(member)
         enable_v3_auth(member)
         root = {"user": "root", "password": "secret"}
-        assert ask_v2(member, "PUT", "/v2/auth/users/root", root, "secret") == 201
-        assert ask_v2(member, "PUT", "/v2/auth/enable", None, "secret") == 200
+        assert v2_status(member, "PUT", "/v2/auth/users/root", root, "secret") == 201
+        assert v2_status(member, "PUT", "/v2/auth/enable", None, "secret") == 200
         member.stop()
         whole = salvage(member.data_dir, tmp_path / "whole.db", "--assume-no-auth")
         holed = Path(shutil.copytree(member.data_dir, tmp_path / "holed"))
@@ -109,15 +109,15 @@ def test_both_apis_stay_closed_if_the_entries_that_enabled_authentication_are_lo
     with restore(outcome) as restored:
         restored.launch()
         restored.wait_for_log("ready to serve client requests", deadline_s=DEADLINE_S)
-        assert ask_v2(restored, "GET", "/v2/keys/a") == 401
+        assert v2_status(restored, "GET", "/v2/keys/a") == 401
         assert "user name is empty" in Etcdctl(restored)("get", "kept", code=1)
-        assert ask_v2(restored, "DELETE", "/v2/auth/enable", None, password) == 200
+        assert v2_status(restored, "DELETE", "/v2/auth/enable", None, password) == 200
         Etcdctl(restored)("--user", f"root:{password}", "auth", "disable")
         found = Contents.read(restored)
     assert (found.keys, found.v2) == ({b"kept": b"value"}, expected.v2)
 
 
-def test_the_bump_passes_an_earlier_one_even_if_no_file_records_that(tmp_path: Path) -> None:
+def test_the_revision_bump_exceeds_an_earlier_one_that_no_file_records(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as member:
         with connect(member.start(DEADLINE_S)) as client:
             client.put("key", "value")
@@ -194,7 +194,7 @@ def test_the_corrupt_alarm_ends_once_the_member_that_differs_is_replaced(tmp_pat
 
 
 @pytest.mark.soak
-def test_a_follower_that_has_installed_a_snapshot(tmp_path: Path) -> None:
+def test_a_follower_that_has_installed_a_snapshot_can_be_salvaged(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, *storage_options(30, 0), steady=True) as cluster:
         leader, source = cluster.start(DEADLINE_S).leader(DEADLINE_S), random.Random(1)
         follower = cluster.followers()[0]

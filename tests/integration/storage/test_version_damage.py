@@ -1,4 +1,4 @@
-"""A member repairs its version files, or runs on around the damage, and there is always a way back.
+"""A member repairs its version files or works around the damage, and can always be recovered.
 
 The member was restored from a snapshot file, so its log does not have the oldest values.
 """
@@ -302,7 +302,7 @@ def _draw_file(member: Member, suffix: str, seed: int) -> Path:
 
 
 @pytest.mark.parametrize(("suffix", "damage", "seed"), _sweep())
-def test_a_stopped_member_gets_its_data_back_or_a_true_account(
+def test_a_stopped_member_gets_its_data_back_or_an_accurate_loss_report(
     original: Original, member: Member, suffix: str, damage: Damage, seed: int
 ) -> None:
     path = _draw_file(member, suffix, seed)
@@ -317,7 +317,7 @@ def test_a_stopped_member_gets_its_data_back_or_a_true_account(
 
 @pytest.mark.soak
 @pytest.mark.parametrize(("suffix", "damage", "seed"), _sweep())
-def test_a_running_member_gets_its_data_back_or_a_true_account(
+def test_a_running_member_gets_its_data_back_or_an_accurate_loss_report(
     original: Original, member: Member, suffix: str, damage: Damage, seed: int
 ) -> None:
     find_span(member.start(DEADLINE_S))

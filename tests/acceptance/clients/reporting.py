@@ -1,8 +1,8 @@
-"""What a script of calls and the test that runs it say to each other.
+"""The protocol between a client script and the test that runs it.
 
-The script writes one JSON text a line: what a call has brought, or an order for the members, which
-is answered by a line.  Left out is what no two runs share: ids and terms; revisions count from the
-beginning of a round.
+The script writes one JSON value per line: either the result of a call, or a command for the
+members, which the test confirms with a line. IDs and terms differ between runs and are omitted.
+Revisions are relative to the start of a round.
 """
 
 import json
@@ -11,35 +11,35 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-#: How long the scripts try again what fails while a member is gone.
-PATIENCE_S = 30.0
+#: How long the scripts retry a call while a member is down.
+RETRY_DEADLINE_S = 30.0
 REVISIONS = {"revision", "create_revision", "mod_revision"}
-#: Told only whether there is one.
+#: For these fields, only their presence is reported.
 IDS = {"lease", "lease_id", "id", "ID", "cluster_id", "member_id", "raft_term", "leader"}
 HIDDEN = {"response_header", "header"}
 
 
-class Told:
-    """Tells what calls bring; `base` is the revision that others are told from."""
+class Reporter:
+    """Reports the results of calls, with revisions relative to `base`."""
 
     def __init__(self) -> None:
         self.base = 0
 
-    def tell(self, call: str, brought: Any) -> None:
-        """Say what a call has brought, whatever its type."""
-        print(json.dumps([call, self._plain(brought)]), flush=True)
+    def report(self, call: str, result: Any) -> None:
+        """Report the result of a call, of any type."""
+        print(json.dumps([call, self._plain(result)]), flush=True)
 
-    def tell_error(self, call: str, error: BaseException) -> None:
-        """Say that a call has failed: with which exception, of which words."""
-        self.tell(call, {"raised": type(error).__name__, "words": str(error)})
+    def report_error(self, call: str, error: BaseException) -> None:
+        """Report the type and the message of a call's exception."""
+        self.report(call, {"raised": type(error).__name__, "words": str(error)})
 
-    def attempt(self, name: str, call: Callable[..., Any], *words: Any, **named: Any) -> None:
-        """Make a call and say what it has brought, or which exception."""
+    def attempt(self, name: str, call: Callable[..., Any], *arguments: Any, **named: Any) -> None:
+        """Make a call, and report its result or its exception."""
         try:
-            brought = call(*words, **named)
-            self.tell(name, list(brought) if hasattr(brought, "__next__") else brought)
+            result = call(*arguments, **named)
+            self.report(name, list(result) if hasattr(result, "__next__") else result)
         except Exception as error:
-            self.tell_error(name, error)
+            self.report_error(name, error)
 
     def _plain(self, value: Any) -> Any:
         if isinstance(value, bytes):
@@ -48,7 +48,7 @@ class Told:
             return value
         if isinstance(value, Mapping):
             return {name: self._field(name, held) for name, held in value.items()}
-        if hasattr(value, "ListFields"):  # a message of gRPC's
+        if hasattr(value, "ListFields"):  # a protobuf message
             return {field.name: self._field(field.name, held) for field, held in value.ListFields()}
         if isinstance(value, Iterable):
             return [self._plain(one) for one in value]
@@ -63,17 +63,17 @@ class Told:
 
 
 def order(what: str) -> None:
-    """Have something done to the members, `kill` or `start`, and wait until it is."""
+    """Ask the test to `kill` or `start` the member, and wait until it has done so."""
     print(json.dumps({"order": what}), flush=True)
     sys.stdin.readline()
 
 
-def keep_trying(call: Callable[..., Any], *words: Any) -> Any:
-    """Make a call until it succeeds.  Raises: its last exception, after `PATIENCE_S`."""
-    end = time.monotonic() + PATIENCE_S
+def retry(call: Callable[..., Any], *arguments: Any) -> Any:
+    """Retry a call until it succeeds. Raises: its last exception, after `RETRY_DEADLINE_S`."""
+    end = time.monotonic() + RETRY_DEADLINE_S
     while True:
         try:
-            return call(*words)
+            return call(*arguments)
         except Exception:
             if time.monotonic() > end:
                 raise

@@ -1,7 +1,7 @@
-"""A plugin for python-etcd's own tests: a member that was started is awaited, however slow.
+"""A pytest plugin that makes python-etcd's own tests wait until a started member listens.
 
-They sleep for two seconds instead, which a busy machine may need for less than a start.  Run by
-the Python that has those tests.
+They normally sleep for two seconds, which is not enough on a busy machine. The plugin runs in the
+environment of those tests.
 """
 
 import socket
