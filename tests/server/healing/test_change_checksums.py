@@ -60,9 +60,9 @@ def test_equal_changes_have_equal_samples():
     ids=["v2 value", "v3 value"],
 )
 def test_another_value_changes_only_the_checksum_of_the_changes(make):
-    right, unusual = Copy().set().put().last, make().last
-    assert unusual.changes != right.changes
-    assert unusual._replace(changes=right.changes) == right
+    right, diverged = Copy().set().put().last, make().last
+    assert diverged.changes != right.changes
+    assert diverged._replace(changes=right.changes) == right
 
 
 def test_an_old_v2_value_counts_only_if_a_write_keeps_it():
@@ -75,10 +75,10 @@ def test_an_old_v2_value_counts_only_if_a_write_keeps_it():
 
 
 def test_the_totals_reveal_a_difference_without_a_whole_window():
-    right, unusual = Copy(applied=7).note(), Copy(applied=7).note()
-    assert right.last == unusual.last == Sample(8, right.last.state)
-    unusual.keys.store.leases.add(Lease(1, 60, 1))
-    assert unusual.last.state != right.last.state
+    right, diverged = Copy(applied=7).note(), Copy(applied=7).note()
+    assert right.last == diverged.last == Sample(8, right.last.state)
+    diverged.keys.store.leases.add(Lease(1, 60, 1))
+    assert diverged.last.state != right.last.state
 
 
 def test_the_log_has_a_checksum_of_its_own():

@@ -240,9 +240,8 @@ def test_a_conflicting_log_is_neither_joined_nor_replaced(cluster):
     write_keys(a, LAST)
     keys_of(c)
     c.stop()
-    forge_log_value(
-        c, encode_no_op(), encode(LevelUpgrade(V2, 1))
-    )  # as if its last term had another leader
+    # As if its last term had another leader.
+    forge_log_value(c, encode_no_op(), encode(LevelUpgrade(V2, 1)))
     damage_snapshots(c)
     c.constants[FETCHING + "LISTEN_S"] = 0
     before = files_of(c)

@@ -325,9 +325,8 @@ def test_discovery_can_be_set_in_a_file(tmp_path: Path) -> None:
     discovery = {"discovery": "http://r:1/x", "discovery_fallback": "exit"}
     text = "discovery: http://r:1/x\ndiscovery-fallback: exit\n"
     assert from_file(tmp_path, text) == discovery
-    assert (
-        from_file(tmp_path, text + default) == discovery
-    )  # etcd cannot tell this from its default
+    # etcd cannot tell this from its default.
+    assert from_file(tmp_path, text + default) == discovery
 
 
 def test_lists_in_a_file_are_comma_separated_strings(tmp_path: Path) -> None:

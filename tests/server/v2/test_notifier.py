@@ -51,9 +51,8 @@ def zero_length_slices(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_few_watchers_are_notified_at_once() -> None:
-    group = WatcherGroup(
-        INLINE_WAKE_MAX, is_stream=False
-    )  # without an event loop, nothing can be deferred
+    # Without an event loop, nothing can be deferred.
+    group = WatcherGroup(INLINE_WAKE_MAX, is_stream=False)
     assert group.notified(group.write()) == INLINE_WAKE_MAX
 
 
@@ -74,9 +73,8 @@ def test_other_tasks_run_between_the_slices_of_many_watchers() -> None:
 def test_no_watcher_gets_an_event_before_all_have_the_previous_one() -> None:
     async def run() -> None:
         group = WatcherGroup(MANY, is_stream=True)
-        indexes = [
-            group.write() for _ in range(PENDING_MAX * 3)
-        ]  # without yielding to the event loop
+        # The event loop does not run between these writes.
+        indexes = [group.write() for _ in range(PENDING_MAX * 3)]
         assert group.notified(indexes[-2]) == MANY
         for _ in range(MANY):
             await asyncio.sleep(0)

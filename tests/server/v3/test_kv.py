@@ -146,10 +146,9 @@ def test_other_clients_are_served_during_a_read_of_all_keys() -> None:
     for number in range(10 * KEYS_PER_SLICE):
         backend.kv_machine.store.put(b"%05d" % number, b"", 0)
     backend.kv_machine.store.commit()
-    polls = count()
-    caller = Caller(
-        backend, lambda: next(polls) * ITERATION_BUDGET_S
-    )  # each slice takes a whole event loop iteration
+    clock_reads = count()
+    # Each slice takes a whole event loop iteration.
+    caller = Caller(backend, lambda: next(clock_reads) * ITERATION_BUDGET_S)
     streams = [caller.begin("/etcdserverpb.KV/Range") for _ in range(3)]
     for stream in streams:
         caller.send(stream, ALL.SerializeToString())

@@ -131,9 +131,8 @@ def test_a_compaction_past_the_revision_ends_the_stream() -> None:
     fill(backend.kv_machine.store, 3000, b"old")
     caller, stream = begin(backend, 2)
     compact(backend.kv_machine.store, fill(backend.kv_machine.store, 1, b"new"))
-    assert (
-        backend.kv_machine.store.floor == backend.kv_machine.store.compacted
-    )  # the stream pins nothing
+    # The stream pins nothing.
+    assert backend.kv_machine.store.floor == backend.kv_machine.store.compacted
     caller.turn()
     assert caller.status(stream) == COMPACTED
 

@@ -63,7 +63,7 @@ def test_watches_of_several_processes_share_one_watch_on_the_member(proxy: GrpcP
     before = int(metrics_of(proxy)["etcdpy_grpc_proxy_shared_opened_total"])
     watching = [watch(proxy, "w", "--prefix") for _ in range(3)]
     name = "etcd_grpc_proxy_watchers_coalescing_total"
-    wait_until(lambda: metrics_of(proxy)[name] == "3", 10.0, "three watch")
+    wait_until(lambda: metrics_of(proxy)[name] == "3", 10.0, "three watches are open")
     ctl(proxy, "put", "w1", "x")
     for each in watching:
         assert each.stdout is not None

@@ -68,7 +68,7 @@ def test_a_watch_whose_head_arrives_late_gets_the_event_that_arrives_with_it() -
         read_head(connection)
         wait_until(is_half_closed, DEADLINE_S, "the client sends nothing more")
         connection.sendall(head + b"5\r\nevent\r\n")
-        wait_until(is_begun, DEADLINE_S, "the answer has begun")
+        wait_until(is_begun, DEADLINE_S, "the response has begun")
         connection.sendall(b"5\r\nends\n\r\n")
         connection.recv(1)
 

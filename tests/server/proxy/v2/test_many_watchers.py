@@ -39,7 +39,7 @@ def receive(sockets: list[socket.socket], end: bytes) -> list[bytes]:
         data = b""
         while not data.endswith(end):
             part = one.recv(65536)
-            assert part, "a watch was cut"
+            assert part, "a watch was aborted"
             data += part
         got.append(data)
     return got

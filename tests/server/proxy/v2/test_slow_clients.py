@@ -67,7 +67,7 @@ def wait_until_full(proxy: ProxyThread) -> None:
     def is_any() -> bool:
         return any(connection.is_writing_paused for connection in proxy.server._connections)
 
-    wait_until(lambda: proxy.call(is_any), DEADLINE_S, "the client is full")
+    wait_until(lambda: proxy.call(is_any), DEADLINE_S, "the client's buffer is full")
 
 
 def receive(client: socket.socket) -> bytes:
@@ -160,7 +160,9 @@ def test_a_client_that_never_reads_is_disconnected() -> None:
     with ProxyThread([], send_timeout_ms=100) as proxy, narrow(proxy) as slow:
         slow.sendall(METRICS * 300)
         reached = proxy.members.stats.reached
-        wait_until(lambda: reached[Limit.SEND_TIMEOUT] == 1, DEADLINE_S, "it is cut off")
+        wait_until(
+            lambda: reached[Limit.SEND_TIMEOUT] == 1, DEADLINE_S, "the client is disconnected"
+        )
         wait_until(lambda: not proxy.server._connections, DEADLINE_S, "it is forgotten")
         _, body = get(proxy.port, "/metrics")
         assert b'etcdpy_limit_reached_total{flag="send-timeout"} 1\n' in body

@@ -42,4 +42,4 @@ def test_the_client_tls_files_are_used_on_both_sides(
         stranger = client_context(files.authority)
         with Connection(proxy.client_url, 10.0, stranger) as client, pytest.raises(UNANSWERED):
             client.request("GET", "/v2/keys/a")
-        wait_until(lambda: proxy.is_running, READY_DEADLINE_S, "it goes on")
+        wait_until(lambda: proxy.is_running, READY_DEADLINE_S, "the proxy keeps running")
