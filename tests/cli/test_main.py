@@ -287,7 +287,7 @@ def test_help_lists_every_flag_on_stdout(flag: str, run: Run) -> None:
 def test_a_closed_pipe_causes_no_traceback() -> None:
     child = subprocess.Popen(
         [sys.executable, "-m", "etcdpy", "--help"],
-        cwd=Path(main.__file__).parents[1],
+        cwd=Path(main.__file__).parents[2],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
     )

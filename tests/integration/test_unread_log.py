@@ -98,12 +98,12 @@ def _numbers(lines: list[str]) -> list[int]:
 
 def test_a_traceback_is_written_last_and_completely(tmp_path: Path) -> None:
     program = """
-from etcdpy import cli
-from etcdpy.server.member import member_process
+from etcdpy.cli.main import main
+from etcdpy.cli.serve import member_process
 def run(config):
     raise LookupError("why")
 member_process.run = run
-raise SystemExit(cli.main(["--data-dir", "x"]))
+raise SystemExit(main(["--data-dir", "x"]))
 """
     ended = subprocess.run(
         [sys.executable, "-c", program],

@@ -14,8 +14,8 @@ from tests.sizes.draws import draw_bytes, draw_count, filled
 from tests.sizes.scan import value_of
 
 PREFIX = b"s/"
-REQUEST_BYTES_MAX = value_of("settings.flags.grpc", "GrpcSettings.max_request_bytes")
-OPERATIONS_MAX = value_of("settings.flags.grpc", "GrpcSettings.max_txn_ops")
+REQUEST_BYTES_MAX = value_of("server.settings.flags.grpc", "GrpcSettings.max_request_bytes")
+OPERATIONS_MAX = value_of("server.settings.flags.grpc", "GrpcSettings.max_txn_ops")
 LEASE_TTL_S = 100_000
 _VOLUME_PIECE_BYTES = 1 << 20
 _SEAM_VALUES = 10

@@ -41,7 +41,8 @@ class Program(NamedTuple):
 PROGRAMS = (
     Program(
         "etcdctl", "etcdpy.cli.etcdctl", commands.ROOT, commands.COMMANDS, ("etcdctl.run",),
-        ("cli/etcdctl/test_*.py", "cli/etcdctl/[!v]*/test_*.py", "client/core/test_*.py"),
+        ("cli/etcdctl/test_*.py", "cli/etcdctl/[!v]*/test_*.py", "client/core/test_*.py",
+         "server/monitoring/report/test_*.py"),
     ),
     Program(
         "etcdutl", "etcdpy.cli.etcdctl", etcdutl.ROOT, etcdutl.COMMANDS,

@@ -9,7 +9,7 @@ import pytest
 from etcdpy.base.system.signals import EXIT_CODE, IGNORED_SIGNALS, TERMINATING_SIGNALS
 
 DEADLINE_S = 60.0
-BEGIN = "import os, signal; from etcdpy.base import signals\n{before}\nsignals.begin()\n"
+BEGIN = "import os, signal; from etcdpy.base.system import signals\n{before}\nsignals.begin()\n"
 # Signal state that a process may inherit from its supervisor.
 BLOCKED = "signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())"
 #: Python's state when started from a terminal, even if the tests run under `nohup` or as a job.

@@ -65,6 +65,9 @@ def test_with_v3_authentication_and_then_with_both():
         assert top(url, "--user=root:r3") == ""
         assert top(url, "--user=root:r3", "--v2-user=root:r2") == "root"
         assert "did not accept --v2-user" in top(url, "--user=root:r3", "--v2-user=root:r3")
+        for password, expected in (("r2", 0), ("r3", 1)):
+            words = ["cluster", "status", "--user=root:r3", f"--v2-user=root:{password}"]
+            assert run(words, {"ETCDCTL_ENDPOINTS": url}, b"", "/")[0] == expected
 
 
 def test_with_only_v2_authentication():
