@@ -166,6 +166,7 @@ EXEMPT: Mapping[str, Table] = {
         "client": "*",
         "client.core": "*",
         "cli.etcdctl": "*",
+        "cli.common.http1": "*",
         "pb.field_tree": "*",
         "server.proxy": "*",
         "cli.serve.grpc_proxy": "*",

@@ -1,1 +1,1 @@
-"""Command-line handling that the subcommands of `etcdpy` share."""
+"""What the commands share: command-line handling and an HTTP/1.1 client."""

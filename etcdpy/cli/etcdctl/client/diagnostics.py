@@ -8,7 +8,6 @@ such as whether the server uses TLS.
 import socket
 import sys
 from collections.abc import Sequence
-from contextlib import closing
 from typing import Final, NamedTuple
 
 from etcdpy.base.go.os_errors import reason_of
@@ -84,22 +83,15 @@ def are_failures_permanent(
 
 def find_unready_reason(text: str, tls: "ssl.SSLContext | None", *, has_tls: bool) -> str:
     """Return why an endpoint's `/readyz` fails at once, or "". The result is not escaped."""
-    from http.client import HTTPConnection, HTTPException
+    from etcdpy.cli.common.http1 import HttpError, Limits, Request, Server, send_request
 
+    limits = Limits(connect_s=_TIMEOUT_S, silence_s=_TIMEOUT_S, body_bytes_max=_READINESS_BYTES_MAX)
     try:
-        endpoint = Endpoint.parse(text, has_tls=has_tls)
-        with closing(HTTPConnection(endpoint.host or "localhost")) as connection:
-            connection.sock = _dial(endpoint)
-            if endpoint.is_tls:
-                context = tls or ssl.create_default_context()
-                context.set_alpn_protocols(["http/1.1"])
-                name = endpoint.server_name
-                connection.sock = context.wrap_socket(connection.sock, server_hostname=name)
-            connection.request("GET", "/readyz")
-            with connection.getresponse() as response:
-                lines = response.read(_READINESS_BYTES_MAX).decode(errors="replace").split("\n")
-    except (OSError, ValueError, HTTPException):
+        server = Server.of(Endpoint.parse(text, has_tls=has_tls), tls)
+        body = send_request(server, Request("GET", "/readyz"), limits).body
+    except (OSError, ValueError, HttpError):
         return ""
+    lines = body.decode(errors="replace").split("\n")
     return "; ".join(line.partition(" failed: ")[2] for line in lines if line.startswith("[-]"))
 
 

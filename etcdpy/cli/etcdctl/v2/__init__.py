@@ -5,7 +5,6 @@
     flags          flag parsing, with the syntax of Go's `flag` package
     invocation     the handler's context: arguments, flags and client
     client         tries the members of a cluster until one responds
-    http1          sends one request to one server
     keys, watch, members, users, importing, help   the handlers
 
 Like the v3 commands, these import as little as possible. The v2 and v3 commands share flag types

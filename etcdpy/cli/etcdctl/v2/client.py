@@ -9,15 +9,15 @@ import json
 import os
 import sys
 import time
-from binascii import b2a_base64
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.go.urls import UrlError, split_url
 from etcdpy.base.lazy import ssl
+from etcdpy.cli.common import http1
+from etcdpy.cli.common.http1 import HttpError, Limits, Response, Server, send_request
 from etcdpy.cli.etcdctl.errors import CtlError
-from etcdpy.cli.etcdctl.v2.http1 import Deadlines, HttpError, Response, Server, send_request
 
 _PORTS = {"http": 80, "https": 443}
 _REDIRECTS_MAX = 10
@@ -92,8 +92,7 @@ class Client:
         self._tls = tls
         self._request_timeout_s = request_s
         self._is_verbose = is_verbose
-        token = b2a_base64(os.fsencode(user), newline=False)
-        self._login = b"Authorization: Basic %b\r\n" % token if user else b""
+        self._login = os.fsencode(user)
 
     def begin(self, total_s: float) -> None:
         """Start the total timeout. As in etcd's etcdctl, 0 expires immediately."""
@@ -153,28 +152,16 @@ class Client:
             data = f" -d {go_quote(request.body)}" if request.body is not None else ""
             print(f"cURL Command: curl -X {request.method} {url}{data}", file=sys.stderr)
         scheme, _, rest = url.partition("://")
-        authority, slash, path = rest.partition("/")
+        authority, _, path = rest.partition("/")
         if scheme not in _PORTS:
             raise HttpError(f"unsupported protocol scheme {go_quote(scheme)}")
         host, port = _split(authority, _PORTS[scheme])
         tls = (self._tls or ssl.create_default_context()) if scheme == "https" else None
-        head = f"{request.method} {slash or '/'}{path} HTTP/1.1\r\nHost: {authority}\r\n"
-        body = os.fsencode(request.body or "")
-        if request.body is not None:
-            head += f"Content-Type: {request.media_type}\r\nContent-Length: {len(body)}\r\n"
-        sent = os.fsencode(head) + self._login + b"Connection: close\r\n\r\n" + body
-        return send_request(
-            Server(host, port, tls), sent, self._deadlines(is_watch=request.is_watch)
-        )
-
-    def _deadlines(self, *, is_watch: bool) -> Deadlines:
-        head_deadline_s = (
-            None
-            if is_watch or not self._request_timeout_s
-            else time.monotonic() + self._request_timeout_s
-        )
-        both = [at for at in (head_deadline_s, self.deadline_s) if at is not None]
-        return Deadlines(min(both, default=None), self.deadline_s)
+        body = None if request.body is None else os.fsencode(request.body)
+        sent = http1.Request(request.method, f"/{path}", body, request.media_type, self._login)
+        head_s = None if request.is_watch else self._request_timeout_s or None
+        limits = Limits(head_s=head_s, deadline_s=self.deadline_s)
+        return send_request(Server(host, port, tls, authority), sent, limits)
 
     def _prefer(self, endpoint: str) -> None:
         """Move the endpoint that responded to the front, for later requests."""

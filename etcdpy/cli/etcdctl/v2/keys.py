@@ -8,9 +8,9 @@ import sys
 from typing import Any
 
 from etcdpy.base.go.gojson.writer import dumps
+from etcdpy.cli.common.http1 import escape
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.v2.client import Client, Request, RequestError, read_json
-from etcdpy.cli.etcdctl.v2.http1 import escape
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 
 #: The punctuation that is not escaped in a URL path.

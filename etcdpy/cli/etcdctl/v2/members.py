@@ -15,9 +15,9 @@ from etcdpy.base.go.gojson.writer import dumps
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.go.os_errors import describe_error
 from etcdpy.base.go.urls import UrlError, parse_urls
+from etcdpy.cli.common.http1 import HttpError, escape
 from etcdpy.cli.etcdctl.errors import INTERRUPTED, CtlError
 from etcdpy.cli.etcdctl.v2.client import Client, Request, RequestError, read_json
-from etcdpy.cli.etcdctl.v2.http1 import HttpError, escape
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 
 _JSON = "application/json"

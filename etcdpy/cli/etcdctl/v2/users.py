@@ -8,9 +8,9 @@ import sys
 from typing import Any
 
 from etcdpy.base.api_warnings import V3_IS_OPEN
+from etcdpy.cli.common.http1 import escape
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.output.prompts import read_password
-from etcdpy.cli.etcdctl.v2.http1 import escape
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 from etcdpy.cli.etcdctl.v2.members import request_api
 

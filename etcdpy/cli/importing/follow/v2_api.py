@@ -1,14 +1,12 @@
 """The source's v2 API, of which only GET requests are used."""
 
-import http.client
 import json
 import re
-import socket
-import ssl
-from base64 import b64encode
+from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
+from etcdpy.cli.common.http1 import HttpError, Limits, Request, Server, send_request
 from etcdpy.cli.importing.errors import SourceError
 from etcdpy.cli.importing.follow.access import Access
 from etcdpy.cli.importing.follow.errors import quoted
@@ -46,7 +44,7 @@ class V2Api:
         self._endpoints = [Endpoint.parse(text) for text in access.endpoints]
         self._tls = access.new_tls_context()
         self._login = access.v2_login
-        self._headers: dict[str, str] = {}
+        self._sent_login = b""
 
     def find_servers(self) -> bool:
         """Keep the members that serve the v2 API, and return whether there are any."""
@@ -54,10 +52,10 @@ class V2Api:
         for endpoint in self._endpoints:
             try:
                 status = self._send(endpoint, _ENABLE_PATH, _TIMEOUT_S).status
-            except (OSError, http.client.HTTPException) as error:
+            except HttpError as error:
                 failures.append(_explain(endpoint, error))
                 continue
-            if status != http.client.NOT_FOUND:
+            if status != HTTPStatus.NOT_FOUND:
                 serving.append(endpoint)
         if len(failures) == len(self._endpoints):
             raise SourceError(
@@ -72,7 +70,7 @@ class V2Api:
         body = self._get_ok(_ENABLE_PATH, "its authentication status").body
         is_enabled = isinstance(body, dict) and bool(body.get("enabled"))
         if is_enabled and self._login[0]:
-            self._headers = {"Authorization": f"Basic {b64encode(b':'.join(self._login)).decode()}"}
+            self._sent_login = b":".join(self._login)
         return is_enabled
 
     def has_users(self) -> bool:
@@ -87,21 +85,21 @@ class V2Api:
     def find_listing(self, path: bytes) -> dict[str, Any] | None:
         """Return the current node at a path with its visible descendants, or None."""
         response = self._get_key(path, "quorum=true&recursive=true")
-        return self._node_of(response) if response.status == http.client.OK else None
+        return self._node_of(response) if response.status == HTTPStatus.OK else None
 
     def find_node(self, path: bytes) -> dict[str, Any] | None:
         """Like `find_listing`, without the descendants of the node's children."""
         response = self._get_key(path, "quorum=true")
-        return self._node_of(response) if response.status == http.client.OK else None
+        return self._node_of(response) if response.status == HTTPStatus.OK else None
 
     def find_event(self, index: int) -> dict[str, Any] | None:
         """Return the event at an index, or None if watches do not report it, as for a refresh."""
         target = f"/v2/keys/?wait=true&recursive=true&waitIndex={index}"
         try:
             response = self._send(self._endpoints[0], target, _HISTORY_TIMEOUT_S)
-        except (OSError, http.client.HTTPException):
+        except HttpError:
             return None
-        if response.status != http.client.OK or response.body is None:
+        if response.status != HTTPStatus.OK or response.body is None:
             return None
         return response.body if self._node_of(response).get("modifiedIndex") == index else None
 
@@ -114,20 +112,20 @@ class V2Api:
     def _get_key(self, path: bytes, query: str) -> Response:
         response = self._get(f"/v2/keys{quote(path)}?{query}")
         code = response.body.get("errorCode") if isinstance(response.body, dict) else None
-        if response.status == http.client.OK or code == _KEY_NOT_FOUND:
+        if response.status == HTTPStatus.OK or code == _KEY_NOT_FOUND:
             return response
         raise self._rejection("all keys" if path == _PROBE else quoted(path), response)
 
     def _get_ok(self, target: str, what: str) -> Response:
         response = self._get(target)
-        if response.status != http.client.OK:
+        if response.status != HTTPStatus.OK:
             raise self._rejection(what, response)
         return response
 
     def _rejection(self, what: str, response: Response) -> SourceError:
         reason = response.body.get("message") if isinstance(response.body, dict) else None
         text = f"{self._name}: cannot read {what} through the v2 API: {reason or response.status}"
-        if response.status == http.client.UNAUTHORIZED:
+        if response.status == HTTPStatus.UNAUTHORIZED:
             text += "; pass --v2-user with a v2 user that has the root role"
         return SourceError(text)
 
@@ -136,27 +134,21 @@ class V2Api:
             endpoint = self._endpoints[0]
             try:
                 response = self._send(endpoint, target, _TIMEOUT_S)
-                if response.status < http.client.INTERNAL_SERVER_ERROR:
+                if response.status < HTTPStatus.INTERNAL_SERVER_ERROR:
                     return response
                 failure = f"{endpoint.authority}: status {response.status}"
-            except (OSError, http.client.HTTPException) as error:
+            except HttpError as error:
                 failure = _explain(endpoint, error)
             self._endpoints.append(self._endpoints.pop(0))
         raise SourceError(f"the source's v2 API does not respond: {failure}")
 
     def _send(self, endpoint: Endpoint, target: str, timeout_s: float) -> Response:
-        """Raises: OSError, HTTPException."""
-        connection = http.client.HTTPConnection(endpoint.host, endpoint.port or None)
-        try:
-            connection.sock = _connect(endpoint, self._tls)
-            connection.sock.settimeout(timeout_s)
-            connection.request("GET", target, headers=self._headers)
-            with connection.getresponse() as response:
-                index = response.getheader("X-Etcd-Index", "0")
-                number = int(index) if index.isdecimal() else 0
-                return Response(response.status, number, parse_json(response.read()))
-        finally:
-            connection.close()
+        """Raises: HttpError."""
+        request = Request("GET", target, login=self._sent_login)
+        limits = Limits(connect_s=_CONNECT_TIMEOUT_S, silence_s=timeout_s)
+        status, headers, body = send_request(Server.of(endpoint, self._tls), request, limits)
+        index = headers.get("x-etcd-index", "0")
+        return Response(status, int(index) if index.isdecimal() else 0, parse_json(body))
 
 
 def parse_json(data: bytes) -> Any:
@@ -168,24 +160,7 @@ def parse_json(data: bytes) -> Any:
         return None
 
 
-def _connect(endpoint: Endpoint, tls: ssl.SSLContext | None) -> socket.socket:
-    if endpoint.path:
-        plain = socket.socket(socket.AF_UNIX)
-    else:
-        plain = socket.create_connection((endpoint.host, endpoint.port), _CONNECT_TIMEOUT_S)
-    try:
-        if endpoint.path:
-            plain.settimeout(_CONNECT_TIMEOUT_S)
-            plain.connect(endpoint.path)
-        if tls is None or not endpoint.is_tls:
-            return plain
-        return tls.wrap_socket(plain, server_hostname=endpoint.host)
-    except OSError:
-        plain.close()
-        raise
-
-
-def _explain(endpoint: Endpoint, error: Exception) -> str:
-    if isinstance(error, OSError):
-        return explain_failure(endpoint, error)
+def _explain(endpoint: Endpoint, error: HttpError) -> str:
+    if error.os_error is not None:
+        return explain_failure(endpoint, error.os_error)
     return f"{endpoint.path or endpoint.authority}: the response is not valid HTTP/1.1"

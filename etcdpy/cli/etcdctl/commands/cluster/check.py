@@ -7,12 +7,11 @@ import os
 import signal
 import statistics
 import time
-from collections.abc import Callable
 from contextlib import closing
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Final, NamedTuple
 
 from etcdpy.base.go.os_errors import describe_error
+from etcdpy.cli.common.http1 import HttpError, Limits, Request, Server, send_request
 from etcdpy.cli.etcdctl.commands.cluster.load_generator import LoadGenerator
 from etcdpy.cli.etcdctl.errors import BAD_FEATURE, BAD_INPUT, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
@@ -148,20 +147,12 @@ def _memory_of(invocation: Invocation) -> int:
     """Return the resident memory of the first endpoint's process, in bytes. Raises: CtlError."""
     security = invocation.security
     endpoint = Endpoint.parse(invocation.endpoints[0], has_tls=security.has_tls)
-    connect: Callable[[], HTTPConnection] = lambda: (  # noqa: E731
-        HTTPSConnection(
-            endpoint.host, endpoint.port, context=security.tls, timeout=_METRICS_TIMEOUT_S
-        )
-        if endpoint.is_tls
-        else HTTPConnection(endpoint.host, endpoint.port, timeout=_METRICS_TIMEOUT_S)
-    )
+    server = Server.of(endpoint, security.tls)
+    limits = Limits(connect_s=_METRICS_TIMEOUT_S, silence_s=_METRICS_TIMEOUT_S)
     try:
-        connection = connect()
-        connection.request("GET", "/metrics")
-        lines = connection.getresponse().read().splitlines()
-        connection.close()
-    except (OSError, HTTPException) as error:
-        reason = describe_error(error)
+        lines = send_request(server, Request("GET", "/metrics"), limits).body.splitlines()
+    except HttpError as error:
+        reason = describe_error(error.os_error) if error.os_error else "malformed HTTP response"
         raise CtlError(f"cannot read the metrics of {invocation.endpoints[0]}: {reason}") from None
     for line in lines:
         if line.startswith(_MEMORY):

@@ -9,25 +9,32 @@ import os
 import posixpath
 import tempfile
 import time
-from binascii import b2a_base64
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from io import TextIOWrapper
-from typing import Final, NamedTuple, TextIO
+from typing import IO, Final, NamedTuple, TextIO
 
 from etcdpy.base.lazy import ssl
+from etcdpy.cli.common.http1 import (
+    HttpError,
+    Limits,
+    Request,
+    Response,
+    Server,
+    escape,
+    send_request,
+)
 from etcdpy.cli.etcdctl.commands.copy_v2.listing import Expiry, Node, earliest, read_nodes
 from etcdpy.cli.etcdctl.errors import NO_CONNECTION, NOT_FOUND, CtlError
 from etcdpy.cli.etcdctl.output.terminal import printable
-from etcdpy.cli.etcdctl.v2.http1 import HttpError, Server, download, escape
-from etcdpy.http.grpc.endpoints import Endpoint, context_for
+from etcdpy.http.grpc.endpoints import Endpoint
 
 _OK: Final = 200
 _UNAUTHORIZED: Final = 401
 _NO_ROUTE: Final = 404
 _SERVER_ERROR: Final = 500
 _MISSING_CODES: Final = (100, 104)  # "Key not found" and "Not a directory"
-_ERROR_CHARS_MAX: Final = 64 * 1024
+_ERROR_BYTES_MAX: Final = 64 * 1024
 
 
 class DeniedError(CtlError):
@@ -75,9 +82,8 @@ class Source(NamedTuple):
     def has_auth(self) -> bool:
         """Return whether the first endpoint that responds has v2 authentication enabled."""
         for endpoint in self.endpoints:
-            body = bytearray()
             with suppress(HttpError, ValueError, LookupError, TypeError):
-                self._download(endpoint, "/v2/auth/enable", body.extend)
+                body = self._send(endpoint, "/v2/auth/enable").body
                 return bool(json.loads(body)["enabled"])
         return False
 
@@ -96,7 +102,7 @@ class Source(NamedTuple):
         for endpoint in self.endpoints:
             with TextIOWrapper(tempfile.TemporaryFile(), "utf-8", newline="") as file:
                 try:
-                    status = self._download(endpoint, target, file.buffer.write)
+                    status, _, body = self._send(endpoint, target, file.buffer)
                 except HttpError as error:
                     failures.append(f"{endpoint.authority}: {error}")
                     continue
@@ -105,26 +111,18 @@ class Source(NamedTuple):
                 if status == _OK:
                     yield file
                     return
-                failure = _error_of(status, file, path)
+                failure = _error_of(status, body, path)
                 if status < _SERVER_ERROR:
                     raise failure
                 failures.append(f"{endpoint.authority}: {failure}")
         text = f"cannot read from the v2 API: {'; '.join(failures)}"
         raise CtlError(text) if was_reached else CtlError(text, NO_CONNECTION)
 
-    def _download(self, endpoint: Endpoint, target: str, write: Callable[[bytes], object]) -> int:
-        head = f"GET {target} HTTP/1.1\r\nHost: {endpoint.authority}\r\nConnection: close\r\n"
-        if self.login:
-            token = b2a_base64(os.fsencode(self.login), newline=False).decode()
-            head += f"Authorization: Basic {token}\r\n"
-        context = context_for(endpoint, self.tls)
-        if context is not None:
-            context.set_alpn_protocols(["http/1.1"])
-        try:
-            server = Server(endpoint.host, endpoint.port, context)
-            return download(server, f"{head}\r\n".encode(), self.silence_s, write)
-        finally:
-            context_for(endpoint, context)  # the v3 client shares the context, and needs HTTP/2
+    def _send(self, endpoint: Endpoint, target: str, file: IO[bytes] | None = None) -> Response:
+        request = Request("GET", target, login=os.fsencode(self.login))
+        silence_s = self.silence_s
+        limits = Limits(silence_s=silence_s, head_s=silence_s, body_bytes_max=_ERROR_BYTES_MAX)
+        return send_request(Server.of(endpoint, self.tls), request, limits, file)
 
 
 def _nodes(file: TextIO, inherited: Expiry | None) -> Iterator[Node]:
@@ -134,11 +132,11 @@ def _nodes(file: TextIO, inherited: Expiry | None) -> Iterator[Node]:
         raise CtlError(f"the response of the v2 API is invalid: {printable(str(error))}") from None
 
 
-def _error_of(status: int, file: TextIO, path: str) -> CtlError:
+def _error_of(status: int, data: bytes, path: str) -> CtlError:
     """Return the error that a response reports."""
     code, message = None, f"HTTP status {status}"
     with suppress(ValueError, LookupError, TypeError):
-        body = json.loads(file.read(_ERROR_CHARS_MAX))
+        body = json.loads(data)
         message, code = printable(str(body["message"])), body["errorCode"]
     if code in _MISSING_CODES:
         return CtlError(f"{printable(path)} does not exist in the v2 store", NOT_FOUND)

@@ -3,12 +3,11 @@
 import sys
 import time
 from typing import Final
-from urllib.parse import quote
 
+from etcdpy.cli.common.http1 import HttpError, Limits, Request, Server, escape, send_request
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.terminal import printable
-from etcdpy.cli.etcdctl.v2.http1 import Deadlines, HttpError, Server, send_request
-from etcdpy.http.grpc.endpoints import Endpoint, context_for
+from etcdpy.http.grpc.endpoints import Endpoint
 
 #: A hint is not worth a long wait.
 _TIMEOUT_S: Final = 0.5
@@ -24,14 +23,10 @@ def hint_if_in_v2(invocation: Invocation, key: str) -> None:
         endpoint = Endpoint.parse(
             invocation.endpoints[0].strip(), has_tls=invocation.security.has_tls
         )
-        context = context_for(endpoint, invocation.security.tls)
-        if context is not None:
-            context.set_alpn_protocols(["http/1.1"])
-        target = quote(path, errors="surrogateescape")
-        request = f"GET /v2/keys/{target} HTTP/1.1\r\nHost: {endpoint.authority}\r\n\r\n".encode()
-        until_s = time.monotonic() + _TIMEOUT_S
-        server = Server(endpoint.host, endpoint.port, context)
-        if send_request(server, request, Deadlines(until_s, until_s)).status != _FOUND:
+        server = Server.of(endpoint, invocation.security.tls)
+        request = Request("GET", f"/v2/keys/{escape(path, '/')}")
+        limits = Limits(deadline_s=time.monotonic() + _TIMEOUT_S)
+        if send_request(server, request, limits).status != _FOUND:
             return
     except (HttpError, OSError, ValueError):
         return  # the hint is optional

@@ -1,0 +1,318 @@
+"""The blocking HTTP/1.1 client of the commands, with one connection per request.
+
+`http.client` is slow to import. Source: spec/v2/etcdctl2.md sections 1 and 2, for the error texts.
+"""
+
+import os
+import socket
+import time
+from binascii import b2a_base64
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from typing import IO, TYPE_CHECKING, Any, NamedTuple
+
+from etcdpy.base.go.os_errors import describe_dial
+from etcdpy.base.lazy import ssl
+from etcdpy.base.lookups import LookupTimeoutError, address_of, start_lookup
+
+if TYPE_CHECKING:
+    from etcdpy.http.grpc.endpoints import Endpoint
+
+_READ_BYTES = 256 * 1024
+_HEAD_BYTES_MAX = 1024 * 1024
+_OK = 200
+_NO_CONTENT = 204
+_NO_RESPONSE = "remote end closed connection without response"
+
+
+class HttpError(Exception):
+    """No response was received. The error message is the same as in Go's HTTP client.
+
+    A caller with its own wording uses `os_error`, which is None if the response was at fault.
+    """
+
+    def __init__(
+        self,
+        text: str,
+        os_error: OSError | None = None,
+        *,
+        is_timeout: bool = False,
+        is_network_error: bool = False,
+    ) -> None:
+        super().__init__(text)
+        self.os_error = os_error
+        self.is_timeout = is_timeout
+        self.is_network_error = is_network_error
+
+
+class Server(NamedTuple):
+    """Where requests go. `tls` is None for plain HTTP, and `authority` is the Host header."""
+
+    host: str
+    port: int
+    tls: "ssl.SSLContext | None"
+    authority: str
+    socket_path: str = ""  # of a Unix socket, which replaces the host and port
+    prefix: str = ""  # precedes the target of each request
+
+    @staticmethod
+    def of(endpoint: "Endpoint", tls: "ssl.SSLContext | None") -> "Server":
+        """Return the server at a gRPC endpoint. If `tls` is None, the system's CAs are trusted."""
+        context = (tls or ssl.create_default_context()) if endpoint.is_tls else None
+        if context is not None:
+            # A gRPC client may share the context: it selects HTTP/2 before each of its handshakes.
+            context.set_alpn_protocols(["http/1.1"])
+        host = endpoint.host or "localhost"
+        return Server(host, endpoint.port, context, endpoint.authority, endpoint.path)
+
+
+class Request(NamedTuple):
+    """An HTTP request. `target` is the escaped path and query; `login` is `name:password`."""
+
+    method: str
+    target: str
+    body: bytes | None = None
+    media_type: str = ""
+    login: bytes = b""
+
+
+class Response(NamedTuple):
+    """An HTTP response. Header names are lowercase."""
+
+    status: int
+    headers: dict[str, str]
+    body: bytes
+
+
+class Limits(NamedTuple):
+    """The limits of one request. None is no limit."""
+
+    connect_s: float | None = None  # for the lookup, each dial and the TLS handshake
+    silence_s: float | None = None  # for each read and write
+    head_s: float | None = None  # from the start until the headers have arrived
+    deadline_s: float | None = None  # for the whole response, on the monotonic clock
+    body_bytes_max: int | None = None  # a longer body is truncated, unless it goes to a file
+
+
+def send_request(
+    server: Server, request: Request, limits: Limits, file: IO[bytes] | None = None
+) -> Response:
+    """Send a request and read the response.
+
+    With `file`, the body of a 200 response replaces the file's content instead of being returned.
+
+    Raises: HttpError; OSError if the file cannot be written.
+    """
+    head_deadline_s = limits.deadline_s
+    if limits.head_s is not None:
+        head_deadline_s = _least(head_deadline_s, time.monotonic() + limits.head_s)
+    with _connect(server, head_deadline_s, limits.connect_s) as sock:
+        connection = _Connection(sock, head_deadline_s, limits.silence_s)
+        connection.send(_encode(server, request))
+        status, headers = _read_head(connection)
+        connection.deadline_s = limits.deadline_s
+        pieces = _read_body(connection, status, headers)
+        if file is None or status != _OK:
+            return Response(status, headers, _join(pieces, limits.body_bytes_max))
+        file.seek(0)
+        file.truncate()
+        file.writelines(pieces)
+        return Response(status, headers, b"")
+
+
+def _encode(server: Server, request: Request) -> bytes:
+    target = server.prefix + request.target or "/"
+    head = f"{request.method} {target} HTTP/1.1\r\nHost: {server.authority}\r\n"
+    if request.body is not None:
+        head += f"Content-Type: {request.media_type}\r\nContent-Length: {len(request.body)}\r\n"
+    if request.login:
+        head += f"Authorization: Basic {b2a_base64(request.login, newline=False).decode()}\r\n"
+    return os.fsencode(f"{head}Connection: close\r\n\r\n") + (request.body or b"")
+
+
+def _connect(server: Server, deadline_s: float | None, step_s: float | None) -> socket.socket:
+    """Connect to the first of the server's addresses that works. Raises: HttpError."""
+    first: HttpError | None = None
+    for family, address, name in _addresses(server, deadline_s, step_s):
+        try:
+            with ExitStack() as stack:
+                plain = stack.enter_context(socket.socket(family))
+                plain.settimeout(_timeout_s(deadline_s, step_s))
+                plain.connect(address)
+                if not server.socket_path:
+                    plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                connection = _secure(plain, server)
+                stack.pop_all()
+                return connection
+        except OSError as error:
+            first = first or HttpError(
+                describe_dial(name, error),
+                error,
+                is_timeout=isinstance(error, TimeoutError),
+                is_network_error=True,
+            )
+    assert first is not None
+    raise first
+
+
+def _addresses(
+    server: Server, deadline_s: float | None, step_s: float | None
+) -> Iterator[tuple[int, Any, str]]:
+    """Yield each address with its family and its name for errors. Raises: HttpError."""
+    if server.socket_path:
+        yield socket.AF_UNIX, server.socket_path, server.socket_path
+        return
+    try:
+        found = start_lookup(server.host).wait(_timeout_s(deadline_s, step_s))
+    except OSError as error:
+        is_timeout = isinstance(error, LookupTimeoutError | TimeoutError)
+        text = f"dial tcp: lookup {server.host}: {'i/o timeout' if is_timeout else 'no such host'}"
+        raise HttpError(text, error, is_timeout=is_timeout, is_network_error=True) from None
+    for family, address in (address_of(ip, server.port) for ip in found):
+        host = f"[{address[0]}]" if family == socket.AF_INET6 else address[0]
+        yield family, address, f"{host}:{server.port}"
+
+
+def _secure(plain: socket.socket, server: Server) -> socket.socket:
+    """Start TLS if it is configured. Raises: HttpError if the handshake fails; OSError."""
+    if server.tls is None:
+        return plain
+    try:
+        return server.tls.wrap_socket(plain, server_hostname=server.host.removesuffix("."))
+    except ssl.SSLCertVerificationError as error:
+        is_unknown = "certificate" in error.verify_message
+        text = "certificate signed by unknown authority" if is_unknown else error.verify_message
+        raise HttpError(f"x509: {text}", error) from None
+    except (ssl.SSLError, ConnectionError) as error:
+        raise HttpError("EOF", error) from None
+
+
+class _Connection:
+    """A socket with a read buffer and a deadline that can change. Its methods raise HttpError."""
+
+    def __init__(
+        self, sock: socket.socket, deadline_s: float | None, silence_s: float | None
+    ) -> None:
+        self._socket = sock
+        self._silence_s = silence_s
+        self._data = bytearray()
+        self.deadline_s = deadline_s
+
+    def send(self, data: bytes) -> None:
+        """Send all of `data`."""
+        with self._guarded():
+            self._socket.sendall(data)
+
+    def until(self, mark: bytes) -> bytes:
+        """Read up to `mark` and return the bytes before it."""
+        at = 0
+        while (found := self._data.find(mark, at)) < 0:
+            at = max(0, len(self._data) - len(mark))
+            if at > _HEAD_BYTES_MAX:
+                raise HttpError("net/http: server response headers exceeded 1048576 bytes; aborted")
+            if self._read_more():
+                continue
+            if self._data:
+                raise HttpError("unexpected EOF")
+            raise HttpError("EOF", ConnectionResetError(_NO_RESPONSE))
+        before = bytes(self._data[:found])
+        del self._data[: found + len(mark)]
+        return before
+
+    def exactly(self, count: int) -> Iterator[bytes]:
+        """Yield exactly `count` bytes in pieces."""
+        while count > 0:
+            if not self._data and not self._read_more():
+                raise HttpError("unexpected EOF")
+            taken = bytes(self._data[:count])
+            del self._data[:count]
+            count -= len(taken)
+            yield taken
+
+    def rest(self) -> Iterator[bytes]:
+        """Yield pieces until the connection closes."""
+        while self._data or self._read_more():
+            yield from self.exactly(len(self._data))
+
+    def _read_more(self) -> bool:
+        with self._guarded():
+            data = self._socket.recv(_READ_BYTES)
+        self._data += data
+        return bool(data)
+
+    @contextmanager
+    def _guarded(self) -> Iterator[None]:
+        """Limit the time of one socket call, and convert its error."""
+        try:
+            self._socket.settimeout(_timeout_s(self.deadline_s, self._silence_s))
+            yield
+        except TimeoutError as error:
+            raise HttpError("i/o timeout", error, is_timeout=True) from None
+        except OSError as error:
+            raise HttpError("EOF", error) from None
+
+
+def _read_head(connection: _Connection) -> tuple[int, dict[str, str]]:
+    """Return the status and the headers. Raises: HttpError."""
+    first, *lines = connection.until(b"\r\n\r\n").decode("latin-1").split("\r\n")
+    version, _, rest = first.partition(" ")
+    if not version.startswith("HTTP/1.") or not rest[:3].isdecimal():
+        raise HttpError(f'net/http: HTTP/1.x transport connection broken: malformed "{first}"')
+    fields = (line.partition(":") for line in lines)
+    return int(rest[:3]), {name.lower(): value.strip() for name, _, value in fields}
+
+
+def _read_body(connection: _Connection, status: int, headers: dict[str, str]) -> Iterator[bytes]:
+    """Yield the pieces of a body with any of HTTP's three framings. Raises: HttpError."""
+    if status == _NO_CONTENT:
+        return
+    if headers.get("transfer-encoding", "").lower() == "chunked":
+        while size := _number(connection.until(b"\r\n").partition(b";")[0], 16):
+            yield from connection.exactly(size)
+            b"".join(connection.exactly(2))
+    elif "content-length" in headers:
+        yield from connection.exactly(_number(headers["content-length"].encode(), 10))
+    else:
+        yield from connection.rest()
+
+
+def _number(text: bytes, base: int) -> int:
+    """Parse a body or chunk length. Raises: HttpError."""
+    try:
+        return int(text, base)
+    except ValueError:
+        raise HttpError("invalid length in the response") from None
+
+
+def _join(pieces: Iterator[bytes], bytes_max: int | None) -> bytes:
+    """Return a body, of which no more than `bytes_max` is read. Raises: HttpError."""
+    body = bytearray()
+    for piece in pieces:
+        body += piece
+        if bytes_max is not None and len(body) >= bytes_max:
+            return bytes(body[:bytes_max])
+    return bytes(body)
+
+
+def _timeout_s(deadline_s: float | None, step_s: float | None) -> float | None:
+    """Return how long the next step may take. Raises: TimeoutError if no time is left."""
+    left_s = _least(step_s, None if deadline_s is None else deadline_s - time.monotonic())
+    if left_s is not None and left_s <= 0:
+        raise TimeoutError
+    return left_s
+
+
+def _least(*limits: float | None) -> float | None:
+    return min((limit for limit in limits if limit is not None), default=None)
+
+
+def escape(text: str, also: str = "") -> str:
+    """Percent-encode everything except ASCII letters, digits, `-_.~` and the characters in
+    `also`.
+    """
+    return "".join(
+        chr(byte)
+        if chr(byte).isascii() and (chr(byte).isalnum() or chr(byte) in f"-_.~{also}")
+        else f"%{byte:02X}"
+        for byte in os.fsencode(text)
+    )
