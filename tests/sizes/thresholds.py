@@ -167,6 +167,7 @@ EXEMPT: Mapping[str, Table] = {
         "client.core": "*",
         "cli.etcdctl": "*",
         "cli.common.http1": "*",
+        "cli.common.v2_client": "*",
         "pb.field_tree": "*",
         "server.proxy": "*",
         "cli.serve.grpc_proxy": "*",

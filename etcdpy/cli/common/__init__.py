@@ -1,1 +1,1 @@
-"""What the commands share: command-line handling and an HTTP/1.1 client."""
+"""What the commands share: command-line handling and the HTTP/1.1 and v2 clients."""

@@ -4,7 +4,7 @@
     command_table  the names, flags, help texts and handlers of the commands
     flags          flag parsing, with the syntax of Go's `flag` package
     invocation     the handler's context: arguments, flags and client
-    client         tries the members of a cluster until one responds
+    client         the v2 client, with the timeouts and messages of etcd's etcdctl
     keys, watch, members, users, importing, help   the handlers
 
 Like the v3 commands, these import as little as possible. The v2 and v3 commands share flag types

@@ -1,7 +1,6 @@
-"""An HTTP client that tries the members of a cluster in random order until one responds.
+"""The v2 client with the policy and the messages of etcd's etcdctl.
 
-A 5xx status means that the member has no leader or is broken, so the next member is tried. Any
-other response is returned to the caller.
+It tries the members in random order and follows redirects.
 Source: spec/v2/etcdctl2.md sections 1 and 2.
 """
 
@@ -10,23 +9,24 @@ import os
 import sys
 import time
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.go.urls import UrlError, split_url
 from etcdpy.base.lazy import ssl
 from etcdpy.cli.common import http1
-from etcdpy.cli.common.http1 import HttpError, Limits, Response, Server, send_request
+from etcdpy.cli.common.http1 import HttpError, Limits, Response, Server
+from etcdpy.cli.common.v2_client import AllFailedError, Failure, V2Client
 from etcdpy.cli.etcdctl.errors import CtlError
 
 _PORTS = {"http": 80, "https": 443}
-_REDIRECTS_MAX = 10
+_REDIRECTS_MAX = 9  # so that at most ten requests are sent
 SERVER_FAILED = 4
 _UNPUBLISHED = (
     "etcd cluster has no published client endpoints.\n"
     "Try '--no-sync' if you want to access non-published client endpoints({})."
 )
-_SERVER_ERROR = 500
 #: The names of server errors. 500 and 503 are reported as "has no leader" instead.
 _SERVER_ERRORS = {501: "Not Implemented", 502: "Bad Gateway", 504: "Gateway Timeout"}
 _INVALID_JSON = (
@@ -74,8 +74,8 @@ class Request(NamedTuple):
     is_watch: bool = False  # a long poll, without a header timeout
 
 
-class Client:
-    """A client for the v2 API of a cluster."""
+class Client(V2Client):
+    """The v2 API of a cluster, with etcdctl's two timeouts and its errors."""
 
     def __init__(
         self,
@@ -87,12 +87,15 @@ class Client:
         is_verbose: bool,
     ) -> None:
         """`user` is `name:password` or empty. `request_s` limits the wait for response headers."""
-        self.endpoints = list(endpoints)
+        super().__init__(
+            endpoints,
+            partial(_locate, tls=tls),
+            os.fsencode(user),
+            redirects_max=_REDIRECTS_MAX,
+            trace=_print_curl_command if is_verbose else None,
+        )
         self.deadline_s: float | None = None
-        self._tls = tls
         self._request_timeout_s = request_s
-        self._is_verbose = is_verbose
-        self._login = os.fsencode(user)
 
     def begin(self, total_s: float) -> None:
         """Start the total timeout. As in etcd's etcdctl, 0 expires immediately."""
@@ -118,54 +121,53 @@ class Client:
             except UnavailableError as error:
                 if not error.is_timeout:
                     raise
-        errors: list[RequestError | HttpError] = []
-        for endpoint in list(self.endpoints):
-            try:
-                response = self.send_to(endpoint, request)
-            except HttpError as error:
-                if self.deadline_s is not None and time.monotonic() >= self.deadline_s:
-                    raise DeadlineExceededError from None
-                text = f"client: endpoint {endpoint} exceeded header timeout"
-                errors.append(HttpError(text, is_timeout=True) if error.is_timeout else error)
-            else:
-                if response.status < _SERVER_ERROR:
-                    self._prefer(endpoint)
-                    return response
-                errors.append(_server_error(endpoint, response.status))
-            if request.is_once:
-                raise _as_request_error(errors[0])
-        raise UnavailableError(errors)
+        try:
+            return self.request(_to_http(request), self._limits(request), is_once=request.is_once)
+        except AllFailedError as error:
+            failures = error.failures
+        is_late = self.deadline_s is not None and time.monotonic() >= self.deadline_s
+        if is_late and isinstance(failures[-1].cause, HttpError):
+            raise DeadlineExceededError
+        errors = [_error_of(failure) for failure in failures]
+        raise _as_request_error(errors[0]) if request.is_once else UnavailableError(errors)
 
     def send_to(self, endpoint: str, request: Request) -> Response:
         """Send a request to one endpoint, following redirects. Raises: HttpError."""
-        url = endpoint.rstrip("/") + request.target
-        for _ in range(_REDIRECTS_MAX):
-            response = self._send_once(url, request)
-            location = response.headers.get("location")
-            if response.status // 100 != 3 or not location:
-                return response
-            url = location if "://" in location else endpoint.rstrip("/") + location
-        raise HttpError("client: too many redirects")
+        return self.request_at(endpoint, _to_http(request), self._limits(request))
 
-    def _send_once(self, url: str, request: Request) -> Response:
-        if self._is_verbose:
-            data = f" -d {go_quote(request.body)}" if request.body is not None else ""
-            print(f"cURL Command: curl -X {request.method} {url}{data}", file=sys.stderr)
-        scheme, _, rest = url.partition("://")
-        authority, _, path = rest.partition("/")
-        if scheme not in _PORTS:
-            raise HttpError(f"unsupported protocol scheme {go_quote(scheme)}")
-        host, port = _split(authority, _PORTS[scheme])
-        tls = (self._tls or ssl.create_default_context()) if scheme == "https" else None
-        body = None if request.body is None else os.fsencode(request.body)
-        sent = http1.Request(request.method, f"/{path}", body, request.media_type, self._login)
+    def _limits(self, request: Request) -> Limits:
         head_s = None if request.is_watch else self._request_timeout_s or None
-        limits = Limits(head_s=head_s, deadline_s=self.deadline_s)
-        return send_request(Server(host, port, tls, authority), sent, limits)
+        return Limits(head_s=head_s, deadline_s=self.deadline_s)
 
-    def _prefer(self, endpoint: str) -> None:
-        """Move the endpoint that responded to the front, for later requests."""
-        self.endpoints.sort(key=lambda other: other != endpoint)
+
+def _to_http(request: Request) -> http1.Request:
+    body = None if request.body is None else os.fsencode(request.body)
+    return http1.Request(request.method, request.target, body, request.media_type)
+
+
+def _print_curl_command(url: str, request: http1.Request) -> None:
+    data = "" if request.body is None else f" -d {go_quote(os.fsdecode(request.body))}"
+    print(f"cURL Command: curl -X {request.method} {url}{data}", file=sys.stderr)
+
+
+def _locate(url: str, tls: "ssl.SSLContext | None") -> Server:
+    """Return the server at a URL. Raises: HttpError."""
+    scheme, _, rest = url.partition("://")
+    authority, slash, path = rest.partition("/")
+    if scheme not in _PORTS:
+        raise HttpError(f"unsupported protocol scheme {go_quote(scheme)}")
+    host, port = _split(authority, _PORTS[scheme])
+    context = (tls or ssl.create_default_context()) if scheme == "https" else None
+    return Server(host, port, context, authority, prefix=slash + path)
+
+
+def _error_of(failure: Failure) -> RequestError | HttpError:
+    endpoint, cause = failure
+    if isinstance(cause, Response):
+        return _server_error(endpoint, cause.status)
+    if cause.is_timeout:
+        return HttpError(f"client: endpoint {endpoint} exceeded header timeout", is_timeout=True)
+    return cause
 
 
 def _server_error(endpoint: str, status: int) -> RequestError:

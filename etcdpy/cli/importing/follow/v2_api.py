@@ -6,17 +6,19 @@ from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
-from etcdpy.cli.common.http1 import HttpError, Limits, Request, Server, send_request
+from etcdpy.cli.common import http1
+from etcdpy.cli.common.http1 import HttpError, Limits, Request, Server
+from etcdpy.cli.common.v2_client import AllFailedError, Failure, V2Client
 from etcdpy.cli.importing.errors import SourceError
 from etcdpy.cli.importing.follow.access import Access
 from etcdpy.cli.importing.follow.errors import quoted
 from etcdpy.http.grpc.endpoints import Endpoint, explain_failure
 
-#: A member may be silent for this long. It builds a whole listing before it sends any of it.
-_TIMEOUT_S: Final = 60.0
 _CONNECT_TIMEOUT_S: Final = 2.0
+#: A member may be silent for long, because it builds a whole listing before it sends any of it.
+_LIMITS: Final = Limits(connect_s=_CONNECT_TIMEOUT_S, silence_s=60.0)
 #: A watch responds at once if the history has an event, and otherwise waits for a new one.
-_HISTORY_TIMEOUT_S: Final = 1.0
+_HISTORY_LIMITS: Final = Limits(connect_s=_CONNECT_TIMEOUT_S, silence_s=1.0)
 #: How often each member is tried. A quorum read fails while the cluster elects a leader.
 _ROUNDS: Final = 3
 #: A key that is not expected to exist. Reading it costs nothing, and returns the store's index.
@@ -36,33 +38,34 @@ class Response(NamedTuple):
 
 
 class V2Api:
-    """A client that tries the members in turn. All methods raise SourceError if none responds."""
+    """The reads of a live import. All methods raise SourceError if no member responds."""
 
     def __init__(self, access: Access) -> None:
         """Raises: ConfigError."""
         self._name = access.name
-        self._endpoints = [Endpoint.parse(text) for text in access.endpoints]
-        self._tls = access.new_tls_context()
         self._login = access.v2_login
-        self._sent_login = b""
+        tls = access.new_tls_context()
+        self._client = V2Client(
+            access.endpoints, lambda url: Server.of(Endpoint.parse(url), tls), rounds=_ROUNDS
+        )
 
     def find_servers(self) -> bool:
         """Keep the members that serve the v2 API, and return whether there are any."""
-        serving, failures = [], []
-        for endpoint in self._endpoints:
+        serving, failures, request = [], [], Request("GET", _ENABLE_PATH)
+        for endpoint in self._client.endpoints:
             try:
-                status = self._send(endpoint, _ENABLE_PATH, _TIMEOUT_S).status
+                status = self._client.request_at(endpoint, request, _LIMITS).status
             except HttpError as error:
-                failures.append(_explain(endpoint, error))
+                failures.append(_explain(Failure(endpoint, error)))
                 continue
             if status != HTTPStatus.NOT_FOUND:
                 serving.append(endpoint)
-        if len(failures) == len(self._endpoints):
+        if len(failures) == len(self._client.endpoints):
             raise SourceError(
                 f"cannot tell whether the source has v2 keys: {failures[0]}."
                 " Pass --without-v2 to import only v3"
             )
-        self._endpoints = serving
+        self._client.endpoints = serving
         return bool(serving)
 
     def is_auth_enabled(self) -> bool:
@@ -70,7 +73,7 @@ class V2Api:
         body = self._get_ok(_ENABLE_PATH, "its authentication status").body
         is_enabled = isinstance(body, dict) and bool(body.get("enabled"))
         if is_enabled and self._login[0]:
-            self._sent_login = b":".join(self._login)
+            self._client.login = b":".join(self._login)
         return is_enabled
 
     def has_users(self) -> bool:
@@ -94,9 +97,10 @@ class V2Api:
 
     def find_event(self, index: int) -> dict[str, Any] | None:
         """Return the event at an index, or None if watches do not report it, as for a refresh."""
-        target = f"/v2/keys/?wait=true&recursive=true&waitIndex={index}"
+        request = Request("GET", f"/v2/keys/?wait=true&recursive=true&waitIndex={index}")
+        endpoint = self._client.endpoints[0]
         try:
-            response = self._send(self._endpoints[0], target, _HISTORY_TIMEOUT_S)
+            response = _decode(self._client.request_at(endpoint, request, _HISTORY_LIMITS))
         except HttpError:
             return None
         if response.status != HTTPStatus.OK or response.body is None:
@@ -130,25 +134,17 @@ class V2Api:
         return SourceError(text)
 
     def _get(self, target: str) -> Response:
-        for _ in range(_ROUNDS * len(self._endpoints)):
-            endpoint = self._endpoints[0]
-            try:
-                response = self._send(endpoint, target, _TIMEOUT_S)
-                if response.status < HTTPStatus.INTERNAL_SERVER_ERROR:
-                    return response
-                failure = f"{endpoint.authority}: status {response.status}"
-            except HttpError as error:
-                failure = _explain(endpoint, error)
-            self._endpoints.append(self._endpoints.pop(0))
-        raise SourceError(f"the source's v2 API does not respond: {failure}")
+        try:
+            return _decode(self._client.request(Request("GET", target), _LIMITS))
+        except AllFailedError as error:
+            reason = _explain(error.failures[-1])
+            raise SourceError(f"the source's v2 API does not respond: {reason}") from None
 
-    def _send(self, endpoint: Endpoint, target: str, timeout_s: float) -> Response:
-        """Raises: HttpError."""
-        request = Request("GET", target, login=self._sent_login)
-        limits = Limits(connect_s=_CONNECT_TIMEOUT_S, silence_s=timeout_s)
-        status, headers, body = send_request(Server.of(endpoint, self._tls), request, limits)
-        index = headers.get("x-etcd-index", "0")
-        return Response(status, int(index) if index.isdecimal() else 0, parse_json(body))
+
+def _decode(response: http1.Response) -> Response:
+    status, headers, body = response
+    index = headers.get("x-etcd-index", "0")
+    return Response(status, int(index) if index.isdecimal() else 0, parse_json(body))
 
 
 def parse_json(data: bytes) -> Any:
@@ -160,7 +156,10 @@ def parse_json(data: bytes) -> Any:
         return None
 
 
-def _explain(endpoint: Endpoint, error: HttpError) -> str:
-    if error.os_error is not None:
-        return explain_failure(endpoint, error.os_error)
+def _explain(failure: Failure) -> str:
+    endpoint, cause = Endpoint.parse(failure.endpoint), failure.cause
+    if not isinstance(cause, HttpError):
+        return f"{endpoint.authority}: status {cause.status}"
+    if cause.os_error is not None:
+        return explain_failure(endpoint, cause.os_error)
     return f"{endpoint.path or endpoint.authority}: the response is not valid HTTP/1.1"

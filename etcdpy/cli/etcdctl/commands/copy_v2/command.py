@@ -4,9 +4,12 @@ import math
 import os
 import posixpath
 from collections.abc import Iterator
+from functools import partial
 from itertools import chain
 from typing import Final
 
+from etcdpy.cli.common.http1 import Server
+from etcdpy.cli.common.v2_client import V2Client
 from etcdpy.cli.etcdctl.commands.copy_v2.leases import TTL_S_MAX, Leases
 from etcdpy.cli.etcdctl.commands.copy_v2.listing import Node
 from etcdpy.cli.etcdctl.commands.copy_v2.report import Outcome, Report
@@ -41,7 +44,7 @@ def copy_v2(invocation: Invocation) -> None:
     path, source = posixpath.normpath("/" + typed.strip("/")), _source_of(invocation)
     client = invocation.client
     client.connect()
-    if source.login and source.has_auth():
+    if source.client.login and source.has_auth():
         report.warn(_UNPROTECTED)
     with source.subtree(path, source.find_inherited_expiry(path, report.warn)) as nodes:
         clock, root = ServerClock(), next(nodes)
@@ -68,14 +71,12 @@ def _source_of(invocation: Invocation) -> Source:
     """Return the v2 API that the flags describe. Raises: CtlError."""
     options, security = invocation.options, invocation.security
     others = options.text("v2-endpoints")
+    texts = [text.strip() for text in (others.split(",") if others else invocation.endpoints)]
+    parse = partial(Endpoint.parse, has_tls=security.has_tls)
     try:
-        endpoints = [
-            Endpoint.parse(text.strip(), has_tls=security.has_tls)
-            for text in (others.split(",") if others else invocation.endpoints)
-        ]
+        endpoints = [text for text in texts if not parse(text).path]
     except ValueError as error:
         raise ArgumentsError(str(error)) from None
-    endpoints = [endpoint for endpoint in endpoints if not endpoint.path]
     if not endpoints:
         raise ArgumentsError("copy-v2 reads v2 over TCP: give such an address in --v2-endpoints")
     login = options.text("v2-user")
@@ -84,7 +85,10 @@ def _source_of(invocation: Invocation) -> Source:
     elif "v2-user" not in options.given and security.user and not others:
         login = f"{security.user}:{security.password}"  # never sent to another cluster
     silence_s = invocation.timeout_s if "command-timeout" in options.given else _SILENCE_S
-    return Source(endpoints, security.tls, login, silence_s)
+    client = V2Client(
+        endpoints, lambda text: Server.of(parse(text), security.tls), os.fsencode(login)
+    )
+    return Source(client, silence_s)
 
 
 def _destination_of(root: Node, dest_prefix: str | None) -> bytes:

@@ -5,25 +5,16 @@ memory and the server need not wait while the keys are written.
 """
 
 import json
-import os
 import posixpath
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from io import TextIOWrapper
-from typing import IO, Final, NamedTuple, TextIO
+from typing import Final, TextIO
 
-from etcdpy.base.lazy import ssl
-from etcdpy.cli.common.http1 import (
-    HttpError,
-    Limits,
-    Request,
-    Response,
-    Server,
-    escape,
-    send_request,
-)
+from etcdpy.cli.common.http1 import HttpError, Limits, Request, Response, escape
+from etcdpy.cli.common.v2_client import AllFailedError, Failure, V2Client
 from etcdpy.cli.etcdctl.commands.copy_v2.listing import Expiry, Node, earliest, read_nodes
 from etcdpy.cli.etcdctl.errors import NO_CONNECTION, NOT_FOUND, CtlError
 from etcdpy.cli.etcdctl.output.terminal import printable
@@ -32,7 +23,6 @@ from etcdpy.http.grpc.endpoints import Endpoint
 _OK: Final = 200
 _UNAUTHORIZED: Final = 401
 _NO_ROUTE: Final = 404
-_SERVER_ERROR: Final = 500
 _MISSING_CODES: Final = (100, 104)  # "Key not found" and "Not a directory"
 _ERROR_BYTES_MAX: Final = 64 * 1024
 
@@ -60,13 +50,14 @@ class ServerClock:
         return self._server_s + time.monotonic() - self._received_s
 
 
-class Source(NamedTuple):
-    """The v2 API of a cluster. `login` is `name:password` or empty."""
+class Source:
+    """The v2 API of a cluster, whose members may each be silent for `silence_s`."""
 
-    endpoints: list[Endpoint]
-    tls: "ssl.SSLContext | None"
-    login: str
-    silence_s: float
+    def __init__(self, client: V2Client, silence_s: float) -> None:
+        self.client = client
+        self._limits = Limits(
+            silence_s=silence_s, head_s=silence_s, body_bytes_max=_ERROR_BYTES_MAX
+        )
 
     def find_inherited_expiry(self, path: str, warn: Callable[[str], None]) -> Expiry | None:
         """Return when the directories above `path` expire. Raises: CtlError."""
@@ -81,10 +72,9 @@ class Source(NamedTuple):
 
     def has_auth(self) -> bool:
         """Return whether the first endpoint that responds has v2 authentication enabled."""
-        for endpoint in self.endpoints:
-            with suppress(HttpError, ValueError, LookupError, TypeError):
-                body = self._send(endpoint, "/v2/auth/enable").body
-                return bool(json.loads(body)["enabled"])
+        with suppress(AllFailedError, ValueError, LookupError, TypeError):
+            response = self.client.request(Request("GET", "/v2/auth/enable"), self._limits)
+            return bool(json.loads(response.body)["enabled"])
         return False
 
     @contextmanager
@@ -98,31 +88,15 @@ class Source(NamedTuple):
         """Provide the body of the first successful response. Raises: CtlError."""
         # A permission for `/app/*` covers `/app/` but not `/app`.
         target = f"/v2/keys{escape(path.rstrip('/'), '/')}/?{query}"
-        failures, was_reached = [], False
-        for endpoint in self.endpoints:
-            with TextIOWrapper(tempfile.TemporaryFile(), "utf-8", newline="") as file:
-                try:
-                    status, _, body = self._send(endpoint, target, file.buffer)
-                except HttpError as error:
-                    failures.append(f"{endpoint.authority}: {error}")
-                    continue
-                was_reached = True
-                file.seek(0)
-                if status == _OK:
-                    yield file
-                    return
-                failure = _error_of(status, body, path)
-                if status < _SERVER_ERROR:
-                    raise failure
-                failures.append(f"{endpoint.authority}: {failure}")
-        text = f"cannot read from the v2 API: {'; '.join(failures)}"
-        raise CtlError(text) if was_reached else CtlError(text, NO_CONNECTION)
-
-    def _send(self, endpoint: Endpoint, target: str, file: IO[bytes] | None = None) -> Response:
-        request = Request("GET", target, login=os.fsencode(self.login))
-        silence_s = self.silence_s
-        limits = Limits(silence_s=silence_s, head_s=silence_s, body_bytes_max=_ERROR_BYTES_MAX)
-        return send_request(Server.of(endpoint, self.tls), request, limits, file)
+        with TextIOWrapper(tempfile.TemporaryFile(), "utf-8", newline="") as file:
+            try:
+                response = self.client.request(Request("GET", target), self._limits, file.buffer)
+            except AllFailedError as error:
+                raise _outage_of(error.failures, path) from None
+            if response.status != _OK:
+                raise _error_of(response, path)
+            file.seek(0)
+            yield file
 
 
 def _nodes(file: TextIO, inherited: Expiry | None) -> Iterator[Node]:
@@ -132,11 +106,23 @@ def _nodes(file: TextIO, inherited: Expiry | None) -> Iterator[Node]:
         raise CtlError(f"the response of the v2 API is invalid: {printable(str(error))}") from None
 
 
-def _error_of(status: int, data: bytes, path: str) -> CtlError:
+def _outage_of(failures: Sequence[Failure], path: str) -> CtlError:
+    """Return the error for a read that has failed on every member."""
+    reasons = []
+    for endpoint, cause in failures:
+        error = cause if isinstance(cause, HttpError) else _error_of(cause, path)
+        reasons.append(f"{Endpoint.parse(endpoint).authority}: {error}")
+    text = f"cannot read from the v2 API: {'; '.join(reasons)}"
+    was_reached = any(isinstance(failure.cause, Response) for failure in failures)
+    return CtlError(text) if was_reached else CtlError(text, NO_CONNECTION)
+
+
+def _error_of(response: Response, path: str) -> CtlError:
     """Return the error that a response reports."""
+    status = response.status
     code, message = None, f"HTTP status {status}"
     with suppress(ValueError, LookupError, TypeError):
-        body = json.loads(data)
+        body = json.loads(response.body)
         message, code = printable(str(body["message"])), body["errorCode"]
     if code in _MISSING_CODES:
         return CtlError(f"{printable(path)} does not exist in the v2 store", NOT_FOUND)

@@ -1,0 +1,102 @@
+"""The blocking v2 client of the commands: it tries the members of a cluster until one responds.
+
+A 5xx status means that the member has no leader or is broken, so the next member is tried. Any
+other response is returned to the caller. Each command words the failures itself.
+"""
+
+import time
+from collections.abc import Callable, Sequence
+from typing import IO, NamedTuple
+
+from etcdpy.cli.common.http1 import HttpError, Limits, Request, Response, Server, send_request
+
+_SERVER_ERROR = 500
+
+
+class Failure(NamedTuple):
+    """A failed attempt. `cause` is the error, or the response with a 5xx status."""
+
+    endpoint: str
+    cause: HttpError | Response
+
+
+class AllFailedError(Exception):
+    """Every attempt of a request has failed. `failures` is in order, and not empty."""
+
+    def __init__(self, failures: Sequence[Failure]) -> None:
+        super().__init__("no member has responded")
+        self.failures = failures
+
+
+class V2Client:
+    """The v2 API of a cluster. `endpoints` begins with the one that responded last."""
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        locate: Callable[[str], Server],
+        login: bytes = b"",
+        *,
+        rounds: int = 1,
+        redirects_max: int = 0,
+        trace: Callable[[str, Request], None] | None = None,
+    ) -> None:
+        """`login` is `name:password` or empty, and `rounds` is how often each member is tried.
+
+        `locate` returns the server of an endpoint or of a redirect's URL, or raises HttpError.
+        Without `redirects_max`, a redirect is returned like any other response. `trace` is called
+        with the URL of each request before it is sent.
+        """
+        self.endpoints = list(endpoints)
+        self.login = login
+        self._locate = locate
+        self._rounds = rounds
+        self._redirects_max = redirects_max
+        self._trace = trace
+
+    def request(
+        self,
+        request: Request,
+        limits: Limits,
+        file: IO[bytes] | None = None,
+        *,
+        is_once: bool = False,
+    ) -> Response:
+        """Try the endpoints in turn, and return the first response that is not a server error.
+
+        `limits` and `file` apply to each attempt, as in `send_request`. With `is_once`, for a
+        request that is not idempotent, there is only one attempt.
+
+        Raises: AllFailedError.
+        """
+        failures = []
+        for endpoint in self.endpoints[:1] if is_once else self.endpoints * self._rounds:
+            try:
+                response = self.request_at(endpoint, request, limits, file)
+            except HttpError as error:
+                failures.append(Failure(endpoint, error))
+                if limits.deadline_s is not None and time.monotonic() >= limits.deadline_s:
+                    break
+                continue
+            if response.status < _SERVER_ERROR:
+                self.endpoints = sorted(self.endpoints, key=lambda other: other != endpoint)
+                return response
+            failures.append(Failure(endpoint, response))
+        raise AllFailedError(failures)
+
+    def request_at(
+        self, endpoint: str, request: Request, limits: Limits, file: IO[bytes] | None = None
+    ) -> Response:
+        """Send a request to one endpoint, and return any response. Raises: HttpError."""
+        base = endpoint = endpoint.rstrip("/")
+        request = request._replace(login=self.login)
+        for _ in range(self._redirects_max + 1):
+            if self._trace is not None:
+                self._trace(base + request.target, request)
+            response = send_request(self._locate(base), request, limits, file)
+            location = response.headers.get("location")
+            if not self._redirects_max or response.status // 100 != 3 or not location:
+                return response
+            base, target = (location, "") if "://" in location else (endpoint, location)
+            request = request._replace(target=target)
+        raise HttpError("client: too many redirects")
