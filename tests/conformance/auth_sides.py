@@ -11,7 +11,7 @@ import random
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from tests.conformance.normal import sort_nodes
+from tests.conformance.normalising import sort_nodes
 from tests.conformance.side_by_side import Pair
 from tests.http.rawsocket import FORM_HEAD, request
 

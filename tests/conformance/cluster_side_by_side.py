@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
-from tests.conformance.normal import CORS, of_any_release
+from tests.conformance.normalising import CORS, of_any_release
 from tests.conformance.side_by_side import Pair
 from tests.harness.cluster import Cluster, ClusterMember, request_json
 from tests.harness.process import Kind, Member, wait_until
@@ -236,10 +236,10 @@ def wait_until_long_connected(side: Side) -> None:
     """Wait until the members have been connected long enough to accept a new member."""
     for alias in side.running:
 
-        def is_refused_for_the_url(alias: str = alias) -> bool:
+        def is_rejected_for_the_url(alias: str = alias) -> bool:
             return side.ask(alias, "POST", "/v2/members", peers=["@a"]).startswith("409 ")
 
-        wait_until(is_refused_for_the_url, RESPONSE_S, "all connected for long enough")
+        wait_until(is_rejected_for_the_url, RESPONSE_S, "all connected for long enough")
 
 
 # Normalising responses

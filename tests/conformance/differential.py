@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.conformance.normal import of_any_release
+from tests.conformance.normalising import of_any_release
 from tests.conformance.random_requests import (
     OTHER_ENDPOINTS,
     TRUE,
@@ -399,7 +399,7 @@ class Comparer:
 
 
 def run(pair: Pair, seed: int, step_count: int) -> None:
-    """Send the steps of a seed to fresh members.  Raises: DifferenceError."""
+    """Send the steps of a seed to fresh members. Raises: DifferenceError."""
     comparer, generator = Comparer(pair), Generator(seed)
     try:
         for _ in range(step_count):

@@ -4,7 +4,7 @@
     python -m tests.conformance.record --etcd PATH             # write the responses into the file
 
 A new scenario is written by hand as lines without `response` (see `transcript`) and then recorded;
-`--only NAME` leaves the others as they are.  Each scenario has an etcd of its own.
+`--only NAME` leaves the others as they are. Each scenario has an etcd of its own.
 Scenarios that update a directory need etcd 3.4, because that request fails in 3.5.
 """
 

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from tests.conformance import normal
+from tests.conformance import normalising
 from tests.conformance.rawhttp import Head, WatchReader, Wire
 from tests.conformance.transcript import Step
 
@@ -69,13 +69,13 @@ class Player:
             wire.send(method, request["path"], headers, request["body"])
             head = wire.read_head()
             data = wire.read_body(method, head)
-        value = normal.parse_json(data, head.headers)
+        value = normalising.parse_json(data, head.headers)
         is_json = not isinstance(value, str)
-        shown, is_volatile = normal.body(value, is_new=True, ahead_s=self._ahead_s)
-        is_listing = method == "GET" and not normal.requests_sorting(request["path"])
-        is_unordered = is_listing and normal.sort_nodes(shown)
+        shown, is_volatile = normalising.body(value, is_new=True, ahead_s=self._ahead_s)
+        is_listing = method == "GET" and not normalising.requests_sorting(request["path"])
+        is_unordered = is_listing and normalising.sort_nodes(shown)
         if is_json and "X-Etcd-Index" in head.headers and not data.endswith(b"}\n"):
-            raise normal.NormalError(f"no newline at the end of {data!r}")
+            raise normalising.NormalError(f"no newline at the end of {data!r}")
         response = {
             "status": head.status,
             "headers": _shown_headers(head, expected, is_volatile=is_volatile),
@@ -98,7 +98,7 @@ class Player:
                 wire.send(method, path, headers, body, is_last=False)
                 head = wire.read_head()
                 data = wire.read_body(method, head)
-        shown, is_volatile = normal.body(json.loads(data), is_new=True)
+        shown, is_volatile = normalising.body(json.loads(data), is_new=True)
         return {
             "status": head.status,
             "headers": _shown_headers(head, expected, is_volatile=is_volatile),
@@ -119,7 +119,7 @@ class Player:
         watch = self._watches[step["id"]]
         count = len(step["response"]["events"]) if "response" in step else step.get("want", 1)
         lines = watch.collect(count, QUIET_S)
-        events = [normal.body(json.loads(line), is_new=False)[0] for line in lines]
+        events = [normalising.body(json.loads(line), is_new=False)[0] for line in lines]
         return {"events": events, "ended": watch.is_ended}
 
     def _close_watch(self, step: Step) -> None:
@@ -144,7 +144,7 @@ _OPERATIONS: dict[str, Callable[[Player, Step], dict[str, Any] | None]] = {
 def _shown_headers(head: Head, expected: dict[str, Any], *, is_volatile: bool) -> dict[str, str]:
     """Return the headers at the recording's level of detail."""
     recorded = expected.get("headers", {})
-    return normal.headers(
+    return normalising.headers(
         head.headers,
         is_volatile=is_volatile,
         has_cors="Access-Control-Allow-Origin" in recorded,

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.conformance.normal import of_any_release
+from tests.conformance.normalising import of_any_release
 from tests.conformance.record import start_fresh
 from tests.harness.process import AS_3_5, Kind, Member
 from tests.harness.reference import in_3_5_wording

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.conformance import differences, later, transcript
+from tests.conformance import differences, shifting, transcript
 from tests.conformance.cluster_side_by_side import (
     ClusterPair,
     Side,
@@ -55,14 +55,14 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Side]:
 def play(scenario: str, member: ClusterMember) -> None:
     """Play a recording on a member with an empty tree, and compare."""
     steps = SCENARIOS[scenario]
-    distance = later.begin(member, member.id)
+    distance = shifting.begin(member, member.id)
     if scenario == FRAMING:
-        while not later.is_even(steps, distance):
-            distance = later.begin(member, member.id)
-        steps = later.shortened(steps, distance)
-    expected = [later.moved(step, distance) for step in differences.expected(steps)]
+        while not shifting.is_even(steps, distance):
+            distance = shifting.begin(member, member.id)
+        steps = shifting.shortened(steps, distance)
+    expected = [shifting.moved(step, distance) for step in differences.expected(steps)]
     found = Player(member.client_port).play(expected)
-    compare(*([later.comparable(step) for step in each] for each in (expected, found)))
+    compare(*([shifting.comparable(step) for step in each] for each in (expected, found)))
 
 
 @pytest.mark.parametrize(("scenario", "alias"), [*cases()])
@@ -71,7 +71,7 @@ def test_scenario(scenario: str, alias: str, three: Side) -> None:
     try:
         play(scenario, member)
     finally:
-        later.clear(member, SCENARIOS[scenario])
+        shifting.clear(member, SCENARIOS[scenario])
         for other in three.running.values():
             wait_for_index(other, member.request("GET", "/v2/keys/").index)
 

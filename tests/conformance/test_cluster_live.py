@@ -130,14 +130,14 @@ def test_healthy_members_report_the_same_status_as_etcd(healthy: Sides) -> None:
 def test_other_http_methods_get_the_same_responses_as_from_etcd(
     healthy: Sides, method: str, alias: str
 ) -> None:
-    def answers(side: Side) -> list[str]:
+    def status_responses(side: Side) -> list[str]:
         return [
             show(side, side[alias], path, is_peer, request(method.encode(), path.encode()))
             for is_peer, paths in ((False, CLIENT_ENDPOINTS), (True, PEER_ENDPOINTS))
             for path in paths
         ]
 
-    ours, theirs = healthy.both(answers)
+    ours, theirs = healthy.both(status_responses)
     assert ours == theirs
 
 

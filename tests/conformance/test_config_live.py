@@ -20,7 +20,7 @@ from etcdpy.server.settings.definitions import LIMITS, declared_settings
 from etcdpy.server.settings.flags.discovery import DiscoverySettings
 from etcdpy.server.settings.flags.ignored import NO_EFFECT_FLAGS
 from etcdpy.server.settings.sources import IGNORED_FLAGS
-from tests.conformance.normal import of_any_release
+from tests.conformance.normalising import of_any_release
 from tests.harness.client import Connection
 from tests.harness.ports import free_port
 from tests.harness.process import (

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.conformance import differences, later, transcript
+from tests.conformance import differences, shifting, transcript
 from tests.conformance.comparing import compare, of_this_etcd
 from tests.conformance.guarded import files, kind, member
 from tests.conformance.replay import Player
@@ -44,18 +44,18 @@ def play(member: AuthMember, scenario: str) -> None:
     steps = SCENARIOS[scenario]
     listed = member.request("GET", "/v2/members").json()["members"]
     (own,) = [each["id"] for each in listed if each["name"] == member.name]
-    distance = later.begin(member, own)
+    distance = shifting.begin(member, own)
     player = Player(member.client_port, tls=member.clients_tls, headers=HEADERS)
     # Authenticate with root's certificate, because etcd takes 60 ms to check a password..
     if member.kind is Kind.ETCD:
         player = Player(member.client_port, tls=member.tls)
     recorded = of_this_etcd(steps) if member.kind is Kind.ETCD else differences.expected(steps)
     try:
-        expected = [later.moved(step, distance) for step in recorded]
+        expected = [shifting.moved(step, distance) for step in recorded]
         found = player.play(expected)
-        compare(*([later.comparable(step) for step in each] for each in (expected, found)))
+        compare(*([shifting.comparable(step) for step in each] for each in (expected, found)))
     finally:
-        later.clear(member, steps)
+        shifting.clear(member, steps)
 
 
 @pytest.mark.parametrize("scenario", cases(QUICK[::2]))

@@ -63,7 +63,7 @@ class PairClient:
         if self._keeps_quorum:
             wait_until_reconfigurable(self.members[1])
         ours, theirs = (
-            _answer(member, request._replace(target=request.target.replace(b"@id", own_id)))
+            _send(member, request._replace(target=request.target.replace(b"@id", own_id)))
             for member, own_id in zip(self.members, self._ids, strict=True)
         )
         return ours, theirs
@@ -73,7 +73,7 @@ class PairClient:
         return self(Request(b"GET", MEMBERS))
 
 
-def _answer(member: Member, ask: Request) -> str:
+def _send(member: Member, ask: Request) -> str:
     body = ask.body and ask.body.replace(b"@url", member.peer_url.encode())
     data = request(ask.method, ask.target, ask.headers, body, is_last=ask.is_last)
     half_close = not ask.is_last or ask.cut > 0

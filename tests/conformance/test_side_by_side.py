@@ -60,11 +60,11 @@ METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS", "TRACE", 
 
 
 def test_normalising_hides_a_shorter_id_but_not_a_wrong_length() -> None:
-    def answer(own_id: bytes, length: int) -> str:
+    def make_response(own_id: bytes, length: int) -> str:
         return normal(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%b" % (length, own_id))
 
-    assert answer(b"8e9e05c52164694d", 16) == answer(b"e9e05c52164694d", 15)
-    assert answer(b"8e9e05c52164694d", 16) != answer(b"e9e05c52164694d", 16)
+    assert make_response(b"8e9e05c52164694d", 16) == make_response(b"e9e05c52164694d", 15)
+    assert make_response(b"8e9e05c52164694d", 16) != make_response(b"e9e05c52164694d", 16)
 
 
 @parametrize_batched("path", PATHS)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.rights import Caller
 from tests.harness.cluster import Cluster, request_json

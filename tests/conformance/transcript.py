@@ -14,7 +14,7 @@ response is a new request that `record` has not run yet.
 | `sleep` | `seconds` | wait |
 
 `body` of a response is parsed JSON or raw text; `body_raw` has the exact text where bytes matter;
-`unordered` marks steps whose `nodes` come in any order.  `normal` replaces the varying values.
+`unordered` marks steps whose `nodes` come in any order. `normalising` replaces the varying values.
 """
 
 import json

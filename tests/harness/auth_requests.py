@@ -6,7 +6,7 @@ from base64 import b64encode
 
 from etcdpy.cli.etcdctl import etcdctl as command_line
 from etcdpy.cli.etcdctl.v2 import etcdctl as v2_command_line
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 
 FAST_HASHES = ("--bcrypt-cost", "4")
 

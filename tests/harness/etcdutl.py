@@ -1,7 +1,7 @@
 """Runs etcdpy's `etcdutl`."""
 
 from etcdpy.cli.etcdctl import etcdutl as utl
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 
 CLEAN = (0, "No custom content found in v2store.\n", "")
 

@@ -4,7 +4,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from tests.cli.etcdctl import here
+from tests.cli.etcdctl import in_process
 from tests.harness.process import ROOT, Kind, Member, tied_to_parent
 
 
@@ -23,5 +23,5 @@ def etcdpy(directory: Path, *words: object, **environment: str) -> tuple[int, st
 
 def etcdctl(member: Member, *words: object) -> str:
     line = ["--endpoints", member.client_url, *map(str, words)]
-    _, output, errors = here.run(line, {}, b"", str(member.directory))
+    _, output, errors = in_process.run(line, {}, b"", str(member.directory))
     return (output + errors).decode()

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 from etcdpy.base.api_warnings import ACTIVITY_PATH
 from etcdpy.pb.messages.api_status import ActivityResponse
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.scripted import scripted
 
 HOSTILE = "a\x1b]0;x\x07\r\n\x9b\u202e\u2066\u200d\ufe0f\ud800\x7f日本語e\u0301"

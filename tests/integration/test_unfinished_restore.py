@@ -8,7 +8,7 @@ import pytest
 from etcdpy.cli.etcdctl import etcdutl
 from etcdpy.mvcc import command
 from etcdpy.pb import rpc_pb2 as rpc
-from tests.cli.etcdctl import here
+from tests.cli.etcdctl import in_process
 from tests.conformance.v3.backups import keys_of
 from tests.conformance.v3.player import Player
 from tests.harness.process import Kind, Limits, Member, ServerError, tied_to_parent
@@ -43,12 +43,12 @@ def test_a_member_starts_only_with_all_restored_keys(tmp_path: Path) -> None:
         with pytest.raises(ServerError, match=r"(?s)exited with 1.*run the restore again"):
             member.start()
 
-        code, _, errors = here.run(arguments, {}, b"", str(tmp_path), etcdutl.main)
+        code, _, errors = in_process.run(arguments, {}, b"", str(tmp_path), etcdutl.main)
         assert code == 0, errors
         with Player(member.start().client_url) as player:
             assert len(keys_of(player).kvs) == KEY_COUNT
         member.kill()
-        code, _, errors = here.run(arguments, {}, b"", str(tmp_path), etcdutl.main)
+        code, _, errors = in_process.run(arguments, {}, b"", str(tmp_path), etcdutl.main)
         assert (code, b"not empty" in errors) == (1, True)
 
         (snapshot,) = (member.data_dir / "member/snapshots").iterdir()

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.harness.process import Kind, Member
 
 #: Commands do not close their sockets; they rely on the process exiting.

@@ -28,7 +28,7 @@ BOTH = pytest.mark.parametrize("program", [pytest.param(OURS, id="etcdpy"), ETCD
 
 
 class Running:
-    """The process and its output so far.  It is killed with its children at the end of `with`."""
+    """The process and its output so far. It is killed with its children at the end of `with`."""
 
     def __init__(self, program, endpoints, *args, api="3", ignores_sigint=False):
         self._files = [tempfile.TemporaryFile() for _ in range(2)]  # noqa: SIM115

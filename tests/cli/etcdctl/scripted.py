@@ -12,7 +12,7 @@ from threading import Event
 import grpc
 from google.protobuf.message import Message
 
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.harness.secure import Files
 
 #: In a list of responses: send nothing more until the client has cancelled the call.

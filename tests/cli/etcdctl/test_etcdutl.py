@@ -21,7 +21,7 @@ from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 from etcdpy.store.storage import Storage
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl, started
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.harness.etcdutl import CLEAN, etcdutl
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member, wait_until

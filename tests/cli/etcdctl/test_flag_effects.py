@@ -20,7 +20,7 @@ from etcdpy.store.datadir import DataDir
 from etcdpy.store.files import OsFiles
 from etcdpy.store.storage import Storage
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.scripted import HANG, scripted
 from tests.harness.process import Kind, Member, tied_to_parent
 from tests.harness.secure import Files

@@ -19,7 +19,7 @@ from etcdpy.cli.etcdctl.v2 import command_table as v2_table
 from etcdpy.cli.etcdctl.v2 import etcdctl as v2
 from etcdpy.cli.etcdctl.v2 import examples as v2_examples
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.harness.process import Kind, Member
 
 pytestmark = LEAVES_SOCKETS

@@ -14,7 +14,7 @@ import pytest
 
 from etcdpy.cli.etcdctl.output.progress import Progress
 from tests.cli.etcdctl.cluster import KINDS
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.terminal import run_on_terminal
 from tests.harness.process import Member, wait_until
 

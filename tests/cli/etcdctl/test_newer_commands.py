@@ -11,7 +11,7 @@ import pytest
 from etcdpy.cli.etcdctl.parsing.command_table import GLOBAL_FLAGS
 from etcdpy.pb import kv_pb2, rpc_pb2
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl, started
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.scripted import HANG, scripted
 from tests.harness.process import Kind
 

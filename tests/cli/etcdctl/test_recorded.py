@@ -15,7 +15,7 @@ import pytest
 from etcdpy.base.api_warnings import V2_IS_OPEN
 from etcdpy.cli.etcdctl import etcdutl
 from etcdpy.cli.etcdctl.errors import NO_CONNECTION
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.recorded_sessions import KNOWN, REJECTED, SHADOWED, UNREACHED
 from tests.conformance.v3.etcdctl import Player, differences, expected, read_steps
 from tests.conformance.v3.player import start

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.cli.play.browser import open_browser
-from tests.cli.play.fake_browser import make_stand_in
+from tests.cli.play.fake_browser import make_fake_browser
 from tests.cli.play.playing import eventually
 
 URL = "http://127.0.0.1:1/ui/#/play"
@@ -21,20 +21,20 @@ def arguments_of(program: Path) -> str:
 
 
 def test_the_first_graphical_browser_in_the_variable_is_started(tmp_path: Path) -> None:
-    make_stand_in(tmp_path / "lynx")
-    program = make_stand_in(tmp_path / "graphical")
+    make_fake_browser(tmp_path / "lynx")
+    program = make_fake_browser(tmp_path / "graphical")
     browsers = os.pathsep.join(["missing", "'unquoted", "lynx", "graphical --url=%s --new"])
     assert open_browser(URL, {"BROWSER": browsers, "PATH": str(tmp_path)})
     assert arguments_of(program) == f"--url={URL} --new"
 
 
 def test_a_text_browser_is_not_started_under_another_name(tmp_path: Path) -> None:
-    (tmp_path / "browser").symlink_to(make_stand_in(tmp_path / "w3m"))
+    (tmp_path / "browser").symlink_to(make_fake_browser(tmp_path / "w3m"))
     assert not open_browser(URL, {"BROWSER": "browser", "PATH": str(tmp_path)})
 
 
 def test_the_desktop_opens_the_page_only_if_there_is_a_display(tmp_path: Path) -> None:
-    program = make_stand_in(tmp_path / "xdg-open", '"$@" $BROWSER')
+    program = make_fake_browser(tmp_path / "xdg-open", '"$@" $BROWSER')
     environ = {"PATH": str(tmp_path), "TERM": "xterm", "BROWSER": "lynx"}
     assert not open_browser(URL, environ)
     assert open_browser(URL, environ | {"DISPLAY": ":0"})

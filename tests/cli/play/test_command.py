@@ -19,7 +19,7 @@ from etcdpy.cli import main
 from etcdpy.cli.play import command
 from etcdpy.cli.play.server import CONTROL_BYTES_MAX
 from etcdpy.cli.play.writes import to_base64
-from tests.cli.play.fake_browser import make_stand_in
+from tests.cli.play.fake_browser import make_fake_browser
 from tests.cli.play.playing import COMMAND, CONSOLE, DEADLINE_S, Play, eventually, playing
 
 NAMES = ("m1", "m2", "m3")
@@ -29,7 +29,7 @@ NAMES = ("m1", "m2", "m3")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Play]:
     """A playground for the tests that inject no fault. Ctrl-C ends it while a member is paused."""
     root = tmp_path_factory.mktemp("play")
-    with playing(root / "data", BROWSER=str(make_stand_in(root / "browser"))) as play:
+    with playing(root / "data", BROWSER=str(make_fake_browser(root / "browser"))) as play:
         yield play
         assert list(play.directory.iterdir())
         play.act("pause", "m2")
@@ -174,7 +174,7 @@ def test_a_port_is_used_if_it_is_free_and_reported_if_not(tmp_path: Path) -> Non
         )
     assert result.returncode == 1
     assert result.stderr == f"Error: listen tcp 127.0.0.1:{port}: bind: address already in use\n"
-    browser = str(make_stand_in(tmp_path / "browser"))
+    browser = str(make_fake_browser(tmp_path / "browser"))
     with playing(tmp_path / "data", "--no-browser", "--port", str(port), BROWSER=browser) as play:
         assert urlsplit(play.url).port == port
         assert play.wait_for_leader()

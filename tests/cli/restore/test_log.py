@@ -15,7 +15,7 @@ from etcdpy.mvcc import command as v3
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.restore.continuous.times import format_time_ms
 from etcdpy.tree.command import CommandKind
-from tests.cli.etcdctl import here
+from tests.cli.etcdctl import in_process
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.restore_commands import etcdctl, etcdpy
 from tests.harness.shipping import key_flag, wait_for_checkpoints, wait_until_shipped
@@ -44,7 +44,7 @@ def started(path):
     return cluster
 
 
-def words_of(lines):
+def rows_of(lines):
     """Return the rows without the headings, the time and the padding."""
     return [" ".join(line.split()[1:]) for line in lines[1:]]
 
@@ -61,7 +61,7 @@ def test_v3_changes_are_listed_and_a_large_deletion_is_one_row(tmp_path, log):
     cluster.apply_v3(v3.COMPACT, rpc.CompactionRequest(revision=7))
     cluster.ship()
     lines, errors = log("/app/")
-    assert words_of(lines) == [
+    assert rows_of(lines) == [
         r"v3 3 --rev 2 put /app/\x1b\n\xff (3 B, lease 000000000000000a)",
         r"v3 5 --rev 4 revoke /app/\x1b\n\xff (lease 000000000000000a)",
         *[f"v3 6 --rev 5 put /app/{number:02} (0 B)" for number in range(10)],
@@ -101,7 +101,7 @@ def test_v2_changes_include_expiry_and_the_removal_of_a_parent(tmp_path, log):
     apply_v2(cluster, CommandKind.SET, b"/top/other")
     apply_v2(cluster, CommandKind.DELETE, b"/top", is_recursive=True)
     cluster.ship()
-    rows = words_of(log("/top/app/")[0])
+    rows = rows_of(log("/top/app/")[0])
     assert rows[:1] + rows[12:] == [
         "v2 - --index 1 put /top/app/a/b (1 B)",
         "v2 - --index 14 expire 11 keys, from /top/app/00 to /top/app/10",
@@ -159,7 +159,7 @@ def test_the_printed_command_undoes_a_deletion_in_each_api(tmp_path):
             variable, _, line = errors.splitlines()[-1].partition("etcdctl ")
             main = {"": v3_main, "ETCDCTL_API=2": v2_main}[variable.strip()]
             args = ["--endpoints", member.client_url, *shlex.split(line), "--yes"]
-            code, _, problems = here.run(args, {}, b"", str(tmp_path), main)
+            code, _, problems = in_process.run(args, {}, b"", str(tmp_path), main)
             assert code == 0, problems
         assert etcdctl(member, "get", "--prefix", "/app/") == "/app/a\nthree\n"
         assert member.request("GET", "/v2/keys/dir/a").json()["node"]["value"] == "two"

@@ -9,7 +9,7 @@ import grpc
 
 from etcdpy.cli.etcdctl import etcdutl
 from etcdpy.pb import rpc_pb2 as rpc
-from tests.cli.etcdctl import here
+from tests.cli.etcdctl import in_process
 from tests.conformance.v3.backups import ctl
 from tests.harness.originals import find_original
 from tests.harness.process import Kind, Member
@@ -45,7 +45,7 @@ class Side(Member):
         if self.kind is Kind.ETCD:
             ctl(*args, program=ETCDUTL)
         else:
-            code, _, errors = here.run(args, {}, b"", ".", etcdutl.main)
+            code, _, errors = in_process.run(args, {}, b"", ".", etcdutl.main)
             assert code == 0, errors
         self.start()
 

@@ -13,7 +13,7 @@ from etcdpy.server.restore.continuous.bump import BUMP_STEP
 from etcdpy.store import recover_files
 from etcdpy.store.files import OsFiles
 from etcdpy.store.recover_files import Request, Step
-from tests.cli.etcdctl.here import run as etcdctl
+from tests.cli.etcdctl.in_process import run as etcdctl
 from tests.harness.certificates import Authority
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.healing import (

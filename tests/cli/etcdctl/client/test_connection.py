@@ -17,7 +17,7 @@ from etcdpy.client.core.options import ChannelOptions
 from etcdpy.pb.messages.auth import AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest
 from etcdpy.pb.messages.kv import RangeResponse, Response
 from etcdpy.pb.requests import RangeRequest
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.client.core.servers import Scripted
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member

@@ -13,7 +13,7 @@ from etcdpy.http.http2 import frames
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.pb.messages.kv import KeyValue, RangeResponse
-from tests.cli.etcdctl import here
+from tests.cli.etcdctl import in_process
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.etcdctl.running import BOTH, DEADLINE_S, OURS, Running
 from tests.client.core.servers import Scripted, silent_address
@@ -26,7 +26,7 @@ pytestmark = LEAVES_SOCKETS
 
 
 def ctl(address, *args):
-    code, _, err = here.run([f"--endpoints={address}", *args], {}, b"", "/")
+    code, _, err = in_process.run([f"--endpoints={address}", *args], {}, b"", "/")
     return code, err.decode()
 
 

@@ -6,7 +6,7 @@ from etcdpy.cli.etcdctl.client.connection import Client, SecurityConfig
 from etcdpy.client.core.options import ChannelOptions
 from etcdpy.client.core.streams import LeaseKeeper
 from etcdpy.pb.messages.lease import LeaseKeepAliveResponse
-from tests.cli.etcdctl import here
+from tests.cli.etcdctl import in_process
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.rights import PASSWORD, Caller
@@ -26,7 +26,7 @@ def member(tmp_path_factory):
 def ctl(member, line, user=""):
     login = [f"--user={user}:{PASSWORD}"] if user else []
     args = [f"--endpoints={member.client_url}", *login, *line.split()]
-    code, out, err = here.run(args, {}, b"", str(member.directory))
+    code, out, err = in_process.run(args, {}, b"", str(member.directory))
     return code, (out + err).decode()
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.harness.process import Kind
 from tests.harness.secure import Files, SecureMember
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.etcdctl.cluster import KINDS
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.harness.ports import free_port
 from tests.harness.process import ROOT, Member
 

@@ -10,7 +10,7 @@ from etcdpy.pb.generated import rpc_pb2
 from etcdpy.server.healing.resize import find_obstacle
 from etcdpy.testing import Etcd, EtcdCluster
 from etcdpy.tree.members import Member
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.scripted import scripted
 from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of
 from tests.harness.process import wait_until

@@ -6,7 +6,7 @@ import tempfile
 import pytest
 
 from etcdpy.cli.etcdctl import etcdctl, etcdutl
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ import pytest
 
 from etcdpy.cli.etcdctl.commands.edit.document_parser import DocumentError, read_tree
 from tests.cli.etcdctl.cluster import KINDS
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.terminal import run_on_terminal
 from tests.harness.ports import free_port
 from tests.harness.process import Member

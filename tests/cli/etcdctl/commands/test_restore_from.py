@@ -13,7 +13,7 @@ from etcdpy.cli.etcdctl.commands.edit import restore_v3
 from etcdpy.cli.etcdctl.errors import CallError
 from tests.cli.etcdctl.backups import after_the_diff, save
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.running import DEADLINE_S, OURS
 from tests.cli.etcdctl.terminal import run_on_terminal
 from tests.harness import kubernetes_objects

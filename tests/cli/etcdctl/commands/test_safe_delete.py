@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.harness.process import Kind, Member
 
 #: Commands do not close their connections, and here they run in the test process.

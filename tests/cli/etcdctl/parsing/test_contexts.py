@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.harness.ports import free_port
 
 FILE = """\

@@ -13,13 +13,13 @@ import pytest
 from etcdpy.cli.etcdctl.v2.command_table import COMMANDS as V2_COMMANDS
 from etcdpy.cli.etcdctl.v2.etcdctl import main as v2_main
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl, started
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.harness.process import Kind, wait_until
 
 pytestmark = LEAVES_SOCKETS
 
 KEYS = {"/app/a": "old", "/app/sub/b": "old", "/application": "old", "/key": "old"}
-#: v2 commands, each with the key that it is about.  The value is always `new`.
+#: v2 commands, each with the key that it is about. The value is always `new`.
 WRITES = [
     *(f"{name} {key} new" for name in ("set", "mk", "update") for key in ("/key", "/none")),
     *(f"{name} --ttl 600 {key} new" for name in ("set", "mk", "update") for key in ("/key", "/no")),

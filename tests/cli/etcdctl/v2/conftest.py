@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.cli.etcdctl.v2.ours import OurCtl
+from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
 from tests.conformance.etcdctl_suite import Ctl
 from tests.harness.process import Kind, Member
 

@@ -19,7 +19,7 @@ def serve() -> Iterator[Servers]:
     sockets: list[socket.socket] = []
     held: list[socket.socket] = []
 
-    def answer(listener: socket.socket, data: bytes | None) -> None:
+    def respond(listener: socket.socket, data: bytes | None) -> None:
         while True:
             try:
                 connection, _ = listener.accept()
@@ -35,7 +35,7 @@ def serve() -> Iterator[Servers]:
     def start(data: bytes | None) -> str:
         listener = socket.create_server(("127.0.0.1", 0))
         sockets.append(listener)
-        threading.Thread(target=answer, args=(listener, data), daemon=True).start()
+        threading.Thread(target=respond, args=(listener, data), daemon=True).start()
         return f"http://127.0.0.1:{listener.getsockname()[1]}"
 
     yield start

@@ -8,7 +8,7 @@ import re
 import pytest
 
 from etcdpy.base.api_warnings import V3_IS_OPEN
-from tests.cli.etcdctl.v2.ours import OurCtl
+from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
 from tests.conformance.auth_session import printed
 from tests.conformance.etcdctl_suite import (
     Ctl,

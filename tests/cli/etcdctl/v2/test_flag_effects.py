@@ -13,8 +13,8 @@ import pytest
 
 from etcdpy.cli.etcdctl.client import discovery
 from etcdpy.cli.etcdctl.v2.etcdctl import main
-from tests.cli.etcdctl.here import run
-from tests.cli.etcdctl.v2.ours import node
+from tests.cli.etcdctl.in_process import run
+from tests.cli.etcdctl.v2.our_etcdctl import node
 from tests.conformance.etcdctl_suite import Ctl
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, tied_to_parent

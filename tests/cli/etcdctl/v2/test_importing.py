@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.cli.etcdctl.v2.importing import _read
-from tests.cli.etcdctl.v2.ours import node
+from tests.cli.etcdctl.v2.our_etcdctl import node
 from tests.conformance.etcdctl_suite import Ctl
 
 pytest_plugins = ("tests.harness.plugin",)

@@ -11,8 +11,8 @@ from etcdpy.cli.etcdctl.v2 import restoring
 from etcdpy.cli.etcdctl.v2.etcdctl import main
 from tests.cli.etcdctl.backups import after_the_diff, save
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl
-from tests.cli.etcdctl.here import run
-from tests.cli.etcdctl.v2.ours import OurCtl
+from tests.cli.etcdctl.in_process import run
+from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
 from tests.harness.process import Kind, Member, wait_until
 from tests.server.backup.shipping.helpers import QUICK
 

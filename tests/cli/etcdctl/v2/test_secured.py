@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from tests.cli.etcdctl.v2.ours import OurCtl
+from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
 from tests.conformance.guarded import files, member
 from tests.harness.process import Member
 

@@ -161,11 +161,11 @@ def test_a_v2_writer_is_named(source: Member, target: Member, form: dict[str, st
     with following(source, target) as running:
         running.request_switch()
 
-        def is_refused() -> bool:
+        def is_rejected() -> bool:
             source.request("PUT", "/v2/keys/leader", form)
             return NOT_SWITCHED in running.output
 
-        wait_until(is_refused, DEADLINE_S, "the switch is refused")
+        wait_until(is_rejected, DEADLINE_S, "the switch is refused")
         assert 'v2 key "/leader" was changed' in running.output
         running.wait_for(CAUGHT_UP, 2).switch()
     assert_same(source, target)
@@ -180,11 +180,11 @@ def test_deleting_the_only_key_of_a_lease_is_a_write(source: Member, target: Mem
             running.request_switch()
             numbers = count()
 
-            def is_refused() -> bool:
+            def is_rejected() -> bool:
                 old.delete(f"/held/{next(numbers)}")
                 return NOT_SWITCHED in running.output
 
-            wait_until(is_refused, DEADLINE_S, "the switch is refused")
+            wait_until(is_rejected, DEADLINE_S, "the switch is refused")
             assert 'key "/held/' in running.output
 
 

@@ -8,7 +8,7 @@ import pytest
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.server.monitoring.report.collector import OLDER_RELEASE
 from etcdpy.testing import Etcd
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
 from tests.harness.proxy import GrpcProxy

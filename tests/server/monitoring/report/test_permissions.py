@@ -5,7 +5,7 @@ import json
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.server.monitoring.report.access import V3Access, Viewer
 from etcdpy.testing import Etcd
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.server.monitoring.report.reports import call, fetch, wait_for
 from tests.server.monitoring.report.users import ANN, ROOT, USERS, V2_ROOT, enable_v2_auth, v2
 

@@ -5,7 +5,7 @@ import tempfile
 from typing import Any
 
 from etcdpy.cli.etcdctl.v2.etcdctl import main
-from tests.cli.etcdctl.here import run
+from tests.cli.etcdctl.in_process import run
 from tests.conformance.etcdctl_suite import Ctl, Outcome
 
 
