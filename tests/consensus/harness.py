@@ -195,12 +195,12 @@ class Member:
         storage: MemoryStorage,
         *,
         seed: int = 1,
-        refused: Collection[int] = (),
+        rejected: Collection[int] = (),
     ) -> None:
         self.config = config
         self.storage = storage
         self.seed = seed
-        self.refused = refused
+        self.rejected = rejected
         # Entry data -> the number of apply calls that it still needs.
         self.slow: dict[bytes, int] = {}
         self.is_blocked = False  # whether a slow entry waits for the disk
@@ -286,7 +286,9 @@ class Member:
                 break
             self.applied.append(entry)
             index = entry.index
-        return self.pump.applied(index, self.refused, self.is_blocked and index < entries[-1].index)
+        return self.pump.applied(
+            index, self.rejected, self.is_blocked and index < entries[-1].index
+        )
 
     def take_sent(self) -> list[Message]:
         sent, self.sent = self.sent, []

@@ -78,11 +78,11 @@ def test_a_rejected_change_has_no_effect() -> None:
     cluster = Cluster.of(1)
     member = cluster[1]
     index = member.state.log.last_index + 1
-    member.refused = (index,)
+    member.rejected = (index,)
     stage = Batch(changes=[ConfChange(ConfChangeKind.ADD_VOTER, 7)])
     member.run(stage)
     assert (member.state.log.applied, member.state.conf) == (index, ConfState((1,), ()))
-    member.refused = ()
+    member.rejected = ()
     member.run(stage)
     assert member.state.conf == ConfState((1, 7), ())
 

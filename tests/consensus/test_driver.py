@@ -497,7 +497,7 @@ def test_a_learner_is_sent_entries_that_are_only_on_disk(
         fixture.driver.step(hello)
         if fails:
             progress = fixture.driver._core.state.progress[4]
-            while progress.reading or not threads:  # noqa: ASYNC110 - the core tells nobody
+            while progress.reading or not threads:  # noqa: ASYNC110 - the core has no callback for this
                 await asyncio.sleep(0.001)
             fixture.driver.step(Message(MessageKind.HEARTBEAT_RESPONSE, 1, 4, 2))
         await fixture.until(lambda: any(message.entries for message in fixture.collector.messages))

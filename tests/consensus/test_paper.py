@@ -28,7 +28,7 @@ KIND = MessageKind
 
 
 def follower(*terms: int, **fields: int) -> Member:
-    member = Member(RaftConfig(1), with_log(terms, **fields))  # type: ignore[arg-type]  # ints all
+    member = Member(RaftConfig(1), with_log(terms, **fields))  # type: ignore[arg-type]  # all are ints
     member.run()
     return member
 

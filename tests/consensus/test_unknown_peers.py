@@ -80,7 +80,7 @@ def wait_for_leader(cluster: Cluster) -> Member:
             cluster.settle()
             if member.state.is_leader:
                 return member
-    raise AssertionError("nobody leads")
+    raise AssertionError("no leader was elected")
 
 
 def test_a_member_can_still_campaign_after_the_highest_accepted_term() -> None:

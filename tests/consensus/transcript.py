@@ -294,7 +294,7 @@ class Stage:
             for name, value in options.items()
             if name not in ("entries", "rejected", "snapshot", "voters")
         }
-        message = Message(MessageKind[words[0]], **fields)  # type: ignore[arg-type]  # ints all
+        message = Message(MessageKind[words[0]], **fields)  # type: ignore[arg-type]  # all are ints
         if "rejected" in options:
             message = message._replace(is_rejected=True)
         if "snapshot" in options:

@@ -38,7 +38,7 @@ from tests.integration.v3_leases import LeaseSession, count_held, start_lease_se
 from tests.integration.v3_sessions import KeysSession, read_all, start_keys_sessions, write_end
 from tests.integration.v3_watches import KeysWatch, start_keys_watches
 from tests.integration.watchers import Watch, start_watches
-from tests.simulation.history import Ask, Seen
+from tests.simulation.history import OperationKind, Seen
 from tests.sizes.draws import NO_PADDING, Padding
 from tests.sizes.writes import Reach
 
@@ -315,8 +315,8 @@ class Round:
     def _settle(self, watches: Sequence[Watch]) -> tuple[int, dict[bytes, Seen]]:
         """Delete the expiring keys, let the watches catch up, and read everything."""
         self._delete_expiring()
-        self._write(Ask.SET, END_KEY, b"end", "PUT", END_KEY.decode())
-        last = self._write(Ask.CREATE, QUEUE + b"/last", b"last", "POST", QUEUE.decode())
+        self._write(OperationKind.SET, END_KEY, b"end", "PUT", END_KEY.decode())
+        last = self._write(OperationKind.CREATE, QUEUE + b"/last", b"last", "POST", QUEUE.decode())
         for watch in watches:
             end = last - 1 if watch.path == "/k" else last
             wait_until(partial(watch.has_seen, end), SETTLE_DEADLINE_S, f"{watch} at {end}")
@@ -340,9 +340,11 @@ class Round:
     def _delete_expiring(self) -> None:
         for key, node in _files(self._read_all().json()["node"]):
             if "ttl" in node:
-                self._write(Ask.DELETE, key.encode(), None, "DELETE", key)
+                self._write(OperationKind.DELETE, key.encode(), None, "DELETE", key)
 
-    def _write(self, ask: Ask, key: bytes, value: bytes | None, method: str, path: str) -> int:
+    def _write(
+        self, ask: OperationKind, key: bytes, value: bytes | None, method: str, path: str
+    ) -> int:
         """Make a write and record it; return its index."""
         operation = self._record.call(ask, key, value)
         form = None if value is None else {"value": value.decode()}

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from etcdpy.base.error_texts import COMPARE_FAILED, KEY_EXISTS, KEY_NOT_FOUND, RAFT_INTERNAL
 from tests.harness.client import Connection, HttpResponse, NotSentError
 from tests.integration.v2_record import LocalRead, Record
-from tests.simulation.history import Answer, Ask, Operation, Seen
+from tests.simulation.history import Operation, OperationKind, Response, Seen
 from tests.sizes.draws import NO_PADDING, Padding
 
 QUEUE = b"/q"
@@ -22,14 +22,14 @@ TIMEOUTS_S = {0.5: 5, 2.0: 4, 9.0: 1}
 PAUSE_S = 0.02
 REJECTIONS = {KEY_NOT_FOUND: 404, COMPARE_FAILED: 412, KEY_EXISTS: 412}
 
-WEIGHTS: dict[Ask | str, int] = {
-    Ask.GET: 5,
-    Ask.SET: 4,
-    Ask.SWAP: 3,
-    Ask.CREATE: 2,
-    Ask.UPDATE: 2,
-    Ask.DELETE: 1,
-    Ask.COMPARE_DELETE: 1,
+WEIGHTS: dict[OperationKind | str, int] = {
+    OperationKind.GET: 5,
+    OperationKind.SET: 4,
+    OperationKind.SWAP: 3,
+    OperationKind.CREATE: 2,
+    OperationKind.UPDATE: 2,
+    OperationKind.DELETE: 1,
+    OperationKind.COMPARE_DELETE: 1,
     "append": 2,
     "local": 4,
 }
@@ -83,10 +83,10 @@ class Session(threading.Thread):
             self._read_locally(key)
         elif what == "append":
             value = self._unique()
-            operation = self._record.call(Ask.CREATE, QUEUE + b"/" + value, value)
+            operation = self._record.call(OperationKind.CREATE, QUEUE + b"/" + value, value)
             self._send(operation, "POST", f"/v2/keys{QUEUE.decode()}", {"value": value.decode()})
         else:
-            assert isinstance(what, Ask)
+            assert isinstance(what, OperationKind)
             self._run_operation(what, key)
 
     def _choose_member(self) -> None:
@@ -107,17 +107,17 @@ class Session(threading.Thread):
 
     # Linearizable operations
 
-    def _run_operation(self, ask: Ask, key: bytes) -> None:
+    def _run_operation(self, ask: OperationKind, key: bytes) -> None:
         seen = self._record.last_seen(key)
-        if seen is None and ask in (Ask.SWAP, Ask.COMPARE_DELETE):
-            ask = Ask.GET
+        if seen is None and ask in (OperationKind.SWAP, OperationKind.COMPARE_DELETE):
+            ask = OperationKind.GET
         path = f"/v2/keys{key.decode()}"
-        if ask is Ask.GET:
+        if ask is OperationKind.GET:
             self._send(self._record.call(ask, key), "GET", path + "?quorum=true", None)
             return
         form: dict[str, str] = {}
         prev_value, prev_index = None, 0
-        if seen is not None and ask in (Ask.SWAP, Ask.COMPARE_DELETE):
+        if seen is not None and ask in (OperationKind.SWAP, OperationKind.COMPARE_DELETE):
             choice = self._random.randrange(3)
             if choice != 1:
                 prev_value = seen.value
@@ -125,18 +125,20 @@ class Session(threading.Thread):
             if choice != 0:
                 prev_index = seen.modified
                 form["prevIndex"] = str(seen.modified)
-        value = None if ask in (Ask.DELETE, Ask.COMPARE_DELETE) else self._unique()
+        value = (
+            None if ask in (OperationKind.DELETE, OperationKind.COMPARE_DELETE) else self._unique()
+        )
         operation = self._record.call(ask, key, value, prev_value, prev_index)
         if value is None:
             query = "&".join(f"{name}={text}" for name, text in form.items())
             self._send(operation, "DELETE", f"{path}?{query}", None)
             return
         form["value"] = value.decode()
-        if ask in (Ask.CREATE, Ask.UPDATE):
-            form["prevExist"] = "true" if ask is Ask.UPDATE else "false"
+        if ask in (OperationKind.CREATE, OperationKind.UPDATE):
+            form["prevExist"] = "true" if ask is OperationKind.UPDATE else "false"
         if self._random.random() < 0.1:
             form["ttl"] = str(self._random.randrange(1, 4))
-            self._record.call(Ask.EXPIRE, key, None, value)
+            self._record.call(OperationKind.EXPIRE, key, None, value)
         self._send(operation, "PUT", path, form)
 
     def _send(
@@ -202,15 +204,15 @@ def seen_of(node: dict[str, Any]) -> Seen:
     return Seen(node["value"].encode(), node["modifiedIndex"], node["createdIndex"])
 
 
-def parse(operation: Operation, answer: HttpResponse) -> Answer | None:
+def parse(operation: Operation, answer: HttpResponse) -> Response | None:
     """Return the result of an operation, or None if its outcome is unknown.
 
     Raises: ValueError, KeyError or TypeError for a response that is invalid for the operation.
     """
     body = answer.json()
     if answer.status in (200, 201):
-        if operation.ask is Ask.GET:
-            return Answer(0, answer.index, node=seen_of(body["node"]))
+        if operation.kind is OperationKind.GET:
+            return Response(0, answer.index, node=seen_of(body["node"]))
         index = int(body["node"]["modifiedIndex"])
         if operation.key.startswith(QUEUE) and body["node"]["key"] != f"/q/{index:020}":
             raise ValueError(body)
@@ -218,13 +220,13 @@ def parse(operation: Operation, answer: HttpResponse) -> Answer | None:
         node = seen_of(body["node"]) if operation.value is not None else None
         if node is not None and node.value != operation.value:
             raise ValueError(body)
-        return Answer(0, index, node=node, prev=prev)
+        return Response(0, index, node=node, prev=prev)
     code = int(body["errorCode"])
     if code == RAFT_INTERNAL and answer.status == 500:
         return None
     if REJECTIONS.get(code) != answer.status:
         raise ValueError(body)
-    return Answer(code, int(body["index"]))
+    return Response(code, int(body["index"]))
 
 
 def start_sessions(

@@ -5,7 +5,7 @@ import pytest
 from tests.integration import v2_checker
 from tests.integration.v2_record import LocalRead, Record
 from tests.integration.watchers import Event, Watch
-from tests.simulation.history import Answer, Ask, History, Operation, Seen
+from tests.simulation.history import History, Operation, OperationKind, Response, Seen
 
 KEY = b"/k/0/0"
 ONE = Seen(b"one", 5, 5)
@@ -13,17 +13,17 @@ TWO = Seen(b"two", 6, 6)
 
 
 def add_operation(
-    history: History, ask: Ask, answer: Answer, value: bytes | None = None
+    history: History, ask: OperationKind, answer: Response, value: bytes | None = None
 ) -> Operation:
     operation = history.call(ask, KEY, value)
-    history.answer(operation, answer)
+    history.record_response(operation, answer)
     return operation
 
 
 def two_writes() -> History:
     history = History()
-    add_operation(history, Ask.SET, Answer(0, 5, node=ONE), b"one")
-    add_operation(history, Ask.SET, Answer(0, 6, node=TWO, prev=ONE), b"two")
+    add_operation(history, OperationKind.SET, Response(0, 5, node=ONE), b"one")
+    add_operation(history, OperationKind.SET, Response(0, 6, node=TWO, prev=ONE), b"two")
     return history
 
 
@@ -65,7 +65,7 @@ def test_a_lost_write_is_found(found: dict[bytes, Seen]) -> None:
 
 def test_an_unknown_write_explains_its_own_value() -> None:
     history = two_writes()
-    history.call(Ask.SET, KEY, b"three")
+    history.call(OperationKind.SET, KEY, b"three")
     v2_checker.read_back(history, 7, {KEY: Seen(b"three", 7, 7)})
     assert v2_checker.find_lost(history) == []
     assert faults(history) == []
@@ -73,20 +73,20 @@ def test_an_unknown_write_explains_its_own_value() -> None:
 
 def test_an_unknown_write_explains_nothing_else() -> None:
     history = two_writes()
-    history.call(Ask.SET, KEY, b"three")
+    history.call(OperationKind.SET, KEY, b"three")
     v2_checker.read_back(history, 7, {KEY: ONE})
     assert len(v2_checker.find_lost(history)) == 1
 
 
 def test_a_stale_quorum_read_is_found() -> None:
     history = two_writes()
-    add_operation(history, Ask.GET, Answer(0, 5, node=ONE))
+    add_operation(history, OperationKind.GET, Response(0, 5, node=ONE))
     assert faults(history)
 
 
 def test_a_write_applied_twice_is_found() -> None:
     history = two_writes()
-    add_operation(history, Ask.GET, Answer(0, 7, node=Seen(b"two", 7, 7)))
+    add_operation(history, OperationKind.GET, Response(0, 7, node=Seen(b"two", 7, 7)))
     assert faults(history)
 
 

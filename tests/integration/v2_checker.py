@@ -10,21 +10,21 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from tests.integration.sessions import QUEUE
 from tests.integration.v2_record import LocalRead
 from tests.integration.watchers import REMOVALS, Event, Watch
-from tests.simulation.history import Answer, Ask, History, Operation, Seen
+from tests.simulation.history import History, Operation, OperationKind, Response, Seen
 from tests.simulation.linearizability import Undecided, check_indexes, check_key
 from tests.simulation.violation import Violation
 
 EventsByIndex = dict[int, Event]  # events by index
-REMOVERS = (Ask.DELETE, Ask.COMPARE_DELETE, Ask.EXPIRE)
+REMOVERS = (OperationKind.DELETE, OperationKind.COMPARE_DELETE, OperationKind.EXPIRE)
 FAULTS_MAX = 20
 
 
 def read_back(history: History, index: int, found: Mapping[bytes, Seen]) -> None:
     """Append a final read of every key, with the results `found` at `index`."""
     for key in list(history.by_key):
-        operation = history.call(Ask.GET, key)
+        operation = history.call(OperationKind.GET, key)
         node = found.get(key)
-        history.answer(operation, Answer(0 if node else 100, index, node=node))
+        history.record_response(operation, Response(0 if node else 100, index, node=node))
 
 
 def find_faults(
@@ -45,29 +45,29 @@ def find_lost(history: History) -> list[str]:
     lost = []
     for key, operations in history.by_key.items():
         last = _last_write(operations)
-        if last is None or last.answer is None:
+        if last is None or last.response is None:
             continue
-        final = operations[-1].answer
+        final = operations[-1].response
         assert final is not None
-        expected = None if last.ask in REMOVERS else last.value
+        expected = None if last.kind in REMOVERS else last.value
         found = final.node
         if (found.value if found else None) == expected:
             continue
-        unknown = [one for one in operations if one.is_write and one.answer is None]
-        if not any(_explains(one, found, last.answer.index) for one in unknown):
+        unknown = [one for one in operations if one.is_write and one.response is None]
+        if not any(_explains(one, found, last.response.index) for one in unknown):
             lost.append(f"{key!r}: {last} was the last, {found} is there")
     return lost
 
 
 def _last_write(operations: Sequence[Operation]) -> Operation | None:
-    writes = [one for one in operations if one.is_write and one.answer and not one.answer.code]
-    return max(writes, key=lambda one: one.answer.index if one.answer else 0, default=None)
+    writes = [one for one in operations if one.is_write and one.response and not one.response.code]
+    return max(writes, key=lambda one: one.response.index if one.response else 0, default=None)
 
 
 def _explains(operation: Operation, found: Seen | None, since: int) -> bool:
     """Return whether a write of unknown outcome can have produced `found` after `since`."""
     if found is None:
-        return operation.ask in REMOVERS
+        return operation.kind in REMOVERS
     return found.value == operation.value and found.modified > since
 
 
@@ -98,9 +98,9 @@ def gather(watches: Iterable[Watch], history: History, faults: list[str]) -> Eve
             if events_by_index.setdefault(event.index, event) != event:
                 faults.append(f"{watch} was told {event}, another {events_by_index[event.index]}")
     for operation in history.operations():
-        if operation.answer is None or operation.answer.code or not operation.is_write:
+        if operation.response is None or operation.response.code or not operation.is_write:
             continue
-        made = _event_of(operation, operation.answer)
+        made = _event_of(operation, operation.response)
         if events_by_index.setdefault(made.index, made) != made:
             faults.append(
                 f"{operation} was acknowledged, watchers saw {events_by_index[made.index]}"
@@ -117,27 +117,27 @@ def _repeat_faults(events_by_index: EventsByIndex) -> Iterator[str]:
             yield f"{first[event.value]} was done again as {event}"
 
 
-ACTIONS: Mapping[Ask, str] = {
-    Ask.SET: "set",
-    Ask.CREATE: "create",
-    Ask.UPDATE: "update",
-    Ask.SWAP: "compareAndSwap",
-    Ask.DELETE: "delete",
-    Ask.COMPARE_DELETE: "compareAndDelete",
+ACTIONS: Mapping[OperationKind, str] = {
+    OperationKind.SET: "set",
+    OperationKind.CREATE: "create",
+    OperationKind.UPDATE: "update",
+    OperationKind.SWAP: "compareAndSwap",
+    OperationKind.DELETE: "delete",
+    OperationKind.COMPARE_DELETE: "compareAndDelete",
 }
 
 
-def _event_of(operation: Operation, answer: Answer) -> Event:
+def _event_of(operation: Operation, answer: Response) -> Event:
     """Return the event that an acknowledged write must have produced."""
     index, prev = answer.index, answer.prev
     key = f"{QUEUE.decode()}/{index:020}"
     if not operation.key.startswith(QUEUE):
         key = operation.key.decode()
     value = None if operation.value is None else operation.value.decode()
-    keeps_creation = operation.ask not in (Ask.SET, Ask.CREATE)
+    keeps_creation = operation.kind not in (OperationKind.SET, OperationKind.CREATE)
     created = prev.created if prev is not None and keeps_creation else index
     return Event(
-        index, created, ACTIONS[operation.ask], key, value, 0 if prev is None else prev.modified
+        index, created, ACTIONS[operation.kind], key, value, 0 if prev is None else prev.modified
     )
 
 
@@ -176,7 +176,7 @@ def local_faults(
         indexes = by_key.get(read.key.decode(), [])
         at = bisect_right(indexes, read.index)
         last = events_by_index[indexes[at - 1]] if at else None
-        unknown = [one for one in history.by_key.get(read.key, []) if one.answer is None]
+        unknown = [one for one in history.by_key.get(read.key, []) if one.response is None]
         if not _is_explained(read, last, unknown):
             yield f"{read} does not show {last}"
 

@@ -10,7 +10,7 @@ from collections import Counter
 from dataclasses import dataclass
 from random import Random
 
-from tests.simulation.history import Answer, Ask, History, Operation, Seen
+from tests.simulation.history import History, Operation, OperationKind, Response, Seen
 
 #: Few keys are in use at a time, so that clients collide. They change often, so that the
 #: linearizability search has short histories.
@@ -68,7 +68,7 @@ class Record:
 
     def call(
         self,
-        ask: Ask,
+        ask: OperationKind,
         key: bytes,
         value: bytes | None = None,
         prev_value: bytes | None = None,
@@ -84,10 +84,10 @@ class Record:
             self.outcomes["unsent"] += 1
             self.history.by_key[operation.key].remove(operation)
 
-    def answer(self, operation: Operation, answer: Answer) -> None:
+    def answer(self, operation: Operation, answer: Response) -> None:
         """Record a response."""
         with self._lock:
-            self.history.answer(operation, answer)
+            self.history.record_response(operation, answer)
             self.outcomes["refused" if answer.code else "acknowledged"] += 1
             if operation.value is not None and not answer.code:
                 created = answer.index if answer.node is None else answer.node.created

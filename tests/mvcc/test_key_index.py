@@ -44,20 +44,20 @@ def test_a_key_maps_to_its_latest_version() -> None:
 
 
 def test_thousands_of_keys_are_added_and_removed_in_random_order() -> None:
-    chance = Random(1)
+    random = Random(1)
     keys, model, serials = KeyIndex(), dict[bytes, int](), count(1)
     for _ in range(30):
-        some = {b"%04d" % chance.randrange(10_000) for _ in range(chance.choice([50, 900]))}
-        begin = chance.randrange(10_000)
-        if chance.random() < 0.5:
+        some = {b"%04d" % random.randrange(10_000) for _ in range(random.choice([50, 900]))}
+        begin = random.randrange(10_000)
+        if random.random() < 0.5:
             new = {key: next(serials) for key in sorted(some - model.keys())}
             keys.add_all(list(map(version, new)), min(new.values()))
             model |= new
         else:
-            for key in chance.sample(sorted(some), len(some)):
+            for key in random.sample(sorted(some), len(some)):
                 model[key] = next(serials)
                 keys.put(key, version(key), model[key])
-        if chance.random() < 0.5:
+        if random.random() < 0.5:
             for key in [key for key in model if begin <= int(key) < begin + 2_000]:
                 keys.remove(key)
                 del model[key]
@@ -67,8 +67,8 @@ def test_thousands_of_keys_are_added_and_removed_in_random_order() -> None:
             keys.remove_first(b"%04d" % begin, len(ordered[:1_500]))
             for key in ordered[:1_500]:
                 del model[key]
-        limit = next(serials) - chance.randrange(2_000)
-        if chance.random() < 0.2:
+        limit = next(serials) - random.randrange(2_000)
+        if random.random() < 0.2:
             position: bytes | None = b""
             while position is not None:
                 position = keys.remove_older(position, limit - 1_000)

@@ -56,7 +56,7 @@ def carry_out(world: World, actions: Sequence[Action]) -> None:
         member = world.member_at(action.a)
         if member is not None and action.act in V3_ACTS:
             with member.engine.serving():
-                world.keys_clients.act(member, action)
+                world.v3_clients.act(member, action)
         elif member is not None:
             world.clients.act(member, action)
             if action.act is Act.NOISE:

@@ -14,7 +14,7 @@ from etcdpy.tree.event import Event
 from tests.cluster.apply.ledger import Notes
 from tests.simulation.engine.inspection import inspected
 from tests.simulation.member import DIGEST_PERIOD, SimulatedMember
-from tests.simulation.v3.truth import KeysTruth
+from tests.simulation.v3.truth import V3Truth
 from tests.simulation.violation import Violation
 
 MACHINE_SAFETY = "state-machine safety"
@@ -57,7 +57,7 @@ class Agreement:
 
     def __init__(self) -> None:
         self.truth = Truth()
-        self.keys = KeysTruth()  # the expected state of the v3 store
+        self.keys = V3Truth()  # the expected state of the v3 store
 
     def applied(self, member: SimulatedMember, entries: Sequence[Entry]) -> None:
         """Check a slice of entries that has just been applied. It ends where trees are compared."""
@@ -118,7 +118,7 @@ class Agreement:
                 f"others at {tree_index}",
             )
         if truth.notes.setdefault(index, member.ledger.notes) != member.ledger.notes:
-            raise Violation(MACHINE_SAFETY, f"at {index} the ledger of {member.id} is another one")
+            raise Violation(MACHINE_SAFETY, f"the ledger of {member.id} differs at {index}")
         self.keys.compare(member.keys.store, index, member.seen_revision)
         member.seen_revision = member.keys.store.revision
         if index % DIGEST_PERIOD == 0:
@@ -128,7 +128,7 @@ class Agreement:
         """Compare the whole state with others at the same applied index."""
         digest = member.tree.digest()
         if self.truth.digests.setdefault(index, digest) != digest:
-            raise Violation(MACHINE_SAFETY, f"at {index} the tree of {member.id} is another one")
+            raise Violation(MACHINE_SAFETY, f"the tree of {member.id} differs at {index}")
         store = member.keys.store
         if store.next_revision == store.revision:  # otherwise it is in the middle of the next entry
             with inspected(store):

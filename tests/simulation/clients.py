@@ -9,7 +9,7 @@ from typing import Protocol
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event, NodeView
-from tests.simulation.history import Answer, Ask, History, Operation, Seen
+from tests.simulation.history import History, Operation, OperationKind, Response, Seen
 from tests.simulation.host import Outcome
 from tests.simulation.member import SimulatedMember
 from tests.simulation.plan import Act, Action
@@ -17,31 +17,33 @@ from tests.simulation.scheduler import MS, SECOND
 from tests.simulation.violation import Violation
 from tests.simulation.watching import Session
 
-ACKNOWLEDGED = "what is acknowledged is there"
+ACKNOWLEDGED = "acknowledged writes have been applied"
 FRESH_READ = "a quorum read sees what was acknowledged before it"
 
 KEYS = b"/1/k/"
 QUEUE = b"/1/q"
 SESSIONS_MAX = 24
 
-ASKS: dict[Act, Ask] = {
-    Act.SET: Ask.SET,
-    Act.CREATE: Ask.CREATE,
-    Act.UPDATE: Ask.UPDATE,
-    Act.SWAP: Ask.SWAP,
-    Act.DELETE: Ask.DELETE,
-    Act.COMPARE_DELETE: Ask.COMPARE_DELETE,
-    Act.READ: Ask.GET,
+OPERATION_KINDS: dict[Act, OperationKind] = {
+    Act.SET: OperationKind.SET,
+    Act.CREATE: OperationKind.CREATE,
+    Act.UPDATE: OperationKind.UPDATE,
+    Act.SWAP: OperationKind.SWAP,
+    Act.DELETE: OperationKind.DELETE,
+    Act.COMPARE_DELETE: OperationKind.COMPARE_DELETE,
+    Act.READ: OperationKind.GET,
 }
-KINDS: dict[Ask, CommandKind] = {
-    Ask.SET: CommandKind.SET,
-    Ask.CREATE: CommandKind.CREATE,
-    Ask.UPDATE: CommandKind.UPDATE,
-    Ask.SWAP: CommandKind.COMPARE_AND_SWAP,
-    Ask.DELETE: CommandKind.DELETE,
-    Ask.COMPARE_DELETE: CommandKind.COMPARE_AND_DELETE,
+KINDS: dict[OperationKind, CommandKind] = {
+    OperationKind.SET: CommandKind.SET,
+    OperationKind.CREATE: CommandKind.CREATE,
+    OperationKind.UPDATE: CommandKind.UPDATE,
+    OperationKind.SWAP: CommandKind.COMPARE_AND_SWAP,
+    OperationKind.DELETE: CommandKind.DELETE,
+    OperationKind.COMPARE_DELETE: CommandKind.COMPARE_AND_DELETE,
 }
-VALUE_WRITERS = frozenset({Ask.SET, Ask.CREATE, Ask.UPDATE, Ask.SWAP})
+VALUE_WRITERS = frozenset(
+    {OperationKind.SET, OperationKind.CREATE, OperationKind.UPDATE, OperationKind.SWAP}
+)
 
 
 class Traced(Protocol):
@@ -73,32 +75,32 @@ class Clients:
         elif action.act is Act.POST:
             self._post(member)
         else:
-            self.ask(member, ASKS[action.act], action.b, action.c)
+            self.send(member, OPERATION_KINDS[action.act], action.b, action.c)
 
     # ---- keys
 
-    def ask(self, member: SimulatedMember, ask: Ask, b: int, c: int) -> None:
+    def send(self, member: SimulatedMember, kind: OperationKind, b: int, c: int) -> None:
         """Send `member` a request for key `b`. `c` selects the variant."""
         key = KEYS + b"%d" % (b % self._key_count)
-        if ask is Ask.GET:
+        if kind is OperationKind.GET:
             self._read(member, key)
             return
         prev_value, prev_index = None, 0
-        if ask in (Ask.SWAP, Ask.COMPARE_DELETE):
+        if kind in (OperationKind.SWAP, OperationKind.COMPARE_DELETE):
             seen = self._seen.get(key)
             if seen is None:
                 self._read(member, key)
                 return
             prev_value = seen.value if c % 3 != 1 else None
             prev_index = seen.modified if c % 3 != 0 else 0
-        value = b"v%d" % self.history.count if ask in VALUE_WRITERS else None
-        operation = self.history.call(ask, key, value, prev_value, prev_index)
+        value = b"v%d" % self.history.count if kind in VALUE_WRITERS else None
+        operation = self.history.call(kind, key, value, prev_value, prev_index)
         expiration_ns = None
         if value is not None and c % 8 == 7:
             expiration_ns = member.now_ns + (c % 1_000 + 1) * MS
-            self.history.call(Ask.EXPIRE, key, None, value)
+            self.history.call(OperationKind.EXPIRE, key, None, value)
         command = Command(
-            KINDS[ask],
+            KINDS[kind],
             member.now_ns,
             key,
             value or b"",
@@ -109,29 +111,31 @@ class Clients:
         member.propose(command, lambda outcome: self._on_outcome(member, operation, outcome))
 
     def _read(self, member: SimulatedMember, key: bytes) -> None:
-        operation = self.history.call(Ask.GET, key)
+        operation = self.history.call(OperationKind.GET, key)
         floor = self.acknowledged
 
         def ready(_: int) -> None:
             if member.tree.index < floor:
                 raise Violation(
                     FRESH_READ,
-                    f"{member.id} serves a read at {member.tree.index}, {floor} was answered",
+                    f"{member.id} serves a read at {member.tree.index}, {floor} was acknowledged",
                 )
             try:
                 event = member.tree.get(
                     key, is_recursive=False, is_sorted=False, now_ns=member.now_ns
                 )
             except EtcdError as refusal:
-                self._response_of(operation, Answer(refusal.code, refusal.index))
+                self._record_response(operation, Response(refusal.code, refusal.index))
             else:
-                self._response_of(operation, Answer(0, event.index, node=_seen_of(event.node)))
+                self._record_response(
+                    operation, Response(0, event.index, node=_seen_of(event.node))
+                )
 
         member.read(ready)
 
     def _post(self, member: SimulatedMember) -> None:
         value = b"v%d" % self.history.count
-        operation = self.history.call(Ask.CREATE, QUEUE + value, value)
+        operation = self.history.call(OperationKind.CREATE, QUEUE + value, value)
         command = Command(CommandKind.CREATE, member.now_ns, QUEUE, value, is_unique=True)
 
         def on_outcome(outcome: Outcome) -> None:
@@ -145,10 +149,10 @@ class Clients:
         if outcome is None:
             return  # the outcome is unknown, which is the history's default
         if isinstance(outcome, EtcdError):
-            self._response_of(operation, Answer(outcome.code, outcome.index))
+            self._record_response(operation, Response(outcome.code, outcome.index))
             return
         if member.tree.index < outcome.index:
-            raise Violation(ACKNOWLEDGED, f"{member.id} answered {outcome} before it was applied")
+            raise Violation(ACKNOWLEDGED, f"{member.id} returned {outcome} before it was applied")
         key = outcome.node.key
         self.writes[outcome.index] = (key, outcome.node.value)
         if operation.value is not None and operation.key == key:
@@ -156,14 +160,14 @@ class Clients:
                 operation.value, outcome.node.modified_index, outcome.node.created_index
             )
         prev = None if outcome.prev_node is None else _seen_of(outcome.prev_node)
-        self._response_of(operation, Answer(0, outcome.index, prev=prev))
+        self._record_response(operation, Response(0, outcome.index, prev=prev))
 
-    def _response_of(self, operation: Operation, answer: Answer) -> None:
-        self._traced.note(f"answer {operation.number} {answer.code} {answer.index}")
-        self.history.answer(operation, answer)
-        self.acknowledged = max(self.acknowledged, answer.index)
-        if answer.node is not None:
-            self._seen[operation.key] = answer.node
+    def _record_response(self, operation: Operation, response: Response) -> None:
+        self._traced.note(f"answer {operation.number} {response.code} {response.index}")
+        self.history.record_response(operation, response)
+        self.acknowledged = max(self.acknowledged, response.index)
+        if response.node is not None:
+            self._seen[operation.key] = response.node
 
     # ---- watches
 

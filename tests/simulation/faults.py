@@ -4,7 +4,7 @@ import errno
 from contextlib import suppress
 
 from etcdpy.base.errors import FatalError
-from tests.simulation.machine import Doom
+from tests.simulation.machine import PendingCrash
 from tests.simulation.member import SimulatedMember
 from tests.simulation.network import Link
 from tests.simulation.plan import Act, Action
@@ -21,17 +21,17 @@ def crash(world: World, action: Action) -> None:
     """Handle CRASH and STOP: end a member now, or during its next write."""
     machine = world.machine_at(action.a)
     is_crash = action.act is Act.CRASH
-    doom = Doom(is_crash and action.c % 8 > 1, action.b * MS)
+    pending_crash = PendingCrash(is_crash and action.c % 8 > 1, action.b * MS)
     member = machine.member
     if is_crash and action.c % 2 and member is not None and not member.is_busy:
-        machine.doom = doom
+        machine.pending_crash = pending_crash
         return
-    machine.doom = None
+    machine.pending_crash = None
     if member is not None and not is_crash:
         with suppress(FatalError):
             member.storage.record_end()
-    world.end(machine, is_power_lost=doom.is_power_lost, is_in_write=is_crash)
-    world.boot_later(machine, doom.duration)
+    world.end(machine, is_power_lost=pending_crash.is_power_lost, is_in_write=is_crash)
+    world.boot_later(machine, pending_crash.duration)
 
 
 def partition(world: World, action: Action) -> None:
@@ -161,7 +161,7 @@ def fail_sync(world: World, action: Action) -> None:
     def fail(operation: str, path: str) -> None:
         if operation in ("fdatasync", "fsync_dir"):
             machine.files.on_operation = None
-            machine.has_refused = True
+            machine.has_sync_failed = True
             raise OSError(errno.EIO, "Input/output error", path)
 
     machine.files.on_operation = fail

@@ -1,7 +1,8 @@
 """The invariants of a run in which disks are rolled back, so that the log can fork.
 
-`Watch` and `Agreement` assume one history. Here every log is a path in a tree of entries. The path
-is computed from the entries' whole content, independently of the terms and values under test.
+`InvariantChecker` and `Agreement` assume one history. Here every log is a path in a tree of
+entries. The path is computed from the entries' whole content, independently of the terms and values
+under test.
 """
 
 from collections.abc import Sequence
@@ -29,8 +30,8 @@ class _Withdrawn(NamedTuple):
     member: SimulatedMember  # the boot that withdrew, which may still finish its batch
 
 
-class ForkWatch:
-    """Takes the place of `Watch`."""
+class ForkChecker:
+    """Replaces `InvariantChecker`."""
 
     def __init__(self) -> None:
         self.paths: dict[int, Path] = {}  # by member: what is on its disk

@@ -11,7 +11,7 @@ from enum import IntEnum
 NEVER = 1 << 62
 
 
-class Ask(IntEnum):
+class OperationKind(IntEnum):
     """The kind of an operation on one key. EXPIRE stands for a TTL that may have run out."""
 
     GET = 0
@@ -34,7 +34,7 @@ class Seen:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Response:
     """A response.
 
     `code` is 0 for success, and otherwise the API's error code. `index` is the index of a write, or
@@ -53,19 +53,19 @@ class Operation:
     """One operation on one key. `value` is None if it writes no value."""
 
     number: int
-    ask: Ask
+    kind: OperationKind
     key: bytes
     called: int
     value: bytes | None = None
     prev_value: bytes | None = None
     prev_index: int = 0
     returned: int = NEVER
-    answer: Answer | None = None  # None while unknown
+    response: Response | None = None  # None while unknown
 
     @property
     def is_write(self) -> bool:
         """Whether the operation can change the key."""
-        return self.ask is not Ask.GET
+        return self.kind is not OperationKind.GET
 
 
 class History:
@@ -83,7 +83,7 @@ class History:
 
     def call(
         self,
-        ask: Ask,
+        kind: OperationKind,
         key: bytes,
         value: bytes | None = None,
         prev_value: bytes | None = None,
@@ -91,15 +91,15 @@ class History:
     ) -> Operation:
         """Record the start of an operation."""
         self.count += 1
-        operation = Operation(self.count, ask, key, self.stamp(), value, prev_value, prev_index)
+        operation = Operation(self.count, kind, key, self.stamp(), value, prev_value, prev_index)
         self.by_key.setdefault(key, []).append(operation)
         return operation
 
-    def answer(self, operation: Operation, answer: Answer) -> None:
+    def record_response(self, operation: Operation, response: Response) -> None:
         """Record the response to `operation`."""
-        assert operation.answer is None
+        assert operation.response is None
         operation.returned = self.stamp()
-        operation.answer = answer
+        operation.response = response
 
     def operations(self) -> list[Operation]:
         """Return all operations in order of their calls."""

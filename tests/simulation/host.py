@@ -76,13 +76,13 @@ class Host(Protocol):
     def installed(self, member: "SimulatedMember") -> None:
         """Record that a snapshot has replaced the log and the tree."""
 
-    def levels_said(self, member: "SimulatedMember") -> list[int]:
+    def reported_levels(self, member: "SimulatedMember") -> list[int]:
         """Return the feature level that each member supports, for `cluster.apply.level_upgrade`."""
 
     def count(self, what: str) -> None:
         """Count an event for the report."""
 
-    def snapshot_given_up(self) -> None:
+    def snapshot_invalidated(self) -> None:
         """Record that a received snapshot invalidated one that the member was taking."""
 
     def failed(self, member: "SimulatedMember", error: FatalError) -> None:

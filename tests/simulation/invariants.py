@@ -1,7 +1,8 @@
 """The Raft invariants that must hold after every step, under any fault.
 
-`Watch` inspects each member's core and disk from outside, and `agreement` checks what is applied.
-Each check is cheap because it covers only what has just changed, which is enough by induction.
+`InvariantChecker` inspects each member's core and disk from outside, and `agreement` checks what is
+applied. Each check is cheap because it covers only what has just changed, which is enough by
+induction.
 
 Source: Raft (extended), Figure 3, and DESIGN sections 2 to 4.
 """
@@ -25,24 +26,24 @@ from tests.simulation.violation import Violation
 ELECTION_SAFETY = "election safety"
 VOTES = "a leader has the votes of a quorum"
 OWN_TERM = "only an entry of its own term is committed by counting"
-MATCH = "what a leader counts is on the member's disk, and never less"
+MATCH = "a match index is on the member's disk, and never decreases"
 APPEND_ONLY = "leader append-only"
 LOG_MATCHING = "log matching"
 COMPLETENESS = "leader completeness"
 DURABLE_QUORUM = "a commit is on the disks of a quorum"
 PERSIST_FIRST = "nothing is promised before it is on disk"
 ONE_VOTE = "one vote per term"
-MONOTONIC = "nothing that is durable goes back"
-CONF_DURABLE = "a change in effect is in effect after a restart"
+MONOTONIC = "durable state never goes back"
+CONF_DURABLE = "an effective configuration change survives a restart"
 NO_WITHDRAWAL = "no member withdraws unless a disk was rolled back"
-CATCHING_UP = "the log goes on after a snapshot"
+CATCHING_UP = "replication continues after a snapshot"
 
 #: How many snapshots a member may receive with no entry in between. If it is isolated for long
 #: enough after each one, the leader stops retaining the entries that follow.
 SNAPSHOTS_IN_A_ROW_MAX = 8
 
 
-class Watch:
+class InvariantChecker:
     """Checks the members against the invariants. `members` returns those that are running."""
 
     def __init__(
@@ -217,7 +218,9 @@ class Watch:
         """
         hard_state, meta = member.storage.initial_state()
         if max(hard_state.commit, meta.index) < index:
-            raise Violation(CONF_DURABLE, f"{member.id} goes by {index} with {hard_state} on disk")
+            raise Violation(
+                CONF_DURABLE, f"{member.id} uses the change at {index} with {hard_state} on disk"
+            )
 
     def withdrawn(self, member: SimulatedMember, withdrawal: Withdrawal | None) -> None:
         """Check the withdrawal in a member's new soft state, if there is one."""
@@ -321,7 +324,7 @@ class Watch:
                     )
                 continue
             if index != len(terms):
-                raise Violation(MACHINE_SAFETY, f"{member.id} committed {index}, nobody before")
+                raise Violation(MACHINE_SAFETY, f"{member.id} committed {index} before any leader")
             entry = log.entries(index, index + 1, 1)[0]
             terms.append(term)
             self.truth.datas.append(entry.data)

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from etcdpy.base.error_texts import COMPARE_FAILED, KEY_EXISTS, KEY_NOT_FOUND
-from tests.simulation.history import Answer, Ask, Operation, Seen
+from tests.simulation.history import Operation, OperationKind, Response, Seen
 from tests.simulation.violation import Violation
 
 LINEARIZABILITY = "linearizability"
@@ -57,10 +57,10 @@ def learn(operations: Sequence[Operation]) -> Known:
     """
     known: Known = {}
     for operation in operations:
-        answer = operation.answer
-        if answer is None:
+        response = operation.response
+        if response is None:
             continue
-        for seen in (answer.node, answer.prev):
+        for seen in (response.node, response.prev):
             if seen is None:
                 continue
             indexes = (seen.modified, seen.created)
@@ -74,20 +74,20 @@ def learn(operations: Sequence[Operation]) -> Known:
 
 def step(state: State, operation: Operation, known: Known) -> State | None:
     """Return the state after `operation`, or None if its response contradicts the model."""
-    answer = operation.answer
-    if answer is None:
+    response = operation.response
+    if response is None:
         return _step_unknown(state, operation, known)
     node = state.node
-    if answer.index < state.floor or answer.code != _error_code(node, operation):
+    if response.index < state.floor or response.code != _error_code(node, operation):
         return None
-    if answer.code:
-        return State(node, answer.index)
-    if operation.ask is Ask.GET:
-        return State(node, answer.index) if _is_same(answer.node, node) else None
-    replaced = None if operation.ask is Ask.CREATE else node
-    if answer.index == state.floor or not _is_same(answer.prev, replaced):
+    if response.code:
+        return State(node, response.index)
+    if operation.kind is OperationKind.GET:
+        return State(node, response.index) if _is_same(response.node, node) else None
+    replaced = None if operation.kind is OperationKind.CREATE else node
+    if response.index == state.floor or not _is_same(response.prev, replaced):
         return None
-    return _checked(State(_written(node, operation, answer.index), answer.index), known)
+    return _checked(State(_written(node, operation, response.index), response.index), known)
 
 
 def _step_unknown(state: State, operation: Operation, known: Known) -> State | None:
@@ -95,7 +95,7 @@ def _step_unknown(state: State, operation: Operation, known: Known) -> State | N
 
     Its index is checked only if another operation observed it.
     """
-    if operation.ask is Ask.GET or _error_code(state.node, operation):
+    if operation.kind is OperationKind.GET or _error_code(state.node, operation):
         return None
     index = 0
     if operation.value is not None and operation.value in known:
@@ -117,14 +117,14 @@ def _checked(state: State, known: Known) -> State | None:
 
 def _error_code(node: Seen | None, operation: Operation) -> int:
     """Return the model's error code for an operation, or 0 if it succeeds."""
-    ask = operation.ask
-    if ask is Ask.SET:
+    kind = operation.kind
+    if kind is OperationKind.SET:
         return 0
-    if ask is Ask.CREATE:
+    if kind is OperationKind.CREATE:
         return 0 if node is None else KEY_EXISTS
     if node is None:
         return KEY_NOT_FOUND
-    if ask in (Ask.SWAP, Ask.COMPARE_DELETE, Ask.EXPIRE):
+    if kind in (OperationKind.SWAP, OperationKind.COMPARE_DELETE, OperationKind.EXPIRE):
         if operation.prev_value is not None and operation.prev_value != node.value:
             return COMPARE_FAILED
         if operation.prev_index and operation.prev_index != node.modified:
@@ -133,10 +133,10 @@ def _error_code(node: Seen | None, operation: Operation) -> int:
 
 
 def _written(node: Seen | None, operation: Operation, index: int) -> Seen | None:
-    if operation.ask in (Ask.DELETE, Ask.COMPARE_DELETE, Ask.EXPIRE):
+    if operation.kind in (OperationKind.DELETE, OperationKind.COMPARE_DELETE, OperationKind.EXPIRE):
         return None
     assert operation.value is not None
-    if operation.ask in (Ask.UPDATE, Ask.SWAP):
+    if operation.kind in (OperationKind.UPDATE, OperationKind.SWAP):
         assert node is not None
         return Seen(operation.value, index, node.created)
     return Seen(operation.value, index, index)
@@ -155,8 +155,8 @@ def _is_same(seen: Seen | None, node: Seen | None) -> bool:
 
 def index_of(operation: Operation, known: Known) -> int | None:
     """Return the index at which `operation` took effect, or None if it is unknown."""
-    if operation.answer is not None:
-        return operation.answer.index
+    if operation.response is not None:
+        return operation.response.index
     if operation.value is not None and operation.value in known:
         return known[operation.value][0]
     return None
@@ -177,8 +177,10 @@ def _split(
         if index is None:
             others.append(operation)
             continue
-        answer = operation.answer
-        is_reader = answer is not None and (operation.ask is Ask.GET or answer.code != 0)
+        response = operation.response
+        is_reader = response is not None and (
+            operation.kind is OperationKind.GET or response.code != 0
+        )
         placed.append((index, is_reader, operation.called, operation))
     placed.sort(key=lambda place: place[:3])
     return [place[3] for place in placed], [one for one in others if one.is_write]
@@ -292,29 +294,29 @@ def check_indexes(operations: Sequence[Operation]) -> None:
 
     Raises: Violation.
     """
-    moments: list[tuple[int, bool, Operation, Answer]] = []
+    moments: list[tuple[int, bool, Operation, Response]] = []
     writers: dict[int, Operation] = {}
     for operation in operations:
-        answer = operation.answer
-        if answer is None:
+        response = operation.response
+        if response is None:
             continue
-        if operation.is_write and not answer.code:
-            other = writers.setdefault(answer.index, operation)
+        if operation.is_write and not response.code:
+            other = writers.setdefault(response.index, operation)
             if other is not operation:
                 raise Violation(INDEXES, f"writes {other} and {operation} share an index")
-        moments.append((operation.called, True, operation, answer))
-        moments.append((operation.returned, False, operation, answer))
+        moments.append((operation.called, True, operation, response))
+        moments.append((operation.returned, False, operation, response))
     moments.sort(key=lambda moment: moment[0])
     highest = 0
     floors: dict[int, int] = {}
-    for _, is_call, operation, answer in moments:
+    for _, is_call, operation, response in moments:
         if is_call:
             floors[operation.number] = highest
             continue
         floor = floors.pop(operation.number)
-        is_new = operation.is_write and not answer.code
-        if answer.index < floor + int(is_new):
+        is_new = operation.is_write and not response.code
+        if response.index < floor + int(is_new):
             raise Violation(
                 INDEXES, f"index {floor} had been answered before the call of {operation}"
             )
-        highest = max(highest, answer.index)
+        highest = max(highest, response.index)

@@ -10,7 +10,7 @@ from tests.simulation.member import SimulatedMember
 from tests.store.simulated_files import SimulatedFiles
 
 
-class Doom(NamedTuple):
+class PendingCrash(NamedTuple):
     """A crash that will happen during the next write, and the downtime that follows."""
 
     is_power_lost: bool
@@ -31,13 +31,13 @@ class Machine:
         self.boot = 0
         self.knows = LATEST  # the feature level of the release that is started here
         self.down_until = 0
-        self.doom: Doom | None = None  # the crash that interrupts its next write
+        self.pending_crash: PendingCrash | None = None  # the crash that interrupts its next write
         self.tick = 0  # virtual nanoseconds
         self.ticks = 0
         self.clock_skew = 0
         self.damaged_snapshot = ""  # the name of the one that a restart may skip
         self.is_damaged = False  # any of its files may be corrupt or missing
-        self.has_refused = False  # an fsync has failed, so the member has to stop
+        self.has_sync_failed = False  # an fsync has failed, so the member has to stop
 
     @property
     def is_down(self) -> bool:
@@ -47,4 +47,4 @@ class Machine:
     @property
     def is_disk_faulty(self) -> bool:
         """Whether a disk fault would explain that the member stops."""
-        return self.has_refused or self.files.free_bytes is not None
+        return self.has_sync_failed or self.files.free_bytes is not None

@@ -71,9 +71,9 @@ from tests.simulation.violation import Violation
 from tests.simulation.watching import Session
 from tests.store.simulated_files import SimulatedCrash
 
-LEFT_BEHIND = "the level is raised only when every member can go by it"
+LEFT_BEHIND = "the feature level is raised only when every member supports it"
 
-CLIENT_PATIENCE = 2 * SECOND  # virtual time; several election timeouts
+CLIENT_TIMEOUT = 2 * SECOND  # virtual time; several election timeouts
 EPOCH_NS = 1_700_000_000 * SECOND  # the simulated wall clock at the start
 PENDING_MAX = 1 << 16  # more proposals than any run has
 SYNC_TICKS = 25  # half a second of the profile's ticks
@@ -202,7 +202,9 @@ class SimulatedMember:
     def _prepare(self, level: int) -> bool:
         """Finish after one or more loop iterations, as a thread would."""
         if level > self.knows:
-            raise Violation(LEFT_BEHIND, f"{self.id} knows {self.knows} and is to go by {level}")
+            raise Violation(
+                LEFT_BEHIND, f"{self.id} supports level {self.knows}, but must use {level}"
+            )
         if self._random.random() < 0.5:
             return False
         self.data_dir.upgrade_format(level)
@@ -260,12 +262,12 @@ class SimulatedMember:
         """Send a message to another member's services, and return whether it was sent."""
         return self._host.send_service_message(self, to, note)
 
-    def propose_for_keys(self, command: KeysCommand, waiter: Waiter) -> None:
+    def propose_v3(self, command: KeysCommand, waiter: Waiter) -> None:
         """Replicate a command for the v3 store."""
         self._propose(KEYS, command, command.encode(), waiter)
 
     def _propose(self, machine: int, command: Any, data: bytes, promise: Waiter) -> None:
-        deadline_s = (self._host.scheduler.now + CLIENT_PATIENCE) / SECOND
+        deadline_s = (self._host.scheduler.now + CLIENT_TIMEOUT) / SECOND
         entry = self.applier.register(machine, command, data, promise, deadline_s)
         self._proposals.append(entry)
         self._wake()
@@ -316,7 +318,7 @@ class SimulatedMember:
             self.engine.tick()
         profile = self._host.profile
         if self._ticks % RAISE_TICKS == 0 and (profile.turns_max or profile.slice_keys):
-            said = self._host.levels_said(self)
+            said = self._host.reported_levels(self)
             command = find_upgrade(self.level, Status(self.core), said)
             if command is not None:
                 self._proposals.append(self.applier.wrap(levels.NUMBER, levels.encode(command)))
@@ -520,7 +522,7 @@ class SimulatedMember:
 
     def _apply(self, entries: Sequence[Entry]) -> None:
         """Apply in slices that end where members compare their states."""
-        refused: list[int] = []
+        rejected: list[int] = []
         first, position = entries[0].index, 0
         if not self.engine.runner.has_room():
             self._host.count("engine: pauses of apply for the write queue")
@@ -530,7 +532,7 @@ class SimulatedMember:
             stop = position + DIGEST_PERIOD - (first + position) % DIGEST_PERIOD
             part = entries[position:stop]
             applied = self.applier.apply(part)
-            refused += applied.rejected
+            rejected += applied.rejected
             position = applied.index + 1 - first
             if applied.index >= part[0].index:
                 self._host.applied(self, part[: applied.index + 1 - part[0].index])
@@ -541,7 +543,7 @@ class SimulatedMember:
             self._host.count("engine: reads delayed during apply")
         self.received.note_applied(self.applied)
         self.engine.on_applied()
-        following = self.pump.applied(self.applied, refused)
+        following = self.pump.applied(self.applied, rejected)
         changes = [entry.index for entry in entries[:position] if entry.kind]
         if changes:
             self._host.conf_applied(self, changes[-1])
@@ -614,4 +616,4 @@ class SimulatedMember:
 
 def _time_settings(profile: Profile) -> TimeSettings:
     election_s = profile.election_ticks * profile.tick / SECOND
-    return TimeSettings(election_s, CLIENT_PATIENCE / SECOND, checkpoint_s=profile.checkpoint_s)
+    return TimeSettings(election_s, CLIENT_TIMEOUT / SECOND, checkpoint_s=profile.checkpoint_s)

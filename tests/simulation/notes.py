@@ -10,7 +10,7 @@ from tests.cluster.apply.ledger import Note, Written
 from tests.simulation.member import SimulatedMember
 from tests.simulation.violation import Violation
 
-ACKNOWLEDGED = "a note that is acknowledged is there"
+ACKNOWLEDGED = "no acknowledged note is lost"
 
 
 class Notes:

@@ -218,7 +218,7 @@ class Profile:
     turn: int  # how long a member collects input before it runs a batch; may be 0
     is_wired: bool  # whether messages are encoded and decoded on the way
     turns_max: int = 0  # iterations for which a note may occupy the ledger; 0: no ledger
-    founders_know: int = LATEST  # the feature level of the release that founds the cluster
+    founding_level: int = LATEST  # the feature level of the release that founds the cluster
     slice_keys: int = 0  # v3 keys handled in one slice; 0: no v3 clients
     memory_bytes: int = 1 << 26  # for the log's entries; the rest are only on disk
     checkpoint_s: float = 0.0  # between two checkpoints of the leases' remaining TTLs; 0: never
@@ -248,7 +248,7 @@ def draw_plan(seed: int, action_count: int = ACTIONS_MIN, voter_count: int = 0) 
     # A separate random source, so that these draws do not change the seed's other actions.
     apart = Random(f"{seed}/levels")
     turns_max = apart.choice((0, 0, 1, 4, 40))
-    profile = replace(profile, turns_max=turns_max, founders_know=apart.choice((V2, LATEST)))
+    profile = replace(profile, turns_max=turns_max, founding_level=apart.choice((V2, LATEST)))
     profile = replace(profile, memory_bytes=apart.choice((0, 1_000, 10_000, 1 << 26)))
     gap = random.choice((1, 2, 4, 8)) * MS
     now = 0
@@ -289,12 +289,12 @@ def _with_engine(plan: Plan, action_count: int, end: int) -> Plan:
     added = _draw_v3_actions(random, ENGINE_WEIGHTS, action_count // ENGINE_SHARE, end, profile)
     kind = random.random()
     if kind < 0.15:
-        profile = replace(profile, founders_know=V3_ENGINE - 1, level_max=V3_ENGINE - 1)
+        profile = replace(profile, founding_level=V3_ENGINE - 1, level_max=V3_ENGINE - 1)
     elif kind < 0.45:
-        profile = replace(profile, founders_know=V3_ENGINE - 1)
+        profile = replace(profile, founding_level=V3_ENGINE - 1)
         added.append(Action(random.randint(end // 4, end // 2), Act.UPGRADE, 0, 0, 0))
     elif kind < 0.75:
-        profile = replace(profile, founders_know=LATEST)
+        profile = replace(profile, founding_level=LATEST)
     return Plan(seed, profile, tuple(merge(actions, sorted(added), key=lambda action: action.at)))
 
 

@@ -1,4 +1,4 @@
-"""Runs in which disks are copied and rolled back at any moment, under `forks.ForkWatch`.
+"""Runs in which disks are copied and rolled back at any moment, under `forks.ForkChecker`.
 
 A rollback that no running leader observes can lose acknowledged writes, so these runs check no
 client history. They keep their members, and have only v2 writes.
@@ -15,7 +15,7 @@ from etcdpy.consensus.quorum import majority
 from etcdpy.store.withdrawal_file import write_withdrawal
 from etcdpy.tree.command import Command, CommandKind
 from tests.simulation.disk import Sent
-from tests.simulation.forks import ForkWatch, Path
+from tests.simulation.forks import ForkChecker, Path
 from tests.simulation.machine import Machine
 from tests.simulation.member import SimulatedMember
 from tests.simulation.network import LinkFaults
@@ -25,8 +25,8 @@ from tests.simulation.violation import Violation
 from tests.simulation.world import World
 from tests.store.simulated_files import SimulatedFiles
 
-RECOVERS = "healed, every member catches up or withdraws, if a quorum agrees"
-PATIENCE_ELECTIONS = 100
+RECOVERS = "after healing, every member catches up or withdraws, if a quorum agrees"
+TIMEOUT_ELECTIONS = 100
 ACTION_COUNT = 240
 ELECTION_MS = 80
 
@@ -61,7 +61,7 @@ def rolled_back_disks(seed: int) -> Plan:
         transfer_delays=4,
         turns_max=1,  # the level is raised only in runs with a ledger or with v3
         slice_keys=0,
-        founders_know=LATEST,
+        founding_level=LATEST,
         level_max=LATEST,
     )
     # A quiet start, in which all members reach level 6 and store it in a snapshot.
@@ -91,8 +91,8 @@ class RollbackWorld(World):
     """A world whose log may fork."""
 
     def _found(self) -> None:
-        self.forks = ForkWatch()
-        self.watch = self.forks  # type: ignore[assignment]
+        self.forks = ForkChecker()
+        self.checker = self.forks  # type: ignore[assignment]
         self.copies: dict[int, list[_Copy]] = {}  # by member, oldest first
         self._is_protected = False
         super()._found()
@@ -127,7 +127,7 @@ class RollbackWorld(World):
     def finish(self) -> None:
         """Heal, and wait until each member has either withdrawn or caught up."""
         self.heal()
-        for _ in range(PATIENCE_ELECTIONS):
+        for _ in range(TIMEOUT_ELECTIONS):
             self.scheduler.run_until(self.scheduler.now + ELECTION_MS * MS)
             left = [one for one in self.alive() if one.id not in self.forks.withdrawn_ids]
             votes = [sum(self.forks.would_elect(voter, one) for voter in left) for one in left]

@@ -31,15 +31,15 @@ from tests.simulation.violation import Violation
 from tests.simulation.world import World
 from tests.sizes.round_trips import finished
 
-LIVENESS = "healed, a write commits and all members catch up"
+LIVENESS = "after healing, a write commits and all members catch up"
 NO_LOST_WRITE = "no acknowledged write is lost"
 NO_EXCEPTION = "no assertion or exception"
-STABILITY = "healed, nobody deposes the leader"
+STABILITY = "after healing, no member deposes the leader"
 UNDECIDED = "linearizability is decided"
 
 #: The election timeouts that a healed cluster may take to elect, commit and catch up. Fewer than
 #: ten are typical, so exceeding this limit means that the cluster is stuck.
-PATIENCE_ELECTIONS = 150
+TIMEOUT_ELECTIONS = 150
 #: The election timeouts for which the leader must then stay in office.
 STABLE_ELECTIONS = 4
 PROBE = b"/1/probe"
@@ -138,14 +138,14 @@ def _finish(world: World) -> None:
     _converge(world, acknowledged)
     while not _is_leader_kept(world):
         _converge(world, acknowledged)
-    world.keys_clients.tenants.wait()
+    world.v3_clients.lease_clients.wait()
     # The leader keeps proposing internal commands, so stop between two.
     _converge(world, acknowledged)
 
 
 def _converge(world: World, acknowledged: set[int]) -> None:
     period = world.profile.election_ticks * world.profile.tick
-    for _ in range(PATIENCE_ELECTIONS):
+    for _ in range(TIMEOUT_ELECTIONS):
         for member in world.alive():
             if member.id not in acknowledged and _is_member(world, member):
                 _probe(world, member, acknowledged)
@@ -155,7 +155,7 @@ def _converge(world: World, acknowledged: set[int]) -> None:
     state = [(m.id, m.applied, m.core.state.role.name) for m in world.alive()]
     raise Violation(
         LIVENESS,
-        f"after {PATIENCE_ELECTIONS} election timeouts: {state}, {world.agreement.truth.conf}, "
+        f"after {TIMEOUT_ELECTIONS} election timeouts: {state}, {world.agreement.truth.conf}, "
         f"probes answered by {sorted(acknowledged)}",
     )
 
@@ -244,7 +244,7 @@ def _check_v3(world: World) -> None:
     """Check the v3 clients' responses and the final v3 state."""
     members = [member for member in world.alive() if _is_member(world, member)]
     keys = world.agreement.keys
-    for error_kind in world.keys_clients.check():
+    for error_kind in world.v3_clients.check():
         world.count(f"refused: {error_kind.text}")
     world.watching.check(members, world.scheduler, keys.model)
     for member in members:
@@ -277,7 +277,7 @@ def _check_watchers(world: World) -> None:
             before = session.expected
             session.connect(members[session.number % len(members)].tree)
             if session.watcher is None and session.expected == before:
-                raise Violation(LIVENESS, f"{session} ends and ends again")
+                raise Violation(LIVENESS, f"{session} is disconnected again and again")
         session.check(truth.events, len(truth.events))
 
 

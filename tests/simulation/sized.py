@@ -28,7 +28,7 @@ def write(world: World, action: Action) -> None:
         reach = REACH if slice_keys >= KEYS_PER_SLICE else SLOW_REACH
         for each in random.choice(KEY_SHAPES)(random, reach):
             if not member.is_dead:
-                world.keys_clients.write_as_root(member, each)
+                world.v3_clients.write_as_root(member, each)
     else:
         _write_to_tree(member, random)
 

@@ -116,7 +116,7 @@ class SimulatedSnapshotter:
         self._captures = {}
         if meta is None:
             member.engine.runner.end_snapshot(is_saved=False)
-            self._host.snapshot_given_up()
+            self._host.snapshot_invalidated()
         else:
             self._begin_saving(meta)
 

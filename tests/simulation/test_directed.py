@@ -31,17 +31,17 @@ def test_no_invariant_is_violated(plan: Callable[[int], Plan], seeds: range) -> 
     [
         pytest.param(
             deposed_leader_with_learners,
-            "quorum of the read round counts whoever answers",
+            "quorum of a read round counts learners",
             marks=pytest.mark.soak,
         ),
         pytest.param(
             leases_of_a_stuck_leader,
-            "leader tells of leases without making sure that it leads",
+            "leader responds to lease requests without confirming its leadership",
             marks=pytest.mark.soak,
         ),
         pytest.param(
             snapshot_under_load,
-            "log compacted behind a snapshot on its way",
+            "log compacted past a snapshot in transit",
             marks=pytest.mark.soak,
         ),
         (rolled_back_disks, "old index acknowledged with the commit index, without comparing"),

@@ -63,7 +63,7 @@ def test_drawn_plans_stay_below_start_at_and_rise_to_the_level_of_the_engine() -
     plans = [draw_plan(seed, 10) for seed in range(40)]
     kinds = {
         (
-            plan.profile.founders_know,
+            plan.profile.founding_level,
             plan.profile.level_max,
             any(action.act is Act.UPGRADE for action in plan.actions),
         )

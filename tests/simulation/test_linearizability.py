@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from etcdpy.base.error_texts import COMPARE_FAILED, KEY_EXISTS, KEY_NOT_FOUND
-from tests.simulation.history import NEVER, Answer, Ask, History, Operation, Seen
+from tests.simulation.history import NEVER, History, Operation, OperationKind, Response, Seen
 from tests.simulation.linearizability import (
     ABSENT,
     check_indexes,
@@ -24,31 +24,31 @@ KEY = b"/1/k"
 
 def test_a_read_that_follows_a_write_sees_it() -> None:
     history = History()
-    write = history.call(Ask.SET, KEY, b"a")
-    history.answer(write, Answer(0, 4))
-    read = history.call(Ask.GET, KEY)
-    history.answer(read, Answer(0, 4, node=Seen(b"a", 4, 4)))
+    write = history.call(OperationKind.SET, KEY, b"a")
+    history.record_response(write, Response(0, 4))
+    read = history.call(OperationKind.GET, KEY)
+    history.record_response(read, Response(0, 4, node=Seen(b"a", 4, 4)))
     check_key(KEY, history.by_key[KEY])
 
 
 def test_a_stale_read_is_caught() -> None:
     history = History()
     for index, value in ((4, b"a"), (5, b"b")):
-        write = history.call(Ask.SET, KEY, value)
+        write = history.call(OperationKind.SET, KEY, value)
         previous = Seen(b"a", 4, 4) if index == 5 else None
-        history.answer(write, Answer(0, index, prev=previous))
-    read = history.call(Ask.GET, KEY)
-    history.answer(read, Answer(0, 4, node=Seen(b"a", 4, 4)))
+        history.record_response(write, Response(0, index, prev=previous))
+    read = history.call(OperationKind.GET, KEY)
+    history.record_response(read, Response(0, 4, node=Seen(b"a", 4, 4)))
     with pytest.raises(Violation, match="not linearizable"):
         check_key(KEY, history.by_key[KEY])
 
 
 def test_a_lost_write_is_caught() -> None:
     history = History()
-    write = history.call(Ask.SET, KEY, b"a")
-    history.answer(write, Answer(0, 4))
-    read = history.call(Ask.GET, KEY)
-    history.answer(read, Answer(KEY_NOT_FOUND, 5))
+    write = history.call(OperationKind.SET, KEY, b"a")
+    history.record_response(write, Response(0, 4))
+    read = history.call(OperationKind.GET, KEY)
+    history.record_response(read, Response(KEY_NOT_FOUND, 5))
     with pytest.raises(Violation):
         check_key(KEY, history.by_key[KEY])
 
@@ -56,32 +56,32 @@ def test_a_lost_write_is_caught() -> None:
 def test_a_write_without_a_response_may_take_effect_late_or_never() -> None:
     for is_seen in (False, True):
         history = History()
-        history.call(Ask.SET, KEY, b"late")
-        write = history.call(Ask.SET, KEY, b"a")
-        history.answer(write, Answer(0, 4))
-        read = history.call(Ask.GET, KEY)
+        history.call(OperationKind.SET, KEY, b"late")
+        write = history.call(OperationKind.SET, KEY, b"a")
+        history.record_response(write, Response(0, 4))
+        read = history.call(OperationKind.GET, KEY)
         seen = Seen(b"late", 5, 5) if is_seen else Seen(b"a", 4, 4)
-        history.answer(read, Answer(0, 6, node=seen))
+        history.record_response(read, Response(0, 6, node=seen))
         check_key(KEY, history.by_key[KEY])
 
 
 def test_a_write_without_a_response_takes_effect_at_most_once() -> None:
     history = History()
-    history.call(Ask.SET, KEY, b"late")
+    history.call(OperationKind.SET, KEY, b"late")
     for index, value in ((5, b"a"), (7, b"b")):
-        write = history.call(Ask.SET, KEY, value)
-        history.answer(write, Answer(0, index, prev=Seen(b"late", index - 1, index - 1)))
+        write = history.call(OperationKind.SET, KEY, value)
+        history.record_response(write, Response(0, index, prev=Seen(b"late", index - 1, index - 1)))
     with pytest.raises(Violation, match="was seen with indexes"):
         check_key(KEY, history.by_key[KEY])
 
 
 def test_a_deletion_without_a_response_explains_a_missing_key() -> None:
     history = History()
-    write = history.call(Ask.SET, KEY, b"a")
-    history.answer(write, Answer(0, 4))
-    history.call(Ask.DELETE, KEY)
-    create = history.call(Ask.CREATE, KEY, b"b")
-    history.answer(create, Answer(0, 6))
+    write = history.call(OperationKind.SET, KEY, b"a")
+    history.record_response(write, Response(0, 4))
+    history.call(OperationKind.DELETE, KEY)
+    create = history.call(OperationKind.CREATE, KEY, b"b")
+    history.record_response(create, Response(0, 6))
     operations = history.by_key[KEY]
     assert find_witness(operations, learn(operations)) is None  # needs the search
     check_key(KEY, operations)
@@ -90,11 +90,11 @@ def test_a_deletion_without_a_response_explains_a_missing_key() -> None:
 def test_only_a_node_with_a_ttl_may_expire() -> None:
     for expires, is_right in ((4, True), (3, False)):
         history = History()
-        write = history.call(Ask.SET, KEY, b"a")
-        history.answer(write, Answer(0, 4))
-        history.call(Ask.EXPIRE, KEY, prev_index=expires)
-        read = history.call(Ask.GET, KEY)
-        history.answer(read, Answer(KEY_NOT_FOUND, 5))
+        write = history.call(OperationKind.SET, KEY, b"a")
+        history.record_response(write, Response(0, 4))
+        history.call(OperationKind.EXPIRE, KEY, prev_index=expires)
+        read = history.call(OperationKind.GET, KEY)
+        history.record_response(read, Response(KEY_NOT_FOUND, 5))
         if is_right:
             check_key(KEY, history.by_key[KEY])
         else:
@@ -105,18 +105,18 @@ def test_only_a_node_with_a_ttl_may_expire() -> None:
 def test_writes_do_not_share_an_index() -> None:
     history = History()
     for key in (b"/1/a", b"/1/b"):
-        write = history.call(Ask.SET, key, key)
-        history.answer(write, Answer(0, 4))
+        write = history.call(OperationKind.SET, key, key)
+        history.record_response(write, Response(0, 4))
     with pytest.raises(Violation, match="share"):
         check_indexes(history.operations())
 
 
 def test_an_index_does_not_go_back_in_real_time() -> None:
     history = History()
-    write = history.call(Ask.SET, b"/1/a", b"a")
-    history.answer(write, Answer(0, 9))
-    read = history.call(Ask.GET, b"/1/b")
-    history.answer(read, Answer(KEY_NOT_FOUND, 8))
+    write = history.call(OperationKind.SET, b"/1/a", b"a")
+    history.record_response(write, Response(0, 9))
+    read = history.call(OperationKind.GET, b"/1/b")
+    history.record_response(read, Response(KEY_NOT_FOUND, 8))
     with pytest.raises(Violation, match="had been answered"):
         check_indexes(history.operations())
 
@@ -155,26 +155,40 @@ def _random_history(random: Random, count: int, *, is_corrupted: bool) -> list[O
     state: Seen | None = None
     index = 3
     running: list[Operation] = []  # called, without effect yet
-    done: list[tuple[Operation, Answer]] = []  # in effect, without a response yet
+    done: list[tuple[Operation, Response]] = []  # in effect, without a response yet
     called = 0
     while called < count or running or done:
         choice = random.random()
         if choice < 0.4 and called < count and len(running) < 3:
             called += 1
-            ask = random.choice(list(Ask)[:7])
-            value = b"%d" % called if ask in (Ask.SET, Ask.CREATE, Ask.UPDATE, Ask.SWAP) else None
-            prev_index = _seen_index(history) if ask in (Ask.SWAP, Ask.COMPARE_DELETE) else 0
-            running.append(history.call(ask, KEY, value, prev_index=prev_index))
+            kind = random.choice(list(OperationKind)[:7])
+            value = (
+                b"%d" % called
+                if kind
+                in (
+                    OperationKind.SET,
+                    OperationKind.CREATE,
+                    OperationKind.UPDATE,
+                    OperationKind.SWAP,
+                )
+                else None
+            )
+            prev_index = (
+                _seen_index(history)
+                if kind in (OperationKind.SWAP, OperationKind.COMPARE_DELETE)
+                else 0
+            )
+            running.append(history.call(kind, KEY, value, prev_index=prev_index))
         elif choice < 0.7 and running:
             operation = running.pop(random.randrange(len(running)))
             if random.random() < 0.1:
                 continue  # never takes effect and gets no response
-            answer, state, index = _serve(state, operation, index)
-            done.append((operation, answer))
+            response, state, index = _serve(state, operation, index)
+            done.append((operation, response))
         elif done:
-            operation, answer = done.pop(random.randrange(len(done)))
+            operation, response = done.pop(random.randrange(len(done)))
             if random.random() < 0.9:
-                history.answer(operation, answer)
+                history.record_response(operation, response)
     operations = history.by_key.get(KEY, [])
     if is_corrupted:
         _corrupt(random, operations)
@@ -186,45 +200,49 @@ def _seen_index(history: History) -> int:
     indexes = [
         seen.modified
         for operation in history.by_key.get(KEY, [])
-        if operation.answer is not None
-        for seen in (operation.answer.node, operation.answer.prev)
+        if operation.response is not None
+        for seen in (operation.response.node, operation.response.prev)
         if seen is not None
     ]
     return max(indexes, default=0)
 
 
-def _serve(state: Seen | None, operation: Operation, index: int) -> tuple[Answer, Seen | None, int]:
+def _serve(
+    state: Seen | None, operation: Operation, index: int
+) -> tuple[Response, Seen | None, int]:
     """Execute `operation` as etcd does, independently of the checker's model."""
-    ask = operation.ask
-    if ask is Ask.GET:
-        return Answer(0 if state else KEY_NOT_FOUND, index, node=state), state, index
-    if ask is Ask.CREATE and state:
-        return Answer(KEY_EXISTS, index), state, index
-    if ask not in (Ask.SET, Ask.CREATE) and not state:
-        return Answer(KEY_NOT_FOUND, index), state, index
+    kind = operation.kind
+    if kind is OperationKind.GET:
+        return Response(0 if state else KEY_NOT_FOUND, index, node=state), state, index
+    if kind is OperationKind.CREATE and state:
+        return Response(KEY_EXISTS, index), state, index
+    if kind not in (OperationKind.SET, OperationKind.CREATE) and not state:
+        return Response(KEY_NOT_FOUND, index), state, index
     if operation.prev_index and state and operation.prev_index != state.modified:
-        return Answer(COMPARE_FAILED, index), state, index
+        return Response(COMPARE_FAILED, index), state, index
     index += 1
-    answer = Answer(0, index, prev=None if ask is Ask.CREATE else state)
+    response = Response(0, index, prev=None if kind is OperationKind.CREATE else state)
     if operation.value is None:
-        return answer, None, index
-    created = state.created if state and ask in (Ask.UPDATE, Ask.SWAP) else index
-    return answer, Seen(operation.value, index, created), index
+        return response, None, index
+    created = (
+        state.created if state and kind in (OperationKind.UPDATE, OperationKind.SWAP) else index
+    )
+    return response, Seen(operation.value, index, created), index
 
 
 def _corrupt(random: Random, operations: list[Operation]) -> None:
     """Give one operation the response of another of its kind, or move it in real time."""
-    answered = [operation for operation in operations if operation.answer is not None]
-    if len(answered) < 2:
+    completed = [operation for operation in operations if operation.response is not None]
+    if len(completed) < 2:
         return
-    one, other = random.sample(answered, 2)
-    if one.ask is other.ask:
-        one.answer, other.answer = other.answer, one.answer
+    one, other = random.sample(completed, 2)
+    if one.kind is other.kind:
+        one.response, other.response = other.response, one.response
     elif random.random() < 0.5:
-        one.answer = Answer(KEY_NOT_FOUND, one.answer.index if one.answer else 0)
+        one.response = Response(KEY_NOT_FOUND, one.response.index if one.response else 0)
     else:
-        assert one.answer is not None
-        one.answer = Answer(one.answer.code, 3, one.answer.node, one.answer.prev)
+        assert one.response is not None
+        one.response = Response(one.response.code, 3, one.response.node, one.response.prev)
 
 
 def _is_linearizable_by_trial(operations: list[Operation], *, is_strict: bool) -> bool:
@@ -233,8 +251,8 @@ def _is_linearizable_by_trial(operations: list[Operation], *, is_strict: bool) -
     With `is_strict`, unobserved writes must advance the index too.
     """
     known = learn(operations)
-    certain = [operation for operation in operations if operation.answer is not None]
-    unknown = [operation for operation in operations if operation.answer is None]
+    certain = [operation for operation in operations if operation.response is not None]
+    unknown = [operation for operation in operations if operation.response is None]
     for choice in range(1 << len(unknown)):
         chosen = [unknown[bit] for bit in range(len(unknown)) if choice >> bit & 1]
         if any(_is_legal(order, known, is_strict) for order in permutations([*certain, *chosen])):

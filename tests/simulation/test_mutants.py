@@ -36,11 +36,11 @@ QUICK = (
     "entry applied twice",
     "entry of an old term committed by counting",
     "learner counted for the commit",
-    "level raised before every member can go by it",
+    "feature level raised before every member supports it",
     "lost append is never sent again",
     "own match counted before the fsync",
     "proposal sent twice: a forward is kept and sent again",
-    "proposal taken twice: a second delivery is not recognised",
+    "proposal appended twice: a second delivery is not recognised",
     "snapshot keeps what was removed while its rows were taken",
     "snapshot lacks what changed while its rows were taken",
     "stale append response moves match back",
@@ -59,7 +59,7 @@ BY_TRANSCRIPT = (
     "leader begins its term without an entry",
     "log check skipped in a vote",
     "read index given out before an own-term commit",
-    "read round ended by answers to an earlier one",
+    "read round ended by responses to an earlier one",
     "read without a quorum",
     "second change proposed before the first is applied",
     "snapshot installed over newer entries",
@@ -71,34 +71,34 @@ BY_TRANSCRIPT = (
 BY_HISTORY = (
     "changes at the compacted revision are dropped, deletions too",
     "compacted revision left out of the snapshot",
-    "compacted revisions are read as if they were whole",
+    "compacted revisions can be read",
     "compaction drops what a read at its revision needs",
     "compaction may go back",
-    "conditions of a transaction are not looked at",
+    "conditions of a transaction are ignored",
     "deletion of a range ends with its first slice",
-    "deletions go to those who wish none",
-    "half a transaction stays when the rest is refused",
+    "deletions are sent despite the NODELETE filter",
+    "half a transaction stays when the rest is rejected",
     "last operation of a transaction forgotten",
     "ranges of one transaction see several revisions",
-    "read sees a revision that is being made",
+    "read sees an unfinished revision",
     "revision goes back to that of the newest key left",
     "rule against duplicate keys in a transaction is off",
-    "snapshot of the keys lacks what was done since it began",
-    "version before a change is that after it",
-    "watch for a later revision hears of earlier ones",
-    "watch from the past hears only the present",
-    "watch goes on behind what is compacted, and says nothing",
-    "watches go on from the present of a received snapshot",
-    "watches hear old events again after a received snapshot",
-    "what a long read needs is not kept for it",
-    "word that history is compacted gets lost",
+    "v3 snapshot lacks the changes made since it began",
+    "prev_kv is the new version",
+    "watch from a later revision receives earlier events",
+    "watch from a past revision receives only new events",
+    "watch silently skips compacted revisions",
+    "watches skip to the revision of a received snapshot",
+    "watches receive old events again after a received snapshot",
+    "long read does not pin its revision",
+    "compaction notice for a watcher is lost",
 )
 HISTORIES = 50
 
 
 def test_there_are_enough_mutants() -> None:
-    assert sum(not mutant.is_of_keys for mutant in all_mutants()) >= 20
-    assert sum(mutant.is_of_keys for mutant in all_mutants()) >= 20
+    assert sum(not mutant.is_v3 for mutant in all_mutants()) >= 20
+    assert sum(mutant.is_v3 for mutant in all_mutants()) >= 20
 
 
 def test_each_edit_of_a_function_still_applies() -> None:

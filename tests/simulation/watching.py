@@ -67,11 +67,11 @@ class Session:
                     since=self.expected,
                 )
                 break
-            except EtcdError as refusal:
-                if refusal.code != EVENT_INDEX_CLEARED:
+            except EtcdError as error:
+                if error.code != EVENT_INDEX_CLEARED:
                     raise
-                self.gaps.append((self.expected, refusal.index + 1))
-                self.expected = refusal.index + 1
+                self.gaps.append((self.expected, error.index + 1))
+                self.expected = error.index + 1
         self.watcher.owner = self
         self._tree = tree
         if not self.began:
@@ -106,13 +106,13 @@ class Session:
     def _see(self, event: Event) -> None:
         index = event.index
         if not matches(self.path, self.is_recursive, event):
-            raise Violation(WATCHERS, f"{self} was told of {event}, which is not its matter")
+            raise Violation(WATCHERS, f"{self} received {event}, which does not match it")
         is_repeat = bool(self.seen) and self.seen[-1] == (index, event.node.key)
         if is_repeat and self.is_stream and event.action in REMOVALS:
             return  # as in etcd, a stream on the removed key itself receives the removal twice
         if index < self.expected:
             raise Violation(
-                WATCHERS, f"{self} was told of {event} after it had seen {self.expected - 1}"
+                WATCHERS, f"{self} received {event} after it had seen {self.expected - 1}"
             )
         self.seen.append((index, event.node.key))
         self.expected = index + 1

@@ -29,7 +29,7 @@ from tests.simulation.admissions import Admissions
 from tests.simulation.agreement import Agreement
 from tests.simulation.clients import Clients
 from tests.simulation.disk import Sent, open_store, read_snapshot, receive_snapshot
-from tests.simulation.invariants import Watch
+from tests.simulation.invariants import InvariantChecker
 from tests.simulation.machine import Machine
 from tests.simulation.member import SimulatedMember
 from tests.simulation.network import LinkFaults, Network
@@ -38,12 +38,12 @@ from tests.simulation.plan import SLOT_COUNT, Plan
 from tests.simulation.scheduler import MS, SECOND, US, Scheduler
 from tests.simulation.snapshots import format_name
 from tests.simulation.trace import Trace
-from tests.simulation.v3.clients import KeysClients
+from tests.simulation.v3.clients import V3Clients
 from tests.simulation.v3.watching import WatchingClients
 from tests.simulation.violation import Violation
 from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
 
-NO_FATAL = "no member stops but for its disk"
+NO_FATAL = "a member stops only because of a disk fault"
 INTACT = "the log and the saved snapshots are intact, and so are their files"
 UNCHANGED = "a member that refuses to start changes no file"
 SECTOR_BYTES = 512  # the unit of atomic disk writes; smaller than most frames, so they can tear
@@ -66,11 +66,11 @@ class World:
         self.notes = Notes(plan.profile.turns_max)
         self.agreement = Agreement()
         self.watching = WatchingClients(plan.seed, plan.profile.key_count)
-        self.keys_clients = KeysClients(
+        self.v3_clients = V3Clients(
             self.scheduler, self.agreement.keys, self.watching, plan.profile
         )
-        self.watch = Watch(self.alive, self.agreement)
-        self.lost_ids = self.watch.lost_ids  # members that have had no usable store since a wipe
+        self.checker = InvariantChecker(self.alive, self.agreement)
+        self.lost_ids = self.checker.lost_ids  # members that have had no usable store since a wipe
         self.wiped_ids: set[int] = set()  # members that have ever lost a store
         self.may_be_stuck = False  # so many disks are lost that there may be no quorum
         self.admissions = Admissions(self)
@@ -106,7 +106,7 @@ class World:
             self.settle(machine)
         for machine in machines:
             machine.initial_members = tuple(member_row(one.member_id) for one in machines)
-            machine.knows = self.profile.founders_know
+            machine.knows = self.profile.founding_level
             self.boot(machine)
 
     def settle(self, machine: Machine) -> None:
@@ -115,7 +115,7 @@ class World:
         machine.member_id = self._last_id
         machine.files = self._new_files(machine.random)
         machine.initial_members = ()
-        machine.has_refused = machine.is_damaged = False
+        machine.has_sync_failed = machine.is_damaged = False
         self.by_id[machine.member_id] = machine
 
     # ---- finding members
@@ -149,12 +149,12 @@ class World:
         """Add a line to the trace."""
         self.trace.add(f"{self.scheduler.now} {line}")
 
-    def levels_said(self, member: SimulatedMember) -> list[int]:
+    def reported_levels(self, member: SimulatedMember) -> list[int]:
         """Return the members' feature levels. One that is down or unreachable has reported none."""
         rows = list_members(member.tree)
-        return [self._level_said(member.id, row.id) for row in rows]
+        return [self._reported_level(member.id, row.id) for row in rows]
 
-    def _level_said(self, to: int, by: int) -> int:
+    def _reported_level(self, to: int, by: int) -> int:
         machine = self.by_id.get(by)
         blocked = self.network.is_blocked
         if machine is None or machine.member is None or blocked(to, by) or blocked(by, to):
@@ -212,7 +212,7 @@ class World:
         self.note(f"boot {member.id} at {member.applied}")
         machine.member = member
         self.lost_ids.discard(member.id)
-        self.watch.began(member)
+        self.checker.began(member)
         try:
             self._check_loaded(machine, member)
         except FatalError as error:  # it has read every value, as a client might
@@ -246,7 +246,7 @@ class World:
         member, machine.applicant = machine.member, None
         if member is not None:
             self.note(f"end {member.id} {is_power_lost}")
-            self.watch.ended(member)
+            self.checker.ended(member)
             machine.member = None
             if is_in_write:
                 self._crash_in_write(machine, member)
@@ -275,7 +275,7 @@ class World:
         machine = self.by_id[member.id]
         if member.engine.is_explained(error):
             self.count("engine: members stopped by a read")
-            machine.has_refused = True
+            machine.has_sync_failed = True
         self.stopped(machine, error)
 
     def stopped(self, machine: Machine, error: Exception) -> None:
@@ -289,7 +289,7 @@ class World:
         self.count("members stopped by their disk")
         is_power_lost = machine.random.random() < 0.5
         self.end(machine, is_power_lost=is_power_lost, is_in_write=False)
-        machine.has_refused = False
+        machine.has_sync_failed = False
         self.boot_later(machine, self.profile.election_ticks * self.profile.tick)
 
     def wipe(self, machine: Machine, downtime: int = 0) -> None:
@@ -305,8 +305,8 @@ class World:
         self.lost_ids.add(member_id)
         self.wiped_ids.add(member_id)
         machine.files = self._new_files(machine.random)
-        machine.doom, machine.damaged_snapshot = None, ""
-        machine.has_refused = machine.is_damaged = False
+        machine.pending_crash, machine.damaged_snapshot = None, ""
+        machine.has_sync_failed = machine.is_damaged = False
         for other in self.by_id:
             self.network.cut(other, member_id)
         self.boot_later(machine, downtime)
@@ -368,7 +368,7 @@ class World:
     # ---- the `Host` interface
 
     def send(self, member: SimulatedMember, messages: Sequence[Message]) -> None:
-        self.watch.sending(member, messages)
+        self.checker.sending(member, messages)
         if self.profile.is_wired:
             messages = decode_messages(encode_messages(messages))
         for message in messages:
@@ -407,7 +407,7 @@ class World:
         if self.random.random() >= NOTE_LOSS:
             delay = self.network.draw_delay(member.id, to)
             loop = receiver.services.loop
-            take = receiver.services.backend.take_note
+            take = receiver.services.backend.on_service_message
             loop.call_later(delay / SECOND, lambda: take(member.id, note))
         return True
 
@@ -438,7 +438,7 @@ class World:
         is_cut = self.network.is_blocked(sender.id, to) or self.random.random() < 0.1
         is_ok = not is_cut and self.admissions.connect(sender, to)
         if is_ok and receiver is not None and request.message.snapshot is not None:
-            if machine is not None and machine.doom is not None:
+            if machine is not None and machine.pending_crash is not None:
                 self._arm(machine)
             try:
                 is_ok = receive_snapshot(receiver.received, request.message.snapshot, sent)
@@ -459,19 +459,19 @@ class World:
 
     def _crash_receiving(self, member: SimulatedMember) -> None:
         machine = self.by_id[member.id]
-        doom = machine.doom
-        assert doom is not None
+        pending_crash = machine.pending_crash
+        assert pending_crash is not None
         self.count("crashes in a write")
-        machine.doom = None
-        self.end(machine, is_power_lost=doom.is_power_lost, is_in_write=False)
-        self.boot_later(machine, doom.duration)
+        machine.pending_crash = None
+        self.end(machine, is_power_lost=pending_crash.is_power_lost, is_in_write=False)
+        self.boot_later(machine, pending_crash.duration)
 
     def stepped(self, member: SimulatedMember) -> None:
-        self.watch.stepped(member)
+        self.checker.stepped(member)
 
     def soft_state_changed(self, member: SimulatedMember, soft_state: SoftState) -> None:
         self.note(f"soft {member.id} {soft_state.role} {soft_state.leader_id}")
-        self.watch.withdrawn(member, soft_state.withdrawal)
+        self.checker.withdrawn(member, soft_state.withdrawal)
         if member.is_leader:
             self.count("elections won")
         if soft_state.is_removed:
@@ -480,27 +480,27 @@ class World:
 
     def writing(self, member: SimulatedMember, delay: int) -> None:
         machine = self.by_id[member.id]
-        if machine.doom is not None:
+        if machine.pending_crash is not None:
             delay = int(delay * machine.random.random())
             self.scheduler.after(delay, self._crash_if_pending, (machine, member))
 
     def _crash_if_pending(self, what: tuple[Machine, SimulatedMember]) -> None:
         machine, member = what
-        doom = machine.doom
-        if doom is not None and machine.member is member and member.is_busy:
-            machine.doom = None
-            self.end(machine, is_power_lost=doom.is_power_lost, is_in_write=True)
-            self.boot_later(machine, doom.duration)
+        pending_crash = machine.pending_crash
+        if pending_crash is not None and machine.member is member and member.is_busy:
+            machine.pending_crash = None
+            self.end(machine, is_power_lost=pending_crash.is_power_lost, is_in_write=True)
+            self.boot_later(machine, pending_crash.duration)
 
     def persisted(self, member: SimulatedMember, entries: Sequence[Entry]) -> None:
-        self.watch.persisted(member, entries)
+        self.checker.persisted(member, entries)
 
     def applied(self, member: SimulatedMember, entries: Sequence[Entry]) -> None:
         self.agreement.applied(member, entries)
 
     def conf_applied(self, member: SimulatedMember, index: int) -> None:
         self.note(f"conf {member.id} {index} {member.core.state.voters}")
-        self.watch.conf_applied(member, index)
+        self.checker.conf_applied(member, index)
         self.agreement.conf_applied(member, index)
         conf = self.agreement.truth.conf
         known = (*conf.voters, *conf.learners)
@@ -513,9 +513,9 @@ class World:
     def installed(self, member: SimulatedMember) -> None:
         self.note(f"installed {member.id} {member.applied}")
         self.count("snapshots installed")
-        self.watch.installed(member)
+        self.checker.installed(member)
 
-    def snapshot_given_up(self) -> None:
+    def snapshot_invalidated(self) -> None:
         self.count("snapshots given up")
 
     # ---- members that were removed
@@ -551,7 +551,7 @@ class World:
 
     def vacate(self, machine: Machine) -> None:
         """Free a machine for another member."""
-        self.watch.dead_logs.pop(machine.member_id, None)
+        self.checker.dead_logs.pop(machine.member_id, None)
         self.by_id.pop(machine.member_id, None)
         machine.member_id = 0
 
@@ -568,7 +568,7 @@ class World:
         self.is_healed = True
         self.network.heal(NO_FAULTS)
         for machine in self.machines:
-            machine.doom = None
+            machine.pending_crash = None
             machine.files.free_bytes = None
             machine.files.on_operation = None
             if machine.member_id and machine.is_down:

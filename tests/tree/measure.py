@@ -75,7 +75,7 @@ def watchers() -> None:
     tree = Tree()
     for _ in range(10_000):
         tree.watch(b"/1/a", is_recursive=False, is_stream=False, since=0)
-    seconds("set that tells 10,000 watchers", lambda: writes.set_(tree, b"/1/a", now_ns=NOW_NS))
+    seconds("set that notifies 10,000 watchers", lambda: writes.set_(tree, b"/1/a", now_ns=NOW_NS))
 
 
 def expiries() -> None:

@@ -156,9 +156,9 @@ class Model:
         }[CommandKind(command.kind)]
         try:
             event = operation(command, parts(command.path))
-        except EtcdError as refusal:
-            self.count(name + ("Success" if refusal.code in odd_successes else "Fail"))
-            if command.kind == CommandKind.CREATE and refusal.code == 104:
+        except EtcdError as error:
+            self.count(name + ("Success" if error.code in odd_successes else "Fail"))
+            if command.kind == CommandKind.CREATE and error.code == 104:
                 self.count("setsFail")
             raise
         self.count(name + "Success")

@@ -260,11 +260,11 @@ def live_counts(
     """Return how often a stream would have received each event if it had been applied live."""
     tree = tree_after(before)
     start = tree.index
-    twin = tree.watch(watched.path, is_recursive=watched.is_recursive, is_stream=True, since=0)
+    reference = tree.watch(watched.path, is_recursive=watched.is_recursive, is_stream=True, since=0)
     counts: Counter[int] = Counter()
     for command in after:
         run(tree, [command])
-        counts.update(received(twin))
+        counts.update(received(reference))
     assert all(index > start for index in counts)
     return counts
 

@@ -32,7 +32,7 @@ from tests.tree.rows import restore, rows
 
 SOAK_FACTOR = int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "1"))
 START_NS = 1_790_000_000 * 10**9
-#: The largest thresholds that are drawn.  The model is slow with many nodes.
+#: The largest thresholds that are drawn. The model is slow with many nodes.
 VALUE_BYTES_MAX = 1 << 20
 NAME_BYTES_MAX = 1 << 18
 NODES_MAX = 256 if SOAK_FACTOR == 1 else 1_024
@@ -66,7 +66,7 @@ class TreeMachine(RuleBasedStateMachine):
     def path(self, where: Where) -> bytes:
         number, names = where
         known = [text(path) for path in self.model.records]
-        known += [watcher.path for watcher, twin in self.pairs if twin.is_live]
+        known += [watcher.path for watcher, model_watcher in self.pairs if model_watcher.is_live]
         base = known[number % len(known)]
         return b"/".join([base if base != b"/" else b"", *names]) or b"/"
 
@@ -336,8 +336,8 @@ class TreeMachine(RuleBasedStateMachine):
         self.tree.usage.sweep(1_000)
         used = self.tree.usage
         assert (used.keys, used.size_bytes) == self.model.usage()
-        for watcher, twin in self.pairs:
-            assert watcher.is_registered == twin.is_live
+        for watcher, model_watcher in self.pairs:
+            assert watcher.is_registered == model_watcher.is_live
         assert self.tree.has_expiring == any(
             record.expiration_ns is not None for record in self.model.records.values()
         )

@@ -84,7 +84,7 @@ def _roll_back(world: HealingWorld, machine: HealingMachine, action: Action) -> 
     world.wipe(machine, action.b * MS)
     world.identify(machine, copy.member_id)
     world.wiped_ids.add(copy.member_id)
-    world.watch.rolled_back(copy.member_id, observer)
+    world.checker.rolled_back(copy.member_id, observer)
     machine.files = copy.files.crash(1.0)
     world.boot_later(machine, action.b * MS)
     return True
@@ -109,15 +109,15 @@ def move(world: HealingWorld, action: Action) -> None:
 
 def operate(world: HealingWorld, action: Action) -> None:
     """Handle OPERATE: change the members or the size by hand, whatever the cluster is doing."""
-    asked, roster, kind = world.member_at(action.a), world.checks.roster, action.c % 5
-    if asked is None or not roster:
+    contacted, roster, kind = world.member_at(action.a), world.checks.roster, action.c % 5
+    if contacted is None or not roster:
         return
     world.may_be_stuck = True
     member_id = list(roster)[action.b % len(roster)]
     taken = {url for _, urls in roster.values() for url in urls}
     free = [one for one in world.machines if one.url not in taken and one.member_id not in roster]
     if kind == 0 and world.healing.join:
-        asked.propose_without_result(set_cluster_size(2 + action.b % 4, asked.now_ns))
+        contacted.propose_without_result(set_cluster_size(2 + action.b % 4, contacted.now_ns))
         return
     if kind == 1 and roster[member_id][0]:
         change = change_to_add(Member(member_id, roster[member_id][1]))
@@ -131,9 +131,9 @@ def operate(world: HealingWorld, action: Action) -> None:
     else:
         world.removal_count += 1
         change = change_to_remove(member_id)
-    if not admission.find_unbound(change, list_members(asked.tree), asked.bindings):
+    if not admission.find_unbound(change, list_members(contacted.tree), contacted.bindings):
         world.note(f"operator {change.kind} {change.member_id}")
-        asked.propose_change(change)
+        contacted.propose_change(change)
 
 
 def replay(world: HealingWorld, action: Action) -> None:

@@ -10,10 +10,10 @@ from tests.simulation.healing.world import HealingWorld
 from tests.simulation.member import SimulatedMember
 from tests.simulation.violation import Violation
 
-REGAINS_SIZE = "healed, the cluster regains its size"
+REGAINS_SIZE = "after healing, the cluster regains its size"
 STAYS = "a cluster that has its size makes no further change"
 
-PATIENCE_ELECTIONS = 150
+TIMEOUT_ELECTIONS = 150
 #: The time for which a cluster that seems to have lost its quorum may still recover.
 STUCK_ELECTIONS = 15
 #: Longer than any of the timers that could still cause a change.
@@ -28,7 +28,7 @@ def finish(world: HealingWorld) -> None:
     scheduler = world.scheduler
     scheduler.run_until(scheduler.now + 3 * ELECTION)  # for the requests in flight
     stuck_count = 0
-    for _ in range(PATIENCE_ELECTIONS):
+    for _ in range(TIMEOUT_ELECTIONS):
         scheduler.run_until(scheduler.now + ELECTION)
         problem = _find_problem(world)
         if not problem:

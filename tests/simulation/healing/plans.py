@@ -95,7 +95,7 @@ def _draw_profile(seed: int, random: Random) -> Profile:
         tail_count=random.choice((0, 5)),
         turns_max=1,  # the level is raised only in runs with a ledger or with v3
         slice_keys=0,
-        founders_know=LATEST,
+        founding_level=LATEST,
         level_max=LATEST,
         healing=healing,
     )

@@ -57,7 +57,7 @@ class Process:
         self._loading: Coroutine[Joiner, JoinResponse | None, InitialState] | None = None
         self._listened_at = 0
         self._delay = RETRY_MIN
-        self._has_news = False
+        self._was_dialled = False
 
     def load(self, need: repair.Need | None) -> None:
         """Open the store, or ask for a new one."""
@@ -89,7 +89,7 @@ class Process:
         """Note that the member at `url` expects a peer here."""
         if self.joiner is not None:
             is_sole = not self.config.join and len(self.config.initial_cluster_urls()) == 1
-            self._has_news |= self.joiner.on_dial((url,), is_sole=is_sole)
+            self._was_dialled |= self.joiner.on_dial((url,), is_sole=is_sole)
 
     def _resume(self, decision: JoinResponse | None) -> None:
         world, machine = self.world, self.machine
@@ -132,7 +132,7 @@ class Process:
         world, request = self.world, joiner.request
         urls = list(dict.fromkeys((*world.resolve(request.seeds), *joiner.urls)))
         responses: dict[str, JoinResponse | str] = {}
-        self.round_at, self._has_news = world.scheduler.now, False
+        self.round_at, self._was_dialled = world.scheduler.now, False
 
         def take(url: str, response: JoinResponse | str) -> None:
             responses[url] = response
@@ -155,7 +155,7 @@ class Process:
             isinstance(one, JoinResponse) and one.cluster_id for one in responses.values()
         )
         if decision is None or decision.verdict is Verdict.FOUND:
-            is_due = self.round_at >= self._listened_at and not self._has_news
+            is_due = self.round_at >= self._listened_at and not self._was_dialled
             is_decided = is_due and world.checks.may_found(self, decision)
         else:
             is_decided = decision.verdict is not Verdict.WAIT

@@ -23,7 +23,7 @@ from tests.simulation.healing.healer import SimulatedHealer
 from tests.simulation.healing.machine import HealingMachine, MachineNetwork
 from tests.simulation.healing.process import ChangedFlagsError, Process
 from tests.simulation.healing.timers import ELECTION, HEALER_TICKS, REQUEST_TIMEOUT, TICK
-from tests.simulation.invariants import Watch
+from tests.simulation.invariants import InvariantChecker
 from tests.simulation.member import SimulatedMember
 from tests.simulation.plan import Act
 from tests.simulation.scheduler import MS, SECOND
@@ -75,9 +75,9 @@ class HealingWorld(World):
             self.scheduler, str(seed), self.profile.faults, self._deliver, self._lost
         )
         self.network.slots = {}
-        self.watch = _HealingWatch(self.alive, self.agreement)
-        self.observers = self.watch.observers = {}
-        self.lost_ids = self.watch.lost_ids
+        self.checker = _HealingChecker(self.alive, self.agreement)
+        self.observers = self.checker.observers = {}
+        self.lost_ids = self.checker.lost_ids
         self.admissions = _HealingAdmissions(self)
         self.checks = Checks(self)
         self.cluster_id = 0  # of the first store
@@ -85,7 +85,7 @@ class HealingWorld(World):
         self.vacant_urls: list[str] = []
         self.move_count = 0
         self.removal_count = 0  # that the operator has asked for
-        self._chance = Random(f"{seed}/healing/world")
+        self._random = Random(f"{seed}/healing/world")
         self.kill_count = 0
         del self.machines[self.healing.machine_count :]
         for machine in self.machines:
@@ -126,7 +126,7 @@ class HealingWorld(World):
         if self.is_healed:
             return [one.url for one in self.machines if not one.is_dead]
         running = [one for one in self.machines if one.process is not None]
-        return [one.url for one in running if self._chance.random() >= OMISSION_SHARE]
+        return [one.url for one in running if self._random.random() >= OMISSION_SHARE]
 
     def connected_ids(self, member: SimulatedMember) -> set[int]:
         """Return a member's own ID and those of the peers that it has working streams with."""
@@ -139,8 +139,8 @@ class HealingWorld(World):
 
     def draw_lateness(self, limit: int = REQUEST_TIMEOUT) -> int:
         """Return an extra delay, which is usually none."""
-        is_late = not self.is_healed and self._chance.random() < LATE_SHARE
-        return self._chance.randrange(limit) if is_late else 0
+        is_late = not self.is_healed and self._random.random() < LATE_SHARE
+        return self._random.randrange(limit) if is_late else 0
 
     def fetch(
         self,
@@ -293,28 +293,28 @@ class HealingWorld(World):
     def is_kill_due(self, weight: int = 1) -> bool:
         """Return whether the current step ends in a kill."""
         may_kill = not self.is_healed and self.kill_count < KILLS_MAX
-        return may_kill and self._chance.random() < weight * self.healing.kill_share
+        return may_kill and self._random.random() < weight * self.healing.kill_share
 
     def reach(self, step: str, machine: HealingMachine | None) -> None:
         """Maybe kill the machine that is being repaired, or the leader, within a moment."""
         if not self.is_kill_due():
             return
         leader = self.leader()
-        if leader is not None and (machine is None or self._chance.random() < 0.5):
+        if leader is not None and (machine is None or self._random.random() < 0.5):
             machine, step = self.by_id[leader.id], f"{step}, of the leader"
 
         def kill(_: None) -> None:
             if machine is not None and machine.process is not None and not self.is_healed:
                 self.kill(machine, step)
 
-        self.scheduler.after(self._chance.randrange(3 * MS), kill, None)
+        self.scheduler.after(self._random.randrange(3 * MS), kill, None)
 
     def kill(self, machine: HealingMachine, step: str) -> None:
         """Kill a process during its writes, and start it again soon."""
         self.kill_count += 1
         self.count(f"healing: kills while {step}")
-        self.end(machine, is_power_lost=self._chance.random() < 0.5, is_in_write=True)
-        self.boot_later(machine, self._chance.randrange(3 * ELECTION))
+        self.end(machine, is_power_lost=self._random.random() < 0.5, is_in_write=True)
+        self.boot_later(machine, self._random.randrange(3 * ELECTION))
 
     def can_spare(self, member_id: int) -> bool:
         """Return whether the cluster is whole, so that it survives the loss of any one disk."""
@@ -390,7 +390,7 @@ def _config(slot: int, url: str, **values: object) -> Config:
     return Config(name=f"n{slot}", data_dir=DATA_DIR, initial_advertise_peer_urls=(url,), **values)
 
 
-class _HealingWatch(Watch):
+class _HealingChecker(InvariantChecker):
     """Lets a rolled-back member lack what its leader counts on, and withdraw."""
 
     observers: dict[int, Observer]  # by rolled-back member

@@ -17,7 +17,7 @@ def main(arguments: Sequence[str]) -> int:
     print("| mutant | seeds | invariant | transcripts |\n|---|---|---|---|")
     catches: list[Catch] = []
     for defect in all_mutants():
-        if options.only in defect.name and defect.is_of_keys >= options.keys:
+        if options.only in defect.name and defect.is_v3 >= options.keys:
             catch = hunt(defect, options.seeds)
             catches.append(catch)
             print(_row(catch), flush=True)

@@ -2,32 +2,13 @@
 
 from collections.abc import Collection, Iterable
 
-import pytest
-
 from etcdpy.cluster.membership import admission
 from etcdpy.cluster.membership.admission import View
 from etcdpy.cluster.peers.bindings import Bindings
 from etcdpy.cluster.peers.protocol import Handshake, Report
 from etcdpy.server.bootstrap import admission_state, bootstrap
 from etcdpy.store.peer_records import AdmissionState, Records
-from tests.cluster.membership import test_admission as rule_tests
-from tests.cluster.membership import test_reconfiguration as reconfiguration_tests
-from tests.cluster.peers import test_bindings as binding_tests
 from tests.simulation.mutants.harness import Patches, mutant
-
-
-def check_rules() -> None:
-    """Run the tests of the rules that only several rare faults together would reveal."""
-    try:
-        binding_tests.test_nothing_is_recorded_unless_both_sides_accept()
-        binding_tests.test_a_published_store_takes_precedence_over_a_record()
-        reconfiguration_tests.test_the_voters_stay_while_an_admission_is_not_in_the_log()
-    except pytest.fail.Exception as failure:  # not an Exception, so it would end a hunt
-        raise AssertionError(failure) from failure
-    rule_tests.test_only_an_admitted_member_with_a_current_configuration_vouches()
-    rule_tests.test_a_former_peer_is_recognized(AdmissionState.WAITING, 1, b"", True)
-    for case in rule_tests.MAJORITIES:
-        rule_tests.test_a_store_needs_a_majority(*case)
 
 
 @mutant("member ID accepted with another store")

@@ -167,7 +167,7 @@ def transfer_two_leaders(patches: Patches) -> None:
     patches.replace_handler(HANDLERS, on_timeout_now, before)
 
 
-@mutant("transfer to a member that lags, votes granted unseen")
+@mutant("transfer to a lagging member, with votes granted unchecked")
 def transfer_to_lagging(patches: Patches) -> None:
     before = election.on_vote_request
 
@@ -184,7 +184,7 @@ def transfer_to_lagging(patches: Patches) -> None:
     patches.replace(election, "transfer_leadership", transfer_leadership)
 
 
-@mutant("removed member disrupts: no pre-vote, leaders not stuck to, removal not minded")
+@mutant("removed member disrupts: no pre-vote, no leader stickiness, removal ignored")
 def removed_member_disrupts(patches: Patches) -> None:
     before = Raft.step
 
@@ -217,7 +217,7 @@ def no_first_entry(patches: Patches) -> None:
     patches.replace(election, "_become_leader", become_leader)
 
 
-@mutant("leader without a quorum leads on")
+@mutant("leader without a quorum does not step down")
 def no_check_quorum(patches: Patches) -> None:
     patches.replace(election, "_check_quorum", lambda state: None)
 

@@ -16,15 +16,15 @@ from etcdpy.server.engine import loading, retention
 from etcdpy.server.engine.runner import EngineRunner
 from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.store.engine.writing import FileWriter
-from tests.simulation.mutants.harness import Patches, keys_mutant
+from tests.simulation.mutants.harness import Patches, v3_mutant
 
 
-@keys_mutant("version files not synced before the snapshot")
+@v3_mutant("version files not synced before the snapshot")
 def files_not_synced(patches: Patches) -> None:
     patches.replace(EngineRunner, "sync", lambda self: None)
 
 
-@keys_mutant("name of a version file not synced")
+@v3_mutant("name of a version file not synced")
 def name_not_synced(patches: Patches) -> None:
     before = VersionDirectory.sync
 
@@ -35,7 +35,7 @@ def name_not_synced(patches: Patches) -> None:
     patches.replace(VersionDirectory, "sync", sync)
 
 
-@keys_mutant("received version files not synced")
+@v3_mutant("received version files not synced")
 def received_not_synced(patches: Patches) -> None:
     def finish(self: FileWriter) -> list[VersionFile]:
         for file in self.files:
@@ -45,17 +45,17 @@ def received_not_synced(patches: Patches) -> None:
     patches.replace(FileWriter, "finish", finish)
 
 
-@keys_mutant("version file removed while the newest snapshot names it")
+@v3_mutant("version file removed while the newest snapshot names it")
 def removed_too_early(patches: Patches) -> None:
     patches.replace(retention.Retention, "add_snapshot", lambda self, held: None)
 
 
-@keys_mutant("version file removed while the older snapshot names it")
+@v3_mutant("version file removed while the older snapshot names it")
 def older_snapshot_not_held(patches: Patches) -> None:
     patches.replace(retention, "SNAPSHOTS_KEPT", 1)
 
 
-@keys_mutant("rewritten version file is never removed")
+@v3_mutant("rewritten version file is never removed")
 def never_removed(patches: Patches) -> None:
     before, kept = Engine.replace_files, list[object]()
 
@@ -68,7 +68,7 @@ def never_removed(patches: Patches) -> None:
     patches.replace(Engine, "replace_files", replace_files)
 
 
-@keys_mutant("dead marks left out of the manifest")
+@v3_mutant("dead marks left out of the manifest")
 def dead_marks_lost(patches: Patches) -> None:
     def rows(states: Sequence[FileState]) -> list[SnapshotRow]:
         return manifest_rows([state._replace(dead=b"") for state in states])
@@ -76,7 +76,7 @@ def dead_marks_lost(patches: Patches) -> None:
     patches.replace(capture, "manifest_rows", rows)
 
 
-@keys_mutant("version file stores a wrong link")
+@v3_mutant("version file stores a wrong link")
 def wrong_link(patches: Patches) -> None:
     before = VersionDirectory.append
 
@@ -87,7 +87,7 @@ def wrong_link(patches: Patches) -> None:
     patches.replace(VersionDirectory, "append", append)
 
 
-@keys_mutant("versions are discarded during a snapshot or a rewrite")
+@v3_mutant("versions are discarded during a snapshot or a rewrite")
 def changes_not_pinned(patches: Patches) -> None:
     def pin_changes(self: Store) -> int:
         self.pin(1 << 60)
@@ -96,7 +96,7 @@ def changes_not_pinned(patches: Patches) -> None:
     patches.replace(Store, "pin_changes", pin_changes)
 
 
-@keys_mutant("checksum of a version not verified")
+@v3_mutant("checksum of a version not verified")
 def checksum_ignored(patches: Patches) -> None:
     def decode_record(data: bytes, begin: int, end: int, *_: object) -> bytes:
         return data[begin + CHECKSUM_BYTES : end]
@@ -104,7 +104,7 @@ def checksum_ignored(patches: Patches) -> None:
     patches.replace(version_file, "decode_record", decode_record)
 
 
-@keys_mutant("damaged record is served instead of repaired")
+@v3_mutant("damaged record is served instead of repaired")
 def damage_served(patches: Patches) -> None:
     def find_intact(self: Remains, stored: bytes) -> bytes:
         return stored
@@ -112,12 +112,12 @@ def damage_served(patches: Patches) -> None:
     patches.replace(Remains, "find_intact", find_intact)
 
 
-@keys_mutant("damaged index is not rebuilt")
+@v3_mutant("damaged index is not rebuilt")
 def index_not_rebuilt(patches: Patches) -> None:
     patches.replace(loading, "rebuild_damaged", lambda *_: None)
 
 
-@keys_mutant("rebuilt index has no links into earlier files")
+@v3_mutant("rebuilt index has no links into earlier files")
 def links_not_derived(patches: Patches) -> None:
     before = IndexBuilder.derive
 
@@ -127,6 +127,6 @@ def links_not_derived(patches: Patches) -> None:
     patches.replace(IndexBuilder, "derive", derive)
 
 
-@keys_mutant("restart keeps the versions that it writes again")
+@v3_mutant("restart keeps the versions that it writes again")
 def tail_not_trimmed(patches: Patches) -> None:
     patches.replace(VersionDirectory, "trim", lambda self, file: None)

@@ -63,26 +63,26 @@ Sabotage = Callable[[Patches], None]
 class Mutant:
     """One defect: its name, and the function that injects it.
 
-    `is_of_keys` means that the defect is in the v3 store, so the store's random histories run
+    `is_v3` means that the defect is in the v3 store, so the store's random histories run
     against it instead of the Raft transcripts. `tests` lists unit test files to run instead of the
     transcripts.
     """
 
     name: str
     sabotage: Sabotage
-    is_of_keys: bool = False
+    is_v3: bool = False
     tests: tuple[str, ...] = ()
 
 
 MUTANTS: dict[str, Mutant] = {}
 
 
-def mutant(name: str, *, is_of_keys: bool = False) -> Callable[[Sabotage], Sabotage]:
+def mutant(name: str, *, is_v3: bool = False) -> Callable[[Sabotage], Sabotage]:
     """Register the decorated function as a mutant."""
 
     def register(sabotage: Sabotage) -> Sabotage:
         assert name not in MUTANTS
-        MUTANTS[name] = Mutant(name, sabotage, is_of_keys)
+        MUTANTS[name] = Mutant(name, sabotage, is_v3)
         return sabotage
 
     return register
@@ -97,9 +97,9 @@ def rewriting(prefix: str, function: Any, tests: str, **edits: tuple[str, str]) 
         MUTANTS[name] = Mutant(name, sabotage, tests=tuple(tests.split()))
 
 
-def keys_mutant(name: str) -> Callable[[Sabotage], Sabotage]:
+def v3_mutant(name: str) -> Callable[[Sabotage], Sabotage]:
     """Register a defect in the v3 store or in the delivery of its watch events."""
-    return mutant(name, is_of_keys=True)
+    return mutant(name, is_v3=True)
 
 
 @contextmanager

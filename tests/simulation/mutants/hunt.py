@@ -12,7 +12,7 @@ import pytest
 
 from etcdpy.consensus.core import Raft, Ready
 from tests.consensus.transcript import Case, Stage, parse
-from tests.mvcc import test_machine, twins
+from tests.mvcc import twins
 from tests.simulation.directed import DIRECTED
 from tests.simulation.healing.plans import self_healing
 from tests.simulation.lost_disks import lost_disks
@@ -33,7 +33,6 @@ from tests.simulation.mutants.harness import MUTANTS, Mutant, Patches, sabotaged
 from tests.simulation.plan import draw_plan
 from tests.simulation.rollbacks import rolled_back_disks
 from tests.simulation.run import run
-from tests.tree import test_snapshot_content
 
 TESTS = Path(__file__).parents[2]
 TRANSCRIPTS = TESTS / "consensus" / "data"
@@ -64,10 +63,13 @@ EXTRA_SEEDS = 20
 #: Tests for situations that no plan reaches reliably, such as a snapshot that interrupts other
 #: work.
 SINGLE_TESTS = (
-    store.check_durable_end,
-    admission.check_rules,
-    test_machine.test_a_received_store_replaces_an_unfinished_command,
-    test_snapshot_content.test_replacing_the_state_invalidates_a_capture,
+    "store/test_durable_end.py",
+    "cluster/membership/test_admission.py",
+    "cluster/membership/test_reconfiguration.py"
+    "::test_the_voters_stay_while_an_admission_is_not_in_the_log",
+    "cluster/peers/test_bindings.py",
+    "mvcc/test_machine.py::test_a_received_store_replaces_an_unfinished_command",
+    "tree/test_snapshot_content.py::test_replacing_the_state_invalidates_a_capture",
 )
 
 #: Far more than any transcript needs.
@@ -93,12 +95,11 @@ class Catch:
 
 def hunt(defect: Mutant, seeds_max: int) -> Catch:
     """Try to catch a defect with its component's tests and up to `seeds_max` seeds."""
-    if defect.tests:
-        _check_passing(defect.tests)
+    _check_passing(defect.tests or SINGLE_TESTS)
     with sabotaged(defect):
         if defect.tests:
             return _hunt_decision(defect, seeds_max)
-        if defect.is_of_keys:
+        if defect.is_v3:
             return replace(_simulate(defect, seeds_max), histories=failing_history(seeds_max))
         return replace(_simulate(defect, seeds_max), transcripts=tuple(failing_transcripts()))
 
@@ -143,11 +144,8 @@ def _simulate(defect: Mutant, seeds_max: int) -> Catch:
         violation = run(draw(seed)).violation
         if violation is not None:
             return Catch(defect.name, seed + 1, violation.invariant, "")
-    for test in SINGLE_TESTS:
-        try:
-            test()
-        except Exception:  # any exception counts as catching the defect
-            return Catch(defect.name, 0, "", test.__name__)
+    if test := failing_test(SINGLE_TESTS):
+        return Catch(defect.name, 0, "", test)
     for seed, plan in product(range(PLAN_SEEDS), DIRECTED):
         violation = run(plan(seed)).violation
         if violation is not None:

@@ -18,10 +18,10 @@ from etcdpy.mvcc.store import NOT_COMPACTED, Page, Store
 from etcdpy.mvcc.work_budget import Work, WorkBudget
 from etcdpy.pb.requests import RangeRequest
 from etcdpy.pb.txn import TxnRequest
-from tests.simulation.mutants.harness import Patches, keys_mutant
+from tests.simulation.mutants.harness import Patches, v3_mutant
 
 
-@keys_mutant("half a transaction stays when the rest is refused")
+@v3_mutant("half a transaction stays when the rest is rejected")
 def half_a_transaction(patches: Patches) -> None:
     def transact(
         store: Store, request: TxnRequest, budget: WorkBudget, is_awaited: bool
@@ -36,7 +36,7 @@ def half_a_transaction(patches: Patches) -> None:
     patches.replace(machine, "transact", transact)
 
 
-@keys_mutant("last operation of a transaction forgotten")
+@v3_mutant("last operation of a transaction forgotten")
 def last_operation_forgotten(patches: Patches) -> None:
     before = txn._perform
 
@@ -50,7 +50,7 @@ def last_operation_forgotten(patches: Patches) -> None:
     patches.replace(txn, "_perform", perform)
 
 
-@keys_mutant("ranges of one transaction see several revisions")
+@v3_mutant("ranges of one transaction see several revisions")
 def present_moves_on(patches: Patches) -> None:
     before = ranges.read_range
 
@@ -62,17 +62,17 @@ def present_moves_on(patches: Patches) -> None:
     patches.replace(txn, "read_range", read_range)
 
 
-@keys_mutant("conditions of a transaction are not looked at")
+@v3_mutant("conditions of a transaction are ignored")
 def conditions_ignored(patches: Patches) -> None:
     patches.replace(conditions, "is_in_order", lambda result, order: True)
 
 
-@keys_mutant("rule against duplicate keys in a transaction is off")
+@v3_mutant("rule against duplicate keys in a transaction is off")
 def duplicates_allowed(patches: Patches) -> None:
     patches.replace(BranchWrites, "put", lambda self, key: self.puts.add(key))
 
 
-@keys_mutant("deletion of a range ends with its first slice")
+@v3_mutant("deletion of a range ends with its first slice")
 def deletion_cut_off(patches: Patches) -> None:
     before = txn.delete_range
 
@@ -90,7 +90,7 @@ def deletion_cut_off(patches: Patches) -> None:
     patches.replace(machine, "delete_range", delete_range)
 
 
-@keys_mutant("read sees a revision that is being made")
+@v3_mutant("read sees an unfinished revision")
 def unfinished_seen(patches: Patches) -> None:
     before = Store.page
 
@@ -101,12 +101,12 @@ def unfinished_seen(patches: Patches) -> None:
     patches.replace(Store, "page", page)
 
 
-@keys_mutant("what a long read needs is not kept for it")
+@v3_mutant("long read does not pin its revision")
 def nothing_pinned(patches: Patches) -> None:
     patches.replace(Store, "floor", property(lambda self: self.compacted))
 
 
-@keys_mutant("compaction drops what a read at its revision needs")
+@v3_mutant("compaction drops what a read at its revision needs")
 def compaction_drops_too_much(patches: Patches) -> None:
     before = Sweeper._discard
 
@@ -120,7 +120,7 @@ def compaction_drops_too_much(patches: Patches) -> None:
     patches.replace(Sweeper, "_discard", discard)
 
 
-@keys_mutant("changes at the compacted revision are dropped, deletions too")
+@v3_mutant("changes at the compacted revision are dropped, deletions too")
 def changes_at_compaction_lost(patches: Patches) -> None:
     before = Store.floor.fget  # type: ignore[attr-defined]
 
@@ -131,7 +131,7 @@ def changes_at_compaction_lost(patches: Patches) -> None:
     patches.replace(Store, "floor", property(floor))
 
 
-@keys_mutant("compaction may go back")
+@v3_mutant("compaction may go back")
 def compaction_goes_back(patches: Patches) -> None:
     def compact(store: Store, revision: int) -> None:
         if revision <= store.revision:
@@ -140,7 +140,7 @@ def compaction_goes_back(patches: Patches) -> None:
     patches.replace(machine, "compact", compact)
 
 
-@keys_mutant("compacted revisions are read as if they were whole")
+@v3_mutant("compacted revisions can be read")
 def compacted_read(patches: Patches) -> None:
     def check_revision(store: Store, revision: int, now: int) -> None:
         del store, revision, now
@@ -148,7 +148,7 @@ def compacted_read(patches: Patches) -> None:
     patches.replace(reading, "check_revision", check_revision)
 
 
-@keys_mutant("revision goes back to that of the newest key left")
+@v3_mutant("revision goes back to that of the newest key left")
 def revision_goes_back(patches: Patches) -> None:
     before = Restorer.finish
 
@@ -161,7 +161,7 @@ def revision_goes_back(patches: Patches) -> None:
     patches.replace(Restorer, "finish", finish)
 
 
-@keys_mutant("snapshot of the keys lacks what was done since it began")
+@v3_mutant("v3 snapshot lacks the changes made since it began")
 def changes_since_pin_lost(patches: Patches) -> None:
     before = LegacyCapture.final_rows
 
@@ -172,7 +172,7 @@ def changes_since_pin_lost(patches: Patches) -> None:
     patches.replace(LegacyCapture, "final_rows", final_rows)
 
 
-@keys_mutant("compacted revision left out of the snapshot")
+@v3_mutant("compacted revision left out of the snapshot")
 def compaction_not_in_snapshot(patches: Patches) -> None:
     before = LegacyCapture.closing_rows
 
@@ -183,7 +183,7 @@ def compaction_not_in_snapshot(patches: Patches) -> None:
     patches.replace(LegacyCapture, "closing_rows", closing_rows)
 
 
-@keys_mutant("command that was under way goes on in a received store")
+@v3_mutant("unfinished command continues in a received store")
 def work_continues(patches: Patches) -> None:
     before = machine.KVStateMachine.replace
 
@@ -195,7 +195,7 @@ def work_continues(patches: Patches) -> None:
     patches.replace(machine.KVStateMachine, "replace", replace)
 
 
-@keys_mutant("deletion is forgotten once the key is put again")
+@v3_mutant("deletion is forgotten once the key is put again")
 def old_deletion_forgotten(patches: Patches) -> None:
     before = History.add
 

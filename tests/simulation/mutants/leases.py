@@ -8,10 +8,10 @@ from etcdpy.mvcc.store import Store
 from etcdpy.pb.errors import LEASE_NOT_FOUND, V3Error
 from etcdpy.server.v3.lease.leader_queries import LeaderQueries
 from etcdpy.server.v3.lease.lessor import NO_LEASE, Lessor, TimeLeft
-from tests.simulation.mutants.harness import Patches, keys_mutant
+from tests.simulation.mutants.harness import Patches, v3_mutant
 
 
-@keys_mutant("renewal is answered and does nothing")
+@v3_mutant("renewal is acknowledged but has no effect")
 def renewal_undone(patches: Patches) -> None:
     def extend(self: Lessor, id_: int, now_s: float) -> TimeLeft:
         lease = self._keys.store.leases.find(id_)
@@ -20,12 +20,12 @@ def renewal_undone(patches: Patches) -> None:
     patches.replace(Lessor, "maybe_extend", extend)
 
 
-@keys_mutant("leader tells of leases without making sure that it leads")
+@v3_mutant("leader responds to lease requests without confirming its leadership")
 def leader_unconfirmed(patches: Patches) -> None:
     patches.replace(LeaderQueries, "_confirm", lambda self, done, is_fast=False: done(True))
 
 
-@keys_mutant("what a deposed leader has judged of a lease counts")
+@v3_mutant("expiry decided by a deposed leader is applied")
 def expiry_outlives_term(patches: Patches) -> None:
     def get_fenced_lease(store: Store, request: FencedLeaseRequest, place: EntryPosition) -> Lease:
         del place
@@ -37,7 +37,7 @@ def expiry_outlives_term(patches: Patches) -> None:
     patches.replace(commands, "get_fenced_lease", get_fenced_lease)
 
 
-@keys_mutant("new leader takes all leases for long over")
+@v3_mutant("new leader considers all leases expired")
 def leases_considered_expired(patches: Patches) -> None:
     def end_of(self: Lessor, lease: Lease) -> float:
         end_s = self._ends.get(lease)
@@ -46,7 +46,7 @@ def leases_considered_expired(patches: Patches) -> None:
     patches.replace(Lessor, "_end_of", end_of)
 
 
-@keys_mutant("lease is renewed while it is being revoked")
+@v3_mutant("lease is renewed while it is being revoked")
 def renewed_while_revoked(patches: Patches) -> None:
     def extend(self: Lessor, id_: int, now_s: float) -> TimeLeft:
         lease = self._keys.store.leases.find(id_)
@@ -58,6 +58,6 @@ def renewed_while_revoked(patches: Patches) -> None:
     patches.replace(Lessor, "maybe_extend", extend)
 
 
-@keys_mutant("new leader does not count the leases that there are")
+@v3_mutant("new leader does not track the existing leases")
 def existing_leases_forgotten(patches: Patches) -> None:
     patches.replace(Lessor, "step", lambda self: False)

@@ -130,7 +130,7 @@ def snapshot_over_newer(patches: Patches) -> None:
     patches.replace(replication, "_maybe_restore", maybe_restore)
 
 
-@mutant("append cuts off what follows, conflict or not")
+@mutant("append truncates later entries even without a conflict")
 def append_truncates(patches: Patches) -> None:
     def maybe_append(self: RaftLog, index: int, term: int, entries: Sequence[Entry]) -> int | None:
         if self.find_term(index) != term:
@@ -187,7 +187,7 @@ def previous_not_compared(patches: Patches) -> None:
     patches.replace(RaftLog, "maybe_append", maybe_append)
 
 
-@mutant("commit index believed beyond what was compared")
+@mutant("commit index accepted beyond the compared entries")
 def commit_trusted(patches: Patches) -> None:
     before = replication.on_append
 
@@ -199,7 +199,7 @@ def commit_trusted(patches: Patches) -> None:
     patches.replace_handler(HANDLERS, on_append, before)
 
 
-@mutant("log compacted behind a snapshot on its way")
+@mutant("log compacted past a snapshot in transit")
 def compacted_behind_a_snapshot(patches: Patches) -> None:
     patches.replace(retention, "compactable_to", lambda state, index: index)
 
@@ -234,7 +234,7 @@ def lost_append(patches: Patches) -> None:
     patches.replace_handler(HANDLERS, on_heartbeat_response, replication.on_heartbeat_response)
 
 
-@mutant("entries that were read are sent wherever the member is by now")
+@mutant("entries read from disk are sent regardless of the member's progress")
 def read_entries_sent_anywhere(patches: Patches) -> None:
     before = replication.on_entries_read
 

@@ -40,7 +40,7 @@ def read_before_own_commit(patches: Patches) -> None:
     patches.replace(reads, "is_commit_known", lambda state: True)
 
 
-@mutant("read round ended by answers to an earlier one")
+@mutant("read round ended by responses to an earlier one")
 def read_round_mixed_up(patches: Patches) -> None:
     before = reads.acknowledge
 
@@ -78,7 +78,7 @@ def read_during_entry(patches: Patches) -> None:
     patches.replace(Pump, "_release_reads", release_reads)
 
 
-@mutant("level raised before every member can go by it")
+@mutant("feature level raised before every member supports it")
 def raised_early(patches: Patches) -> None:
     before = level_upgrade.find_upgrade
 
@@ -102,7 +102,7 @@ def forward_kept(patches: Patches) -> None:
     patches.replace(proposals, "_forward", forward)
 
 
-@mutant("proposal taken twice: a second delivery is not recognised")
+@mutant("proposal appended twice: a second delivery is not recognised")
 def forward_taken_twice(patches: Patches) -> None:
     before = proposals.on_propose
 
@@ -113,11 +113,11 @@ def forward_taken_twice(patches: Patches) -> None:
     patches.replace_handler(HANDLERS, on_propose, before)
 
 
-@mutant("proposal taken by the leader of another term")
+@mutant("proposal accepted by the leader of another term")
 def forward_to_later_leader(patches: Patches) -> None:
     before = core._respond_to_old_term
 
-    def answer_old_term(state: State, message: Message) -> None:
+    def respond_to_old_term(state: State, message: Message) -> None:
         if message.kind is MessageKind.PROPOSE and state.is_leader:
             proposals.on_propose(state, message)
         else:
@@ -127,11 +127,11 @@ def forward_to_later_leader(patches: Patches) -> None:
         until_tick = state.ticks + state.config.queued_ticks_max
         state.queued.extend(QueuedProposal(entry.data, until_tick) for entry in message.entries)
 
-    patches.replace(core, "_respond_to_old_term", answer_old_term)
+    patches.replace(core, "_respond_to_old_term", respond_to_old_term)
     patches.replace_handler(HANDLERS, reject_forward, proposals.reject_forward)
 
 
-@mutant("quorum of the read round counts whoever answers")
+@mutant("quorum of a read round counts learners")
 def read_counts_learners(patches: Patches) -> None:
     def maybe_finish_round(state: State) -> None:
         current = state.read_round

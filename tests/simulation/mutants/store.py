@@ -21,7 +21,7 @@ from etcdpy.store.storage import Storage
 from etcdpy.store.wal import Wal
 from etcdpy.tree import snapshot_content
 from etcdpy.tree.snapshot_content import Capture
-from tests.simulation.mutants.harness import Patches, keys_mutant, mutant
+from tests.simulation.mutants.harness import Patches, mutant, v3_mutant
 from tests.simulation.snapshots import Captures, SimulatedSnapshotter
 from tests.store import test_durable_end as end_tests
 
@@ -184,7 +184,7 @@ def vote_forgotten(patches: Patches) -> None:
     patches.replace(Storage, "recover", classmethod(recover))
 
 
-@mutant("hard state lost at the cut of a segment")
+@mutant("hard state lost when a segment is rotated")
 def hard_state_lost_at_cut(patches: Patches) -> None:
     before = segments.create_segment
 
@@ -204,7 +204,7 @@ def hard_state_left_out(patches: Patches) -> None:
     patches.replace(Wal, "append", append)
 
 
-@mutant("frame goes on after an fsync that failed")
+@mutant("writing continues after a failed fsync")
 def failed_sync_ignored(patches: Patches) -> None:
     before = Wal._write
 
@@ -290,7 +290,7 @@ def conf_not_in_file(patches: Patches) -> None:
     patches.replace(SnapshotWriter, "finish", finish)
 
 
-@mutant("received snapshot in use before the log says so")
+@mutant("received snapshot used before it is marked in the log")
 def received_not_marked(patches: Patches) -> None:
     def install(self: Storage, meta: Any, hard_state: Any) -> None:
         del hard_state
@@ -308,7 +308,7 @@ def changes_left_out(patches: Patches) -> None:
     patches.replace(Capture, "_changes", changes)
 
 
-@keys_mutant("snapshot drops the first of its last rows if it fills a block")
+@v3_mutant("snapshot drops the first of its last rows if it fills a block")
 def large_row_dropped(patches: Patches) -> None:
     def pack_last_rows(captures: Captures) -> list[PackedRows]:
         blocks: list[PackedRows] = []
@@ -339,6 +339,6 @@ def removals_left_out(patches: Patches) -> None:
     patches.replace(snapshot_content, "REMOVALS", ())
 
 
-@mutant("snapshot finished over a received one that took its tree's place")
+@mutant("snapshot finished although a received one replaced its tree")
 def invalidation_ignored(patches: Patches) -> None:
     patches.replace(Capture, "is_invalidated", property(lambda self: False))

@@ -15,7 +15,7 @@ from etcdpy.mvcc.work_budget import WorkBudget
 from etcdpy.server.v3.watch.blocked import WAITING_BYTES_MAX
 from etcdpy.server.v3.watch.dispatcher import Delivery, Dispatcher
 from etcdpy.server.v3.watch.subscription import Subscription
-from tests.simulation.mutants.harness import Patches, keys_mutant
+from tests.simulation.mutants.harness import Patches, v3_mutant
 
 
 class _FrozenStore:
@@ -29,7 +29,7 @@ class _FrozenStore:
         return getattr(self._store, name)
 
 
-@keys_mutant("watch skips what was written while it caught up")
+@v3_mutant("watch skips what was written while it caught up")
 def gap_before_live(patches: Patches) -> None:
     before = UnsyncedWatchers._read_piece
 
@@ -39,7 +39,7 @@ def gap_before_live(patches: Patches) -> None:
     patches.replace(UnsyncedWatchers, "_read_piece", read_piece)
 
 
-@keys_mutant("watch that begins amid a revision hears the rest of it")
+@v3_mutant("watch that starts during a revision receives only the rest of it")
 def joined_mid_revision(patches: Patches) -> None:
     def join(self: WatchHub, watcher: Watcher, store: Store) -> None:
         watcher.group, self.is_watched = None, True
@@ -48,7 +48,7 @@ def joined_mid_revision(patches: Patches) -> None:
     patches.replace(WatchHub, "_join", join)
 
 
-@keys_mutant("watch for a later revision hears of earlier ones")
+@v3_mutant("watch from a later revision receives earlier events")
 def future_ignored(patches: Patches) -> None:
     before = SyncedWatchers.add
 
@@ -59,18 +59,18 @@ def future_ignored(patches: Patches) -> None:
     patches.replace(SyncedWatchers, "add", add)
 
 
-@keys_mutant("watches are silent after a received snapshot")
+@v3_mutant("watches are silent after a received snapshot")
 def silent_after_snapshot(patches: Patches) -> None:
     patches.replace(WatchHub, "replace", lambda self, prev_kv, store: None)
 
 
-@keys_mutant("watches hear old events again after a received snapshot")
+@v3_mutant("watches receive old events again after a received snapshot")
 def position_lowered(patches: Patches) -> None:
     before = SyncedWatchers.leave
     patches.replace(SyncedWatchers, "leave", lambda self, revision: before(self, 0))
 
 
-@keys_mutant("watches go on from the present of a received snapshot")
+@v3_mutant("watches skip to the revision of a received snapshot")
 def position_raised(patches: Patches) -> None:
     def replace(self: WatchHub, prev_kv: Store, store: Store) -> None:
         for watcher in (*self._synced.leave(prev_kv.revision), *self._unsynced.leave()):
@@ -80,7 +80,7 @@ def position_raised(patches: Patches) -> None:
     patches.replace(WatchHub, "replace", replace)
 
 
-@keys_mutant("word that history is compacted gets lost")
+@v3_mutant("compaction notice for a watcher is lost")
 def compaction_not_reported(patches: Patches) -> None:
     before = UnsyncedWatchers._end_compacted
 
@@ -91,12 +91,12 @@ def compaction_not_reported(patches: Patches) -> None:
     patches.replace(UnsyncedWatchers, "_end_compacted", end_compacted)
 
 
-@keys_mutant("watch goes on behind what is compacted, and says nothing")
+@v3_mutant("watch silently skips compacted revisions")
 def compacted_skipped(patches: Patches) -> None:
     patches.replace(UnsyncedWatchers, "_end_compacted", lambda self, store: None)
 
 
-@keys_mutant("what is told of a piece is told again")
+@v3_mutant("catch-up events are sent twice")
 def events_sent_again(patches: Patches) -> None:
     before = UnsyncedWatchers._flush
 
@@ -108,7 +108,7 @@ def events_sent_again(patches: Patches) -> None:
     patches.replace(UnsyncedWatchers, "_flush", deliver)
 
 
-@keys_mutant("later revision is told before an earlier one")
+@v3_mutant("later revision is sent before an earlier one")
 def sent_out_of_order(patches: Patches) -> None:
     def take_batches(self: WatchHub) -> list[EventBatch]:
         found, self._batches = self._batches[::-1], []
@@ -117,7 +117,7 @@ def sent_out_of_order(patches: Patches) -> None:
     patches.replace(WatchHub, "take_batches", take_batches)
 
 
-@keys_mutant("version before a change is that after it")
+@v3_mutant("prev_kv is the new version")
 def prev_kv_is_new(patches: Patches) -> None:
     def prev_kv(store: Store, version: bytes, *_: object) -> bytes | None:
         kv = decode_kv(version)
@@ -126,12 +126,12 @@ def prev_kv_is_new(patches: Patches) -> None:
     patches.replace(events, "_find_prev_kv", prev_kv)
 
 
-@keys_mutant("deletions go to those who wish none")
+@v3_mutant("deletions are sent despite the NODELETE filter")
 def filters_mixed_up(patches: Patches) -> None:
     patches.replace(events, "NO_DELETES", NO_PUTS)
 
 
-@keys_mutant("progress is told before the events that are on their way")
+@v3_mutant("progress notification overtakes pending events")
 def progress_too_early(patches: Patches) -> None:
     def after_delivery(self: Dispatcher, action: Callable[[], None]) -> None:
         del self
@@ -140,7 +140,7 @@ def progress_too_early(patches: Patches) -> None:
     patches.replace(Dispatcher, "after_delivery", after_delivery)
 
 
-@keys_mutant("what a slow client can't take is dropped")
+@v3_mutant("events for a slow client are dropped")
 def slow_client_misses(patches: Patches) -> None:
     before = Subscription.on_events
 
@@ -151,7 +151,7 @@ def slow_client_misses(patches: Patches) -> None:
     patches.replace(Subscription, "on_events", on_events)
 
 
-@keys_mutant("slow client goes on from the present")
+@v3_mutant("slow client resumes at the current revision")
 def slow_client_skips(patches: Patches) -> None:
     def resume(self: Subscription) -> None:
         blocked_at, self._blocked_at = self._blocked_at, 0
@@ -161,7 +161,7 @@ def slow_client_skips(patches: Patches) -> None:
     patches.replace(Subscription, "resume", resume)
 
 
-@keys_mutant("watch from the past hears only the present")
+@v3_mutant("watch from a past revision receives only new events")
 def past_ignored(patches: Patches) -> None:
     before = WatchHub.watch
 

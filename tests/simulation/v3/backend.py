@@ -22,7 +22,7 @@ from etcdpy.server.v3.watch.dispatcher import Dispatcher
 from etcdpy.tree.members import Member, bumped_revision, list_members
 from tests.simulation.host import Promise
 from tests.simulation.v3.loop import VirtualLoop
-from tests.simulation.v3.watching import Watching
+from tests.simulation.v3.watching import WatchClient
 
 if TYPE_CHECKING:
     from tests.simulation.member import SimulatedMember
@@ -41,9 +41,9 @@ class MemberBackend:
 
     def __init__(self, member: "SimulatedMember", loop: VirtualLoop, times: TimeSettings) -> None:
         self.times = times
-        self.take_note: Callable[[int, bytes], None] = lambda _member, _note: None
+        self.on_service_message: Callable[[int, bytes], None] = lambda _member, _note: None
         #: Called with each internal command after it has been proposed.
-        self.on_own: Callable[[Command], None] = lambda _: None
+        self.on_internal_command: Callable[[Command], None] = lambda _: None
         self.member_id = member.id
         self.kv_machine = member.keys
         self.raft = Status(member.core)
@@ -59,11 +59,11 @@ class MemberBackend:
         return self.member_id in self._member.core.state.learners
 
     def propose(self, command: Command, waiter: Outcome) -> None:
-        self._member.propose_for_keys(command, waiter)
+        self._member.propose_v3(command, waiter)
 
     def propose_internal(self, command: Command) -> None:
-        self._member.propose_for_keys(command, Promise(lambda _: None))
-        self.on_own(command)
+        self._member.propose_v3(command, Promise(lambda _: None))
+        self.on_internal_command(command)
 
     def linearize(self, waiter: Outcome) -> None:
         self._member.read(waiter.set_result)
@@ -84,7 +84,7 @@ class MemberBackend:
         return self._member.send_service_message(member_id, note)
 
     def set_service_message_handler(self, take: Callable[[int, bytes], None]) -> None:
-        self.take_note = take
+        self.on_service_message = take
 
     @property
     def bumped_revision(self) -> int:
@@ -108,7 +108,7 @@ class Services:
         lessor = Lessor(self.backend, loop)
         lessor._scheduler = scheduler  # its own scheduler would use the real clock
         self.lease_times = LeaderQueries(self.backend, lessor, loop, boot=boot)
-        self.watching: dict[int, Watching] = {}  # clients that are connected here
+        self.watching: dict[int, WatchClient] = {}  # clients that are connected here
         self.engine = member.engine
         self._keys = member.keys
 

@@ -36,17 +36,17 @@ from tests.simulation.plan import Act, Action, Profile
 from tests.simulation.scheduler import Scheduler
 from tests.simulation.v3.administering import changes_of_users, user_of
 from tests.simulation.v3.keyspace import ALL, ALL_BUT_LOCK, ALL_WITH_END, KEYS, PAIR
-from tests.simulation.v3.leasing import Tenants
-from tests.simulation.v3.truth import KeysTruth
+from tests.simulation.v3.leasing import LeaseClients
+from tests.simulation.v3.truth import V3Truth
 from tests.simulation.v3.watching import WatchingClients
 from tests.simulation.violation import Violation
 from tests.sizes.writes import Write
 
 OPERATIONS_MAX = 128
 
-RIGHT_RESPONSES = "v3's answers are those of one revision, whole"
+RIGHT_RESPONSES = "each v3 response reflects exactly one revision"
 IN_TIME = "v3's revisions follow real time"
-TOGETHER = "what one transaction writes is seen together"
+TOGETHER = "the writes of a transaction are visible together"
 
 
 class PendingRead(NamedTuple):
@@ -58,11 +58,11 @@ class PendingRead(NamedTuple):
     floor: int  # the highest acknowledged revision at its start; 0 if it may be stale
 
 
-class KeysClients:
-    """All v3 clients of one run. `tenants` hold leases, and `watching` has the watch clients."""
+class V3Clients:
+    """All v3 clients of one run, including the lease clients and the watch clients."""
 
     def __init__(
-        self, scheduler: Scheduler, truth: KeysTruth, watching: WatchingClients, profile: Profile
+        self, scheduler: Scheduler, truth: V3Truth, watching: WatchingClients, profile: Profile
     ) -> None:
         self.acknowledged = 0  # the highest revision in any response
         self._watching = watching
@@ -73,7 +73,7 @@ class KeysClients:
         self._padding = profile.padding
         self._count = 0
         self._outcomes: list[tuple[int, Any]] = []  # (entry index, outcome) of each write
-        self.tenants = Tenants(scheduler, truth, self._write)
+        self.lease_clients = LeaseClients(scheduler, truth, self._write)
 
     def act(self, member: SimulatedMember, action: Action) -> None:
         """Carry out a client's action against `member`."""
@@ -95,7 +95,7 @@ class KeysClients:
         elif act is Act.RANGE:
             self._read(member, self._read_request(b, c), is_linearizable=c % 4 != 0)
         elif act is Act.LEASE:
-            self.tenants.act(member, b, c)
+            self.lease_clients.act(member, b, c)
         elif act is Act.ADMINISTER:
             for change in changes_of_users(member, b, c):
                 self._write(member, commands.USERS, change)
@@ -184,11 +184,11 @@ class KeysClients:
         if is_root and user:
             user, auth_revision = ROOT, 0
         command = Command(kind, request, None, user, auth_revision)
-        member.propose_for_keys(command, Promise(on_outcome))
+        member.propose_v3(command, Promise(on_outcome))
 
     def _check_time(self, result: Result, floor: int) -> None:
         if result.revision < floor:
-            raise Violation(IN_TIME, f"answered {result.revision}, {floor} was due before it")
+            raise Violation(IN_TIME, f"got revision {result.revision}, expected at least {floor}")
         self.acknowledged = max(self.acknowledged, result.revision)
 
     def check(self) -> Iterator[ErrorKind]:
@@ -246,7 +246,7 @@ class KeysClients:
             FUTURE_REVISION: revision > floor,
         }
         if not is_justified.get(error.kind, False):
-            raise Violation(RIGHT_RESPONSES, f"a read at {revision} was refused: {error}")
+            raise Violation(RIGHT_RESPONSES, f"a read at {revision} was rejected: {error}")
 
     def _check_response(self, read: PendingRead) -> None:
         result, request = read.reading.result, read.request
@@ -260,7 +260,7 @@ class KeysClients:
         found = plain(result)
         if found != expected:
             raise Violation(
-                RIGHT_RESPONSES, f"{read.member.id} answered {found}, and not {expected}"
+                RIGHT_RESPONSES, f"{read.member.id} returned {found}, and not {expected}"
             )
 
 

@@ -21,17 +21,17 @@ from etcdpy.server.v3.lease.lessor import TimeLeft
 from tests.simulation.host import Promise
 from tests.simulation.scheduler import SECOND, Scheduler
 from tests.simulation.v3.keyspace import LOCK
-from tests.simulation.v3.truth import KeysTruth
+from tests.simulation.v3.truth import V3Truth
 from tests.simulation.violation import Violation
 
 if TYPE_CHECKING:
     from tests.simulation.member import SimulatedMember
 
-NEVER_EARLY = "v3's leases end never early"
-ONE_HOLDER = "a lock is held by one"
-ENDED = "v3's leases end once nobody renews them"
+NEVER_EARLY = "v3 leases never expire early"
+ONE_HOLDER = "a lock has at most one holder"
+ENDED = "v3 leases expire unless they are renewed"
 
-TENANTS = 3
+CLIENT_COUNT = 3
 TTL_MAX_S = 2
 WAIT_S_MAX = 30  # far more than a healthy cluster needs to expire all leases
 
@@ -51,7 +51,7 @@ class Writer(Protocol):
 
 
 @dataclass
-class Tenant:
+class LeaseClient:
     """One lease client. `lease` is 0 if it has no lease that it knows of."""
 
     number: int
@@ -64,11 +64,11 @@ class Tenant:
         self.lease, self.until, self.is_holding = 0, 0, False
 
 
-class Tenants:
+class LeaseClients:
     """All lease clients of one run."""
 
-    def __init__(self, scheduler: Scheduler, truth: KeysTruth, write: Writer) -> None:
-        self._all = [Tenant(number) for number in range(TENANTS)]
+    def __init__(self, scheduler: Scheduler, truth: V3Truth, write: Writer) -> None:
+        self._all = [LeaseClient(number) for number in range(CLIENT_COUNT)]
         self._scheduler = scheduler
         self._truth = truth
         self._write = write
@@ -79,55 +79,57 @@ class Tenants:
 
     def act(self, member: "SimulatedMember", b: int, c: int) -> None:
         """Let one client grant, renew, query or revoke its lease, or take the lock."""
-        member.services.backend.on_own = lambda command: self._renew_if_revoked(member, command)
-        tenant = self._all[b % TENANTS]
-        if not tenant.lease:
-            self._grant(member, tenant, 1 + c % TTL_MAX_S)
+        member.services.backend.on_internal_command = lambda command: self._renew_if_revoked(
+            member, command
+        )
+        client = self._all[b % CLIENT_COUNT]
+        if not client.lease:
+            self._grant(member, client, 1 + c % TTL_MAX_S)
         elif c % 16 < 6:
-            self._lock(member, tenant)
+            self._lock(member, client)
         elif c % 16 == 6:
-            self._revoke(member, tenant)
+            self._revoke(member, client)
         elif c % 16 == 7:
-            self._propose_stale_expiry(member, tenant)
+            self._propose_stale_expiry(member, client)
         else:
-            self._query(member, tenant, is_renewal=c % 16 > 8)
+            self._query(member, client, is_renewal=c % 16 > 8)
 
-    def _grant(self, member: "SimulatedMember", tenant: Tenant, ttl_s: int) -> None:
+    def _grant(self, member: "SimulatedMember", client: LeaseClient, ttl_s: int) -> None:
         self._count += 1
         id_ = self._count if self._count % 2 else -self._count
         sent_at = self._scheduler.now
 
         def granted(_: Result) -> None:
             self._record_promise(id_, sent_at + ttl_s * SECOND)
-            if not tenant.lease:
-                tenant.lease, tenant.until = id_, sent_at + ttl_s * SECOND
+            if not client.lease:
+                client.lease, client.until = id_, sent_at + ttl_s * SECOND
 
         self._write(member, commands.LEASE_GRANT, LeaseGrant(id_, ttl_s), granted)
 
-    def _revoke(self, member: "SimulatedMember", tenant: Tenant) -> None:
-        id_ = tenant.lease
-        tenant.release()
+    def _revoke(self, member: "SimulatedMember", client: LeaseClient) -> None:
+        id_ = client.lease
+        client.release()
         self._promised.pop(id_, None)
         self._write(member, commands.LEASE_REVOKE, LeaseRevoke(id_), lambda _: None)
 
-    def _propose_stale_expiry(self, member: "SimulatedMember", tenant: Tenant) -> None:
+    def _propose_stale_expiry(self, member: "SimulatedMember", client: LeaseClient) -> None:
         """Propose an expiry that the leader of an old term decided. It must have no effect."""
-        expiry = LeaseRevoke(tenant.lease, 1, self._truth.granted[tenant.lease])
+        expiry = LeaseRevoke(client.lease, 1, self._truth.granted[client.lease])
         self._write(member, commands.LEASE_REVOKE, expiry, lambda _: None)
 
-    def _query(self, member: "SimulatedMember", tenant: Tenant, *, is_renewal: bool) -> None:
-        id_, sent_at = tenant.lease, self._scheduler.now
+    def _query(self, member: "SimulatedMember", client: LeaseClient, *, is_renewal: bool) -> None:
+        id_, sent_at = client.lease, self._scheduler.now
 
         def on_response(left: TimeLeft | Any) -> None:
-            if not isinstance(left, TimeLeft) or tenant.lease != id_:
+            if not isinstance(left, TimeLeft) or client.lease != id_:
                 return  # the request failed, or the client no longer has this lease
             until = sent_at + left.left_s * SECOND
             if left.left_s > 0:
                 self._record_promise(id_, until)
-                tenant.until = max(tenant.until, until)
+                client.until = max(client.until, until)
             elif left.left_s < 0:
                 self._expired(id_)
-                tenant.release()
+                client.release()
 
         times = member.services.lease_times
         (times.renew if is_renewal else times.time_to_live)(id_, Promise(on_response))
@@ -135,23 +137,23 @@ class Tenants:
     def _renew_if_revoked(self, member: "SimulatedMember", command: commands.Command) -> None:
         """Renew a lease whose revocation has just been proposed."""
         if isinstance(command.request, LeaseRevoke):
-            for tenant in self._all:
-                if tenant.lease == command.request.id:
-                    self._query(member, tenant, is_renewal=True)
+            for client in self._all:
+                if client.lease == command.request.id:
+                    self._query(member, client, is_renewal=True)
 
-    def _lock(self, member: "SimulatedMember", tenant: Tenant) -> None:
+    def _lock(self, member: "SimulatedMember", client: LeaseClient) -> None:
         """Create the lock key if it does not exist. No two clients may hold the lock at once."""
-        id_, request = tenant.lease, TxnRequest()
-        put = PutRequest(LOCK, b"%d" % tenant.number)
+        id_, request = client.lease, TxnRequest()
+        put = PutRequest(LOCK, b"%d" % client.number)
         put.lease = id_
         request.compare, request.success = [Compare(LOCK)], [put]
 
         def on_response(result: Result) -> None:
             assert isinstance(result, TxnResult)
             now = self._scheduler.now
-            if not result.succeeded or tenant.lease != id_ or tenant.until <= now:
+            if not result.succeeded or client.lease != id_ or client.until <= now:
                 return
-            tenant.is_holding = True
+            client.is_holding = True
             holders = [each.number for each in self._all if each.is_holding and each.until > now]
             if len(holders) > 1:
                 raise Violation(ONE_HOLDER, f"{holders} hold it since revision {result.revision}")
@@ -162,7 +164,9 @@ class Tenants:
         """Record how long a lease is guaranteed to last, unless its client revokes it."""
         ended_at = self._ended.get(id_, until)
         if ended_at < until:
-            raise Violation(NEVER_EARLY, f"lease {id_} ended at {ended_at}, told to last {until}")
+            raise Violation(
+                NEVER_EARLY, f"lease {id_} ended at {ended_at}, but was promised until {until}"
+            )
         self._promised[id_] = max(self._promised.get(id_, 0), until)
 
     def _expired(self, id_: int) -> None:
@@ -180,4 +184,4 @@ class Tenants:
             if not self._truth.model.leases:
                 return
             self._scheduler.run_until(self._scheduler.now + SECOND)
-        raise Violation(ENDED, f"leases {[*self._truth.model.leases]} are there for ever")
+        raise Violation(ENDED, f"leases {[*self._truth.model.leases]} never expire")

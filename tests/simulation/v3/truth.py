@@ -26,7 +26,7 @@ from tests.simulation.v3.keyspace import BOUNDS
 from tests.simulation.violation import Violation
 from tests.sizes.round_trips import finished
 
-MATCHES_MODEL = "v3's keys are what the log makes of them"
+MATCHES_MODEL = "the v3 store matches the model"
 ONCE = "a revision changes a key once"
 SAME_KEYS = "v3's keys are the same on all members"
 SAME_HASH = "HashKV is the same on all members"
@@ -52,7 +52,7 @@ HANDLERS: dict[int, tuple[Any, Callable[[Model, Any], Any]]] = {
 }
 
 
-class KeysTruth:
+class V3Truth:
     """The model, and its state at each applied index."""
 
     def __init__(self) -> None:
@@ -128,7 +128,7 @@ class KeysTruth:
         if position != self._positions[index]:
             raise Violation(
                 MATCHES_MODEL,
-                f"at {index} they are at {position}, and not {self._positions[index]}",
+                f"at {index} the store is at {position}, and not {self._positions[index]}",
             )
         if seen < store.revision:
             with inspected(store):
@@ -164,22 +164,20 @@ class KeysTruth:
     def compare_digest(self, digest: bytes, index: int) -> None:
         """Compare a member's digest with that of others at the same index."""
         if self._digests.setdefault(index, digest) != digest:
-            raise Violation(SAME_KEYS, f"at {index} one has other keys")
+            raise Violation(SAME_KEYS, f"the v3 digests differ at {index}")
 
     def compare_hash(self, store: Store) -> None:
         """Compare a store's HashKV with that of others. No sweep may be in progress."""
         with inspected(store):
             found = finished(hash_history(store, store.revision))
         if self._hashes.setdefault((store.revision, store.compacted), found) != found:
-            raise Violation(SAME_HASH, f"at revision {store.revision} one has another hash")
+            raise Violation(SAME_HASH, f"the hashes differ at revision {store.revision}")
 
     def compare_history(self, store: Store) -> None:
         """Check that a store has every revision that can be read or watched from."""
         first = max(store.compacted, 1)
         if store.first > max(first, 2):
-            raise Violation(
-                MATCHES_MODEL, f"nobody can watch from {first} on, only from {store.first}"
-            )
+            raise Violation(MATCHES_MODEL, f"the history starts at {store.first}, after {first}")
         with inspected(store):
             self._compare_changes(store, max(first, 2))
             self._compare_keys(store, first)

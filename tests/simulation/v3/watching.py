@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from tests.simulation.member import SimulatedMember
     from tests.simulation.v3.backend import Services
 
-RECEIVED_ONCE = "v3's watches hear each change once and in order"
+RECEIVED_ONCE = "v3 watches receive each change once and in order"
 RECEIVED_ALL = "v3's watches miss nothing"
-PROGRESS = "progress is told after every event up to it"
+PROGRESS = "a progress notification follows all events up to its revision"
 
 SLOWNESS = 0.1  # the probability that a client stops reading after a response
 WAITING_BYTES = 1 << 20  # the backlog that is reported meanwhile
@@ -49,7 +49,7 @@ class Connection:
     certificate_names = ("root",)
     metrics = CallMetrics()  # without accounting or an audit log
 
-    def __init__(self, watching: "Watching", services: "Services") -> None:
+    def __init__(self, watching: "WatchClient", services: "Services") -> None:
         self.is_over = self.is_writing_paused = False
         self.waiting_bytes = 0
         self.method = self
@@ -91,7 +91,7 @@ class Connection:
             self.stream.resume()
 
 
-class Watching:
+class WatchClient:
     """One watch client. `expected` is the first revision that it has not fully received."""
 
     def __init__(self, number: int, request: rpc_pb2.WatchCreateRequest, random: Random) -> None:
@@ -151,7 +151,8 @@ class Watching:
         """Resume at the compacted revision, like a client that has listed all keys there."""
         if compacted <= self.expected:
             raise Violation(
-                RECEIVED_ALL, f"{self} waits for {self.expected}, told {compacted} is gone"
+                RECEIVED_ALL,
+                f"{self} waits for {self.expected}, but {compacted} is reported as compacted",
             )
         self._gaps.append((self.expected, compacted))
         self.expected = compacted
@@ -162,12 +163,12 @@ class Watching:
             revision = event.kv.mod_revision
             if revision < next_revision:
                 raise Violation(
-                    RECEIVED_ONCE, f"{self} heard of {revision} after {next_revision - 1}"
+                    RECEIVED_ONCE, f"{self} received {revision} after {next_revision - 1}"
                 )
             next_revision = revision
             self._received.append(received_from(event))
         if response.header.revision < next_revision:
-            raise Violation(RECEIVED_ONCE, f"{self} heard of {next_revision} before its time")
+            raise Violation(RECEIVED_ONCE, f"{self} received {next_revision} ahead of the header")
         self.expected = next_revision + 1
 
     def check(self, model: Model) -> None:
@@ -181,7 +182,9 @@ class Watching:
         for (kv, prev_kv), (_, expected) in zip(self._received, wanted, strict=True):
             is_compacted = kv.mod_revision - 1 < model.compacted
             if prev_kv != expected and (prev_kv is not None or not is_compacted):
-                raise Violation(RECEIVED_ALL, f"{self}: before {kv} was {expected}, told {prev_kv}")
+                raise Violation(
+                    RECEIVED_ALL, f"{self}: before {kv} was {expected}, but it received {prev_kv}"
+                )
 
     def _events(self, model: Model) -> Iterator[Received]:
         request = self._request
@@ -202,7 +205,7 @@ class WatchingClients:
     """All v3 watch clients of one run."""
 
     def __init__(self, seed: int, key_count: int) -> None:
-        self.all: list[Watching] = []
+        self.all: list[WatchClient] = []
         self._seed = seed
         self._key_count = key_count
 
@@ -219,7 +222,7 @@ class WatchingClients:
             client.connect(member.services)
         else:
             request = self._request(b, c // 4, revision)
-            client = Watching(
+            client = WatchClient(
                 len(self.all), request, Random(f"{self._seed}/{len(self.all)}/watching")
             )
             self.all.append(client)
@@ -252,6 +255,6 @@ class WatchingClients:
                 client.request_progress()
             scheduler.run_until(scheduler.now + SECOND)
         else:
-            raise Violation(RECEIVED_ALL, f"{behind[0]} waits for {behind[0].expected} for ever")
+            raise Violation(RECEIVED_ALL, f"{behind[0]} waits for {behind[0].expected} forever")
         for client in self.all:
             client.check(model)
