@@ -45,7 +45,7 @@ _WEIGHTS = {
 
 
 def rolled_back_disks(seed: int) -> Plan:
-    """Return a plan with rollbacks amid crashes and partitions."""
+    """Return a plan that mixes rollbacks with crashes and partitions."""
     random = Random(f"{seed}/rollbacks")
     profile = replace(
         draw_plan(seed, 1, random.choice((3, 3, 3, 5))).profile,
