@@ -152,7 +152,7 @@ class Workload:
                 await asyncio.sleep(0.1)
             return 0
 
-        with self._timed("500 writes, the leader killed amid them"):
+        with self._timed("500 writes, with the leader killed midway"):
             writing = asyncio.create_task(count_statuses(500, change))
             await is_midway.wait()
             await asyncio.to_thread(cluster.leader().kill)

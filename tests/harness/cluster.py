@@ -306,7 +306,7 @@ class Cluster:
         It may be applied twice, so `also` lists the statuses that mean that an earlier attempt
         succeeded. Raises: ServerError after `deadline_s`.
         """
-        answers: list[HttpResponse] = []
+        responses: list[HttpResponse] = []
         problems: list[str] = []
 
         def has_succeeded() -> bool:
@@ -317,7 +317,7 @@ class Cluster:
                     problems.append(f"{member.name}: {error!r}")
                     continue
                 if response.status < 300 or response.status in also:
-                    answers.append(response)
+                    responses.append(response)
                     return True
                 problems.append(f"{member.name}: {response.status} {response.body!r}")
             return False
@@ -326,7 +326,7 @@ class Cluster:
             wait_until(has_succeeded, deadline_s, f"{method} {path}")
         except ServerError as error:
             raise ServerError(f"{error}: {problems[-3:]}\n{self.log_tail()}") from None
-        return answers[0]
+        return responses[0]
 
     # Membership changes
 

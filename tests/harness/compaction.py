@@ -13,7 +13,7 @@ DEADLINE_S = 30.0
 
 
 def write_until_compacted(members: Sequence[ClusterMember]) -> None:
-    """Write until whoever has only what there is now needs a snapshot of these members."""
+    """Write until these members have compacted all the log entries that they have now."""
     last = raft_metric(members[0], "log_last_index")
 
     def is_compacted() -> bool:

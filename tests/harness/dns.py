@@ -37,7 +37,7 @@ RESOLV_CONF = "/etc/resolv.conf"
 
 
 class NameServer:
-    """Answers for the names that were added, with NXDOMAIN for all others."""
+    """Resolves the names that were added, and returns NXDOMAIN for all others."""
 
     def __init__(self, directory: Path) -> None:
         """Skips the test without the necessary privileges. Its files go into `directory`."""

@@ -376,10 +376,10 @@ class Launcher:
 def tied_to_parent(command: Sequence[str], limits: Limits | None = None) -> list[str]:
     """Return `command`, wrapped in `child.py` so that it dies with this process."""
     held = limits or Limits()
-    words = [str(os.getpid()), str(held.file_size_bytes), str(held.open_files)]
+    arguments = [str(os.getpid()), str(held.file_size_bytes), str(held.open_files)]
     program = str(Path(__file__).with_name("child.py"))
     # Skipping `site` halves the start-up time.
-    return [sys.executable, "-I", "-S", program, *words, *command]
+    return [sys.executable, "-I", "-S", program, *arguments, *command]
 
 
 def kinds_present() -> Sequence[Kind]:

@@ -62,7 +62,7 @@ class Strike:
 
     faults: tuple[Fault, ...]
     hold_s: float
-    peace_s: float
+    delay_s: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,12 +112,12 @@ class Tally:
             setattr(self, name, getattr(self, name) + getattr(other, name))
 
     def __str__(self) -> str:
-        asked = ", ".join(f"{count:,} {name}" for name, count in sorted(self.outcomes.items()))
+        operations = ", ".join(f"{count:,} {name}" for name, count in sorted(self.outcomes.items()))
         faults = ", ".join(f"{name} {count}" for name, count in sorted(self.faults.items()))
         return (
             f"{self.rounds} rounds in {self.seconds:,.0f} s\n"
             f"faults: {faults}\n"
-            f"operations: {asked}\n"
+            f"operations: {operations}\n"
             f"watches: {self.events:,} events, {self.gaps} times 401;"
             f" of v3 {self.v3_events:,} events, {self.v3_gaps} times compacted\n"
             f"leases: {self.leases:,}, none ended early\n"
@@ -270,15 +270,17 @@ class Round:
     def run(self) -> Tally:
         """Inject the planned faults while clients use the cluster, then check the history."""
         plan, source = self._plan, random.Random(self._plan.label)
-        harm = Nemesis(self._cluster, source, self._record, plan.snapshot_count, plan.tail_count)
-        self._floods, self._fault_counts = harm.floods, harm.counts
+        injector = Nemesis(
+            self._cluster, source, self._record, plan.snapshot_count, plan.tail_count
+        )
+        self._floods, self._fault_counts = injector.floods, injector.counts
         self.begin()
         if self._plan.awaits_v3:
             received = self._clients.revisions.outcomes
             wait_until(lambda: received["v3 acknowledged"] > 0, SETTLE_DEADLINE_S, "v3 is served")
         for strike in self._plan.strikes:
-            time.sleep(strike.peace_s)
-            harm.strike(strike.faults, strike.hold_s)
+            time.sleep(strike.delay_s)
+            injector.strike(strike.faults, strike.hold_s)
         work_count, work_min = self._clients.work_count, self._plan.work_min
         wait_until(lambda: work_count() >= work_min, SETTLE_DEADLINE_S, "enough work to judge")
         return self.end()
@@ -333,7 +335,9 @@ class Round:
         last = write_end(clients.revisions, url)
         for watch in clients.keys_watches:
             wait_until(
-                partial(watch.has_received, last), SETTLE_DEADLINE_S, f"{watch.name} heard {last}"
+                partial(watch.has_received, last),
+                SETTLE_DEADLINE_S,
+                f"{watch.name} received {last}",
             )
             watch.ending.set()
 

@@ -144,6 +144,6 @@ def _counter_faults(before: Tree, writes: Sequence[Write], after: Tree) -> Itera
         sent = {int(write.value or 0) for write in steps}
         missing = set(range(start + 1, end + 1)) - sent
         if missing:
-            yield f"{key}: stands at {end} but nobody made {sorted(missing)[:5]}"
+            yield f"{key}: is at {end}, but no client sent {sorted(missing)[:5]}"
         if values and end < values[-1]:
             yield f"{key}: stands at {end}, {values[-1]} was acknowledged"

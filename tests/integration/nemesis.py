@@ -290,8 +290,8 @@ class Nemesis:
 
     def _put_leader_in_minority(self) -> AbstractContextManager[None]:
         leader = self._leader()
-        company = [m for m in self._some(self._minority) if m is not leader]
-        return self._split([leader, *company[: self._minority - 1]])
+        followers = [m for m in self._some(self._minority) if m is not leader]
+        return self._split([leader, *followers[: self._minority - 1]])
 
     def _isolate_each(self) -> AbstractContextManager[None]:
         return self._cut(between(*([name] for name in self._others())))
@@ -337,13 +337,13 @@ class Nemesis:
         held = self._any_member()
         is_killed = self._random.choice([True, False, False])
         ways = [self._kill] if is_killed else [self._pause, self._split]
-        troubles = [nullcontext, self._slow_down, self._lose_packets]
-        with ExitStack() as trouble:
+        link_faults = [nullcontext, self._slow_down, self._lose_packets]
+        with ExitStack() as link_fault:
             with self._random.choice(ways)([held]):
                 self._write_until_compacted([m for m in self._cluster.running if m is not held])
                 if is_killed:
                     self._behind[held] = _installs(held)
-                trouble.enter_context(self._random.choice(troubles)())
+                link_fault.enter_context(self._random.choice(link_faults)())
             yield
 
     def _write_until_compacted(self, members: Sequence[ClusterMember]) -> None:

@@ -225,7 +225,7 @@ def _run(cluster: Cluster, plan: Plan) -> Counter[str]:
             watchers = [threads.submit(load.watch), threads.submit(asyncio.run, load.watch_async())]
             for strike in plan.strikes:
                 _await_progress(observed, [*writers, *watchers])
-                time.sleep(strike.peace_s)
+                time.sleep(strike.delay_s)
                 nemesis.strike(strike.faults, strike.hold_s)
             _await_progress(observed, [*writers, *watchers])
             load.writes_end.set()

@@ -212,10 +212,10 @@ def find_faults(history: History) -> list[str]:
 def _gather(calls: Sequence[Call], watches: Sequence[WatchLog], faults: list[str]) -> Changes:
     """Return all observed changes, and add conflicting reports to `faults`."""
     changes: Changes = {}
-    makers: dict[int, Call] = {}
+    origins: dict[int, Call] = {}
     for call in calls:
-        if call.has_changed and makers.setdefault(call.revision, call) is not call:
-            faults.append(f"{call} has the revision of {makers[call.revision]}")
+        if call.has_changed and origins.setdefault(call.revision, call) is not call:
+            faults.append(f"{call} has the revision of {origins[call.revision]}")
         for observation in call.observations:
             found, revision = observation.found, observation.revision
             if found is not None:
@@ -229,7 +229,7 @@ def _gather(calls: Sequence[Call], watches: Sequence[WatchLog], faults: list[str
         for event in watch.events:
             known = changes.setdefault(event.key, {}).setdefault(event.revision, event.left)
             if known != event.left:
-                faults.append(f"{watch.name} was told of {event}, others of {known}")
+                faults.append(f"{watch.name} received {event}, but others {known}")
             if event.before is not None:
                 changes[event.key].setdefault(event.before.modified, event.before)
     return {key: dict(sorted(found.items())) for key, found in changes.items()}

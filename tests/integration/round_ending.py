@@ -13,7 +13,7 @@ from etcdpy.store.snapshot_file import BLOCK_BYTES
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, ServerError, run_to_end
-from tests.integration.v3_sessions import UNKNOWN, is_refused
+from tests.integration.v3_sessions import UNKNOWN, is_retryable
 from tests.sizes.draws import draw_bytes, near_bytes
 from tests.sizes.round_trips import differences
 from tests.sizes.writes import SHAPES, Reach, large_at_the_seam
@@ -91,8 +91,8 @@ class Ending:
             faults += self._compare(member, f"{member.name} after its restart")
         with Member(Kind.ETCDPY, self._backup.parent / "restored") as member:
             flags = member.arguments()[len(member.kind.command()) :]
-            words = ("snapshot", "restore", str(self._backup), *flags)
-            code, lines = run_to_end(Kind.ETCDPY, member.directory / "restore", *words)
+            arguments = ("snapshot", "restore", str(self._backup), *flags)
+            code, lines = run_to_end(Kind.ETCDPY, member.directory / "restore", *arguments)
             if code:
                 return [*faults, f"the backup was not restored: {lines}"]
             return faults + self._compare(member.start(), "the restored backup")
@@ -130,7 +130,7 @@ def _call(client: BlockingClient, method: str, request: Any) -> bytes:
         status = response.status
         if status.is_ok or status.text in EXPECTED_ERRORS:
             return response.message
-        if time.monotonic() > end_s or not (status.code in UNKNOWN or is_refused(status)):
+        if time.monotonic() > end_s or not (status.code in UNKNOWN or is_retryable(status)):
             raise ServerError(f"{method} failed: {status}")
         time.sleep(0.05)
 

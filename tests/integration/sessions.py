@@ -93,8 +93,8 @@ class Session(threading.Thread):
         if self._connection is None or self._random.random() < 0.1:
             self._disconnect()
             self._target = self._random.choice(self._targets())
-            (patience_s,) = self._random.choices(list(TIMEOUTS_S), list(TIMEOUTS_S.values()))
-            self._connection = Connection(self._target.url, patience_s)
+            (timeout_s,) = self._random.choices(list(TIMEOUTS_S), list(TIMEOUTS_S.values()))
+            self._connection = Connection(self._target.url, timeout_s)
 
     def _disconnect(self) -> None:
         if self._connection is not None:

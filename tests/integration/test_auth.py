@@ -89,8 +89,8 @@ def test_an_auth_change_on_one_member_applies_to_all_members(three: Cluster) -> 
 def test_auth_survives_killing_all_members(three: Cluster) -> None:
     restrict(three)
     for number in range(60):  # enough for several snapshots
-        asked = three.members[number % 3]
-        assert send(asked, "PUT", KEY, "root:pw", f"{number}").status == 200
+        target = three.members[number % 3]
+        assert send(target, "PUT", KEY, "root:pw", f"{number}").status == 200
     for member in three.members:
         member.kill()
     three.restart()

@@ -48,11 +48,11 @@ def write_in_time(members: list[ClusterMember]) -> None:
     """Write through any of the members, well within the election timeout."""
 
     def is_written() -> bool:
-        answers = [
+        responses = [
             member.try_request("PUT", "/v2/keys/a", {"value": "1"}, WRITE_DEADLINE_S)
             for member in members
         ]
-        return any(response is not None and response.status < 300 for response in answers)
+        return any(response is not None and response.status < 300 for response in responses)
 
     wait_until(is_written, DEADLINE_S, "a write after the leader's end")
 

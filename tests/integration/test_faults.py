@@ -56,7 +56,7 @@ LONG = {"five"}
 
 
 def short_plan(seed: str, size: int, faults: Sequence[Fault]) -> Plan:
-    strikes = tuple(Strike((fault,), HOLD_S, peace_s=0.2) for fault in faults)
+    strikes = tuple(Strike((fault,), HOLD_S, delay_s=0.2) for fault in faults)
     return Plan(
         seed, size, OPTIONS, SNAPSHOT_COUNT, sessions=4, strikes=strikes, pause_s=SHORT_PAUSE_S
     )

@@ -184,10 +184,14 @@ def test_random_guest_messages_cannot_crash_a_member_or_block_its_restart(
     kinds = [k for k in MessageKind if k not in (MessageKind.SNAPSHOT, MessageKind.APPEND)]
     for member in cluster.members:
         with Guest(member) as guest:
-            stranger = UnknownPeer(source, GUEST_ID, guest.to, ConfState((guest.to,)), [b"garbage"])
+            unknown_peer = UnknownPeer(
+                source, GUEST_ID, guest.to, ConfState((guest.to,)), [b"garbage"]
+            )
             for _ in range(MESSAGES):
-                guest.send(stranger.random_message(source.choice(kinds), guest.term, guest.index))
-                append = stranger.random_message(MessageKind.APPEND, guest.term, guest.index)
+                guest.send(
+                    unknown_peer.random_message(source.choice(kinds), guest.term, guest.index)
+                )
+                append = unknown_peer.random_message(MessageKind.APPEND, guest.term, guest.index)
                 if append.entries:
                     guest.send(append)
     check_all_live(cluster)

@@ -96,11 +96,13 @@ def test_authentication_stays_on_with_many_permissions_and_no_keys(tmp_path, rel
             contents(member.start())
 
 
-@pytest.mark.parametrize("harm", ["large value", "flipped byte", "removed"])
-def test_a_member_that_the_release_restored_never_starts_without_its_keys(tmp_path, release, harm):
+@pytest.mark.parametrize("damage", ["large value", "flipped byte", "removed"])
+def test_a_member_that_the_release_restored_never_starts_without_its_keys(
+    tmp_path, release, damage
+):
     backup = str(tmp_path / "backup.db")
     with Member(Kind.ETCDPY, tmp_path / "source") as source:
-        put(source.start(), 1, 270_000 if harm == "large value" else 10)
+        put(source.start(), 1, 270_000 if damage == "large value" else 10)
         run(
             ROOT, "etcdpy.cli.etcdctl", "--endpoints", source.client_url, "snapshot", "save", backup
         )
@@ -110,15 +112,15 @@ def test_a_member_that_the_release_restored_never_starts_without_its_keys(tmp_pa
         flags += ["--initial-advertise-peer-urls", member.peer_url]
         run(release, "etcdpy", "snapshot", "restore", backup, *flags)
         (snapshot,) = member.data_dir.glob("snapshots/*.snapshot")
-        if harm != "large value":
+        if damage != "large value":
             assert len(contents(member.start())[1]) == 1
             member.kill()
             snapshot = member.data_dir / "member/snapshots" / snapshot.name
             data = bytearray(snapshot.read_bytes())
             data[len(data) // 2] ^= 1
             snapshot.write_bytes(data)
-        if harm == "removed":
+        if damage == "removed":
             snapshot.unlink()
         with pytest.raises(ServerError, match=r"restored from a backup.* restore a backup"):
             member.start()
-        assert snapshot.exists() == (harm != "removed")
+        assert snapshot.exists() == (damage != "removed")

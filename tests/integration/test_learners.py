@@ -60,8 +60,8 @@ def test_only_the_leader_can_transfer_leadership(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3, steady=True) as cluster:
         leader, follower = start(cluster).leader(), cluster.followers()[0]
         request = rpc.MoveLeaderRequest(targetID=int(follower.id, 16)).SerializeToString()
-        refused = pytest.raises(grpc.RpcError, match="etcdserver: not leader")
-        with Player(follower.client_url) as player, refused:
+        rejected = pytest.raises(grpc.RpcError, match="etcdserver: not leader")
+        with Player(follower.client_url) as player, rejected:
             player.ask("/etcdserverpb.Maintenance/MoveLeader", request)
         with Player(leader.client_url) as player:
             player.ask("/etcdserverpb.Maintenance/MoveLeader", request)

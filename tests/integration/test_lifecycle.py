@@ -44,8 +44,8 @@ def test_pending_watches_are_closed_when_the_member_stops(
     launch: Launcher, number: signal.Signals
 ) -> None:
     # etcd may wait for them for a full request timeout; etcdpy must meet the shorter deadline.
-    patient = ["--election-timeout=50000"] if launch.kind is Kind.ETCDPY else []
-    member = launch(*patient).start()
+    long_timeout = ["--election-timeout=50000"] if launch.kind is Kind.ETCDPY else []
+    member = launch(*long_timeout).start()
     with contextlib.ExitStack() as stack:
         watches = []
         for mode in ("wait=true", "wait=true&stream=true"):

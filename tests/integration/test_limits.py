@@ -66,10 +66,10 @@ def test_clients_can_read_and_delete_when_the_key_quota_is_exceeded(tmp_path: Pa
         for number in range(9):
             assert write(member, f"k{number}")["status"] == 201
         assert write(member, "lease", ttl="100")["status"] == 201
-        refused = {"status": 403, "errorCode": 120, "message": "Quota exceeded"}
-        refused |= {"cause": "10 keys of 10", "index": 13}
-        assert write(member, "one-more") == refused
-        assert write(member, "k0", "longer") == refused
+        rejected = {"status": 403, "errorCode": 120, "message": "Quota exceeded"}
+        rejected |= {"cause": "10 keys of 10", "index": 13}
+        assert write(member, "one-more") == rejected
+        assert write(member, "k0", "longer") == rejected
         check_unaffected_requests(member)
         assert health(member) == (503, b'{"health":"false","reason":"ALARM NOSPACE"}\n')
         assert health(member, "?exclude=CORRUPT&exclude=NOSPACE")[0] == 200
@@ -206,11 +206,11 @@ def test_pending_writes_are_limited(tmp_path: Path) -> None:
         def send_concurrently() -> bool:
             for sock in sockets:
                 sock.sendall(put(b"/v2/keys/a", b"value=x", is_last=False))
-            answers = [read_response(sock) for sock in sockets]
-            statuses.update(response.split(b" ", 2)[1] for response in answers)
-            refused = [response for response in answers if b'"errorCode":121' in response]
-            assert all(b"etcdserver: too many requests" in response for response in refused)
-            return bool(refused)
+            responses = [read_response(sock) for sock in sockets]
+            statuses.update(response.split(b" ", 2)[1] for response in responses)
+            rejected = [response for response in responses if b'"errorCode":121' in response]
+            assert all(b"etcdserver: too many requests" in response for response in rejected)
+            return bool(rejected)
 
         wait_until(send_concurrently, DEADLINE_S, "two writes at once")
         assert statuses <= {b"200", b"201", b"429"}

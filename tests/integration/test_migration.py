@@ -114,7 +114,7 @@ def test_a_rolling_upgrade_under_load_can_go_back_before_the_last_member(
         last.wait_for_log("saved snapshot at index", last.log_text().count("saved snapshot") + 1)
         last.kill()
         cluster.restart()
-        wait_until(partial(has_enough_history, clients), DEADLINE_S, "clients of both APIs go on")
+        wait_until(partial(has_enough_history, clients), DEADLINE_S, "both APIs make progress")
         load.end()
         last.kill()
         last.sources = old
@@ -140,7 +140,7 @@ def test_an_upgrade_without_a_migration_can_go_back_until_the_level_rises(
                 restart_with(sources, member)
             wait_for_logs("saved snapshot at index", cluster.members)
         await_format(cluster, LATEST)
-        wait_until(partial(has_enough_history, clients), DEADLINE_S, "clients of both APIs go on")
+        wait_until(partial(has_enough_history, clients), DEADLINE_S, "both APIs make progress")
         load.end()
 
 

@@ -37,7 +37,7 @@ def test_an_older_copy_is_rejected_with_a_reason_and_replaced(tmp_path: Path) ->
         assert outdated.wait_exit() == 1
         lines = reasons_of(outdated)
         assert len(lines) == 1
-        assert all(words in lines[0] for words in REASON)
+        assert all(reasons in lines[0] for reasons in REASON)
         assert "Traceback" not in outdated.log_text()
 
         cluster.leader().stop()  # the next leader does not know what was acknowledged

@@ -47,15 +47,15 @@ def grpc_mismatches(auth_setup: AuthSetup, url: str, paths=RPCS) -> list[tuple[o
     with grpc.insecure_channel(url.partition("://")[2]) as channel:
 
         def call(path, request, headers) -> str:
-            answers = channel.unary_stream(path)(
+            responses = channel.unary_stream(path)(
                 request.SerializeToString(), metadata=tuple(headers.items()), timeout=DEADLINE_S
             )
             try:
-                first = next(answers)
+                first = next(responses)
             except grpc.RpcError:
-                assert answers.code() != grpc.StatusCode.DEADLINE_EXCEEDED, path
-                return answers.details()
-            answers.cancel()
+                assert responses.code() != grpc.StatusCode.DEADLINE_EXCEEDED, path
+                return responses.details()
+            responses.cancel()
             is_watch = path == "/etcdserverpb.Watch/Watch"
             return rpc_pb2.WatchResponse.FromString(first).cancel_reason if is_watch else ""
 

@@ -63,7 +63,7 @@ def test_a_rolling_upgrade_and_downgrade_under_load(tmp_path: Path, old: Path) -
         wait_for_logs(RAISED, cluster.members)
         assert formats(cluster) == {LATEST}
         check_rejected_by_members(last, copy, old)
-        wait_until(partial(has_enough_history, clients), DEADLINE_S, "clients of both APIs go on")
+        wait_until(partial(has_enough_history, clients), DEADLINE_S, "both APIs make progress")
         load.end()
         check_rejected_by_directory(last, old)
 

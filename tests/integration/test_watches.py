@@ -55,12 +55,12 @@ class WatchReader(threading.Thread):
         self.events: list[dict[str, Any]] = []
         self.is_cut = False
         self._connection = Connection(member.client_url, DEADLINE_S)
-        self._answer = self._connection.open("GET", f"/v2/keys{path}?wait=true&{parameters}")
-        assert self._answer.status == 200
+        self._response = self._connection.open("GET", f"/v2/keys{path}?wait=true&{parameters}")
+        assert self._response.status == 200
         self.start()
 
     def run(self) -> None:
-        with self._connection, self._answer:
+        with self._connection, self._response:
             self._read()
 
     def _read(self) -> None:
@@ -73,7 +73,7 @@ class WatchReader(threading.Thread):
     def _read_line(self) -> bytes:
         """Return the next line, or b"" at the end. `readline` would mistake a cut for the end."""
         line = b""
-        while not line.endswith(b"\n") and (byte := self._answer.read(1)):
+        while not line.endswith(b"\n") and (byte := self._response.read(1)):
             line += byte
         return line
 
@@ -158,7 +158,7 @@ def test_watches_are_cut_when_a_snapshots_history_begins_later(cluster: Cluster)
     index = put(leader, "/w/0", "missed") - 1
     stream = WatchReader(follower, "/w", "stream=true&recursive=true")
     poll = WatchReader(follower, "/silent", f"waitIndex={index + 1}")
-    patient = WatchReader(follower, "/silent", f"waitIndex={index + 2 * PAST_THE_HISTORY}")
+    future_watch = WatchReader(follower, "/silent", f"waitIndex={index + 2 * PAST_THE_HISTORY}")
     write_many(leader, "/v2/keys/filler", PAST_THE_HISTORY, 200, 201)
     heal_by_snapshot(cluster, follower)
     for watching in (stream, poll):
@@ -169,7 +169,7 @@ def test_watches_are_cut_when_a_snapshots_history_begins_later(cluster: Cluster)
         assert (response.status, response.json()["errorCode"]) == (400, 401)
         oldest = response.index - HISTORY_COUNT + 1
         assert response.json()["cause"].endswith(f"[{oldest}/{index + 1}]")
-    assert patient.is_alive()  # it has missed nothing
+    assert future_watch.is_alive()  # it has missed nothing
     assert follower.request("GET", "/v2/keys/w/0").json()["node"]["value"] == "missed"
 
 

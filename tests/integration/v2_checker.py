@@ -96,7 +96,9 @@ def gather(watches: Iterable[Watch], history: History, faults: list[str]) -> Eve
     for watch in watches:
         for event in watch.seen:
             if events_by_index.setdefault(event.index, event) != event:
-                faults.append(f"{watch} was told {event}, another {events_by_index[event.index]}")
+                faults.append(
+                    f"{watch} received {event}, but another {events_by_index[event.index]}"
+                )
     for operation in history.operations():
         if operation.response is None or operation.response.code or not operation.is_write:
             continue

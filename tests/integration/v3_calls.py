@@ -131,7 +131,7 @@ def _note_range(
     versions = {kv.key: version_of(kv) for kv in found}
     keys = history.keys_below(call.key) if call.ask is RequestKind.LIST else [call.key]
     if not versions.keys() <= set(keys):
-        raise ValueError("keys that nobody has set or asked for")
+        raise ValueError("keys that were never written or not requested")
     at = call.at if call.ask is RequestKind.PAST else revision
     history.record_response(
         call, revision, [Observation(key, at, versions.get(key)) for key in keys]

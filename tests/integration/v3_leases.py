@@ -16,7 +16,7 @@ from tests.harness.blocking_client import BlockingClient
 from tests.integration.revisions import History, RequestKind
 from tests.integration.sessions import Targets
 from tests.integration.v3_calls import record_response
-from tests.integration.v3_sessions import UNKNOWN, is_refused
+from tests.integration.v3_sessions import UNKNOWN, is_retryable
 
 FOLDER = b"l/"
 #: With the default timers, the minimum TTL is 2 s.
@@ -76,12 +76,12 @@ class LeaseSession(threading.Thread):
             return True
         if response.status == GONE:
             self._report_early_expiry(key)
-        if response.status in (GONE, *self._history.rejections) or is_refused(response.status):
+        if response.status in (GONE, *self._history.rejections) or is_retryable(response.status):
             self._history.withdraw(call)
         elif response.status.code in UNKNOWN:
             self._history.lose()
         else:
-            self._history.add_fault(f"a put of {key!r} was answered with {response.status}")
+            self._history.add_fault(f"a put of {key!r} failed with {response.status}")
         return False
 
     def _renew(self, client: BlockingClient, key: bytes, lease_id: int) -> bool:
@@ -110,9 +110,9 @@ class LeaseSession(threading.Thread):
         status = response.status
         if status.is_ok:
             return response.message
-        is_rejected = is_refused(status) or status in (GONE, *self._history.rejections)
+        is_rejected = is_retryable(status) or status in (GONE, *self._history.rejections)
         if not (status.code in UNKNOWN or is_rejected):
-            self._history.add_fault(f"{name} was answered with {status}")
+            self._history.add_fault(f"{name} failed with {status}")
         return None
 
     def _report_early_expiry(self, key: bytes) -> None:

@@ -143,7 +143,7 @@ class KeysSession(threading.Thread):
             except (ValueError, DecodeError) as error:
                 self._history.add_fault(f"{self._target} answered {call}: {error}")
             return True
-        if status in (*self.rejections, *self._history.rejections) or is_refused(status):
+        if status in (*self.rejections, *self._history.rejections) or is_retryable(status):
             self._history.withdraw(call)
         elif status.code in UNKNOWN or status == OUT_OF_TIME:
             self._history.lose()
@@ -152,7 +152,7 @@ class KeysSession(threading.Thread):
         return False
 
 
-def is_refused(status: Status) -> bool:
+def is_retryable(status: Status) -> bool:
     """Return whether the request was rejected without effect, for a temporary reason."""
     return status in (NOT_CAPABLE, TOO_MANY) or status.text.startswith(NOT_SENT)
 
@@ -184,7 +184,7 @@ def write_end(history: History, url: str) -> int:
     with BlockingClient([url]) as client:
         response = client.call(*request_of(call), timeout_s=30.0)
     if not response.status.is_ok:
-        raise ServerError(f"{url} answered the last write with {response.status}")
+        raise ServerError(f"{url} failed the last write with {response.status}")
     record_response(history, call, response.message)
     return call.revision
 
@@ -197,4 +197,4 @@ def read_all(history: History, url: str) -> None:
     if response.status.is_ok:
         record_response(history, call, response.message)
     else:
-        history.add_fault(f"{url} answered the last read with {response.status}")
+        history.add_fault(f"{url} failed the last read with {response.status}")

@@ -17,7 +17,7 @@ from tests.harness.blocking_client import BlockingClient, BlockingStream
 from tests.integration.revisions import Event, History, Version, WatchLog
 from tests.integration.sessions import Target, Targets
 from tests.integration.v3_calls import version_of
-from tests.integration.v3_sessions import UNKNOWN, is_refused
+from tests.integration.v3_sessions import UNKNOWN, is_retryable
 
 PATH = "/etcdserverpb.Watch/Watch"
 #: How long a client stays with one member, and the weights of those durations.
@@ -61,9 +61,11 @@ class KeysWatch(threading.Thread):
                 if not self._record_response(rpc.WatchResponse.FromString(message)):
                     return
             except DecodeError as error:
-                self._history.add_fault(f"{self.name} was told by {target}: {error}")
+                self._history.add_fault(
+                    f"{self.name} got an invalid response from {target}: {error}"
+                )
         status = stream.status or TIMED_OUT
-        is_usual = status.code in UNKNOWN or is_refused(status)
+        is_usual = status.code in UNKNOWN or is_retryable(status)
         if (
             not is_usual and status.text != TIMED_OUT.text
         ):  # for which etcd 3.4 has a code of its own
@@ -82,7 +84,7 @@ class KeysWatch(threading.Thread):
         for event in response.events:
             revision = event.kv.mod_revision
             if revision < log.expected:
-                self._history.add_fault(f"{self.name} was told of {revision} after {log.expected}")
+                self._history.add_fault(f"{self.name} received {revision} after {log.expected}")
             log.events.append(self._parse(event))
         if response.events:  # the events of a revision arrive together
             log.expected = response.events[-1].kv.mod_revision + 1

@@ -150,9 +150,9 @@ class Watch(threading.Thread):
         if is_repeat and self.is_stream and event.action in REMOVALS:
             return  # a quirk of the API: a stream on exactly this key gets a deletion twice
         if not self.matches(event.key):
-            self._record.add_fault(f"{self} was told of {event}, which is not its matter")
+            self._record.add_fault(f"{self} received {event}, which is outside its path")
         if event.index < self.expected:
-            self._record.add_fault(f"{self} was told of {event}, it had asked for {self.expected}")
+            self._record.add_fault(f"{self} received {event}, but requested {self.expected}")
             return
         self.seen.append(event)
         self.expected = event.index + 1

@@ -163,7 +163,7 @@ async def leader_loss(client: Any) -> None:
                 break
     except aetcd.ClientError as error:
         reporter.report("watch has ended", type(error).__name__)
-    reporter.report("heard", list(received))
+    reporter.report("received", list(received))
 
 
 async def main() -> None:

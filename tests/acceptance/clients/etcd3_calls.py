@@ -140,7 +140,7 @@ def leader_loss(client: Any) -> None:
         retry(client.put, f"loss/{count}", "x")
     reporter.report("written", sorted(value.key for _, value in client.get_prefix("loss/")))
     reporter.report("kept", [client.get("kept")[0], [one.TTL for one in lease.refresh()]])
-    reporter.report("heard", received_keys(received))
+    reporter.report("received", received_keys(received))
 
 
 def received_keys(received: "queue.Queue[Any]") -> list[Any]:

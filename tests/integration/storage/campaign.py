@@ -64,7 +64,7 @@ class Strike(NamedTuple):
     fault: Fault
     scope: Scope
     hold_s: float
-    peace_s: float
+    delay_s: float
 
 
 class Plan(NamedTuple):
@@ -155,7 +155,7 @@ class Round:
         with self._watching() as watches:
             with self._writing():
                 for strike in self._plan.strikes:
-                    time.sleep(strike.peace_s)
+                    time.sleep(strike.delay_s)
                     self._note_files()
                     self._nemesis.strike(strike.fault, strike.scope, strike.hold_s)
                     self._await_writes()

@@ -14,7 +14,7 @@ from tests.harness.blocking_client import BlockingClient, BlockingStream
 from tests.harness.boltfile import BoltFile
 from tests.harness.process import Member, ServerError
 from tests.integration.revisions import Version
-from tests.integration.v3_sessions import UNKNOWN, is_refused
+from tests.integration.v3_sessions import UNKNOWN, is_retryable
 from tests.integration.v3_watches import PATH as WATCH_PATH
 from tests.integration.v3_watches import event_of
 
@@ -62,7 +62,7 @@ def call(member: Member, method: str, request: Any, response: Any) -> Any:
             return response.FromString(answer.message)
         if DAMAGED in str(status):
             raise UnreadableError(f"{method} on {member.name} failed: {status}")
-        if status.code not in UNKNOWN and not is_refused(status):
+        if status.code not in UNKNOWN and not is_retryable(status):
             raise ServerError(f"{method} on {member.name} failed: {status}")
         if not member.is_running or time.monotonic() > end_s:
             raise NoResponseError(f"{method} on {member.name} failed: {status}")
