@@ -1,8 +1,4 @@
-"""One test for each guarantee in the Raft paper.
-
-Sections 5.x, 6, 7 and 8 refer to the extended paper. `thesis` refers to chapters 3, 4, 6 and 9 of
-Ongaro's thesis.
-"""
+"""One test for each guarantee in the extended Raft paper and in Ongaro's thesis, by section."""
 
 from collections import Counter
 

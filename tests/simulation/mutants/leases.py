@@ -14,7 +14,7 @@ from tests.simulation.mutants.harness import Patches, v3_mutant
 @v3_mutant("renewal is acknowledged but has no effect")
 def renewal_undone(patches: Patches) -> None:
     def extend(self: Lessor, id_: int, now_s: float) -> TimeLeft:
-        lease = self._keys.store.leases.find(id_)
+        lease = self._kv_machine.store.leases.find(id_)
         return NO_LEASE if lease is None else TimeLeft(lease.ttl_s, lease.ttl_s)
 
     patches.replace(Lessor, "maybe_extend", extend)
@@ -49,7 +49,7 @@ def leases_considered_expired(patches: Patches) -> None:
 @v3_mutant("lease is renewed while it is being revoked")
 def renewed_while_revoked(patches: Patches) -> None:
     def extend(self: Lessor, id_: int, now_s: float) -> TimeLeft:
-        lease = self._keys.store.leases.find(id_)
+        lease = self._kv_machine.store.leases.find(id_)
         if lease is None:
             return NO_LEASE
         self._ends[lease] = now_s + lease.ttl_s
