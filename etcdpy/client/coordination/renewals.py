@@ -4,7 +4,6 @@ import logging
 from collections.abc import Sequence
 from typing import Final
 
-from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.system.real_clock import monotonic
 from etcdpy.client.coordination.lease_state import (
     KEEP_ALIVE_PATH,
@@ -12,7 +11,7 @@ from etcdpy.client.coordination.lease_state import (
     lease_clock_s,
     renewal_request,
 )
-from etcdpy.client.core.retry import REQUIRE_LEADER, StreamRetry, is_transient
+from etcdpy.client.core.retry import REQUIRE_LEADER, StreamRetry, is_outage
 from etcdpy.client.runtime import Runtime
 from etcdpy.http.grpc.client_connection import TIMED_OUT
 from etcdpy.pb.messages.lease import LeaseKeepAliveResponse
@@ -66,7 +65,7 @@ class Renewals:
         status = self._stream.status or TIMED_OUT
         if self._retry.should_reauthenticate(status.text):
             return 0.0
-        if is_transient(status) or status.code == Code.DEADLINE_EXCEEDED:
+        if is_outage(status):
             self._stream.fail_over()
         else:
             for lease in first_unanswered:

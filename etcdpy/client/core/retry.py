@@ -266,6 +266,15 @@ def is_transient(status: Status) -> bool:
     return status.code in codes or status.text == _LEARNER
 
 
+def is_outage(status: Status) -> bool:
+    """Return whether a call without a result may succeed later, or on another member.
+
+    That includes OK, with which a member that shuts down ends a watch. A caller for which OK means
+    success must therefore check for that first.
+    """
+    return is_transient(status) or status.code == Code.DEADLINE_EXCEEDED
+
+
 def is_alive(status: Status) -> bool:
     """Return whether the status of a health check shows that the server accepts requests."""
     return status.code != Code.UNAVAILABLE or status.text == _LEARNER

@@ -6,13 +6,12 @@ Both require a leader, so that a member which is cut off from its cluster ends t
 from collections.abc import Sequence
 from typing import Final
 
-from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.system.real_clock import monotonic
 from etcdpy.client.core.balancer import RESPONSE_TIMEOUT_S, earliest
 from etcdpy.client.core.blocking import BlockingChannel, BlockingStream
 from etcdpy.client.core.leases import LeaseTimer
 from etcdpy.client.core.responses import MessageFields
-from etcdpy.client.core.retry import REQUIRE_LEADER, StreamRetry, is_transient
+from etcdpy.client.core.retry import REQUIRE_LEADER, StreamRetry, is_outage
 from etcdpy.client.core.watches import PROGRESS_REQUEST, WATCH_PATH, ConnectionListener, Watches
 from etcdpy.http.grpc.client_connection import TIMED_OUT, Status
 from etcdpy.pb import field_numbers, tags
@@ -37,11 +36,23 @@ class StreamError(Exception):
 class Watcher:
     """Any number of watches on one stream."""
 
-    def __init__(self, channel: BlockingChannel, *, needs_leader: bool = False) -> None:
-        """With `needs_leader` the watches end when no endpoint has a leader; else they wait."""
+    def __init__(
+        self,
+        channel: BlockingChannel,
+        *,
+        needs_leader: bool = False,
+        is_persistent: bool = False,
+        connect_s: float | None = None,
+    ) -> None:
+        """With `needs_leader` the watches end when no endpoint has a leader; else they wait.
+
+        With `is_persistent`, every outage is retried, even before a watch was confirmed. With
+        `connect_s`, `poll` gives each connection attempt that long, whatever its own deadline.
+        """
         self._channel = channel
         self._needs_leader = needs_leader
-        self._watches = Watches(channel.credentials)
+        self._connect_s = connect_s
+        self._watches = Watches(channel.credentials, is_persistent=is_persistent)
         self._stream: BlockingStream | None = None
         self._reopen_s = 0.0  # the end of the pause after a lost stream
 
@@ -79,6 +90,12 @@ class Watcher:
         if self._stream is not None:
             self._stream.cancel()
         self._stream = None
+
+    def fail_over(self) -> None:
+        """Cancel the stream. The watches resume on another endpoint, if there is one."""
+        if self._stream is not None:
+            self._channel.balancer.fail_over(self._stream.endpoint)
+        self.close()
 
     def rewind(self, watch_id: int, position: int) -> None:
         """Drop the connection, whose state is unknown, and resume a watch after `position`."""
@@ -146,6 +163,8 @@ class Watcher:
         channel.sleep_until(earliest(self._reopen_s, deadline_s))
         if monotonic() < self._reopen_s:
             return None
+        if self._connect_s is not None:
+            return self._open(monotonic() + self._connect_s)
         if deadline_s is not None and self._watches.was_created:
             end_s = max(deadline_s, monotonic() + _REOPEN_MIN_S)
             if channel.connect(end_s, tries_once=True):
@@ -223,7 +242,7 @@ class LeaseKeeper:
             self._stream, status = None, stream.status or TIMED_OUT
             if self._retry.should_reauthenticate(status.text):
                 continue
-            if not is_transient(status) and status.code != Code.DEADLINE_EXCEEDED:
+            if not is_outage(status):
                 raise StreamError(status)
             channel.balancer.fail_over(stream.endpoint)
             channel.sleep_until(earliest(end_s, monotonic() + self._retry.on_loss(monotonic())))

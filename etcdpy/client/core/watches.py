@@ -9,7 +9,13 @@ from typing import Final, NamedTuple
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.client.core.credentials import Credentials
 from etcdpy.client.core.responses import MessageFields
-from etcdpy.client.core.retry import NO_LEADER, NO_LEADER_TIMEOUT_S, StreamRetry, is_transient
+from etcdpy.client.core.retry import (
+    NO_LEADER,
+    NO_LEADER_TIMEOUT_S,
+    StreamRetry,
+    is_outage,
+    is_transient,
+)
 from etcdpy.http.grpc.client_connection import Status
 from etcdpy.pb import field_numbers, tags
 from etcdpy.pb.errors import INVALID_TOKEN, PERMISSION_DENIED
@@ -30,6 +36,7 @@ class _WatchResponse(NamedTuple):
     canceled: bool
     cancel_reason: str
     revision: int
+    fragment: bool
 
     @staticmethod
     def read(message: bytes) -> "_WatchResponse":
@@ -48,6 +55,7 @@ class _WatchResponse(NamedTuple):
             bool(fields.number(field_numbers.WATCH_RESPONSE_CANCELED)),
             fields.bytes(field_numbers.WATCH_RESPONSE_CANCEL_REASON).decode("utf-8", "replace"),
             revision,
+            bool(fields.number(field_numbers.WATCH_RESPONSE_FRAGMENT)),
         )
 
 
@@ -78,9 +86,14 @@ class WatchCursor:
 
 
 class Watches:
-    """The watches of one stream, numbered from 1. They must not ask for fragments."""
+    """The watches of one stream, numbered from 1.
 
-    def __init__(self, credentials: Credentials) -> None:
+    If a stream is lost between fragments, the revision in which they ended is sent again in full.
+    """
+
+    def __init__(self, credentials: Credentials, *, is_persistent: bool = False) -> None:
+        """With `is_persistent`, every outage is retried, even before a watch was confirmed."""
+        self._is_persistent = is_persistent
         self.cursors: dict[int, WatchCursor] = {}
         self._options: dict[int, bytes] = {}
         self._retry = StreamRetry(credentials)
@@ -111,7 +124,8 @@ class Watches:
         response = _WatchResponse.read(message)
         if response.canceled:
             reason = response.cancel_reason
-            if self.was_created and reason.endswith(PERMISSION_DENIED.text):
+            may_have_expired = self.was_created or self._is_persistent
+            if may_have_expired and reason.endswith(PERMISSION_DENIED.text):
                 reason = INVALID_TOKEN.text  # etcd 3.4 does not tell the two apart
             return not self._retry.should_reauthenticate(reason)
         if cursor := self.cursors.get(response.watch_id):
@@ -119,6 +133,8 @@ class Watches:
                 self._uncreated.discard(response.watch_id)
                 self.was_created = True
                 cursor.on_created(response.revision)
+            elif response.fragment:  # the last event's revision may continue in the next one
+                cursor.advance(response.revision - 1)
             else:
                 cursor.advance(response.revision)
         if not self._uncreated:
@@ -138,7 +154,7 @@ class Watches:
         self._set_connected(False, self.cause)
         if self._retry.should_reauthenticate(status.text):
             return 0.0
-        if not is_transient(status) or (status.code != Code.UNAVAILABLE and not self.was_created):
+        if not self._is_retried(status):
             return None
         if status == NO_LEADER and needs_leader:
             if not self._leaderless:
@@ -149,6 +165,11 @@ class Watches:
             elif not may_be_election:
                 return None
         return self._retry.on_loss(now_s)
+
+    def _is_retried(self, status: Status) -> bool:
+        if self._is_persistent:
+            return is_outage(status)
+        return is_transient(status) and (status.code == Code.UNAVAILABLE or self.was_created)
 
     def _set_connected(self, is_connected: bool, cause: str) -> None:
         if is_connected != self.is_connected:

@@ -14,7 +14,7 @@ from etcdpy.cli.importing.follow.access import Access
 from etcdpy.client.core.blocking import BlockingChannel
 from etcdpy.client.core.credentials import Credentials
 from etcdpy.client.core.options import ChannelOptions
-from etcdpy.client.core.retry import is_transient
+from etcdpy.client.core.retry import is_outage
 from etcdpy.http.grpc.client_connection import CallResult, Status
 from etcdpy.http.grpc.keepalive import INTERVAL_MIN_S, KeepaliveParams
 from etcdpy.pb import rpc_pb2
@@ -219,12 +219,3 @@ class Source:
             raise SourceError(f"{self.name}: the response to {method} is invalid") from error
         self.check_cluster(response.header)
         return response
-
-
-def is_outage(status: Status) -> bool:
-    """Return whether a call without a result may succeed later, or on another member.
-
-    That includes OK, with which a member that shuts down ends a watch. A caller for which OK means
-    success must therefore check for that first.
-    """
-    return is_transient(status) or status.code == Code.DEADLINE_EXCEEDED

@@ -48,12 +48,33 @@ def test_revisions_are_returned_whole_wherever_fragments_end(seed: int) -> None:
 
 def watch_that_ends_with(code: int) -> EventStream:
     source: Any = Source(Access((URL,)))
-    real = source.channel
     stream = mock.Mock(endpoint=URL, next_message=lambda: None, status=Status(code, "reason"))
-    source.channel = SimpleNamespace(
-        open=lambda *_, **__: stream, balancer=real.balancer, credentials=real.credentials
-    )
+    source.channel.open = lambda *_, **__: stream
     return EventStream(source, 1)
+
+
+def test_a_revision_whose_fragments_were_cut_off_is_read_again_and_returned_once() -> None:
+    two, three, more = (
+        Event(kv=KeyValue(key=key, mod_revision=at))
+        for key, at in ((b"a", 2), (b"b", 3), (b"c", 3))
+    )
+
+    def stream_of(events: list[Event], *, is_fragment: bool) -> mock.Mock:
+        responses = [
+            rpc_pb2.WatchResponse(watch_id=1, created=True),
+            rpc_pb2.WatchResponse(watch_id=1, events=events, fragment=is_fragment),
+        ]
+        messages = (response.SerializeToString() for response in responses)
+        lost = Status(Code.UNAVAILABLE, "reset")
+        return mock.Mock(endpoint=URL, next_message=lambda: next(messages, None), status=lost)
+
+    source: Any = Source(Access((URL,)))
+    second = stream_of([three, more], is_fragment=False)
+    source.channel.open = mock.Mock(side_effect=[stream_of([two, three], is_fragment=True), second])
+    events = EventStream(source, 1)
+    assert [events.poll(60), events.poll(60)] == [[[two]], [[three, more]]]
+    create = rpc_pb2.WatchRequest.FromString(second.send.call_args.args[0]).create_request
+    assert (create.start_revision, create.fragment) == (3, True)
 
 
 @pytest.mark.parametrize("code", [Code.OK, Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED])
