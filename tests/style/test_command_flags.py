@@ -16,10 +16,10 @@ from typing import NamedTuple
 
 import pytest
 
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.etcdctl import etcdutl
 from etcdpy.cli.etcdctl.parsing import command_table as commands
 from etcdpy.cli.etcdctl.parsing.command import Command
-from etcdpy.cli.etcdctl.parsing.flags import Flag
 from etcdpy.cli.etcdctl.v2 import command_table as v2
 from etcdpy.cli.serve import grpc_proxy_command, tcp_gateway
 from tests.conformance.v3.etcdctl import read_steps

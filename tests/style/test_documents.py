@@ -153,7 +153,7 @@ def test_a_document_names_only_flags_that_exist(path: Path) -> None:
     known |= {flag.name for command in (OLD_ROOT, *OLD_COMMANDS) for flag in command.flags}
     for place in main._OFFLINE_COMMANDS.values():
         module, _, name = place.partition(":")
-        known |= set(getattr(import_module(f"etcdpy.cli.{module}"), name).flags)
+        known |= {flag.name for flag in getattr(import_module(f"etcdpy.cli.{module}"), name).flags}
     assert set(_FLAG.findall(path.read_text())) <= known
 
 

@@ -11,9 +11,9 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from etcdpy.base.errors import ConfigError, FatalError
-from etcdpy.base.go.flag_syntax import FlagError, PflagParser
-from etcdpy.base.go.strconv import parse_bool
+from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.progress import printable
+from etcdpy.cli.common.flags import Flag, Options, parser_of
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.sources import CommandLine, HelpRequested, UsageError, read_command_line
 
@@ -24,20 +24,6 @@ _MEMBER_FLAGS_HELP: Final = (
 )
 
 LoadConfig = Callable[[CommandLine], Config]
-
-
-class Flag(NamedTuple):
-    """One of a command's own flags. Without a `value_name`, it is a boolean.
-
-    `parse` raises ValueError with the reason. A repeated flag's value is a tuple of all its values.
-    """
-
-    help: str
-    value_name: str = ""
-    parse: Callable[[str], Any] = str
-    default: Any = None
-    is_repeated: bool = False
-    shorthand: str = ""  # only for commands that do not take a member's flags
 
 
 class Invocation(NamedTuple):
@@ -57,7 +43,7 @@ class Command(NamedTuple):
     argument_name: str  # one word for each argument
     about: str
     example: str  # the words after the name
-    flags: Mapping[str, Flag]
+    flags: Sequence[Flag]  # shorthands are only for commands that do not take a member's flags
     run: Callable[[Invocation], int]
     takes_member_flags: bool = False
     failure_code: int = 1
@@ -82,9 +68,9 @@ def render_help(command: Command) -> str:
     """Return the text for `--help`."""
     lines = [f"Usage:\n  etcdpy {command.name} {command.argument_name} [flags]\n", command.about]
     lines.append("\nFlags:")
-    for name, flag in command.flags.items():
+    for flag in command.flags:
         short = f"-{flag.shorthand}, " if flag.shorthand else ""
-        lines.append(f"  {short}--{name} {flag.value_name}".rstrip())
+        lines.append(f"  {short}--{flag.name} {flag.value_name}".rstrip())
         lines += textwrap.wrap(flag.help, 100, initial_indent="    ", subsequent_indent="    ")
     if command.takes_member_flags:
         lines.append(f"\n{_MEMBER_FLAGS_HELP}")
@@ -99,24 +85,14 @@ def _parse(command: Command, words: list[str], load: LoadConfig) -> Invocation:
     name = command.name.split()
     if words[: len(name)] != name:
         raise UsageError(f"expected: etcdpy {command.name} {command.argument_name}")
-    flags = command.flags
-    values = {flag_name: _default_of(flag) for flag_name, flag in flags.items()}
-
-    def store(flag_name: str, text: str) -> None:
-        flag = flags[flag_name]
-        value = flag.parse(text) if flag.value_name else parse_bool(text)
-        values[flag_name] = (*values[flag_name], value) if flag.is_repeated else value
-
-    parser = PflagParser(
-        {flag_name: not flag.value_name for flag_name, flag in flags.items()},
-        {flag.shorthand: flag_name for flag_name, flag in flags.items() if flag.shorthand},
-    )
+    options, parser = Options(command.flags), parser_of(command.flags)
+    rest = words[len(name) :]
     line = CommandLine()
     try:
         if command.takes_member_flags:
-            arguments, line = _read_member_flags(list(parser.extract(words[len(name) :], store)))
+            arguments, line = _read_member_flags(list(parser.extract(rest, options.store)))
         else:
-            arguments = parser.parse(words[len(name) :], store)
+            arguments = parser.parse(rest, options.store)
     except FlagError as error:
         raise UsageError(str(error)) from None
     count = len(command.argument_name.split())
@@ -124,13 +100,8 @@ def _parse(command: Command, words: list[str], load: LoadConfig) -> Invocation:
         needed = "one argument" if count == 1 else f"{count} arguments"
         found = f", but got {len(arguments)}: {' '.join(arguments)}" if len(arguments) > 1 else ""
         raise UsageError(f"{command.name} needs {needed}, {command.argument_name}{found}")
+    values = {flag.name: options.value(flag.name) for flag in command.flags}
     return Invocation(arguments[0], values, lambda: load(line), arguments[1:])
-
-
-def _default_of(flag: Flag) -> Any:
-    if flag.is_repeated:
-        return ()
-    return flag.default if flag.value_name else False
 
 
 def _read_member_flags(words: list[str]) -> tuple[list[str], CommandLine]:

@@ -17,6 +17,7 @@ from typing import Any
 from etcdpy.base.go.durations import parse_duration_s
 from etcdpy.base.go.flag_syntax import FlagError, PflagParser, UnknownFlagError
 from etcdpy.base.go.strconv import parse_bool, parse_int
+from etcdpy.cli.common.flags import Flag, Options, parser_of
 from etcdpy.server.settings.definitions import parse_uint32
 from etcdpy.server.settings.sources import HelpRequested, UsageError
 
@@ -25,18 +26,13 @@ _HELP = frozenset({"-h", "--help"})
 _SHOWN_FLAG = re.compile(r"^ +--(\S+) (\w*)", re.MULTILINE)
 
 
-@dataclass(frozen=True, slots=True)
-class Flag:
-    """A flag's settings field and its parser, which raises ValueError with the reason."""
-
-    field: str
-    parse: Callable[[str], object]
-
-
 def flags_of(shown: str, settings: type[Any]) -> dict[str, Flag]:
     """Return the flags in the help text `shown`, by name. `settings` has a field for each."""
     named = {one.name.removesuffix("_s").replace("_", "-"): one.name for one in fields(settings)}
-    return {name: Flag(named[name], _PARSERS[kind]) for name, kind in _SHOWN_FLAG.findall(shown)}
+    return {
+        name: Flag(name, _DEFAULTS.get(kind), "", parser=_PARSERS[kind], field=named[name])
+        for name, kind in _SHOWN_FLAG.findall(shown)
+    }
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,23 +92,15 @@ def _take_start(words: list[str]) -> bool:
 
 def parse_flags(words: Sequence[str], flags: Mapping[str, Flag]) -> dict[str, Any]:
     """Return the flag values by settings field. Raises: UsageError, HelpRequested."""
-    values: dict[str, Any] = {}
-
-    def store(name: str, text: str) -> None:
-        flag = flags[name]
-        value = flag.parse(text)
-        if isinstance(value, tuple):  # a repeated list flag accumulates
-            value = values.get(flag.field, ()) + value
-        values[flag.field] = value
-
-    is_boolean = {name: flag.parse is parse_bool for name, flag in flags.items()}
+    table = list(flags.values())
+    options = Options(table)
     try:
-        PflagParser(is_boolean, {}).parse(words, store)
+        parser_of(table).parse(words, options.store)
     except FlagError as error:
         if isinstance(error, UnknownFlagError) and error.word in _HELP:
             raise HelpRequested from None
         raise UsageError(str(error)) from None
-    return values
+    return {flags[name].field: value for name, value in options.given.items()}
 
 
 # Value parsers
@@ -134,6 +122,8 @@ def parse_seconds(text: str) -> float:
     return seconds
 
 
+#: The defaults that make a flag a boolean or a list. The real defaults are in the settings.
+_DEFAULTS: dict[str, object] = {"": False, "strings": ()}
 #: The parser for each type name in the help text.
 _PARSERS: dict[str, Callable[[str], object]] = {
     "": parse_bool,

@@ -6,7 +6,7 @@ the function that uses it. Modules never import each other in a cycle, not even 
 
     etcdctl, etcdutl   parse the command line and run the command
     invocation         the handler's context: arguments, flags, output and client
-    parsing/           the command tables, flags and contexts
+    parsing/           the command tables and contexts
     commands/          the handlers, in one package per command family
     client/            connections, paginated reads and diagnostics
     output/            the `--write-out` formats, progress and prompts

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.go.gotext import go_quote
+from etcdpy.cli.common.flags import parse_flags, strip_flags
 from etcdpy.cli.etcdctl.commands.dispatch import load_handler
 from etcdpy.cli.etcdctl.errors import FAILED, NO_CONNECTION, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
@@ -21,7 +22,6 @@ from etcdpy.cli.etcdctl.parsing.command_table import (
     flags_of,
     is_upstream,
 )
-from etcdpy.cli.etcdctl.parsing.flags import parse_flags, strip_flags
 from etcdpy.cli.etcdctl.runner import run_main
 
 #: The largest edit distance at which a command is suggested for a typo.

@@ -13,6 +13,7 @@ from typing import Final
 from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.go.gotext import go_quote
+from etcdpy.cli.common.flags import Flag, parse_flags, strip_flags
 from etcdpy.cli.etcdctl.commands.dispatch import load_handler
 from etcdpy.cli.etcdctl.commands.shell.examples import ETCDUTL_EXAMPLES, indent
 from etcdpy.cli.etcdctl.commands.shell.version import API_VERSION, VERSION
@@ -23,7 +24,6 @@ from etcdpy.cli.etcdctl.output.formats import Output
 from etcdpy.cli.etcdctl.parsing.command import Command
 from etcdpy.cli.etcdctl.parsing.command_table import COMMANDS as CTL_COMMANDS
 from etcdpy.cli.etcdctl.parsing.command_table import HELP
-from etcdpy.cli.etcdctl.parsing.flags import Flag, parse_flags, strip_flags
 from etcdpy.cli.etcdctl.runner import run_main
 
 _CTL_COMMANDS_BY_NAME: Final = {command.name: command for command in CTL_COMMANDS}

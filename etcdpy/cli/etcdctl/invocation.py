@@ -14,12 +14,12 @@ from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.go.gojson.writer import quote
 from etcdpy.base.variables import find_leftover, show_unknown
+from etcdpy.cli.common.flags import Options
 from etcdpy.cli.etcdctl.client.connection import Client, SecurityConfig
 from etcdpy.cli.etcdctl.errors import NO_CONNECTION, ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.output.formats import Output
 from etcdpy.cli.etcdctl.parsing.command import Command
 from etcdpy.cli.etcdctl.parsing.command_table import CONTEXT, GLOBAL_FLAGS, HELP
-from etcdpy.cli.etcdctl.parsing.flags import Options
 from etcdpy.client.core.balancer import CONNECT_TIMEOUT_S
 from etcdpy.client.core.options import ChannelOptions
 from etcdpy.http.grpc.client_connection import MESSAGE_BYTES_MAX

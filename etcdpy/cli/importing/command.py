@@ -7,7 +7,8 @@ from typing import Final
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.progress import printable, say
-from etcdpy.cli.common.command import Command, Flag, Invocation
+from etcdpy.cli.common.command import Command, Invocation
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.importing.copying import Imported, copy
 from etcdpy.cli.importing.follow import flags as follow_flags
 from etcdpy.cli.importing.follow.migration import migrate, preview
@@ -17,16 +18,25 @@ from etcdpy.server.restore.new_member import open_new_member
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.sources import UsageError
 
-_FLAGS: Final = {
-    "dry-run": Flag(
-        "Show what would be copied, and a member's last term and index. Create nothing."
+_FLAGS: Final = (
+    Flag(
+        "dry-run",
+        False,
+        "Show what would be copied, and a member's last term and index. Create nothing.",
     ),
-    "source-wal-dir": Flag("The directory that etcd used as its --wal-dir, if any.", "DIR"),
-    "skip-hash-check": Flag(
-        "Accept a snapshot file without a valid hash, such as a copy of etcd's member/snap/db."
+    Flag(
+        "source-wal-dir",
+        None,
+        "The directory that etcd used as its --wal-dir, if any.",
+        value_name="DIR",
     ),
-    **follow_flags.FLAGS,
-}
+    Flag(
+        "skip-hash-check",
+        False,
+        "Accept a snapshot file without a valid hash, such as a copy of etcd's member/snap/db.",
+    ),
+    *follow_flags.FLAGS,
+)
 
 
 def _run(invocation: Invocation) -> int:

@@ -11,7 +11,8 @@ from typing import Final
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.progress import printable, say
-from etcdpy.cli.common.command import Command, Flag, Invocation
+from etcdpy.cli.common.command import Command, Invocation
+from etcdpy.cli.common.flags import Flag
 from etcdpy.store import recover_files
 from etcdpy.store.files import OsFiles, fatal_on_os_error
 from etcdpy.store.layout import has_store
@@ -45,7 +46,7 @@ def _run(invocation: Invocation) -> int:
                 "nothing was changed. Start the lost members if their disks are intact. Otherwise"
                 f" run:\n  {shlex.join(words)}"
             )
-    stopped = {name for names in values["confirm-stopped"] for name in names.split(",")}
+    stopped = set(values["confirm-stopped"])
     unconfirmed = [name for name in survey.lost if name not in stopped]
     if unconfirmed and (stopped or not _prompt(survey.lost)):
         words.append(f"--confirm-stopped={','.join(survey.lost)}")
@@ -123,16 +124,19 @@ COMMAND: Final = Command(
         "a quorum responds or another survivor has a more recent log."
     ),
     example="/var/lib/etcdpy/data --accept-data-loss",
-    flags={
-        "accept-data-loss": Flag(
-            "Continue although the lost members may have acknowledged writes that no survivor has."
+    flags=(
+        Flag(
+            "accept-data-loss",
+            False,
+            "Continue although the lost members may have acknowledged writes that no survivor has.",
         ),
-        "confirm-stopped": Flag(
+        Flag(
+            "confirm-stopped",
+            (),
             "Instead of answering the prompt, confirm that these members no longer run with their"
             " data. The list is separated by commas, and must name every lost member.",
-            "NAMES",
-            is_repeated=True,
+            value_name="NAMES",
         ),
-    },
+    ),
     run=_run,
 )

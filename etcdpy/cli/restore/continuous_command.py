@@ -8,7 +8,8 @@ from typing import Any, Final
 
 from etcdpy.base.go.durations import NS_PER_MS
 from etcdpy.base.progress import say
-from etcdpy.cli.common.command import Command, Flag, Invocation
+from etcdpy.cli.common.command import Command, Invocation
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.common.interrupts import unwinding_on_signals
 from etcdpy.server.backup.archive import Archive
 from etcdpy.server.restore.continuous.choosing import Axis, Point
@@ -102,43 +103,60 @@ COMMAND: Final = Command(
         "directory or s3://bucket/prefix. By default, the newest shipped state is restored."
     ),
     example='s3://backups/etcd --to-time "10m ago" --data-dir restored.etcd',
-    flags={
-        "to-time": Flag(
+    flags=(
+        Flag(
+            "to-time",
+            None,
             'Restore the state at this time: 2026-03-01T14:30:00Z, 14:30, "yesterday 14:30", "10m'
             ' ago", Unix time, or the output of date or journalctl. A time without a zone is local'
             " time.",
-            "TIME",
-            parse_typed_time,
+            parser=parse_typed_time,
+            value_name="TIME",
         ),
-        "to-revision": Flag(
-            "Restore the moment at which this v3 revision was created.", "N", _parse_number
+        Flag(
+            "to-revision",
+            None,
+            "Restore the moment at which this v3 revision was created.",
+            parser=_parse_number,
+            value_name="N",
         ),
-        "to-index": Flag(
+        Flag(
+            "to-index",
+            None,
             "Restore the state after this Raft log entry. A restore prints this flag for the other"
             " members.",
-            "N",
-            _parse_number,
+            parser=_parse_number,
+            value_name="N",
         ),
-        "timeline": Flag(
+        Flag(
+            "timeline",
+            "",
             "The timeline to restore, if several fit. etcdpy backup list shows them.",
-            "ID",
-            parse_timeline,
-            default="",
+            parser=parse_timeline,
+            value_name="ID",
         ),
-        "new-revision": Flag(
+        Flag(
+            "new-revision",
+            0,
             "The revision at which the new cluster starts (default: a round number more than a"
             " billion above every shipped revision). A restore prints this flag for the other"
             " members.",
-            "N",
-            _parse_number,
-            default=0,
+            parser=_parse_number,
+            value_name="N",
         ),
-        "dry-run": Flag(
+        Flag(
+            "dry-run",
+            False,
             "Download and replay the backup in $TMPDIR and show the result, without creating the"
-            " data directory."
+            " data directory.",
         ),
-        "backup-key-file": Flag("The file with the key that the backup is encrypted with.", "FILE"),
-    },
+        Flag(
+            "backup-key-file",
+            None,
+            "The file with the key that the backup is encrypted with.",
+            value_name="FILE",
+        ),
+    ),
     run=_run,
     takes_member_flags=True,
 )

@@ -5,7 +5,8 @@ from typing import Any, Final, NamedTuple
 
 from etcdpy.base.go.sizes import size_text
 from etcdpy.base.progress import say
-from etcdpy.cli.common.command import Command, Flag, Invocation
+from etcdpy.cli.common.command import Command, Invocation
+from etcdpy.cli.common.flags import Flag
 from etcdpy.server.backup import objects
 from etcdpy.server.backup.archive import Archive
 from etcdpy.server.backup.catalog import Catalog
@@ -120,11 +121,18 @@ COMMAND: Final = Command(
         "and the times and revisions that each can restore. To find damage, use etcdpy verify."
     ),
     example="s3://backups/etcd -w json",
-    flags={
-        "write-out": Flag(
-            "The output format: table (default) or json.", "FORMAT", parse_format, shorthand="w"
+    flags=(
+        Flag(
+            "write-out",
+            None,
+            "The output format: table (default) or json.",
+            "w",
+            parser=parse_format,
+            value_name="FORMAT",
         ),
-        "backup-key-file": Flag("Ignored, because a listing needs no key.", "FILE"),
-    },
+        Flag(
+            "backup-key-file", None, "Ignored, because a listing needs no key.", value_name="FILE"
+        ),
+    ),
     run=_run,
 )

@@ -13,7 +13,8 @@ from etcdpy.base.go.durations import NS_PER_MS
 from etcdpy.base.go.gotext import escape_unprintable
 from etcdpy.base.go.sizes import size_text
 from etcdpy.base.progress import printable, say
-from etcdpy.cli.common.command import Command, Flag, Invocation
+from etcdpy.cli.common.command import Command, Invocation
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.common.interrupts import unwinding_on_signals
 from etcdpy.cli.restore.continuous_command import parse_timeline, parse_typed_time
 from etcdpy.cli.restore.list_command import parse_format
@@ -218,27 +219,43 @@ COMMAND: Final = Command(
         "PREFIX is a key or a directory."
     ),
     example="s3://backups/etcd /registry/configmaps/ --since 1h",
-    flags={
-        "since": Flag(
+    flags=(
+        Flag(
+            "since",
+            None,
             "List the changes from this time on: an age such as 30m, or a time as for etcdpy"
             " restore --to-time (default: all that the backup has).",
-            "TIME",
-            _parse_since,
+            parser=_parse_since,
+            value_name="TIME",
         ),
-        "api": Flag("List only the changes in this API: v2 or v3.", "API", _parse_api),
-        "timeline": Flag(
+        Flag(
+            "api",
+            None,
+            "List only the changes in this API: v2 or v3.",
+            parser=_parse_api,
+            value_name="API",
+        ),
+        Flag(
+            "timeline",
+            "",
             "The timeline to list (default: the newest). etcdpy backup list shows them.",
-            "ID",
-            parse_timeline,
-            default="",
+            parser=parse_timeline,
+            value_name="ID",
         ),
-        "write-out": Flag(
+        Flag(
+            "write-out",
+            None,
             "The output format: table (default), or json for one object on each line.",
-            "FORMAT",
-            parse_format,
-            shorthand="w",
+            "w",
+            parser=parse_format,
+            value_name="FORMAT",
         ),
-        "backup-key-file": Flag("The file with the key that the backup is encrypted with.", "FILE"),
-    },
+        Flag(
+            "backup-key-file",
+            None,
+            "The file with the key that the backup is encrypted with.",
+            value_name="FILE",
+        ),
+    ),
     run=_run,
 )

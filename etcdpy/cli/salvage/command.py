@@ -17,7 +17,8 @@ import msgpack
 from etcdpy.base.errors import ContentError, FatalError
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.progress import printable
-from etcdpy.cli.common.command import Command, Flag, Invocation
+from etcdpy.cli.common.command import Command, Invocation
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.salvage import auth, output
 from etcdpy.cli.salvage.account import Account
 from etcdpy.cli.salvage.log import Log
@@ -203,13 +204,15 @@ COMMAND: Final = Command(
     "DIR FILE",
     _ABOUT,
     "/var/lib/etcdpy/data /var/backups/salvaged.db",
-    {
-        _NO_AUTH: Flag(
+    (
+        Flag(
+            _NO_AUTH,
+            False,
             "State that the lost data did not enable authentication. Without this flag, an API"
-            " whose authentication may have been enabled is locked with a new root password."
+            " whose authentication may have been enabled is locked with a new root password.",
         ),
-        "wal-dir": Flag("The member's --wal-dir, if it has one.", "DIR", default=""),
-    },
+        Flag("wal-dir", "", "The member's --wal-dir, if it has one.", value_name="DIR"),
+    ),
     _run,
     failure_code=FAILED,
 )

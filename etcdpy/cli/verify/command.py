@@ -12,7 +12,8 @@ from etcdpy.base.go.durations import NS_PER_MS, NS_PER_S, format_duration, parse
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.go.sizes import size_text
 from etcdpy.base.progress import printable
-from etcdpy.cli.common.command import Command, Flag, Invocation
+from etcdpy.cli.common.command import Command, Invocation
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.verify.data_directory import check_data_directory
 from etcdpy.cli.verify.etcd_directory import check_etcd_directory
 from etcdpy.cli.verify.files import SourceFiles
@@ -132,24 +133,29 @@ COMMAND: Final = Command(
     "DIR|FILE|URL",
     _ABOUT,
     "/var/backups/etcd.db --quiet",
-    {
-        "backup-key-file": Flag(
+    (
+        Flag(
+            "backup-key-file",
+            "",
             "The key of an encrypted continuous backup. The default is $ETCD_BACKUP_KEY_FILE.",
-            "FILE",
-            default="",
+            value_name="FILE",
         ),
-        "max-age": Flag(
+        Flag(
+            "max-age",
+            None,
             "Fail if a snapshot file, or the newest state of a continuous backup, is older than"
             " this, such as 1h or 2d. The backup of a cluster without writes also ages.",
-            "DURATION",
-            _parse_age_ns,
+            parser=_parse_age_ns,
+            value_name="DURATION",
         ),
-        "quiet": Flag("Print only problems and errors.", shorthand="q"),
-        "skip-hash-check": Flag(
-            "Accept a snapshot file without a SHA-256 hash, such as a copy of etcd's database."
+        Flag("quiet", False, "Print only problems and errors.", "q"),
+        Flag(
+            "skip-hash-check",
+            False,
+            "Accept a snapshot file without a SHA-256 hash, such as a copy of etcd's database.",
         ),
-        "wal-dir": Flag("The member's --wal-dir, if it has one.", "DIR", default=""),
-    },
+        Flag("wal-dir", "", "The member's --wal-dir, if it has one.", value_name="DIR"),
+    ),
     _run,
     failure_code=UNCHECKED,
 )

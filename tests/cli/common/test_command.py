@@ -4,13 +4,14 @@ import pytest
 
 from etcdpy.base import progress
 from etcdpy.base.errors import FatalError
-from etcdpy.cli.common.command import Command, Flag, run
+from etcdpy.cli.common.command import Command, run
+from etcdpy.cli.common.flags import Flag
 
-FLAGS = {
-    "count": Flag("A number.", "N", int, default=7),
-    "path": Flag("Repeat it.", "PATH", is_repeated=True),
-    "dry-run": Flag("A switch."),
-}
+FLAGS = (
+    Flag("count", 7, "A number.", parser=int, value_name="N"),
+    Flag("path", (), "Repeat it.", value_name="PATH"),
+    Flag("dry-run", False, "A switch."),
+)
 
 
 def invoke(args, action=lambda invocation: 0):

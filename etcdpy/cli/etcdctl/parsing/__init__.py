@@ -1,1 +1,1 @@
-"""Argument parsing: the command tables, flags, contexts and hints for v2 syntax."""
+"""Argument parsing: the command tables, contexts and hints for v2 syntax."""

@@ -2,8 +2,8 @@
 
 from typing import Final
 
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.etcdctl.parsing.command import Command
-from etcdpy.cli.etcdctl.parsing.flags import Flag
 
 #: Extension flags of `get`.
 GET_FLAGS: Final = (

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from etcdpy.cli.etcdctl.parsing.flags import Flag
+from etcdpy.cli.common.flags import Flag
 
 
 class Command(NamedTuple):

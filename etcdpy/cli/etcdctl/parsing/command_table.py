@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.cli.common.flags import Flag, strip_flags
 from etcdpy.cli.etcdctl.parsing.browse_table import BROWSING, GET_FLAGS, READ_REVISION
 from etcdpy.cli.etcdctl.parsing.command import Command
 from etcdpy.cli.etcdctl.parsing.edit_table import DELETE_FLAGS, EDITING, PUT_FLAGS, STATE_FLAGS
-from etcdpy.cli.etcdctl.parsing.flags import Flag, strip_flags
 from etcdpy.cli.etcdctl.parsing.monitor_table import MONITORING
 
 HELP: Final = Flag("help", False, "show this help", "h")

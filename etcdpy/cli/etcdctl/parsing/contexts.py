@@ -13,12 +13,12 @@ from typing import Final
 from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.go.os_errors import reason_of
+from etcdpy.cli.common.flags import Options
 from etcdpy.cli.etcdctl.commands.edit.document_parser import DocumentError, read_tree
 from etcdpy.cli.etcdctl.errors import ArgumentsError
 from etcdpy.cli.etcdctl.output.formats import FORMATS
 from etcdpy.cli.etcdctl.output.terminal import printable
 from etcdpy.cli.etcdctl.parsing.command_table import CONTEXT, GLOBAL_FLAGS, HELP
-from etcdpy.cli.etcdctl.parsing.flags import Options
 
 #: The settings that name a file. A relative path is resolved against the contexts file's directory.
 _FILES: Final = ("cacert", "cert", "key")

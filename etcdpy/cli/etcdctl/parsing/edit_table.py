@@ -2,9 +2,9 @@
 
 from typing import Final
 
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.etcdctl.parsing.browse_table import READ_REVISION
 from etcdpy.cli.etcdctl.parsing.command import Command
-from etcdpy.cli.etcdctl.parsing.flags import Flag
 
 _DRY: Final = Flag("dry-run", False, "list the changes without making them")
 

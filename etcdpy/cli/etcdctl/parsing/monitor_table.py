@@ -3,8 +3,8 @@
 from typing import Final
 
 from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.etcdctl.parsing.command import Command
-from etcdpy.cli.etcdctl.parsing.flags import Flag
 
 _V2_USER: Final = Flag(
     "v2-user", "", "username[:password] for the v2 API, if it differs from --user"

@@ -7,9 +7,9 @@ Source: spec/v2/etcdctl2.md.
 from typing import Final
 
 from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.etcdctl.parsing.command import Command
 from etcdpy.cli.etcdctl.parsing.edit_table import V2_RESTORE_FLAGS
-from etcdpy.cli.etcdctl.parsing.flags import Flag
 
 HELP: Final = Flag("help", False, "show this help", "h")
 

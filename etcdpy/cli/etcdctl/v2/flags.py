@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 from etcdpy.base.go.flag_syntax import parse_goflags
 from etcdpy.base.go.strconv import StrconvError
-from etcdpy.cli.etcdctl.parsing.flags import Flag, Options
+from etcdpy.cli.common.flags import Flag, Options
 
 
 def parse(words: Sequence[str], flags: Sequence[Flag]) -> tuple[Options, list[str]]:

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable, Sequence
 
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.etcdctl.commands.shell.examples import indent
 from etcdpy.cli.etcdctl.commands.shell.version import VERSION
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.parsing.command import Command
-from etcdpy.cli.etcdctl.parsing.flags import Flag
 from etcdpy.cli.etcdctl.v2.command_table import ROOT, find_subcommand, subcommands_of
 from etcdpy.cli.etcdctl.v2.examples import DESCRIPTIONS, EXAMPLES
 from etcdpy.cli.etcdctl.v2.invocation import Invocation

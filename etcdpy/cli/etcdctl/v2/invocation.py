@@ -10,8 +10,8 @@ from functools import cached_property
 from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.lazy import ssl
 from etcdpy.base.variables import find_leftover
+from etcdpy.cli.common.flags import Options
 from etcdpy.cli.etcdctl.errors import NO_CONNECTION, CtlError
-from etcdpy.cli.etcdctl.parsing.flags import Options
 from etcdpy.cli.etcdctl.v2.client import Client, RequestError, full_endpoint
 
 _DEFAULT = "http://127.0.0.1:2379,http://127.0.0.1:4001"

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from etcdpy.base.go.durations import parse_duration_s
-from etcdpy.cli.common.command import Flag
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.importing.follow.access import Access
 from etcdpy.cli.importing.follow.migration import Options
 from etcdpy.cli.importing.follow.v2_copy import V2Options
@@ -19,11 +19,11 @@ _SCHEMES: Final = ("http://", "https://", "unix://", "unixs://")
 _QUIET_DEFAULT_S: Final = 1.0
 
 
-def _parse_hidden_path(text: str) -> bytes:
+def _parse_hidden_path(text: str) -> tuple[bytes]:
     path = posixpath.normpath(b"/" + os.fsencode(text).lstrip(b"/"))
     if b"/_" not in path:
         raise ValueError("no name in this path begins with _, so it is copied anyway")
-    return path
+    return (path,)
 
 
 def _parse_period_s(text: str) -> float:
@@ -33,41 +33,59 @@ def _parse_period_s(text: str) -> float:
     return period_s
 
 
-FLAGS: Final = {
-    "follow": Flag(
+FLAGS: Final = (
+    Flag(
+        "follow",
+        False,
         "Keep copying a running cluster's writes until you switch with Enter or SIGUSR1. Without"
-        " this flag, the cluster's writers must be stopped."
+        " this flag, the cluster's writers must be stopped.",
     ),
-    "quiet-period": Flag(
-        "For how long a running cluster must have no writes before the import ends (default 1s).",
-        "DURATION",
-        _parse_period_s,
+    Flag(
+        "quiet-period",
         _QUIET_DEFAULT_S,
+        "For how long a running cluster must have no writes before the import ends (default 1s).",
+        parser=_parse_period_s,
+        value_name="DURATION",
     ),
-    "user": Flag(
+    Flag(
+        "user",
+        None,
         "A user of the running cluster that has the root role. A missing password is read from"
         " ETCDCTL_PASSWORD or the terminal.",
-        "NAME[:PASSWORD]",
+        value_name="NAME[:PASSWORD]",
     ),
-    "password": Flag("The password of --user, whose name may then contain a colon.", "PASSWORD"),
-    "cacert": Flag("The CA certificates that verify the running cluster.", "FILE"),
-    "cert": Flag("The client certificate for the running cluster.", "FILE"),
-    "key": Flag("The key of the client certificate.", "FILE"),
-    "insecure-skip-tls-verify": Flag("Accept any certificate from the running cluster."),
-    "v2-hidden-path": Flag(
+    Flag(
+        "password",
+        None,
+        "The password of --user, whose name may then contain a colon.",
+        value_name="PASSWORD",
+    ),
+    Flag("cacert", None, "The CA certificates that verify the running cluster.", value_name="FILE"),
+    Flag("cert", None, "The client certificate for the running cluster.", value_name="FILE"),
+    Flag("key", None, "The key of the client certificate.", value_name="FILE"),
+    Flag("insecure-skip-tls-verify", False, "Accept any certificate from the running cluster."),
+    Flag(
+        "v2-hidden-path",
+        (),
         "A hidden v2 key or directory to copy from a running etcd, such as /_locks. Listings omit"
         " names that begin with _. Can be repeated.",
-        "PATH",
-        _parse_hidden_path,
-        is_repeated=True,
+        parser=_parse_hidden_path,
+        value_name="PATH",
     ),
-    "v2-user": Flag("The v2 user of the running cluster, if it is not --user.", "NAME[:PASSWORD]"),
-    "without-v2-users": Flag(
+    Flag(
+        "v2-user",
+        None,
+        "The v2 user of the running cluster, if it is not --user.",
+        value_name="NAME[:PASSWORD]",
+    ),
+    Flag(
+        "without-v2-users",
+        False,
         "Import a running etcd that has v2 authentication enabled. Its v2 users cannot be read, so"
-        " the new member has v2 authentication disabled."
+        " the new member has v2 authentication disabled.",
     ),
-    "without-v2": Flag("Do not copy the v2 keys and users of a running cluster."),
-}
+    Flag("without-v2", False, "Do not copy the v2 keys and users of a running cluster."),
+)
 
 
 def is_url(source: str) -> bool:
@@ -77,10 +95,10 @@ def is_url(source: str) -> bool:
 
 def reject_flags(values: Mapping[str, Any]) -> None:
     """Raise UsageError if a flag is set that needs a running cluster."""
-    for name, flag in FLAGS.items():
-        if values[name] and values[name] != flag.default:
+    for flag in FLAGS:
+        if values[flag.name] and values[flag.name] != flag.default:
             raise UsageError(
-                f"--{name} needs the URL of a running cluster, such as http://host:2379"
+                f"--{flag.name} needs the URL of a running cluster, such as http://host:2379"
             )
 
 

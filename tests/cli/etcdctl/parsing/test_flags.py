@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpy.base.go.flag_syntax import FlagError
-from etcdpy.cli.etcdctl.parsing.flags import Flag, parse_flags
+from etcdpy.cli.common.flags import Flag, parse_flags
 
 FLAGS = (
     Flag("rev", 0, ""),

@@ -6,13 +6,13 @@ from contextlib import contextmanager
 from enum import StrEnum
 from typing import Final
 
+from etcdpy.cli.common.flags import Options
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.output.kubernetes import comparable
 from etcdpy.cli.etcdctl.output.progress import Progress
 from etcdpy.cli.etcdctl.output.prompts import can_confirm, confirm
 from etcdpy.cli.etcdctl.output.terminal import escape_text, printable
 from etcdpy.cli.etcdctl.output.value_diff import value_diff
-from etcdpy.cli.etcdctl.parsing.flags import Options
 
 
 class Skip(StrEnum):

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from etcdpy.base.errors import ConfigError, FatalError
+from etcdpy.cli.common.flags import Options
 from etcdpy.cli.common.interrupts import unwinding_on_signals
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
-from etcdpy.cli.etcdctl.parsing.flags import Options
 from etcdpy.server.restore.continuous.extracting import Source
 
 

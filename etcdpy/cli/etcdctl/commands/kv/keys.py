@@ -10,6 +10,7 @@ from typing import Final
 
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.go.strconv import parse_int
+from etcdpy.cli.common.flags import Options
 from etcdpy.cli.etcdctl.client.pages import fetch_range, pages
 from etcdpy.cli.etcdctl.errors import BAD_FEATURE, NOT_FOUND, ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
@@ -20,7 +21,6 @@ from etcdpy.cli.etcdctl.output.formats import (
     pair_fields,
     readable_lines,
 )
-from etcdpy.cli.etcdctl.parsing.flags import Options
 from etcdpy.pb import requests
 from etcdpy.pb.interval import prefix_end
 from etcdpy.pb.messages.kv import DeleteRangeResponse, PutResponse, RangeResponse, Response

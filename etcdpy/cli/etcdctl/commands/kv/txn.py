@@ -13,6 +13,7 @@ from typing import Final
 from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.go.strconv import parse_int
+from etcdpy.cli.common.flags import parse_flags
 from etcdpy.cli.etcdctl.commands.kv import keys
 from etcdpy.cli.etcdctl.commands.shell.help import usage
 from etcdpy.cli.etcdctl.commands.timeouts import has_timeout
@@ -20,7 +21,6 @@ from etcdpy.cli.etcdctl.errors import BAD_INPUT, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.output.formats import Lines, Output, header_fields
 from etcdpy.cli.etcdctl.parsing.command_table import COMMANDS, EXTENSION_FLAGS, flags_of
-from etcdpy.cli.etcdctl.parsing.flags import parse_flags
 from etcdpy.cli.etcdctl.parsing.quoting import split_words, unquote
 from etcdpy.pb import requests
 from etcdpy.pb.base import Request

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from etcdpy.base.go.flag_syntax import FlagError
 from etcdpy.base.go.gotext import go_quote, go_quote_bytes
+from etcdpy.cli.common.flags import Options, parse_flags
 from etcdpy.cli.etcdctl.client.connection import error_of
 from etcdpy.cli.etcdctl.errors import BAD_INPUT, INTERRUPTED, ArgumentsError, CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
@@ -23,7 +24,6 @@ from etcdpy.cli.etcdctl.output.formats import (
     readable_lines,
 )
 from etcdpy.cli.etcdctl.parsing.edit_table import STATE_FLAGS
-from etcdpy.cli.etcdctl.parsing.flags import Options, parse_flags
 from etcdpy.client.core.retry import NO_LEADER
 from etcdpy.client.core.streams import StreamError, Watcher
 from etcdpy.pb.errors import COMPACTED

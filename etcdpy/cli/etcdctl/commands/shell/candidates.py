@@ -11,13 +11,13 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from etcdpy.base.go.flag_syntax import FlagError
+from etcdpy.cli.common.flags import Options, parse_flags
 from etcdpy.cli.etcdctl.client.connection import Client
 from etcdpy.cli.etcdctl.client.pages import fetch_range
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.parsing.command import Command
 from etcdpy.cli.etcdctl.parsing.command_table import find, flags_of, subcommands_of
-from etcdpy.cli.etcdctl.parsing.flags import Options, parse_flags
 from etcdpy.pb.interval import prefix_end
 from etcdpy.pb.requests import RangeRequest
 

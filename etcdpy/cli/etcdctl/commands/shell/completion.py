@@ -7,10 +7,10 @@ etcdctl in bash, fish and zsh, the scripts in `dynamic_scripts` are used instead
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.etcdctl.invocation import Invocation
 from etcdpy.cli.etcdctl.parsing import command_table
 from etcdpy.cli.etcdctl.parsing.command import Command
-from etcdpy.cli.etcdctl.parsing.flags import Flag
 
 
 class Program(NamedTuple):

@@ -4,6 +4,7 @@ import sys
 from collections.abc import Iterable, Sequence
 
 from etcdpy.base.go.gotext import go_quote
+from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.etcdctl.commands.shell.examples import DESCRIPTIONS, EXAMPLES, indent
 from etcdpy.cli.etcdctl.commands.shell.version import API_VERSION, VERSION
 from etcdpy.cli.etcdctl.invocation import Invocation
@@ -19,7 +20,6 @@ from etcdpy.cli.etcdctl.parsing.command_table import (
     group_of,
     subcommands_of,
 )
-from etcdpy.cli.etcdctl.parsing.flags import Flag
 
 
 def show(command: Command) -> None:

@@ -17,10 +17,10 @@ from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.base.system.process import raise_descriptor_limit
+from etcdpy.cli.common.flags import Options
 from etcdpy.cli.etcdctl.commands.storage.file_lock import attempts
 from etcdpy.cli.etcdctl.commands.storage.frozen_files import FrozenFiles
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
-from etcdpy.cli.etcdctl.parsing.flags import Options
 from etcdpy.store.datadir import DataDir, DataDirInUseError
 from etcdpy.store.dir_marks import mark_incomplete, mark_ready
 from etcdpy.store.durable_end import END_NAME

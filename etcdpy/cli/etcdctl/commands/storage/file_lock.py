@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from typing import Final
 
 from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.cli.common.flags import Options
 from etcdpy.cli.etcdctl.errors import CtlError
-from etcdpy.cli.etcdctl.parsing.flags import Options
 
 #: The pause between attempts, as in bbolt.
 _RETRY_INTERVAL_S: Final = 0.05

@@ -11,8 +11,8 @@ from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.go.urls import UrlError, parse_initial_cluster, parse_urls
 from etcdpy.base.logs import CapnslogFormatter
+from etcdpy.cli.common.flags import Options
 from etcdpy.cli.etcdctl.errors import CtlError
-from etcdpy.cli.etcdctl.parsing.flags import Options
 from etcdpy.cli.restore import snapshot_command
 from etcdpy.server.settings.config import Config
 from etcdpy.store.layout import FORMAT_NAME

@@ -1,10 +1,10 @@
-"""Flag definitions and typed flag values for etcdctl and etcdutl.
+"""Flag definitions and typed flag values for all command tables.
 
 `base/go/flag_syntax.py` implements the syntax. Source: spec/v3/etcdctl3.md section 1.
 """
 
-from collections.abc import Sequence
-from typing import NamedTuple
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
 
 from etcdpy.base.go.durations import format_duration, parse_duration_ns
 from etcdpy.base.go.flag_syntax import PflagParser
@@ -14,21 +14,30 @@ Value = bool | int | str | tuple[str, ...]
 
 
 class Flag(NamedTuple):
-    """A flag definition. The default determines the type; a duration is an int of nanoseconds."""
+    """A flag definition. Without a `parser`, the default determines the type.
+
+    A flag whose default is a bool needs no value, and one whose default is a tuple accumulates the
+    tuples of its repetitions. A default of None is for a string, or a value of the `parser`.
+    """
 
     name: str
-    default: Value
+    default: Any
     help: str
     shorthand: str = ""
-    is_duration: bool = False
+    is_duration: bool = False  # the value is an int of nanoseconds
+    parser: Callable[[str], Any] | None = None  # raises ValueError with the reason
+    value_name: str = ""  # stands for the value in the help of an offline command
+    field: str = ""  # of a proxy's settings, which receives the value
 
     @property
     def is_boolean(self) -> bool:
         """Whether the flag can be given without a value."""
         return isinstance(self.default, bool)
 
-    def parse(self, text: str) -> Value:
-        """Parse a value of this flag. Raises: ValueError with Go's error text."""
+    def parse(self, text: str) -> Any:
+        """Parse a value of this flag. Raises: ValueError with Go's error text, or the parser's."""
+        if self.parser is not None:
+            return self.parser(text)
         if self.is_duration:
             return parse_duration_ns(text)
         if isinstance(self.default, bool):
@@ -51,20 +60,21 @@ class Options:
 
     def __init__(self, flags: Sequence[Flag]) -> None:
         self.flags = {flag.name: flag for flag in flags}
-        self.given: dict[str, Value] = {}
+        self.given: dict[str, Any] = {}
 
     def set(self, flag: Flag, text: str) -> None:
         """Set a flag from a variable or a context. Raises: FlagError."""
-        _parser([flag]).set(flag.name, text, self.store)
+        parser_of([flag]).set(flag.name, text, self.store)
 
     def store(self, name: str, text: str) -> None:
         """Parse and store a flag's value; a list flag accumulates. Raises: ValueError."""
-        value, earlier = self.flags[name].parse(text), self.given.get(name)
-        if isinstance(value, tuple) and isinstance(earlier, tuple):
-            value = earlier + value
+        flag = self.flags[name]
+        value = flag.parse(text)
+        if isinstance(flag.default, tuple):
+            value = (*self.given.get(name, ()), *value)
         self.given[name] = value
 
-    def value(self, name: str) -> Value:
+    def value(self, name: str) -> Any:
         """Return a flag's value, or its default if it was not given."""
         return self.given.get(name, self.flags[name].default)
 
@@ -88,16 +98,17 @@ class Options:
 def parse_flags(words: Sequence[str], flags: Sequence[Flag]) -> tuple[Options, list[str]]:
     """Return the flag values and the positional arguments. Raises: FlagError."""
     options = Options(flags)
-    return options, _parser(flags).parse(words, options.store)
+    return options, parser_of(flags).parse(words, options.store)
 
 
 def strip_flags(words: Sequence[str], flags: Sequence[Flag]) -> list[str]:
     """Return the words that could name a command, skipping flags and their values."""
-    arguments = (words[position] for position in _parser(flags).argument_positions(words))
+    arguments = (words[position] for position in parser_of(flags).argument_positions(words))
     return [word for word in arguments if word not in ("", "-")]
 
 
-def _parser(flags: Sequence[Flag]) -> PflagParser:
+def parser_of(flags: Sequence[Flag]) -> PflagParser:
+    """Return the parser for a command line with these flags."""
     return PflagParser(
         {flag.name: flag.is_boolean for flag in flags},
         {flag.shorthand: flag.name for flag in flags if flag.shorthand},
