@@ -51,9 +51,7 @@ class Links:
         self._send_command(do="close", port=port)
 
     def identify(self, name: str, member_id: str) -> None:
-        """Register a member's ID, as `GET /v2/members` shows it. Rules have no effect without
-        it.
-        """
+        """Register a member's ID, as `GET /v2/members` shows it. Rules depend on it."""
         self._send_command(do="identify", name=name, member_id=member_id)
 
     def rule(self, sender: str, to: str) -> Rule:

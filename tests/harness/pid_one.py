@@ -8,9 +8,7 @@ _NEW_PIDS = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 
 def as_pid_one(command: list[str]) -> list[str]:
-    """Return `command`, run as PID 1 of a new PID namespace. Skips the test if that is
-    forbidden.
-    """
+    """Return `command`, run as PID 1 of a new PID namespace. Skips the test if not allowed."""
     try:
         subprocess.run([*_NEW_PIDS, "true"], check=True, capture_output=True, timeout=60)
     except (OSError, subprocess.CalledProcessError):

@@ -89,27 +89,27 @@ class StoredMember(Member):
         """Return all of the member's v2 data, and its index."""
         found = {name: self.request_as("GET", path) for name, path in QUERIES.items()}
         known = {
-            name: json.loads(answer.body, object_hook=_without_volatile_fields)
-            for name, answer in found.items()
+            name: json.loads(reply.body, object_hook=_without_volatile_fields)
+            for name, reply in found.items()
         }
         return {**known, "index": found["keys"].index}
 
     def call_v3(self, method: str, request: Message, kind: type[M]) -> M:
         """Call `Service/Method`, and retry until the cluster's feature level allows it."""
         path, message = f"/etcdserverpb.{method}", request.SerializeToString()
-        answers: list[bytes] = []
+        replies: list[bytes] = []
         # With v2's authentication on, v3's users and alarms need its root.
         metadata = [(b"authorization", b"Basic " + base64.b64encode(ROOT.encode()))]
 
         def has_succeeded() -> bool:
-            answer = client.call(path, message, metadata=metadata, timeout_s=10.0)
-            assert answer.status.is_ok or answer.status == NOT_CAPABLE, answer
-            answers.append(answer.message)
-            return answer.status.is_ok
+            reply = client.call(path, message, metadata=metadata, timeout_s=10.0)
+            assert reply.status.is_ok or reply.status == NOT_CAPABLE, reply
+            replies.append(reply.message)
+            return reply.status.is_ok
 
         with BlockingClient([self.client_url]) as client:
             wait_until(has_succeeded, 30.0, method)
-        return kind.FromString(answers[-1])
+        return kind.FromString(replies[-1])
 
     def v3_state(self) -> dict[str, Any]:
         """Return the member's v3 data: current and past keys, and leases."""
@@ -189,8 +189,8 @@ def unpack(name: str, directory: Path) -> dict[str, Any]:
     with tarfile.open(DATA / f"{name}.tar.xz") as archive:
         archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since 3.11.4
         archive.extractall(directory)
-    answers: dict[str, Any] = json.loads((directory / RESPONSES).read_text())
-    return answers
+    replies: dict[str, Any] = json.loads((directory / RESPONSES).read_text())
+    return replies
 
 
 def fill(member: StoredMember) -> None:
@@ -212,8 +212,8 @@ def fill(member: StoredMember) -> None:
         ("enable", {}),
         ("roles/guest", {"role": "guest", "revoke": {"kv": {"read": [], "write": ["/*"]}}}),
     ):
-        answer = member.request_as("PUT", f"/v2/auth/{path}", body)
-        assert answer.status in (200, 201), answer
+        reply = member.request_as("PUT", f"/v2/auth/{path}", body)
+        assert reply.status in (200, 201), reply
     for number in range(_SNAPSHOT_COUNT):
         member.request_as("POST", many, {"value": str(number)}, LOGINS[0])
     member.request_as("DELETE", "/v2/keys/apps/empty")

@@ -252,7 +252,7 @@ class Clients:
 def _join(threads: Iterable[Thread]) -> None:
     for thread in threads:
         thread.join(JOIN_DEADLINE_S)
-        assert not thread.is_alive(), f"{thread.name} still waits for an answer"
+        assert not thread.is_alive(), f"{thread.name} is still waiting for a response"
 
 
 class Round:
@@ -323,10 +323,10 @@ class Round:
             end = last - 1 if watch.path == "/k" else last
             wait_until(partial(watch.has_seen, end), SETTLE_DEADLINE_S, f"{watch} at {end}")
             watch.ending.set()
-        answer = self._read_all()
-        files = dict(_files(answer.json()["node"]))
+        response = self._read_all()
+        files = dict(_files(response.json()["node"]))
         self._record.faults += flood_faults(self._floods, files)
-        return answer.index, dict(_as_history_keys(files))
+        return response.index, dict(_as_history_keys(files))
 
     def _settle_v3(self) -> None:
         """Wait until the leases have expired, and the watches have seen that and a last write."""
@@ -353,10 +353,10 @@ class Round:
         operation = self._record.call(ask, key, value)
         form = None if value is None else {"value": value.decode()}
         leader = self._cluster.leader()
-        answer = parse(operation, leader.request(method, f"/v2/keys{path}", form, deadline_s=30))
-        assert answer is not None, f"{operation} through {leader.name} at peace"
-        self._record.answer(operation, answer)
-        return answer.index
+        response = parse(operation, leader.request(method, f"/v2/keys{path}", form, deadline_s=30))
+        assert response is not None, f"{operation} through {leader.name}, with no fault active"
+        self._record.record_response(operation, response)
+        return response.index
 
     def _read_all(self) -> HttpResponse:
         return self._cluster.request_any("GET", "/v2/keys/?recursive=true&quorum=true")
@@ -394,9 +394,7 @@ class Round:
         )
 
     def _end_and_recover(self) -> list[str]:
-        """Kill all members, and return the faults in the state that their directories recover
-        to.
-        """
+        """Kill all members, and check that their directories recover to the same state."""
         cluster = self._cluster
         applied = max(header(member, "x-raft-index") for member in cluster.members)
         for member in cluster.members:
@@ -413,10 +411,10 @@ def wait_until_idle(cluster: Cluster) -> int:
     """
 
     def state(member: ClusterMember) -> tuple[str, str, bytes] | None:
-        answer = member.probe("/v2/keys/?recursive=true&sorted=true")
-        if answer is None:
+        response = member.probe("/v2/keys/?recursive=true&sorted=true")
+        if response is None:
             return None
-        return answer.headers["x-raft-index"], answer.headers["x-etcd-index"], answer.body
+        return response.headers["x-raft-index"], response.headers["x-etcd-index"], response.body
 
     def is_idle() -> bool:
         first = [state(member) for member in cluster.members]

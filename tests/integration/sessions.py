@@ -146,7 +146,7 @@ class Session(threading.Thread):
     ) -> None:
         assert self._connection is not None
         try:
-            answer = self._connection.request(method, path, form)
+            response = self._connection.request(method, path, form)
         except NotSentError:
             self._record.withdraw(operation)
             self._disconnect()
@@ -154,24 +154,24 @@ class Session(threading.Thread):
             self._record.lose()
             self._disconnect()
         else:
-            self._record_response(operation, answer)
+            self._record_response(operation, response)
 
-    def _record_response(self, operation: Operation, answer: HttpResponse) -> None:
-        if answer.status in self._record.rejections:
+    def _record_response(self, operation: Operation, response: HttpResponse) -> None:
+        if response.status in self._record.rejections:
             self._record.withdraw(operation)
             self._disconnect()
             return
         try:
-            known = parse(operation, answer)
+            known = parse(operation, response)
         except (ValueError, KeyError, TypeError):
-            self._record.add_fault(f"{self._target} answered {operation} with {answer}")
+            self._record.add_fault(f"{self._target} responded to {operation} with {response}")
             self._disconnect()
             return
         if known is None:
             self._record.lose()
             self._disconnect()
         else:
-            self._record.answer(operation, known)
+            self._record.record_response(operation, known)
 
     # Local reads
 
@@ -181,22 +181,22 @@ class Session(threading.Thread):
         member = self._target.name
         floor = self._record.shown_by(member)
         try:
-            answer = self._connection.request("GET", f"/v2/keys{key.decode()}")
+            response = self._connection.request("GET", f"/v2/keys{key.decode()}")
         except (NotSentError, OSError, http.client.HTTPException):
             self._record.lose()
             self._disconnect()
             return
-        if answer.status == 200:
-            node = seen_of(answer.json()["node"])
-        elif answer.status == 404:
+        if response.status == 200:
+            node = seen_of(response.json()["node"])
+        elif response.status == 404:
             node = None
-        elif answer.status in self._record.rejections:
+        elif response.status in self._record.rejections:
             self._disconnect()
             return
         else:
-            self._record.add_fault(f"{self._target} answered a plain GET with {answer}")
+            self._record.add_fault(f"{self._target} responded to a local read with {response}")
             return
-        self._record.read_locally(LocalRead(member, key, answer.index, node), floor)
+        self._record.read_locally(LocalRead(member, key, response.index, node), floor)
 
 
 def seen_of(node: dict[str, Any]) -> Seen:
@@ -204,15 +204,15 @@ def seen_of(node: dict[str, Any]) -> Seen:
     return Seen(node["value"].encode(), node["modifiedIndex"], node["createdIndex"])
 
 
-def parse(operation: Operation, answer: HttpResponse) -> Response | None:
+def parse(operation: Operation, response: HttpResponse) -> Response | None:
     """Return the result of an operation, or None if its outcome is unknown.
 
     Raises: ValueError, KeyError or TypeError for a response that is invalid for the operation.
     """
-    body = answer.json()
-    if answer.status in (200, 201):
+    body = response.json()
+    if response.status in (200, 201):
         if operation.kind is OperationKind.GET:
-            return Response(0, answer.index, node=seen_of(body["node"]))
+            return Response(0, response.index, node=seen_of(body["node"]))
         index = int(body["node"]["modifiedIndex"])
         if operation.key.startswith(QUEUE) and body["node"]["key"] != f"/q/{index:020}":
             raise ValueError(body)
@@ -222,9 +222,9 @@ def parse(operation: Operation, answer: HttpResponse) -> Response | None:
             raise ValueError(body)
         return Response(0, index, node=node, prev=prev)
     code = int(body["errorCode"])
-    if code == RAFT_INTERNAL and answer.status == 500:
+    if code == RAFT_INTERNAL and response.status == 500:
         return None
-    if REJECTIONS.get(code) != answer.status:
+    if REJECTIONS.get(code) != response.status:
         raise ValueError(body)
     return Response(code, int(body["index"]))
 

@@ -88,14 +88,14 @@ def write_until_stopped(member: Member, plan: Round, history: History) -> list[W
     assert member.stop(plan.ending) == -plan.ending
     for thread in (*writers, *sessions):
         thread.join(JOIN_DEADLINE_S)
-        assert not thread.is_alive(), f"{thread.name} still waits for an answer"
+        assert not thread.is_alive(), f"{thread.name} is still waiting for a response"
     faults = [fault for writer in writers for fault in writer.faults]
     assert not faults, faults[:10]
     return [write for writer in writers for write in writer.writes]
 
 
 def restart(member: Member, plan: Round) -> range:
-    """Restart the member, maybe with a crash during start-up; return the number of starts."""
+    """Restart the member, maybe with a crash during start-up; return the possible start counts."""
     if plan.crash_while_starting_s is None:
         start(member, plan.snapshot_count)
         return range(1, 2)
@@ -173,14 +173,14 @@ def test_a_single_write_is_on_disk_when_it_is_acknowledged(launch: Launcher) -> 
     """No later write can flush it to the disk before the kill."""
     member = launch().start()
     for restarts, (method, target, form) in enumerate(LONE_WRITES):
-        answer = member.request(method, target, form)
+        response = member.request(method, target, form)
         member.kill()
-        assert (answer.status in (200, 201), answer.index) == (True, 4 + 2 * restarts)
+        assert (response.status in (200, 201), response.index) == (True, 4 + 2 * restarts)
         member.start()
-        assert member.request("GET", "/v2/keys/").index == answer.index + 1
-        path = query("/v2/keys/", recursive="true", wait="true", waitIndex=answer.index)
+        assert member.request("GET", "/v2/keys/").index == response.index + 1
+        path = query("/v2/keys/", recursive="true", wait="true", waitIndex=response.index)
         event = member.request("GET", path)
-        assert event.json() == answer.json()
+        assert event.json() == response.json()
 
 
 @pytest.mark.soak

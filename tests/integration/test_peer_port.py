@@ -187,7 +187,7 @@ def test_a_real_etcd_in_a_members_place_does_not_disturb_the_cluster(
     for member in cluster.members:
         member.kill()
     with intruder:
-        intruder.launch()  # while no member can tell it that this ID has already started
+        intruder.launch()  # while no peer can report that this member already exists
         wait_until(lambda: "starting member" in intruder.log_text(), DEADLINE_S, "etcd starts")
         cluster.restart(others)
         with Writer(others[0].client_url).running():

@@ -1,5 +1,4 @@
-"""Members, proxies and gateways handle signals like etcd, also before they are ready or as PID
-1.
+"""Members, proxies and gateways handle signals like etcd, also during start-up and as PID 1.
 
 tests/base/system/test_signals.py covers the individual signals.
 """

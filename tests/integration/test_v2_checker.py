@@ -13,10 +13,10 @@ TWO = Seen(b"two", 6, 6)
 
 
 def add_operation(
-    history: History, ask: OperationKind, answer: Response, value: bytes | None = None
+    history: History, kind: OperationKind, response: Response, value: bytes | None = None
 ) -> Operation:
-    operation = history.call(ask, KEY, value)
-    history.record_response(operation, answer)
+    operation = history.call(kind, KEY, value)
+    history.record_response(operation, response)
     return operation
 
 

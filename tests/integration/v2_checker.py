@@ -129,9 +129,9 @@ ACTIONS: Mapping[OperationKind, str] = {
 }
 
 
-def _event_of(operation: Operation, answer: Response) -> Event:
+def _event_of(operation: Operation, response: Response) -> Event:
     """Return the event that an acknowledged write must have produced."""
-    index, prev = answer.index, answer.prev
+    index, prev = response.index, response.prev
     key = f"{QUEUE.decode()}/{index:020}"
     if not operation.key.startswith(QUEUE):
         key = operation.key.decode()

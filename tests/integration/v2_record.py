@@ -68,7 +68,7 @@ class Record:
 
     def call(
         self,
-        ask: OperationKind,
+        kind: OperationKind,
         key: bytes,
         value: bytes | None = None,
         prev_value: bytes | None = None,
@@ -76,7 +76,7 @@ class Record:
     ) -> Operation:
         """Record a call that is about to be sent."""
         with self._lock:
-            return self.history.call(ask, key, value, prev_value, prev_index)
+            return self.history.call(kind, key, value, prev_value, prev_index)
 
     def withdraw(self, operation: Operation) -> None:
         """Record that a call was not sent."""
@@ -84,16 +84,16 @@ class Record:
             self.outcomes["unsent"] += 1
             self.history.by_key[operation.key].remove(operation)
 
-    def answer(self, operation: Operation, answer: Response) -> None:
+    def record_response(self, operation: Operation, response: Response) -> None:
         """Record a response."""
         with self._lock:
-            self.history.record_response(operation, answer)
-            self.outcomes["refused" if answer.code else "acknowledged"] += 1
-            if operation.value is not None and not answer.code:
-                created = answer.index if answer.node is None else answer.node.created
-                self._seen[operation.key] = Seen(operation.value, answer.index, created)
-            elif answer.node is not None:
-                self._seen[operation.key] = answer.node
+            self.history.record_response(operation, response)
+            self.outcomes["refused" if response.code else "acknowledged"] += 1
+            if operation.value is not None and not response.code:
+                created = response.index if response.node is None else response.node.created
+                self._seen[operation.key] = Seen(operation.value, response.index, created)
+            elif response.node is not None:
+                self._seen[operation.key] = response.node
 
     def lose(self) -> None:
         """Record that a call got no response."""

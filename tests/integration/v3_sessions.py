@@ -141,14 +141,14 @@ class KeysSession(threading.Thread):
             try:
                 self._record_response(call, response.message)
             except (ValueError, DecodeError) as error:
-                self._history.add_fault(f"{self._target} answered {call}: {error}")
+                self._history.add_fault(f"{self._target} responded to {call}: {error}")
             return True
         if status in (*self.rejections, *self._history.rejections) or is_retryable(status):
             self._history.withdraw(call)
         elif status.code in UNKNOWN or status == OUT_OF_TIME:
             self._history.lose()
         else:
-            self._history.add_fault(f"{self._target} answered {call} with {status}")
+            self._history.add_fault(f"{self._target} responded to {call} with {status}")
         return False
 
 

@@ -157,15 +157,15 @@ class Watch(threading.Thread):
         self.seen.append(event)
         self.expected = event.index + 1
 
-    def _handle_error(self, target: Target, answer: HttpResponse) -> None:
-        body = answer.json()
-        if answer.status != 400 or body.get("errorCode") != 401:
-            self._record.add_fault(f"{self} was refused by {target}: {answer}")
+    def _handle_error(self, target: Target, response: HttpResponse) -> None:
+        body = response.json()
+        if response.status != 400 or body.get("errorCode") != 401:
+            self._record.add_fault(f"{self} was rejected by {target}: {response}")
             self.ending.wait(1)
             return
         index = int(body["index"])
         if index - self.expected < HISTORY_COUNT:
-            self._record.add_fault(f"{self} at {self.expected} was refused by {target}: {body}")
+            self._record.add_fault(f"{self} at {self.expected} was rejected by {target}: {body}")
         self.gaps.append((self.expected, index + 1))
         self.expected = index + 1
 

@@ -44,8 +44,8 @@ SESSION_COUNT, WATCH_COUNT = 4, 2
 #: With this pause, the clients and the three members together use about half a core.
 PAUSE_S = 0.1
 REWRITTEN = "etcdpy_version_files_rewritten_bytes_total"
-#: Logged when a member skips its own snapshot. Removing a received one before its installation is
-#: correct.
+#: The suffix of a member's own snapshot that it skipped as damaged. A received snapshot that was
+#: not installed yet is removed instead, which is correct.
 SKIPPED = ".snapshot.broken"
 FAULT_WEIGHTS = {
     Fault.POWER_CUT: 5,

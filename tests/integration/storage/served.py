@@ -56,10 +56,10 @@ def call(member: Member, method: str, request: Any, response: Any) -> Any:
     while True:
         with BlockingClient([member.client_url]) as client:
             path = f"/etcdserverpb.{method}"
-            answer = client.call(path, request.SerializeToString(), timeout_s=DEADLINE_S)
-        status = answer.status
+            reply = client.call(path, request.SerializeToString(), timeout_s=DEADLINE_S)
+        status = reply.status
         if status.is_ok:
-            return response.FromString(answer.message)
+            return response.FromString(reply.message)
         if DAMAGED in str(status):
             raise UnreadableError(f"{method} on {member.name} failed: {status}")
         if status.code not in UNKNOWN and not is_retryable(status):
