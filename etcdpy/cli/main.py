@@ -25,7 +25,7 @@ from etcdpy.base.system import process
 from etcdpy.base.versions import __version__
 from etcdpy.cli.restore import snapshot_command
 from etcdpy.cli.serve import log_outputs, member_process
-from etcdpy.server.bootstrap.discovery_errors import DiscoveryError, explain
+from etcdpy.server.discovery.errors import DiscoveryError, explain
 from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import FIELDS, Config
 from etcdpy.server.settings.definitions import Setting, flag_to_env

@@ -10,8 +10,8 @@ from etcdpy.base.levels import V2
 from etcdpy.tree import members
 from etcdpy.tree.command import Command, CommandKind, decode
 from etcdpy.tree.event import Event
-from etcdpy.tree.replacement import notify_replayed, replace_state
 from etcdpy.tree.snapshot_content import Capture
+from etcdpy.tree.snapshot_install import notify_replayed, replace_state
 from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import APPLY, Outcome, Tree
 

@@ -14,8 +14,8 @@ import pytest
 from etcdpy.base.errors import ConfigError
 from etcdpy.http.grpc import keepalive
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.server.bootstrap import v3_discovery
-from etcdpy.server.bootstrap.v3_discovery import join_v3_cluster
+from etcdpy.server.discovery import v3_discovery
+from etcdpy.server.discovery.v3_discovery import join_v3_cluster
 from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import Config
 from tests.conformance.v3.player import Player, path_of

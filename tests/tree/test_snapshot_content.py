@@ -8,7 +8,6 @@ import msgpack
 import pytest
 
 from etcdpy.base.machine import SnapshotRow
-from etcdpy.tree.replacement import replace_state
 from etcdpy.tree.snapshot_content import (
     BATCH_CHANGES_MAX,
     CHANGES_LEFT_MAX,
@@ -21,6 +20,7 @@ from etcdpy.tree.snapshot_content import (
     REMOVED,
     Capture,
 )
+from etcdpy.tree.snapshot_install import replace_state
 from etcdpy.tree.snapshot_restore import Restorer
 from etcdpy.tree.tree import Tree
 from tests.harness.batching import parametrize_batched

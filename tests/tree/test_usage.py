@@ -4,7 +4,7 @@ import pytest
 
 from etcdpy.tree import usage
 from etcdpy.tree.frozen_listing import FrozenListing
-from etcdpy.tree.replacement import replace_state
+from etcdpy.tree.snapshot_install import replace_state
 from etcdpy.tree.tree import Tree
 from tests.tree import writes
 

@@ -33,10 +33,10 @@ from etcdpy.cli.serve.heap_trimming import HeapTrimmer, find_malloc_trim
 from etcdpy.cli.serve.scheduler_tuning import tune_scheduling
 from etcdpy.cluster.membership.journal import Action
 from etcdpy.server.bootstrap.bootstrap import InitialState
-from etcdpy.server.bootstrap.discovery_errors import DiscoveryError, Failure
 from etcdpy.server.bootstrap.file_permissions import explaining_denied_access
 from etcdpy.server.bootstrap.member_or_proxy import should_run_as_proxy
 from etcdpy.server.bootstrap.tls_setup import MemberTls
+from etcdpy.server.discovery.errors import DiscoveryError, Failure
 from etcdpy.server.healing.recovery import Order, RecoveryConfirmedError
 from etcdpy.server.member import preload
 from etcdpy.server.member.member import Member

@@ -30,11 +30,11 @@ from etcdpy.base.system.readiness import notify_systemd
 from etcdpy.http.cors_and_hosts import AccessPolicy
 from etcdpy.http.listeners import close_listeners, open_listeners
 from etcdpy.http.tls.contexts import ClientTls
-from etcdpy.server.bootstrap.discovery import wait_for_cluster
-from etcdpy.server.bootstrap.dns_discovery import discover_initial_members
 from etcdpy.server.bootstrap.joining import describe_cluster
 from etcdpy.server.bootstrap.member_or_proxy import PROXY_NAME
 from etcdpy.server.bootstrap.tls_setup import ProxyTls, build_proxy_tls
+from etcdpy.server.discovery.dns_discovery import discover_initial_members
+from etcdpy.server.discovery.v2_discovery import wait_for_cluster
 from etcdpy.server.member.http_limits import limits_of
 from etcdpy.server.monitoring.metrics.exposition import render
 from etcdpy.server.proxy.v2.failover import Director, Members

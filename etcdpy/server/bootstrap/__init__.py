@@ -4,7 +4,7 @@
 `file_permissions` warns about files that other users can access.
 
 `bootstrap` decides whether the member creates a cluster, joins one or restarts. `initial_cluster`
-finds the initial members, through `discovery`, `v3_discovery` or `dns_discovery`. `joining` queries
+finds the initial members, in the settings or through `server.discovery`. `joining` queries
 running members, and `url_comparison` compares peer URLs. On a restart, `loading` reads the data,
 `admission_state` finds out whether the store has been admitted, and `force_new_cluster` implements
 the flag of that name.

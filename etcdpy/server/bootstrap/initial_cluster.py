@@ -12,7 +12,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.go.urls import parse_initial_cluster
 from etcdpy.cluster.membership.identity import derive_cluster_id, derive_member_id
-from etcdpy.server.bootstrap.optional import discovery, dns_discovery, v3_discovery
+from etcdpy.server.bootstrap.optional import dns_discovery, v2_discovery, v3_discovery
 from etcdpy.server.bootstrap.url_comparison import find_difference, resolve_deadline
 from etcdpy.server.settings.config import Config
 from etcdpy.tree.members import Member
@@ -147,7 +147,7 @@ async def discover(config: Config, alone: NewCluster) -> NewCluster:
     if config.discovery_token:
         discovered = await v3_discovery.join_v3_cluster(config, alone.local_id, own)
     else:
-        discovered = await discovery.join_cluster(
+        discovered = await v2_discovery.join_cluster(
             config.discovery, config.discovery_proxy, alone.local_id, own
         )
     return _plan_discovered_cluster(config, alone, discovered)
@@ -167,7 +167,7 @@ async def plan_again(config: Config, member_id: int) -> NewCluster:
     """
     plan = await plan_bootstrap(config)
     if config.discovery:  # the member registered with the discovery service before the interruption
-        discovered = await discovery.wait_for_cluster(config.discovery, config.discovery_proxy)
+        discovered = await v2_discovery.wait_for_cluster(config.discovery, config.discovery_proxy)
         return _plan_discovered_cluster(config, plan, discovered)
     if config.discovery_token and plan.local_id == member_id:
         return await discover(config, plan)

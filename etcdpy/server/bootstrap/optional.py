@@ -5,20 +5,21 @@ from typing import TYPE_CHECKING
 from etcdpy.base.lazy import LazyModule
 
 if TYPE_CHECKING:
-    from etcdpy.server.bootstrap import (
-        discovery,
-        dns_discovery,
-        force_new_cluster,
-        joining,
-        loading,
-        v3_discovery,
-    )
+    from etcdpy.server.bootstrap import force_new_cluster, joining, loading
+    from etcdpy.server.discovery import dns_discovery, v2_discovery, v3_discovery
 else:
     force_new_cluster = LazyModule("etcdpy.server.bootstrap.force_new_cluster")
-    discovery = LazyModule("etcdpy.server.bootstrap.discovery")
-    dns_discovery = LazyModule("etcdpy.server.bootstrap.dns_discovery")
+    v2_discovery = LazyModule("etcdpy.server.discovery.v2_discovery")
+    dns_discovery = LazyModule("etcdpy.server.discovery.dns_discovery")
     joining = LazyModule("etcdpy.server.bootstrap.joining")
     loading = LazyModule("etcdpy.server.bootstrap.loading")
-    v3_discovery = LazyModule("etcdpy.server.bootstrap.v3_discovery")
+    v3_discovery = LazyModule("etcdpy.server.discovery.v3_discovery")
 
-__all__ = ["discovery", "dns_discovery", "force_new_cluster", "joining", "loading", "v3_discovery"]
+__all__ = [
+    "dns_discovery",
+    "force_new_cluster",
+    "joining",
+    "loading",
+    "v2_discovery",
+    "v3_discovery",
+]

@@ -10,9 +10,9 @@ from time import perf_counter
 from etcdpy.consensus.pending_reads import Reader
 from etcdpy.http.grpc.methods import Method
 from etcdpy.server.v3.auth.service import auth_methods
+from etcdpy.server.v3.auto_compaction import start_compactor
 from etcdpy.server.v3.backend import Backend
 from etcdpy.server.v3.cluster import cluster_methods
-from etcdpy.server.v3.compactor import start_compactor
 from etcdpy.server.v3.context import ServiceContext
 from etcdpy.server.v3.kv import kv_methods
 from etcdpy.server.v3.lease.leader_queries import LeaderQueries

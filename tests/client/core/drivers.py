@@ -3,15 +3,10 @@
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
 from time import monotonic
-
-import pytest
 
 from etcdpy.client.core.aio_session import AsyncSession
 from etcdpy.client.core.aio_streams import AsyncWatcher
-from etcdpy.client.core.credentials import Credentials
-from etcdpy.client.core.options import ChannelOptions
 from etcdpy.client.core.pool import ChannelPool
 from etcdpy.client.core.streams import Watcher
 
@@ -80,15 +75,3 @@ class Tasks:
 
     def _submit(self, work):
         return asyncio.run_coroutine_threadsafe(work, self._loop)
-
-
-@pytest.fixture(params=[Threads, Tasks])
-def connect(request):
-    with ExitStack() as stack:
-
-        def connect(*endpoints, tls=None, user=b"", **options):
-            credentials = Credentials(user, b"password")
-            client = request.param(endpoints, tls, ChannelOptions(**options), credentials)
-            return stack.enter_context(closing(client))
-
-        yield connect

@@ -18,8 +18,8 @@ from etcdpy.consensus.terms import TermStart
 from etcdpy.store.wal import Limits
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.machine import TreeMachine
-from etcdpy.tree.replacement import replace_state
 from etcdpy.tree.snapshot_content import HEADER
+from etcdpy.tree.snapshot_install import replace_state
 from etcdpy.tree.tree import Tree
 from tests.cluster.apply import ledger
 from tests.cluster.apply.ledger import Ledger, Written

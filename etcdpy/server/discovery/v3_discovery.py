@@ -20,9 +20,9 @@ from etcdpy.base.go.strconv import parse_int
 from etcdpy.base.go.urls import UrlError, parse_initial_cluster
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.loops import sleep
-from etcdpy.server.bootstrap.discovery import BACKOFF_POWER_MAX
-from etcdpy.server.bootstrap.discovery_errors import Failure
-from etcdpy.server.bootstrap.v3_registry import RequestFailedError, V3Registry
+from etcdpy.server.discovery.errors import Failure
+from etcdpy.server.discovery.v2_discovery import BACKOFF_POWER_MAX
+from etcdpy.server.discovery.v3_registry import RequestFailedError, V3Registry
 from etcdpy.server.settings.config import Config
 
 log = logging.getLogger("etcdpy.discovery")

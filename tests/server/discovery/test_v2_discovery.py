@@ -12,10 +12,15 @@ from contextlib import asynccontextmanager
 import pytest
 
 from etcdpy.base.error_texts import EVENT_INDEX_CLEARED
-from etcdpy.server.bootstrap import discovery
-from etcdpy.server.bootstrap.discovery import join_cluster, wait_for_cluster
-from etcdpy.server.bootstrap.discovery_errors import DiscoveryError, Failure
-from etcdpy.server.bootstrap.registry import Node, RegistryApiError, RegistryError, UnavailableError
+from etcdpy.server.discovery import v2_discovery
+from etcdpy.server.discovery.errors import DiscoveryError, Failure
+from etcdpy.server.discovery.v2_discovery import join_cluster, wait_for_cluster
+from etcdpy.server.discovery.v2_registry import (
+    Node,
+    RegistryApiError,
+    RegistryError,
+    UnavailableError,
+)
 from tests.harness.virtual_time import run_virtual
 
 URL = "http://registry:2379/v2/keys/t"
@@ -75,7 +80,7 @@ def registry(monkeypatch: pytest.MonkeyPatch) -> FakeRegistry:
     async def open_it(*_: object) -> AsyncIterator[FakeRegistry]:
         yield one
 
-    monkeypatch.setattr(discovery, "open_registry", open_it)
+    monkeypatch.setattr(v2_discovery, "open_registry", open_it)
     return one
 
 

@@ -14,8 +14,8 @@ import pytest
 from aiohttp import web
 from yarl import URL
 
-from etcdpy.server.bootstrap import registry
-from etcdpy.server.bootstrap.registry import (
+from etcdpy.server.discovery import v2_registry
+from etcdpy.server.discovery.v2_registry import (
     InvalidResponseError,
     Node,
     Registry,
@@ -176,7 +176,7 @@ def test_an_invalid_response_is_reported(
 
 
 def test_an_oversized_response_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(registry, "RESPONSE_BYTES_MAX", 1000)
+    monkeypatch.setattr(v2_registry, "RESPONSE_BYTES_MAX", 1000)
     with pytest.raises(RegistryError, match="larger than 1000 bytes"):
         ask(FakeServer([make_response(body=b" " * 1001)]), get)
 
@@ -190,7 +190,7 @@ def test_a_redirect_loop_ends() -> None:
 
     with pytest.raises(UnavailableError, match="client: too many redirects"):
         ask(server, around)
-    assert len(server.asked) == registry.REDIRECTS_MAX + 1
+    assert len(server.asked) == v2_registry.REDIRECTS_MAX + 1
 
 
 def test_an_unreachable_registry_is_a_retryable_error() -> None:

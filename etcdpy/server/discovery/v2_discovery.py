@@ -24,8 +24,8 @@ from etcdpy.base.go.urls import UrlError, parse_initial_cluster, split_url
 from etcdpy.base.libraries import yarl
 from etcdpy.base.logs import NOTICE
 from etcdpy.base.loops import sleep
-from etcdpy.server.bootstrap.discovery_errors import DiscoveryError, Failure
-from etcdpy.server.bootstrap.registry import (
+from etcdpy.server.discovery.errors import DiscoveryError, Failure
+from etcdpy.server.discovery.v2_registry import (
     InvalidResponseError,
     Node,
     Registry,

@@ -13,7 +13,7 @@ import pytest
 from etcdpy.base import srv
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.srv import NameLookupError, Record
-from etcdpy.server.bootstrap.dns_discovery import discover_initial_members
+from etcdpy.server.discovery.dns_discovery import discover_initial_members
 from tests.harness.resolver import fake_resolver
 
 HOSTS = {"m.ex.test": "127.0.0.1", "o.ex.test": "127.0.0.2", "p.ex.test": "127.0.0.3"}

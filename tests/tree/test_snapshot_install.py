@@ -17,7 +17,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event
 from etcdpy.tree.history import EVENTS_MAX, History
-from etcdpy.tree.replacement import notify_replayed, replace_state
+from etcdpy.tree.snapshot_install import notify_replayed, replace_state
 from etcdpy.tree.tree import Tree, apply
 from etcdpy.tree.watch import PENDING_MAX, Watcher
 
