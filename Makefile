@@ -96,7 +96,7 @@ test: $(DEV_STAMP) $(BUILT)
 	@$(if $(ARGS)$(COMPILED)$(filter-out file,$(origin PYTHON)),,$(MAKE) --no-print-directory others)
 
 unit: $(DEV_STAMP)
-	$(PYTEST) -n auto --dist worksteal -p tests.harness.no_processes -rfE -m "not soak and not live" \
+	$(PYTEST) -n auto --dist worksteal -p tests.no_processes -rfE -m "not soak and not live" \
 	    $(UNIT) $(ARGS)
 
 # Run the quick suites on every other Python version found on the PATH.

@@ -87,5 +87,4 @@ Running tests quickly and in isolation:
 - `templates`: starts members by forking, to save their imports.
 - `template_process`: the process behind `templates`.
 - `cheap_hashes`: makes password hashes fast.
-- `no_processes`: skips the tests that start a process, for `make unit`.
 """
