@@ -1,18 +1,21 @@
 """A pytest plugin for `make unit`: skips each test or fixture that starts a process."""
 
 import sys
+from collections.abc import Iterator
+from unittest import mock
 
 import pytest
 
 _EVENTS = {"os.fork", "os.forkpty", "os.posix_spawn", "os.system", "subprocess.Popen"}
 
 
-@pytest.hookimpl(trylast=True)
-def pytest_collection_finish() -> None:
-    """Install the hook only now, because pytest-xdist and some imports start processes too."""
-    sys.addaudithook(_skip_on_process)
+@pytest.fixture(scope="session", autouse=True)
+def no_processes() -> Iterator[None]:
+    """Skip members before they open their sockets, and any other process as it starts."""
+    sys.addaudithook(lambda event, _: _skip() if event in _EVENTS else None)
+    with mock.patch("tests.harness.process.Member.__init__", _skip):
+        yield
 
 
-def _skip_on_process(event: str, _arguments: tuple[object, ...]) -> None:
-    if event in _EVENTS:
-        pytest.skip("it starts a process, so it runs in make test")
+def _skip(*_arguments: object, **_options: object) -> None:
+    pytest.skip("it starts a process, so it runs in make test")
