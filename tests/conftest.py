@@ -141,7 +141,7 @@ def _split_assert_rewriting(session: pytest.Session) -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark the cases that need the real etcd, and those of `REFERENCE_IN_SOAK` for the soak."""
+    """Mark the cases that need the real etcd, and those of `REFERENCE_IN_SOAK` as soak tests."""
     requirements.mark_if_live(item)
     test, _, case = item.nodeid.removeprefix("tests/").removesuffix("]").partition("[")
     if "etcd" in case.split("-") and {test, test.partition("::")[0]} & REFERENCE_IN_SOAK:

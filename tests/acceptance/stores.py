@@ -47,7 +47,7 @@ def three(kind: Kind, directory: Path) -> Iterator[Store]:
 
 
 @contextmanager
-def guarded(kind: Kind, directory: Path) -> Iterator[Store]:
+def with_auth(kind: Kind, directory: Path) -> Iterator[Store]:
     """One member with authentication, where only the client's user has permissions."""
     with Member(kind, directory / "member") as member:
         member.start()
@@ -100,7 +100,7 @@ def proxied(kind: Kind, directory: Path) -> Iterator[Store]:
 STORES: dict[str, Callable[[Kind, Path], AbstractContextManager[Store]]] = {
     "one member": one,
     "three members": three,
-    "auth": guarded,
+    "auth": with_auth,
     "TLS": encrypted,
     "proxy": proxied,
 }

@@ -16,7 +16,7 @@ from tests.acceptance.conftest import Took
 from tests.acceptance.patroni import FAILOVER_DEADLINE_S, FOLDER, Pair
 from tests.acceptance.patroni_steps import bootstrap, fail_over, follow, switch_over
 from tests.acceptance.postgres import Writer
-from tests.acceptance.stores import PASSWORD, STORES, USER, guarded, three
+from tests.acceptance.stores import PASSWORD, STORES, USER, three, with_auth
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
 
@@ -87,7 +87,7 @@ def wait_renewed(cluster: Cluster, pair: Pair) -> None:
 
 
 def test_the_limited_user_may_do_what_patroni_needs_and_no_more(kind: Kind, tmp_path: Path) -> None:
-    with guarded(kind, tmp_path) as store, store.members[0].connect() as connection:
+    with with_auth(kind, tmp_path) as store, store.members[0].connect() as connection:
         ours = {"Authorization": basic(USER, PASSWORD)}
         assert connection.request("PUT", f"/v2/keys{FOLDER}/x", "value=1", ours).status == 201
         assert connection.request("PUT", "/v2/keys/elsewhere", "value=1", ours).status == 401

@@ -452,7 +452,7 @@ def transcript(ctl: Ctl, named: Callable[[str], str]) -> list[str]:
     return lines
 
 
-def transcript_alone(ctl: Ctl) -> list[str]:
+def single_member_transcript(ctl: Ctl) -> list[str]:
     """Return the transcript for a single-member cluster."""
     member = ctl.member
     (listed,) = member.request("GET", "/v2/members").json()["members"]

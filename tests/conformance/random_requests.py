@@ -283,8 +283,8 @@ class Generator:
             return Request(verb, path)
         headers = FORM if self._random.random() < 0.96 else self._random.choice(MEDIA_TYPES)
         body = self._joined(in_body)
-        is_read = headers == FORM and verb in ("PUT", "POST")
-        if body and is_read and path.partition(b"?")[0] not in ODD_PATHS:
+        is_body_parsed = headers == FORM and verb in ("PUT", "POST")
+        if body and is_body_parsed and path.partition(b"?")[0] not in ODD_PATHS:
             headers += b"Expect: 100-continue\r\n" if self._random.random() < 0.02 else b""
         if self._random.random() < 0.04:
             middle = len(body) // 2

@@ -1,6 +1,6 @@
 """Replays the recordings and random requests on the leader and a follower of a cluster.
 
-Outside the soak, the follower replays one recording for each kind of request. The leader serves
+By default, the follower replays one recording for each kind of request. The leader serves
 requests like a single member, so it only replays one about expiry, which it drives for the cluster.
 """
 
@@ -31,7 +31,7 @@ LEADER = pytest.param("leader", marks=pytest.mark.soak)
 AUTH = "auth_guest_denied"
 #: In this recording, chunking depends on the number of digits in the indexes.
 FRAMING = "response_framing"
-#: The recordings that run outside the soak.
+#: The recordings that run by default.
 SHORT = {"a": transcript.EACH_KIND, "leader": ("expiry_of_a_directory",)}
 
 

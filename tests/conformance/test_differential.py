@@ -1,4 +1,4 @@
-"""Compares etcdpy with etcd on random requests: a few seeds normally, and many in the soak.
+"""Compares etcdpy with etcd on random requests: a few seeds normally, and many in soak runs.
 
 Replay a failing seed with `python -m tests.conformance.differential --seed N --steps M`.
 """

@@ -14,7 +14,7 @@ from tests.conformance.etcdctl_suite import (
     TestOutput,
     TestWatch,
     ctl,
-    transcript_alone,
+    single_member_transcript,
 )
 from tests.harness.process import Kind, Launcher
 
@@ -30,6 +30,6 @@ pytestmark = pytest.mark.needs("etcdctl")
 def test_a_session_prints_the_same_on_etcdpy_and_etcd(launch_etcdpy: Launcher) -> None:
     ours = launch_etcdpy().start()
     reference = launch_etcdpy(kind=Kind.ETCD).start()
-    expected, got = transcript_alone(Ctl(reference)), transcript_alone(Ctl(ours))
+    expected, got = single_member_transcript(Ctl(reference)), single_member_transcript(Ctl(ours))
     for wanted, printed in zip(expected, got, strict=True):
         assert printed == wanted

@@ -25,7 +25,7 @@ SCENARIOS = transcript.load()
 #: Scenarios that need a new member. The others also run in `test_cluster_golden`.
 FRESH_ONLY = {"auth_guest_denied", "index_accounting", "response_framing"}
 SOME = {*[*SCENARIOS][::5], *FRESH_ONLY}
-#: The scenarios that each server replays outside the soak, which replays all of them.
+#: The scenarios that each server replays by default. Soak runs replay all of them.
 SHORT = {
     "faces": set(SCENARIOS),
     "etcdpy": SOME,

@@ -113,7 +113,7 @@ def test_members_bootstrap_a_cluster_and_a_late_one_finds_it_full(member, tmp_pa
 
 
 @pytest.mark.parametrize("size", [None, "0", "-1", "three", ""])
-def test_a_missing_or_bad_size_fails_the_start(member, size):
+def test_a_missing_or_bad_size_prevents_startup(member, size):
     token = f"size{size}"
     if size is not None:
         put(member, f"{token}/_config/size", size)
@@ -135,7 +135,7 @@ def test_the_first_registrations_count_and_values_without_a_name_do_not(member):
 @pytest.mark.parametrize(
     ("other", "reason"), [("a=http://127.0.0.1:2", "duplicate name"), ("b=x", "invalid URL")]
 )
-def test_invalid_registrations_fail_the_start(member, other, reason):
+def test_invalid_registrations_prevent_startup(member, other, reason):
     put(member, f"{reason}/_config/size", "2")
     put(member, f"{reason}/members/b", other)
     with pytest.raises(ConfigError, match=reason):
@@ -221,6 +221,6 @@ def test_a_registry_with_mutual_tls_and_authentication(kind, tmp_path, caplog):
         ("127.0.0.1:1", ("--discovery-cert=c.pem",), "KeyFile and CertFile must both be present"),
     ],
 )
-def test_unusable_settings_fail_the_start_before_any_request(endpoints, flags, reason):
+def test_unusable_settings_prevent_startup_before_any_request(endpoints, flags, reason):
     with pytest.raises(ConfigError, match=reason):
         asyncio.run(join("t", endpoints, *flags))

@@ -10,15 +10,16 @@ from pathlib import Path
 import pytest
 
 from tests.cli.etcdctl.in_process import run
+from tests.conformance.v3.permission_matrix import Caller
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import Caller
 from tests.harness.cluster import Cluster, request_json
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, run_to_end, wait_until
 
 KINDS = [Kind.ETCDPY, pytest.param(Kind.ETCD, marks=pytest.mark.live)]
 
-# Bitnami's start script decides by these whether a member still belongs to its cluster.
+# Bitnami's start script searches the log for these strings to decide whether a member still
+# belongs to its cluster.
 ESTABLISHED = "established TCP streaming connection with remote peer"
 WRONG_MEMBER = "ignored streaming request; ID mismatch"
 WRONG_CLUSTER = '"error":"cluster ID mismatch"'
@@ -108,7 +109,7 @@ def test_pidof_and_pgrep_find_a_member_started_as_etcd(tmp_path: Path) -> None:
         (["--auth-token=x"], 1),
         (["--auth-token=x", "--logger=zap"], 1),
         (["--auth-token=x", "--log-level=fatal"], 1),
-        # Bitnami's script deletes the data directory after a fatal line, which a typo must not do.
+        # A typo must not log a fatal line, on which Bitnami's script deletes the data directory.
         (["--heartbeat-interval=1000", "--election-timeout=10"], 0),
     ],
 )
@@ -154,7 +155,7 @@ def test_a_restore_logs_the_members_that_it_adds(tmp_path: Path) -> None:
     assert [line["added-peer-id"] for line in added] == ["43ccf13c9d84d8d2", "58a88bf978398f80"]
 
 
-def test_unreachable_peers_are_logged_without_python_texts(tmp_path: Path) -> None:
+def test_unreachable_peers_are_logged_without_python_exception_details(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 2) as cluster:
         cluster.start()
         cluster.members[1].kill()

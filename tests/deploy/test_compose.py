@@ -37,7 +37,9 @@ def test_each_member_keeps_its_data_on_a_volume_of_its_own() -> None:
         assert service["volumes"] == [f"{name}:{data_dir.parent}"]
 
 
-def test_the_manual_creates_a_token_that_only_the_containers_can_read(tmp_path: Path) -> None:
+def test_the_documented_commands_create_a_token_that_only_the_containers_can_read(
+    tmp_path: Path,
+) -> None:
     if shutil.which("openssl") is None:
         pytest.skip("needs openssl")
     script = get_block("docs/deployment.md", "endpoint health").text

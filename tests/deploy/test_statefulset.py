@@ -34,7 +34,7 @@ def replace_volume(pod: Pod) -> None:
     start_before_dns([pod])
 
 
-def test_the_pods_run_the_program_itself_and_are_as_many_as_the_cluster_size() -> None:
+def test_the_pods_run_etcd_without_a_wrapper_and_replicas_match_the_cluster_size() -> None:
     (stateful_set,), (config_map,) = objects("StatefulSet"), objects("ConfigMap")
     spec = stateful_set["spec"]["template"]["spec"]
     assert [one["command"] for one in spec["containers"]] == [["/usr/local/bin/etcd"]]
@@ -43,7 +43,7 @@ def test_the_pods_run_the_program_itself_and_are_as_many_as_the_cluster_size() -
     assert objects("Secret") == []  # a token in the manifest would be public
 
 
-def test_no_pod_waits_for_a_readiness_that_needs_its_peers() -> None:
+def test_pod_startup_and_peer_dns_do_not_wait_for_readiness() -> None:
     (stateful_set,) = objects("StatefulSet")
     services = {one["metadata"]["name"]: one["spec"] for one in objects("Service")}
     headless = services.pop(stateful_set["spec"]["serviceName"])
@@ -69,7 +69,7 @@ def test_every_selector_and_target_port_matches_the_pods() -> None:
 
 @pytest.mark.soak
 @pytest.mark.timeout(600)
-def test_pods_bootstrap_although_their_names_appear_late(pods: list[Pod]) -> None:
+def test_pods_bootstrap_although_their_dns_records_appear_late(pods: list[Pod]) -> None:
     for pod in pods[:2]:
         pod.up()
     for pod in pods[:2]:
@@ -149,7 +149,9 @@ def test_empty_pods_wait_while_the_pod_with_the_data_is_down(pods: list[Pod]) ->
 
 @pytest.mark.soak
 @pytest.mark.timeout(600)
-def test_the_manual_scales_the_cluster_up_and_down(network: Network, pods: list[Pod]) -> None:
+def test_the_documented_commands_scale_the_cluster_up_and_down(
+    network: Network, pods: list[Pod]
+) -> None:
     def resize(fragment: str) -> None:
         first_line = get_block("docs/deployment.md", fragment).text.splitlines()[0]
         command = ["/usr/local/bin/etcdctl", *shlex.split(first_line.partition("-- etcdctl")[2])]

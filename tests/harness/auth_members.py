@@ -66,13 +66,13 @@ class AuthCluster(SecureCluster):
 
     def __init__(self, kind: Kind, directory: Path, size: int, *options: str, files: Files):
         flags = (*files.flags("peer-"), *options)
-        self.guarded = [
+        self.auth_members = [
             AuthMember(
                 kind, directory / f"m{n}", *flags, files=files, name=f"m{n}", has_peer_tls=True
             )
             for n in range(size)
         ]
-        self.members = list(self.guarded)
+        self.members = list(self.auth_members)
         self.introduce()
 
     def start(self) -> Self:
@@ -86,5 +86,5 @@ class AuthCluster(SecureCluster):
         return all(m.request("GET", "/v2/auth/enable").json()["enabled"] for m in self.members)
 
     def follower(self) -> AuthMember:
-        stats = {m: m.request("GET", "/v2/stats/self").json()["state"] for m in self.guarded}
+        stats = {m: m.request("GET", "/v2/stats/self").json()["state"] for m in self.auth_members}
         return next(m for m, state in stats.items() if state == "StateFollower")

@@ -118,12 +118,12 @@ def write_keys(member: ClusterMember, keys: Iterable[str] = KEYS) -> None:
 def keys_of(member: ClusterMember) -> list[str]:
     found: list[list[str]] = []
 
-    def is_read() -> bool:
+    def try_read() -> bool:
         found.append([pair.key.decode() for pair in client.get_prefix("/key/")])
         return True
 
     with Client(member.client_url, timeout=DEADLINE_S) as client:
-        wait_until(lambda: _unless_unavailable(is_read), DEADLINE_S, f"the keys of {member.name}")
+        wait_until(lambda: _unless_unavailable(try_read), DEADLINE_S, f"the keys of {member.name}")
     return found[0]
 
 

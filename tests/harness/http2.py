@@ -31,7 +31,7 @@ class Reply:
     is_ended: bool = False
     reset: int | None = None
     #: Whether the stream's window is reopened for what arrives. The connection's always is.
-    is_read: bool = True
+    is_reading: bool = True
 
     @property
     def status(self) -> int:
@@ -172,7 +172,7 @@ class Http2Client:
             reply.trailers = {str(name): str(value) for name, value in event.headers}
         elif isinstance(event, h2.events.DataReceived):
             reply.body += event.data
-            if reply.is_read:
+            if reply.is_reading:
                 self.h2.acknowledge_received_data(event.flow_controlled_length, reply.stream)
             elif event.flow_controlled_length:
                 self.h2.increment_flow_control_window(event.flow_controlled_length)

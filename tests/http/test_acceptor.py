@@ -97,7 +97,7 @@ class RecordingSocket(socket.socket):
 
 
 def test_a_connection_that_was_only_just_accepted_is_closed_as_well() -> None:
-    """Its task may be cancelled before it starts, and then cannot close anything."""
+    """The setup task may be cancelled before it runs, so the acceptor must close the socket."""
 
     async def test() -> None:
         with RecordingSocket() as listener, socket.socket() as client:
@@ -113,7 +113,7 @@ def test_a_connection_that_was_only_just_accepted_is_closed_as_well() -> None:
     asyncio.run(test())
 
 
-def test_a_protocol_that_has_its_transport_keeps_it_when_the_acceptor_closes() -> None:
+def test_an_established_connection_stays_open_when_the_acceptor_closes() -> None:
     """uvloop does not notify a protocol when the task that connects it is cancelled."""
 
     async def test() -> None:

@@ -296,9 +296,9 @@ def test_a_block_with_a_password_is_found_in_the_cache_by_its_other_lines(name: 
         found = reader.read(head % (name, password), is_first=False)
         assert isinstance(found, Head)
         assert found.fields.authorization == password
-    guarded = reader._find_authorized(b"Host: x\r\n%b: Basic third\r\n\r\n" % name)
-    assert guarded is not None
-    assert guarded.authorization == b"Basic third"
+    authorized = reader._find_authorized(b"Host: x\r\n%b: Basic third\r\n\r\n" % name)
+    assert authorized is not None
+    assert authorized.authorization == b"Basic third"
 
 
 @given(st.binary(), st.booleans())

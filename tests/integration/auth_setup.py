@@ -10,9 +10,9 @@ import grpc
 
 from etcdpy.pb import rpc_pb2
 from etcdpy.server.v3.gateway.paths import METHODS
+from tests.conformance.v3.permission_matrix import PASSWORD, Caller
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.recordings import Script
-from tests.conformance.v3.rights import PASSWORD, Caller
 from tests.harness.client import Connection
 from tests.harness.process import Member
 from tests.integration.permissions import ANY, KEY, LEASE, ROUTES, RPCS, Needs

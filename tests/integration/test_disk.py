@@ -130,7 +130,7 @@ def written(path: Path) -> bytes:
     return path.read_bytes().rstrip(b"\0")
 
 
-def test_a_damaged_byte_stops_the_start_with_file_and_offset(stopped: tuple[Member, Tree]) -> None:
+def test_a_damaged_byte_prevents_startup_with_file_and_offset(stopped: tuple[Member, Tree]) -> None:
     """No snapshot covers this log, and a header survives only one flipped bit."""
     member, tree = stopped
     path = last_segment(member)

@@ -4,7 +4,7 @@ This covers v2 indexes and v3 revisions. v3 writes must not change the v2 index,
 of that index is accounted for.
 
 ETCDPY_SEED replays the choices of a failed run (not its timing); ETCDPY_SOAK_ROUNDS is the number
-of rounds of the soak.
+of rounds in soak runs.
 """
 
 import os

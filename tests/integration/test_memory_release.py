@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
+from tests.conformance.v3.permission_matrix import Caller
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import Caller
 from tests.harness.process import Kind, Member, wait_until
 
 KEY_COUNT, VALUE_BYTES = 6_000, 20_000

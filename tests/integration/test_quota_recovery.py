@@ -12,8 +12,8 @@ import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.quota_alarm import DISARM_AFTER_S
+from tests.conformance.v3.permission_matrix import Caller
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import Caller
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.process import ROOT, Kind, wait_until
 from tests.harness.releases import FORMAT_4, unpack_release

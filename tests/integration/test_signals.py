@@ -19,13 +19,13 @@ from tests.harness.process import Kind, Member, wait_until
 pytest_plugins = ("tests.harness.plugin",)
 
 DEADLINE_S = 30.0
-#: The exit code of a Go program as PID 1, which cannot be ended by a signal's default action.
+#: A signal's default action cannot kill PID 1, so a Go program exits with this code instead.
 GO_CODE = 2
 WITHOUT_EFFECT = ("SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGIO", "SIGPWR")
 
 
 class Program(Member):
-    """A program that may run as PID 1. It is a member unless a subclass changes that."""
+    """A program that may run as PID 1: a member, or in subclasses a proxy or a gateway."""
 
     is_pid_one = False
 
@@ -88,7 +88,7 @@ class LockedOutMember(Program):
 
 
 class Gateway(Program):
-    """A gateway that serves."""
+    """A running gateway that accepts connections."""
 
     def program_command(self) -> list[str]:
         own: Sequence[str] = [word for word in self.kind.command() if word != "--enable-v2"]

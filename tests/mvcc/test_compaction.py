@@ -97,16 +97,16 @@ def test_a_compaction_of_everything_leaves_only_the_live_versions(stored: Stored
     assert decode_kv(store.find(b"gone", store.revision) or b"").version == 1
 
 
-@pytest.mark.parametrize("is_read", [False, True])
-def test_compacted_versions_are_written_only_for_a_reader(is_read: bool) -> None:
+@pytest.mark.parametrize("has_reader", [False, True])
+def test_compacted_versions_are_written_only_for_a_reader(has_reader: bool) -> None:
     stored = Stored()
     for number in range(20):
         stored.put(b"key", number)
-    if is_read:
+    if has_reader:
         stored.keys.store.pin(2)
     stored.compact(stored.keys.store.revision)
     stored.disk.flush(stored.keys.store.engine)
-    assert len(stored.keys.store.engine.files[0]) == (20 if is_read else 1)
+    assert len(stored.keys.store.engine.files[0]) == (20 if has_reader else 1)
 
 
 @EACH_FORMAT

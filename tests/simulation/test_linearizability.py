@@ -1,4 +1,4 @@
-"""The fast and the exhaustive linearizability check agree with each other and a brute force."""
+"""The fast and exhaustive linearizability checks agree with each other and with brute force."""
 
 from itertools import permutations
 from random import Random
@@ -88,14 +88,14 @@ def test_a_deletion_without_a_response_explains_a_missing_key() -> None:
 
 
 def test_only_a_node_with_a_ttl_may_expire() -> None:
-    for expires, is_right in ((4, True), (3, False)):
+    for expired_index, is_linearizable in ((4, True), (3, False)):
         history = History()
         write = history.call(OperationKind.SET, KEY, b"a")
         history.record_response(write, Response(0, 4))
-        history.call(OperationKind.EXPIRE, KEY, prev_index=expires)
+        history.call(OperationKind.EXPIRE, KEY, prev_index=expired_index)
         read = history.call(OperationKind.GET, KEY)
         history.record_response(read, Response(KEY_NOT_FOUND, 5))
-        if is_right:
+        if is_linearizable:
             check_key(KEY, history.by_key[KEY])
         else:
             with pytest.raises(Violation):
@@ -150,7 +150,7 @@ def test_valid_histories_are_accepted() -> None:
 
 
 def _random_history(random: Random, count: int, *, is_corrupted: bool) -> list[Operation]:
-    """Return a correct store's history for random clients, optionally corrupted afterwards."""
+    """Return the history of random clients on a correct store, corrupted if `is_corrupted`."""
     history = History()
     state: Seen | None = None
     index = 3
@@ -231,7 +231,7 @@ def _serve(
 
 
 def _corrupt(random: Random, operations: list[Operation]) -> None:
-    """Give one operation the response of another of its kind, or move it in real time."""
+    """Swap the responses of two operations of one kind, or falsify an error code or index."""
     completed = [operation for operation in operations if operation.response is not None]
     if len(completed) < 2:
         return

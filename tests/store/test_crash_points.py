@@ -18,7 +18,7 @@ from tests.store.interruptions import fill_disk_at, interrupted
 from tests.store.simulated_files import SimulatedCrash, SimulatedFiles
 
 SURVIVALS = (0.0, 1.0, None, None, None)
-#: Outside the soak, tests with two failures try only every nth point.
+#: By default, tests with two failures try only every nth point.
 STRIDE = 7
 #: The other tests cover this many points per case.
 SEVERAL = 30

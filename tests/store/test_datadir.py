@@ -178,13 +178,13 @@ def test_a_read_only_directory_is_rejected() -> None:
         DataDir.open(files, DATA)
 
 
-def test_an_unreadable_parent_does_not_stop_the_start() -> None:
+def test_an_unreadable_parent_does_not_prevent_startup() -> None:
     files = simulated()
     fail_operation(files, "fsync_dir", "/", errno.EACCES)
     assert DataDir.open(files, DATA).is_fresh
 
 
-def test_a_parent_that_cannot_be_synced_stops_the_start() -> None:
+def test_a_parent_that_cannot_be_synced_prevents_startup() -> None:
     files = simulated()
     fail_operation(files, "fsync_dir", "/", errno.EIO)
     with pytest.raises(ConfigError, match="input/output error"):
@@ -212,7 +212,7 @@ def test_an_unknown_format_file_is_rejected(content: bytes, text: str) -> None:
         DataDir.open(files, DATA)
 
 
-def test_a_format_file_that_cannot_be_made_durable_stops_the_start() -> None:
+def test_a_format_file_that_cannot_be_made_durable_prevents_startup() -> None:
     files = started()
     fail_operation(files, "fsync_dir", DATA, errno.EIO)
     with pytest.raises(FatalError, match=r"cannot persist /data/etcdpy.format: input/output"):
@@ -320,14 +320,14 @@ def test_an_empty_snapshot_folder_that_a_copy_omitted_is_recreated() -> None:
     data_dir.close()
 
 
-def test_a_snapshot_folder_that_cannot_be_created_stops_the_start() -> None:
+def test_a_snapshot_folder_that_cannot_be_created_prevents_startup() -> None:
     files = started()
     fail_operation(files, "mkdir", "/snapshots", errno.EROFS)
     with pytest.raises(FatalError, match="cannot make /data/snapshots: read-only file system"):
         DataDir.open(files, DATA)
 
 
-def test_a_log_directory_that_cannot_be_read_stops_the_start() -> None:
+def test_a_log_directory_that_cannot_be_read_prevents_startup() -> None:
     files = started()
     fail_operation(files, "list_names", "/wal", errno.EACCES)
     with pytest.raises(FatalError, match="cannot read /data/wal: permission denied"):

@@ -76,7 +76,7 @@ def test_an_older_snapshot_replaces_a_damaged_one_if_the_log_reaches_back(
     assert len(member.findings) == damaged, "reported once"
 
 
-def test_a_damaged_snapshot_without_the_log_before_it_stops_the_start() -> None:
+def test_a_damaged_snapshot_without_the_log_before_it_prevents_startup() -> None:
     member, paths = with_snapshots(PURGE)
     corrupt(member, paths[1])
     names = member.files.names(SNAPSHOTS)
@@ -89,7 +89,7 @@ def test_a_damaged_snapshot_without_the_log_before_it_stops_the_start() -> None:
     assert member.files.names(SNAPSHOTS) == names, "nothing was changed"
 
 
-def test_a_lost_snapshot_stops_the_start() -> None:
+def test_a_lost_snapshot_prevents_startup() -> None:
     member, paths = with_snapshots(PURGE)
     member.files.remove(paths[1])
     with pytest.raises(
@@ -106,7 +106,7 @@ def test_a_snapshot_past_the_end_of_the_log_means_that_the_log_is_truncated() ->
         open_store(member.files)
 
 
-def test_a_snapshot_whose_term_differs_from_the_log_stops_the_start() -> None:
+def test_a_snapshot_whose_term_differs_from_the_log_prevents_startup() -> None:
     member, _ = with_snapshots()
     member.start()
     meta = SnapshotMeta(17, 7, CONF)
@@ -159,7 +159,7 @@ def test_a_received_snapshot_that_was_not_installed_is_forgotten() -> None:
     assert member.files.names(SNAPSHOTS) == [path.rpartition("/")[2] for path in paths]
 
 
-def test_a_damaged_received_snapshot_that_was_installed_stops_the_start() -> None:
+def test_a_damaged_received_snapshot_that_was_installed_prevents_startup() -> None:
     member, _ = with_snapshots()
     member.start()
     member.install(20)
@@ -199,7 +199,7 @@ def test_a_log_compacted_to_a_snapshot_is_readable_before_its_commit_index_is_st
     assert member.storage.last_index() == 3
 
 
-def test_intact_but_inconsistent_frames_stop_the_start() -> None:
+def test_intact_but_inconsistent_frames_prevent_startup() -> None:
     member, _ = with_snapshots()
     path = segment_paths(member.files)[-1]
     data = member.files.peek(path).rstrip(b"\0")
@@ -218,7 +218,7 @@ def test_intact_but_inconsistent_frames_stop_the_start() -> None:
         )
 
 
-def test_a_header_that_does_not_continue_the_log_stops_the_start() -> None:
+def test_a_header_that_does_not_continue_the_log_prevents_startup() -> None:
     """The checksums and links are valid, so only a program could have written this log."""
     member = Member(simulated(), KEEP_ALL)
     member.start()

@@ -120,9 +120,10 @@ def test_a_flip_in_any_other_file_is_repaired() -> None:
             member = copy_of(original)
             member.files.flip(path, offset, 1 << offset % 8)
             member.start()
-            is_read = "0006.snapshot" not in path
-            assert [path in str(one) for one in member.findings] == [True] * is_read, (path, offset)
-            assert member.data_dir.repairs.total() == is_read
+            is_checked = "0006.snapshot" not in path
+            findings = [path in str(one) for one in member.findings]
+            assert findings == [True] * is_checked, (path, offset)
+            assert member.data_dir.repairs.total() == is_checked
 
 
 @pytest.mark.parametrize("name", [FORMAT_NAME, STORE_NAME])
@@ -140,7 +141,7 @@ def test_every_flip_and_cut_of_a_format_file_is_undone_from_the_other(name: str)
         assert member.data_dir.repairs == {RepairKind.FORMAT_FILE: 1}
 
 
-def test_a_format_file_is_not_repaired_while_other_damage_stops_the_start() -> None:
+def test_a_format_file_is_not_repaired_while_other_damage_prevents_startup() -> None:
     for other in (f"{DATA}/{STORE_NAME}", ""):
         member = with_two_snapshots(ONE_SEGMENT)
         member.files.flip(f"{DATA}/{FORMAT_NAME}", 30)

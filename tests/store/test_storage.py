@@ -270,7 +270,7 @@ def test_a_failed_removal_of_a_snapshot_names_it() -> None:
         ("fsync_dir", "cannot clean up /data/snapshots: input/output error"),
     ],
 )
-def test_an_error_in_the_snapshot_directory_stops_the_start(operation: str, text: str) -> None:
+def test_an_error_in_the_snapshot_directory_prevents_startup(operation: str, text: str) -> None:
     member = Member(simulated())
     member.start()
     member.stop()
@@ -284,7 +284,7 @@ def test_an_error_in_the_snapshot_directory_stops_the_start(operation: str, text
         member.start()
 
 
-def test_an_error_in_the_log_directory_stops_the_start() -> None:
+def test_an_error_in_the_log_directory_prevents_startup() -> None:
     member = Member(simulated())
     member.start()
     member.stop()
@@ -299,7 +299,7 @@ def test_an_error_in_the_log_directory_stops_the_start() -> None:
         Storage.recover(data_dir)
 
 
-def test_a_log_that_vanishes_meanwhile_stops_the_start() -> None:
+def test_a_log_that_vanishes_meanwhile_prevents_startup() -> None:
     member = Member(simulated())
     member.start()
     member.stop()

@@ -150,7 +150,7 @@ def test_a_byte_in_the_zeros_is_cut_and_reported() -> None:
         assert len(files.peek(path)) == end
 
 
-def test_a_flipped_byte_before_the_last_frame_over_zeros_stops_the_start() -> None:
+def test_a_flipped_byte_before_the_last_frame_over_zeros_prevents_startup() -> None:
     member, states, path, last, end = log_over_zeros()
     data = member.files.peek(path)
     for position in range(end):
@@ -166,7 +166,7 @@ def test_a_flipped_byte_before_the_last_frame_over_zeros_stops_the_start() -> No
 
 
 @pytest.mark.parametrize("mask", [0x03, 0xFF])
-def test_a_flipped_byte_before_the_last_frame_stops_the_start(mask: int) -> None:
+def test_a_flipped_byte_before_the_last_frame_prevents_startup(mask: int) -> None:
     """No snapshot covers this log. `test_repairs` flips single bits, which a header survives."""
     member, states = small_log()
     paths = segment_paths(member.files)
@@ -192,7 +192,7 @@ def test_a_flipped_byte_before_the_last_frame_stops_the_start(mask: int) -> None
             assert files.peek(path) == bytes(damaged), "nothing was changed"
 
 
-def test_corruption_before_a_torn_last_frame_stops_the_start() -> None:
+def test_corruption_before_a_torn_last_frame_prevents_startup() -> None:
     """The torn frame's header proves that the previous frame was durable."""
     member, _ = small_log()
     path = segment_paths(member.files)[-1]

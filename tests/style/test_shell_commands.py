@@ -1,4 +1,4 @@
-"""The manual's `sh` blocks are valid, including those that no test runs or only the soak runs.
+"""The manual's `sh` blocks are valid, including those that no test runs or only a soak test runs.
 
 Bash must accept their syntax, and the real parsers must accept every command line of our programs.
 `test_shell_blocks.py` runs the `sh` blocks, and `test_examples.py` runs the `console` blocks.

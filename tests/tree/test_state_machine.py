@@ -32,7 +32,7 @@ from tests.tree.rows import restore, rows
 
 SOAK_FACTOR = int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "1"))
 START_NS = 1_790_000_000 * 10**9
-#: The largest thresholds that are drawn. The model is slow with many nodes.
+#: Upper bounds for the randomly drawn sizes. The model is slow with many nodes.
 VALUE_BYTES_MAX = 1 << 20
 NAME_BYTES_MAX = 1 << 18
 NODES_MAX = 256 if SOAK_FACTOR == 1 else 1_024
@@ -43,8 +43,8 @@ WHERE = st.tuples(
     st.integers(0, 40), st.just([]) | st.just([]) | st.lists(st.sampled_from(NAMES), max_size=2)
 )
 VALUES = st.sampled_from([b"", b"x", b"y", b"\x00\xff"])
-RIGHT = b"right"  # stands for the current value, as -1 does for the current index
-EXPECTED = st.tuples(st.sampled_from([None, b"x", RIGHT]), st.sampled_from([0, 4, -1]))
+CURRENT_VALUE = b"right"  # stands for the current value, as -1 does for the current index
+EXPECTED = st.tuples(st.sampled_from([None, b"x", CURRENT_VALUE]), st.sampled_from([0, 4, -1]))
 # Seconds from now. None is permanent, and the last two are before the year 2000.
 TTLS = st.sampled_from([None, None, 0, 1, 2, 3, -1, -1_000_000_000, -(10**10)])
 
@@ -61,7 +61,8 @@ class TreeMachine(RuleBasedStateMachine):
         self.now_ns = START_NS
         self.log: list[bytes] = []
         self.pairs: list[Pair] = []
-        self.sized_left = 1 if SOAK_FACTOR == 1 else 3  # large nodes slow down every later step
+        # Large nodes slow down every later step.
+        self.large_writes_left = 1 if SOAK_FACTOR == 1 else 3
 
     def path(self, where: Where) -> bytes:
         number, names = where
@@ -99,19 +100,23 @@ class TreeMachine(RuleBasedStateMachine):
         return outcome is not None
 
     def comparison(self, path: bytes, expected: Expected) -> dict[str, Any]:
-        """Return the fields of a comparison. Nothing matches a missing or empty record."""
+        """Return the fields of a comparison, with the placeholders resolved.
+
+        `CURRENT_VALUE` becomes None (no value comparison) if the record is missing or empty.
+        """
         value, index = expected
         record = self.model.records.get(parts(path), Record(None, 0, 0))
         return {
-            "prev_value": (record.value or None) if value == RIGHT else value,
+            "prev_value": (record.value or None) if value == CURRENT_VALUE else value,
             "prev_index": record.modified if index == -1 else index,
         }
 
     @initialize(ttls=st.lists(TTLS, min_size=4, max_size=4), is_walked=st.booleans())
-    def plant(self, ttls: list[int | None], is_walked: bool) -> None:
+    def create_initial_tree(self, ttls: list[int | None], is_walked: bool) -> None:
         """Start with a directory that has every kind of node.
 
-        Both ways of finding the contents of a removed directory must give the same result.
+        `is_walked` chooses how the TTLs and watchers in a removed directory are found: by walking
+        its nodes, or by searching all TTLs and watchers. The result must be the same.
         """
         removal.WALKED_NODES_MIN = 64 if is_walked else 0
         usage.INLINE_SWEEP_NODES_MAX = 256 if is_walked else 1
@@ -153,7 +158,7 @@ class TreeMachine(RuleBasedStateMachine):
         )
 
     @rule(where=WHERE, ahead=st.integers(1, 2))
-    def take_unique_name(self, where: Where, ahead: int) -> None:
+    def occupy_a_future_in_order_key(self, where: Where, ahead: int) -> None:
         name = b"/%020d" % (self.tree.index + 1 + ahead)
         self.command(CommandKind.SET, path=self.path(where).rstrip(b"/") + name)
         self.command(CommandKind.CREATE, path=self.path(where), is_unique=True)
@@ -215,11 +220,13 @@ class TreeMachine(RuleBasedStateMachine):
             if not self.command(CommandKind.SET, path=path, value=b"burst"):
                 break
 
-    @precondition(lambda self: self.sized_left)
+    @precondition(lambda self: self.large_writes_left)
     @rule(where=WHERE, seed=st.integers(0, 2**32), ttl_s=TTLS)
-    def set_near_a_threshold(self, where: Where, seed: int, ttl_s: int | None) -> None:
+    def set_with_a_size_near_an_internal_limit(
+        self, where: Where, seed: int, ttl_s: int | None
+    ) -> None:
         """Write a large value, a long name, or a directory of many nodes."""
-        self.sized_left -= 1
+        self.large_writes_left -= 1
         random, path = Random(seed), self.path(where).rstrip(b"/")
         names, value = [b"large"], b"x"
         shape = random.choice(["value", "value", "name", "nodes"])
@@ -261,13 +268,13 @@ class TreeMachine(RuleBasedStateMachine):
         since = max(0, self.tree.index - back)
         self.watch(self.path(where), is_recursive, is_stream, since)
 
-    @rule(number=st.integers(0, 6), change=st.sampled_from([b"", b"/x", b"x", b".."]))
-    def watch_what_happened(self, number: int, change: bytes) -> None:
+    @rule(number=st.integers(0, 6), path_suffix=st.sampled_from([b"", b"/x", b"x", b".."]))
+    def watch_from_a_recent_event(self, number: int, path_suffix: bytes) -> None:
         """Watch from a recent event: its key, its parent, or a path below or beside it."""
         events = self.model.events[-1 - number :]
         if events:
             key = events[0].node.key
-            path = key.rpartition(b"/")[0] or b"/" if change == b".." else key + change
+            path = key.rpartition(b"/")[0] or b"/" if path_suffix == b".." else key + path_suffix
             self.watch(path, number % 2 == 0, number % 3 == 0, events[0].index)
 
     @rule(where=WHERE, is_recursive=st.booleans(), is_stream=st.booleans())
@@ -300,7 +307,7 @@ class TreeMachine(RuleBasedStateMachine):
         expected.is_live = False
 
     @rule()
-    def take(self) -> None:
+    def drain_and_compare_watch_events(self) -> None:
         ready = self.tree.hub.take_ready()
         assert len(set(ready)) == len(ready)
         assert not self.tree.hub.ready
@@ -322,7 +329,7 @@ class TreeMachine(RuleBasedStateMachine):
         assert restored.stats == self.tree.stats
         assert restored.expiry.next_ns == self.tree.expiry.next_ns
         assert not restored.usage.has_garbage
-        self.take()
+        self.drain_and_compare_watch_events()
         self.tree = restored
         self.pairs = []
         self.model.watchers = []
@@ -346,7 +353,7 @@ class TreeMachine(RuleBasedStateMachine):
         removal.WALKED_NODES_MIN = 64
         usage.INLINE_SWEEP_NODES_MAX = 256
         self.get_at(b"/", True, True)
-        self.take()
+        self.drain_and_compare_watch_events()
         replayed = Tree()
         for data in self.log:
             try:

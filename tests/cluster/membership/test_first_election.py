@@ -38,7 +38,9 @@ class FakeCluster:
     voter_ids: list[int]
 
 
-def hurry(driver: FakeDriver, voters: list[int], active: set[int]) -> asyncio.Task[None]:
+def start_advancing_election(
+    driver: FakeDriver, voters: list[int], active: set[int]
+) -> asyncio.Task[None]:
     election = advance_first_election(
         cast(Driver, driver), 1, cast(Cluster, FakeCluster(voters)), active.__contains__, TICKS
     )
@@ -46,7 +48,7 @@ def hurry(driver: FakeDriver, voters: list[int], active: set[int]) -> asyncio.Ta
 
 
 @pytest.mark.parametrize(
-    ("voters", "active", "is_hurried"),
+    ("voters", "active", "is_advanced"),
     [
         ([1], set(), False),
         ([1, 2], set(), False),
@@ -60,13 +62,13 @@ def hurry(driver: FakeDriver, voters: list[int], active: set[int]) -> asyncio.Ta
     ],
 )
 def test_a_majority_has_to_be_connected(
-    voters: list[int], active: set[int], is_hurried: bool
+    voters: list[int], active: set[int], is_advanced: bool
 ) -> None:
     async def test() -> None:
         driver = FakeDriver()
-        hurry(driver, voters, active)
+        start_advancing_election(driver, voters, active)
         await asyncio.sleep(2 * POLLS_MAX * POLL_INTERVAL_S)
-        assert driver.advances == ([TICKS - TICKS_LEFT] if is_hurried else [])
+        assert driver.advances == ([TICKS - TICKS_LEFT] if is_advanced else [])
 
     run_virtual(test)
 
@@ -74,14 +76,14 @@ def test_a_majority_has_to_be_connected(
 def test_peers_that_connect_within_a_few_seconds_count_too() -> None:
     async def test() -> None:
         driver, active = FakeDriver(), set[int]()
-        hurry(driver, [1, 2, 3], active)
+        start_advancing_election(driver, [1, 2, 3], active)
         await asyncio.sleep((POLLS_MAX - 2) * POLL_INTERVAL_S)
         active.add(3)
         await asyncio.sleep(3 * POLL_INTERVAL_S)
         assert driver.advances == [TICKS - TICKS_LEFT]
         late = FakeDriver()
         active.clear()
-        hurry(late, [1, 2, 3], active)
+        start_advancing_election(late, [1, 2, 3], active)
         await asyncio.sleep((POLLS_MAX + 1) * POLL_INTERVAL_S)
         active.add(3)
         await asyncio.sleep(10)
@@ -90,14 +92,14 @@ def test_peers_that_connect_within_a_few_seconds_count_too() -> None:
     run_virtual(test)
 
 
-def test_the_election_is_not_hurried_once_there_is_a_leader_or_the_member_stops() -> None:
+def test_the_election_is_not_advanced_once_there_is_a_leader_or_the_member_stops() -> None:
     async def test() -> None:
-        led, stopped = FakeDriver(FakeStatus(leader_id=2)), FakeDriver()
-        hurry(led, [1, 2, 3], {2, 3})
-        hurrying = hurry(stopped, [1, 2, 3], {2, 3})
+        with_leader, stopped = FakeDriver(FakeStatus(leader_id=2)), FakeDriver()
+        start_advancing_election(with_leader, [1, 2, 3], {2, 3})
+        task = start_advancing_election(stopped, [1, 2, 3], {2, 3})
         await asyncio.sleep(0)
-        hurrying.cancel()
+        task.cancel()
         await asyncio.sleep(10)
-        assert led.advances == stopped.advances == []
+        assert with_leader.advances == stopped.advances == []
 
     run_virtual(test)

@@ -22,7 +22,7 @@ FILES = (
     "lock-basic",
     "election-basic",
     "auth-admin",
-    "auth-rights",
+    "auth-permissions",
 )
 FOUND = {each.name: each for each in scenarios(*FILES)}
 

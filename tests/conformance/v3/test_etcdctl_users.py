@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.conformance.v3.permission_matrix import Caller
 from tests.conformance.v3.player import Player
 from tests.conformance.v3.real_etcdctl import ctl
-from tests.conformance.v3.rights import Caller
 from tests.harness.process import Kind, Member
 
 DENIED = "etcdserver: permission denied"

@@ -180,7 +180,7 @@ def test_a_stream_error_has_the_fields_of_both_generations(etcdpy: Member) -> No
     assert line == {"error": {"error": text, "code": 4, "message": text, **older}}
 
 
-def test_a_client_that_leaves_causes_no_traceback(etcdpy: Member) -> None:
+def test_a_client_disconnect_causes_no_traceback(etcdpy: Member) -> None:
     with closing(send(etcdpy, "watch", "{}")) as connection:
         connection.sock.shutdown(socket.SHUT_WR)
         assert connection.getresponse().status == 499

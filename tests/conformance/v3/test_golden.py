@@ -80,7 +80,7 @@ SINCE_3_5_24 = (
 )
 
 
-#: Outside the soak, a follower replays only every nth scenario.
+#: By default, a follower replays only every nth scenario.
 FOLLOWER_STRIDE = 3
 
 
@@ -138,10 +138,10 @@ def test_a_single_member_matches_the_recordings(setting: Setting, launch_etcdpy:
 def test_a_cluster_member_matches_the_recordings(
     part: str, stride: int, setting: Setting, tmp_path: Path
 ) -> None:
-    """Outside the soak, only a third of the scenarios run, and only on a follower.
+    """By default, only a third of the scenarios run, and only on a follower.
 
     A leader serves requests like a single member, and a follower forwards all requests of one kind
-    in the same way. `test_guarded` replays some on a follower with TLS and authentication.
+    in the same way. `test_tls_auth` replays some on a follower with TLS and authentication.
     """
     with Cluster(Kind.ETCDPY, tmp_path, 3, *setting.flags) as cluster:
         leader = start(cluster).leader()

@@ -15,8 +15,8 @@ import pytest
 
 from etcdpy.pb import election_pb2
 from etcdpy.pb import rpc_pb2 as rpc
+from tests.conformance.v3.permission_matrix import ANONYMOUS, PASSWORD, Caller
 from tests.conformance.v3.player import DEADLINE_S, Player, messages_of, start
-from tests.conformance.v3.rights import ANONYMOUS, PASSWORD, Caller
 from tests.conformance.v3.scenario_groups import FOUND
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.boltfile import BoltFile

@@ -6,8 +6,8 @@ import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.backups import keys_of
+from tests.conformance.v3.permission_matrix import ANONYMOUS, Caller
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import ANONYMOUS, Caller
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, wait_until
 

@@ -14,8 +14,8 @@ from cryptography import x509
 from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.backups import keys_of, put
+from tests.conformance.v3.permission_matrix import Caller
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import Caller
 from tests.harness.bolt_writer import write
 from tests.harness.certificates import Authority
 from tests.harness.originals import find_original

@@ -7,8 +7,8 @@ import grpc
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from tests.conformance.v3.permission_matrix import Caller
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import Caller
 from tests.harness.process import Kind, Member
 from tests.harness.token_keys import pems
 

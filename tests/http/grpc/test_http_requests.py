@@ -57,9 +57,9 @@ class Setup:
             "PUT", "/v2/keys/k?noValueOnSuccess=true", b"value=" + value, FORM
         )
 
-    def watch(self, *, is_read: bool = True) -> Reply:
+    def watch(self, *, is_reading: bool = True) -> Reply:
         reply = self.client.open("GET", WATCH)
-        reply.is_read = is_read
+        reply.is_reading = is_reading
         self.client.wait(lambda: reply.headers)
         return reply
 
@@ -205,14 +205,14 @@ def test_a_stalled_body_times_out(start: Start) -> None:
 
 def test_a_slow_watcher_is_paused_and_misses_nothing(start: Start) -> None:
     setup = start()
-    slow, quick = setup.watch(is_read=False), setup.watch()
+    slow, quick = setup.watch(is_reading=False), setup.watch()
     values = [b"%d" % number * 30_000 for number in range(10)]
     for value in values:
         setup.put(value)
     setup.client.wait(lambda: quick.body.count(b"\n") == len(values))
     assert len(slow.body) == frames.WINDOW_DEFAULT
     assert setup.sender().buffered_bytes < stream.QUEUED_BYTES_MAX + 2 * 61_000  # of 570 kB
-    slow.is_read = True
+    slow.is_reading = True
     setup.client.h2.increment_flow_control_window(frames.WINDOW_DEFAULT, slow.stream)
     setup.client.flush()
     setup.client.wait(lambda: len(slow.body) == len(quick.body))
@@ -224,7 +224,7 @@ def test_many_slow_watchers_share_a_limit_for_the_connection(start: Start) -> No
     setup.client.h2.update_settings({frames.INITIAL_WINDOW_SIZE: 0})
     watchers_count, event_bytes = 200, 10_200
     for _ in range(watchers_count):
-        setup.watch(is_read=False)
+        setup.watch(is_reading=False)
     for _ in range(8):  # together 16 MB, of which the limit for each stream allows 14
         put = setup.client.open("PUT", "/v2/keys/k?noValueOnSuccess=true", FORM, is_last=False)
         setup.client.h2.increment_flow_control_window(1000, put.stream)
@@ -274,7 +274,7 @@ def test_a_response_that_is_not_read_times_out(start: Start) -> None:
     setup = start(send_timeout_s=0.05)
     setup.put(b"v" * 100_000)
     reply = setup.client.open("GET", "/v2/keys/k")
-    reply.is_read = False
+    reply.is_reading = False
     assert setup.client.finish(reply).reset == frames.CANCEL
     assert not reply.is_ended
     assert setup.server.reached[Limit.SEND_TIMEOUT] == 1

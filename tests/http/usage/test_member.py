@@ -158,7 +158,7 @@ def test_the_python_client_writes_everything_once_despite_its_limit() -> None:
         assert Running(server).member.replica.kv_machine.store.revision == 11
 
 
-def test_a_v2_client_that_leaves_during_its_password_check_leaves_no_watcher() -> None:
+def test_a_v2_client_that_disconnects_during_its_password_check_leaves_no_watcher() -> None:
     async def leave() -> int:
         backend, usage = TreeBackend(), Usage()
         enable_auth(backend, b"another header")

@@ -28,18 +28,18 @@ def pair(tmp_path: Path) -> Pair:
     return Authority(tmp_path).issue("server", "server")
 
 
-def of_pair(pair: Pair, prefix: str = "") -> dict[str, Any]:
+def cert_settings(pair: Pair, prefix: str = "") -> dict[str, Any]:
     return {f"{prefix}cert_file": str(pair.cert), f"{prefix}key_file": str(pair.key)}
 
 
-def secure_both(config: Config) -> None:
+def build_peer_and_client_tls(config: Config) -> None:
     build_peer_tls(config)
     build_client_tls(config)
 
 
 def error_of(**values: Any) -> str:
     with pytest.raises(ConfigError) as rejected:
-        secure_both(Config(**values))
+        build_peer_and_client_tls(Config(**values))
     assert rejected.value.exit_code == 1
     return str(rejected.value)
 
@@ -63,7 +63,7 @@ def test_every_suite_is_known_to_openssl_or_left_out() -> None:
     assert to_openssl(list(SUITES)).count(":") + 1 == sum(map(bool, SUITES.values()))
 
 
-def test_a_certificate_or_key_alone_stops_the_start(pair: Pair) -> None:
+def test_a_certificate_without_its_key_is_a_startup_error(pair: Pair) -> None:
     cert = str(pair.cert)
     text = f"KeyFile and CertFile must both be present[key: , cert: {cert}]"
     assert error_of(listen_client_urls=HTTPS, cert_file=cert) == text
@@ -83,8 +83,8 @@ def test_a_certificate_for_a_plain_url_is_ignored_with_a_warning(
         listen_peer_urls=HTTP,
         client_cert_auth=True,
         peer_client_cert_auth=True,
-        **of_pair(pair),
-        **of_pair(pair, "peer_"),
+        **cert_settings(pair),
+        **cert_settings(pair, "peer_"),
     )
     build_peer_tls(config)
     assert build_client_tls(config) is None
@@ -103,7 +103,7 @@ def test_a_certificate_for_a_plain_url_is_ignored_with_a_warning(
 
 def test_the_tls_settings_in_use_are_logged(pair: Pair, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level("INFO", "etcdpy.embed")
-    assert build_client_tls(Config(listen_client_urls=HTTPS, **of_pair(pair)))
+    assert build_client_tls(Config(listen_client_urls=HTTPS, **cert_settings(pair)))
     assert caplog.messages == [
         f"ClientTLS: cert = {pair.cert}, key = {pair.key}, trusted-ca = ,"
         " client-cert-auth = false, crl-file = "
@@ -131,7 +131,7 @@ def test_given_certificates_take_precedence_over_auto_tls(
     pair: Pair, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     config = Config(
-        data_dir=str(tmp_path / "d"), listen_client_urls=HTTPS, auto_tls=True, **of_pair(pair)
+        data_dir=str(tmp_path / "d"), listen_client_urls=HTTPS, auto_tls=True, **cert_settings(pair)
     )
     clients = build_client_tls(config)
     assert clients is not None
@@ -144,21 +144,24 @@ def test_outgoing_peer_connections_can_use_a_separate_certificate(
     pair: Pair, tmp_path: Path
 ) -> None:
     authority = Authority(tmp_path, "their ca")
-    served, shown = authority.issue("member", "member"), authority.issue("dialler", "dialler")
-    own = of_pair(shown, "peer_client_")
-    config = Config(peer_trusted_ca_file=str(authority.path), **of_pair(pair, "peer_"), **own)
+    server_pair = authority.issue("member", "member")
+    client_pair = authority.issue("dialler", "dialler")
+    client_settings = cert_settings(client_pair, "peer_client_")
+    config = Config(
+        peer_trusted_ca_file=str(authority.path), **cert_settings(pair, "peer_"), **client_settings
+    )
     _, dialing = build_peer_tls(config)
-    files = str(served.cert), str(served.key), str(authority.path)
+    files = str(server_pair.cert), str(server_pair.key), str(authority.path)
     with ServerThread(tls=ServerTls(TlsSettings(*files, allowed_cn="dialler"))) as server:
         url = f"https://127.0.0.1:{server.port}"
         with Connection(url, DEADLINE_S, dialing.context()) as connection:
             assert connection.request("GET", "/version").status == 200
-    half = error_of(**of_pair(pair, "peer_"), peer_client_cert_file="c")
+    half = error_of(**cert_settings(pair, "peer_"), peer_client_cert_file="c")
     assert half.startswith("ClientKeyFile and ClientCertFile must both be present or both absent")
 
 
 def test_the_allowed_client_names_reach_the_tls_settings(pair: Pair) -> None:
-    config = Config(listen_client_urls=HTTPS, client_cert_allowed_cn="a,b", **of_pair(pair))
+    config = Config(listen_client_urls=HTTPS, client_cert_allowed_cn="a,b", **cert_settings(pair))
     clients = build_client_tls(config)
     assert clients is not None
     assert clients.settings.allowed_cn == "a,b"

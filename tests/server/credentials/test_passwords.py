@@ -41,7 +41,7 @@ def test_a_hash_made_by_etcd_is_verified() -> None:
 
 
 @pytest.mark.parametrize(
-    ("password", "given", "is_right"),
+    ("password", "given", "is_accepted"),
     [
         ("pw", b"pw", True),
         ("pw", b"px", False),
@@ -57,12 +57,12 @@ def test_a_hash_made_by_etcd_is_verified() -> None:
         ("a", b"\xff", False),
     ],
 )
-def test_only_the_first_72_bytes_count(password: str, given: bytes, is_right: bool) -> None:
+def test_only_the_first_72_bytes_count(password: str, given: bytes, is_accepted: bool) -> None:
     async def check() -> bool:
         passwords = Passwords()
         return await passwords.check(await passwords.hash(password), given)
 
-    assert run(check()) is is_right
+    assert run(check()) is is_accepted
 
 
 @pytest.mark.parametrize("hashed", ["", "x", "$2a$10$", "pw", ETCD_HASH + "x"])

@@ -50,7 +50,7 @@ Block = tuple[int, int, int, bytes]
 
 @pytest.fixture(autouse=True)
 def _without_the_collector() -> Iterator[None]:
-    """Files must be released by reference counts alone, because a member rarely collects."""
+    """Reference counting must release the files: a member rarely runs the garbage collector."""
     gc.disable()
     yield
     gc.enable()
@@ -253,7 +253,9 @@ def test_a_snapshot_that_cannot_fit_is_rejected_before_its_versions() -> None:
 @pytest.mark.parametrize(
     ("number", "error"), [(errno.ENOSPC, NoSpaceError), (errno.EIO, FatalError)]
 )
-def test_only_a_full_disk_is_not_fatal_for_the_receiver(number: int, error: type) -> None:
+def test_write_errors_are_fatal_for_the_receiver_except_a_full_disk(
+    number: int, error: type
+) -> None:
     def fail(operation: str, path: str) -> None:
         if operation == "write" and path.endswith(".index"):
             raise OSError(number, "failed")
@@ -268,7 +270,7 @@ def test_only_a_full_disk_is_not_fatal_for_the_receiver(number: int, error: type
     assert contents(follower.install(leader.meta)) == contents(leader.store)
 
 
-def test_versions_leave_room_for_the_log() -> None:
+def test_a_transfer_fails_rather_than_use_the_disk_space_reserved_for_the_log() -> None:
     leader, follower = Leader(), Follower()
 
     def blocks() -> Iterator[Block]:
@@ -351,7 +353,7 @@ def test_missing_misplaced_and_repeated_versions_are_rejected() -> None:
         ([1] * (BATCH_VERSIONS + 1), [BATCH_VERSIONS, 1]),
     ],
 )
-def test_only_a_single_version_makes_a_block_exceed_two_batches(sizes, counts) -> None:
+def test_a_block_exceeds_twice_the_batch_size_only_if_it_holds_one_version(sizes, counts) -> None:
     numbers = list(range(len(sizes)))
     shipments = list(pack_batch(Batch(numbers, numbers, numbers, [], list(map(bytes, sizes)))))
     assert [each.version_count for each in shipments] == counts
@@ -404,13 +406,13 @@ def test_damage_that_the_sender_finds_is_fatal(suffix: str) -> None:
         list(leader.blocks())
 
 
-@pytest.mark.parametrize("is_overtaken", [True, False])
-def test_a_snapshot_that_raft_ignores_releases_its_files(is_overtaken: bool) -> None:
+@pytest.mark.parametrize("has_log_caught_up", [True, False])
+def test_a_snapshot_that_raft_ignores_releases_its_files(has_log_caught_up: bool) -> None:
     leader, follower = Leader(), Follower()
     follower.receive(leader.meta, leader.blocks())
     follower.received.note_applied(leader.meta.index - 1)
     assert len(follower.version_names()) == 2
-    if is_overtaken:
+    if has_log_caught_up:
         follower.received.note_applied(leader.meta.index)
     else:
         follower.received.release_ignored()
@@ -430,7 +432,7 @@ def test_a_snapshot_can_be_installed_after_a_later_one_has_arrived() -> None:
     assert contents(follower.install(leader.meta)) == contents(leader.store)
 
 
-def test_a_second_copy_is_rejected_while_the_first_can_be_installed() -> None:
+def test_a_duplicate_snapshot_is_rejected_while_the_first_awaits_installation() -> None:
     leader, follower = Leader(), Follower()
     follower.receive(leader.meta, leader.blocks())
     with pytest.raises(PeerError, match="at index 40 is already being installed"):
@@ -465,12 +467,12 @@ def test_a_replaced_store_is_freed_in_steps_once_its_last_reader_is_done() -> No
         disposal.add(store)
         (remains,) = disposal._waiting
         part_count, counts = len(remains.parts), set()
-        for is_read in (True, False):
+        for has_reader in (True, False):
             disposal.check()
             while disposal.job.is_running:
                 counts.add(len(remains.parts))
                 await asyncio.sleep(0)
-            if is_read:
+            if has_reader:
                 assert counts == {part_count}
                 del store
         assert counts == {part_count, part_count - PARTS_PER_STEP, 0}
@@ -489,7 +491,9 @@ def test_a_replaced_store_is_freed_in_steps_once_its_last_reader_is_done() -> No
         (10, 640, 32, 1),
     ],
 )
-def test_clients_leave_descriptors_for_the_files(available, file_count, quota_gib, expected):
+def test_the_client_connection_limit_reserves_descriptors_for_version_files(
+    available, file_count, quota_gib, expected
+):
     assert descriptors_for_clients(available, file_count, quota_gib << 30) == expected
 
 

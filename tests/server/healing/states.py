@@ -44,11 +44,11 @@ def forge_snapshot(member: ClusterMember, old: bytes, new: bytes) -> None:
 def v2_values(member: ClusterMember) -> dict[str, str]:
     found = []
 
-    def is_read() -> bool:
+    def try_read() -> bool:
         found.append(member.try_request("GET", "/v2/keys/?quorum=true"))
         return found[-1] is not None and found[-1].status == 200
 
-    wait_until(is_read, DEADLINE_S, f"the v2 keys of {member.name}")
+    wait_until(try_read, DEADLINE_S, f"the v2 keys of {member.name}")
     return {node["key"]: node["value"] for node in found[-1].json()["node"].get("nodes", ())}
 
 

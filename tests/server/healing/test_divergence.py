@@ -18,7 +18,7 @@ from etcdpy.server.healing.divergence import (
 )
 
 VOTERS = (1, 2, 3)
-RIGHT = Sample(512, 10, 20, 30)
+CORRECT = Sample(512, 10, 20, 30)
 
 
 def mismatch(*groups: str, logs_agree: bool = True) -> Mismatch:
@@ -29,22 +29,22 @@ def mismatch(*groups: str, logs_agree: bool = True) -> Mismatch:
 @pytest.mark.parametrize(
     ("third", "expected"),
     [
-        (RIGHT, []),
+        (CORRECT, []),
         (Sample(513, 11, 21, 31), []),
         (Sample(512, 10), []),
-        (RIGHT._replace(log=31), []),
+        (CORRECT._replace(log=31), []),
         (Sample(512, 11), [mismatch("12", "3")]),
-        (RIGHT._replace(changes=21), [mismatch("12", "3")]),
+        (CORRECT._replace(changes=21), [mismatch("12", "3")]),
         (Sample(512, 10, 21, 31), [mismatch("12", "3", logs_agree=False)]),
     ],
     ids=["same", "other index", "restarted", "only the log", "totals", "changes", "log too"],
 )
 def test_samples_of_one_index_are_compared(third, expected):
-    assert find_mismatches({1: [RIGHT], 2: [RIGHT], 3: [third]}) == expected
+    assert find_mismatches({1: [CORRECT], 2: [CORRECT], 3: [third]}) == expected
 
 
 def test_a_member_without_the_whole_window_is_left_out_of_the_comparison_of_changes():
-    samples = {1: [RIGHT], 2: [Sample(512, 10)], 3: [RIGHT._replace(changes=21)]}
+    samples = {1: [CORRECT], 2: [Sample(512, 10)], 3: [CORRECT._replace(changes=21)]}
     assert find_mismatches(samples) == [mismatch("1", "3")]
 
 
@@ -124,7 +124,7 @@ def test_the_response_to_each_kind_of_finding(finding, changed, response):
 
 
 @pytest.mark.parametrize(
-    "message", [Query(), Report(True, "1", [RIGHT, Sample(600, 1)]), Order(7, [1, 2**64 - 1])]
+    "message", [Query(), Report(True, "1", [CORRECT, Sample(600, 1)]), Order(7, [1, 2**64 - 1])]
 )
 def test_a_message_survives_encoding(message):
     decoded = protocol.decode(protocol.encode(message))

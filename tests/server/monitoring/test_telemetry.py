@@ -16,7 +16,7 @@ from tests.server.monitoring.scraping import scrape
 
 FAMILIES = {metric.name: metric for metric in METRICS}
 #: Families that a new single member lacks: they describe peers, or events that have not occurred.
-NEEDS_MORE = {
+INITIALLY_ABSENT = {
     *(name for name in FAMILIES if name.startswith(("etcd_network_", "etcdpy_peer_"))),
     *(name for name in FAMILIES if name.startswith(("etcd_http_", "etcdpy_backup_"))),
     *(name for name in FAMILIES if name.startswith("etcdpy_audit_")),
@@ -34,7 +34,7 @@ NEEDS_MORE = {
 
 
 def types_of(text: bytes) -> dict[str, str]:
-    """Return the type of each family of a text."""
+    """Return the type of each metric family in a /metrics response."""
     lines = [line.split() for line in text.decode().splitlines()]
     return {fields[2]: fields[3] for fields in lines if fields[:2] == ["#", "TYPE"]}
 
@@ -44,7 +44,9 @@ def test_a_single_member_exports_every_metric_that_needs_no_peer(tmp_path: Path)
         async with running(tmp_path / "d", metrics="extensive") as member:
             await member.v2.propose(put(member, "a"))
             types = types_of(member.monitor.render_metrics())
-            wanted = {name: str(f.kind) for name, f in FAMILIES.items() if name not in NEEDS_MORE}
+            wanted = {
+                name: str(f.kind) for name, f in FAMILIES.items() if name not in INITIALLY_ABSENT
+            }
             assert {name: types.get(name) for name in wanted} == wanted
 
     run(test)

@@ -197,7 +197,7 @@ def test_the_fast_put_parser_agrees_with_the_general_one(path: bytes, parts: lis
 
 
 @pytest.mark.parametrize(
-    ("content_type", "is_read"),
+    ("content_type", "is_form"),
     [
         (FORM_TYPE, True),
         (FORM_TYPE.upper() + b"; x=y", True),
@@ -207,6 +207,6 @@ def test_the_fast_put_parser_agrees_with_the_general_one(path: bytes, parts: lis
         (b"bad bad", False),
     ],
 )
-def test_only_form_bodies_are_read(content_type: bytes, is_read: bool) -> None:
+def test_only_form_bodies_are_read(content_type: bytes, is_form: bool) -> None:
     request = Request("PUT", b"/v2/keys/k", content_type=content_type)
-    assert keys.has_form(request) is is_read
+    assert keys.has_form(request) is is_form

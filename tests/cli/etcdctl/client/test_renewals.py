@@ -8,8 +8,8 @@ from etcdpy.client.core.streams import LeaseKeeper
 from etcdpy.pb.messages.lease import LeaseKeepAliveResponse
 from tests.cli.etcdctl import in_process
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
+from tests.conformance.v3.permission_matrix import PASSWORD, Caller
 from tests.conformance.v3.player import Player
-from tests.conformance.v3.rights import PASSWORD, Caller
 from tests.harness.process import Kind, Member
 
 pytestmark = LEAVES_SOCKETS

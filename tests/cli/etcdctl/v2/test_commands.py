@@ -17,7 +17,7 @@ from tests.conformance.etcdctl_suite import (
     TestKeys,
     TestOutput,
     TestWatch,
-    transcript_alone,
+    single_member_transcript,
 )
 from tests.harness.process import Launcher
 from tests.harness.reference import Trait, lacks
@@ -66,7 +66,7 @@ def test_a_missing_argument_has_its_own_exit_code(ctl: Ctl, line: str) -> None:
 @pytest.mark.needs("etcdctl")
 def test_a_session_prints_the_same_as_with_etcdctl(launch_etcdpy: Launcher) -> None:
     theirs, ours = (
-        transcript_alone(program(launch_etcdpy().start(), *LONG_TIMEOUTS))
+        single_member_transcript(program(launch_etcdpy().start(), *LONG_TIMEOUTS))
         for program in (Ctl, OurCtl)
     )
     if lacks(Trait.ARGUMENTS_CODE):

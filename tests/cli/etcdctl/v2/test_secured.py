@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from tests.cli.etcdctl.v2.our_etcdctl import OurCtl
-from tests.conformance.guarded import files, member
+from tests.conformance.tls_auth_fixtures import files, member
 from tests.harness.process import Member
 
 __all__ = ["files", "member"]

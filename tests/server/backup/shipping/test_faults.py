@@ -50,7 +50,7 @@ def test_an_outage_is_reported_once_and_leaves_no_gap(
 
 
 @pytest.mark.soak
-def test_beyond_the_limit_the_log_is_compacted_and_a_checkpoint_ends_the_gap(
+def test_an_oversized_backlog_is_compacted_and_the_backup_resumes_from_a_checkpoint(
     launch_etcdpy: Launcher, backup: Backup
 ) -> None:
     member = launch_etcdpy(*backup.flags, *MANY_SNAPSHOTS)
@@ -92,7 +92,7 @@ def damage(path: Path, offset: int) -> None:
 
 @pytest.mark.soak
 @pytest.mark.parametrize("lost", ["*", "*/chunks", "*/log"])
-def test_lost_objects_are_followed_by_a_checkpoint(
+def test_losing_backup_objects_triggers_a_new_checkpoint(
     launch_etcdpy: Launcher, backup: Backup, lost: str
 ) -> None:
     member = start(launch_etcdpy(*backup.flags), session__UPKEEP_INTERVAL_S=0.2)
@@ -117,7 +117,9 @@ def test_a_damaged_version_file_is_repaired_or_not_uploaded(
     member.wait_for_log("saved snapshot")
     member.stop()
     path = min(member.data_dir.rglob("*.versions"))
-    damage(path, 500 if is_repairable else 0)  # only its checksum identifies a value in the log
+    # Repair finds a value in the log by its checksum, so damage at offset 0, which destroys
+    # the checksum, cannot be repaired.
+    damage(path, 500 if is_repairable else 0)
     member.options += backup.flags
     if is_repairable:
         wait_shipped(start(member))

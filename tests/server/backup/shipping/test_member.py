@@ -152,7 +152,7 @@ def has_revision(backup: Backup, revision: int) -> bool:
         ({"backup_url": "b", "backup_retention": "-1h"}, "must be >=0"),
     ],
 )
-def test_bad_settings_fail_the_start(settings: dict[str, str], cause: str) -> None:
+def test_bad_settings_prevent_startup(settings: dict[str, str], cause: str) -> None:
     with pytest.raises(ConfigError, match=cause):
         Server(**settings).start()
 

@@ -154,7 +154,9 @@ def test_the_stream_limit_is_announced(proxy: GrpcProxy) -> None:
 
 
 @pytest.mark.parametrize("kind", list(Kind))
-def test_a_size_limit_of_zero_is_the_default(kind: Kind, member: Member, tmp_path: Path) -> None:
+def test_a_size_limit_of_zero_selects_the_default_limit(
+    kind: Kind, member: Member, tmp_path: Path
+) -> None:
     with GrpcProxy(kind, tmp_path, [member], "--max-send-bytes=0", "--max-recv-bytes=0") as proxy:
         assert Etcdctl(launched(proxy))("put", "k", "v") == "OK\n"
 
@@ -195,7 +197,7 @@ def handshake(proxy: GrpcProxy, context: ssl.SSLContext) -> tuple[str, str] | No
 
 @pytest.mark.etcd_since("3.5.30")
 @pytest.mark.parametrize("kind", list(Kind))
-def test_tls_is_limited_to_a_version_a_suite_and_unrevoked_clients(
+def test_the_tls_max_version_cipher_suite_and_crl_flags_are_enforced(
     kind: Kind, member: Member, tmp_path: Path
 ) -> None:
     files = Files.make(tmp_path / "files")
@@ -213,7 +215,7 @@ def test_tls_is_limited_to_a_version_a_suite_and_unrevoked_clients(
         assert handshake(proxy, client_context(files.authority, revoked)) is None
 
 
-def test_a_generated_certificate_is_served_from_the_minimum_version_on(
+def test_auto_tls_honours_the_minimum_tls_version_and_the_certificate_validity(
     member: Member, tmp_path: Path
 ) -> None:
     flags = ("--auto-tls", f"--data-dir={tmp_path}/d", "--self-signed-cert-validity=3")

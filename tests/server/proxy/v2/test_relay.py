@@ -23,11 +23,11 @@ from tests.server.proxy.v2.serving import (
 )
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
-NOBODY = b'{"message":"httpproxy: zero endpoints currently available"}'
+NO_ENDPOINTS_ERROR = b'{"message":"httpproxy: zero endpoints currently available"}'
 
 
 class Recorder:
-    """A member's script that records each request head and responds to it."""
+    """A handler for `ScriptedMember` that records each request head and responds to it."""
 
     def __init__(self, response: bytes = OK) -> None:
         self.heads: list[bytes] = []
@@ -55,7 +55,7 @@ def test_hop_by_hop_request_headers_are_dropped_and_the_rest_forwarded() -> None
     ]
 
 
-def test_a_request_without_a_host_names_the_member() -> None:
+def test_a_missing_host_header_is_set_to_the_members_address() -> None:
     recorder = Recorder()
     with ScriptedMember(recorder) as member, ProxyThread([member.url]) as proxy:
         ask(proxy.port, b"GET http://foo/v2/keys/u HTTP/1.0\r\n\r\n")
@@ -109,8 +109,8 @@ def test_without_members_the_response_has_etcds_error_message() -> None:
     with ProxyThread([dead_url()]) as proxy:
         tried = b'{"message":"httpproxy: unable to get response from 1 endpoint(s)"}'
         assert get(proxy.port) == (502, tried)
-        assert get(proxy.port) == (503, NOBODY)
-        assert put(proxy.port) == (503, NOBODY)
+        assert get(proxy.port) == (503, NO_ENDPOINTS_ERROR)
+        assert put(proxy.port) == (503, NO_ENDPOINTS_ERROR)
 
 
 def test_a_write_that_a_member_may_have_seen_is_not_sent_to_another() -> None:
@@ -167,7 +167,7 @@ def test_a_truncated_response_aborts_the_client_connection_too() -> None:
         assert not response.endswith(b"0\r\n\r\n")
 
 
-def test_a_client_that_leaves_ends_its_request_at_the_member() -> None:
+def test_a_client_disconnect_cancels_the_forwarded_request() -> None:
     forwarded, gone = threading.Event(), threading.Event()
 
     def wait_for_the_end(connection: socket.socket) -> None:
@@ -179,7 +179,7 @@ def test_a_client_that_leaves_ends_its_request_at_the_member() -> None:
 
     with ScriptedMember(wait_for_the_end) as member, ProxyThread([member.url]) as proxy:
         with socket.create_connection(("127.0.0.1", proxy.port), DEADLINE_S) as client:
-            # The client must be gone: after a half-close it would still get its response.
+            # Close with a reset: a normal close counts as a half-close and keeps the request open.
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             client.sendall(b"GET /v2/keys/a?wait=true HTTP/1.1\r\nHost: x\r\n\r\n")
             assert forwarded.wait(DEADLINE_S)
@@ -289,7 +289,7 @@ def test_a_readonly_proxy_forwards_only_get() -> None:
             assert body == b""
 
 
-def test_requests_beyond_the_connection_limit_are_rejected_and_fail_no_member() -> None:
+def test_requests_over_the_connection_limit_are_rejected_without_marking_a_member_failed() -> None:
     def stay_silent(connection: socket.socket) -> None:
         read_head(connection)
         connection.recv(1)

@@ -250,7 +250,7 @@ def test_watches_are_aborted_when_no_member_is_left() -> None:
         assert late.read_head().status in (502, 503)
 
 
-def test_a_client_that_leaves_is_forgotten_and_the_watch_lingers_for_its_return() -> None:
+def test_a_disconnected_client_is_forgotten_and_the_watch_lingers_for_its_return() -> None:
     with serving() as (server, proxy), ExitStack() as stack:
         with Wire(proxy.port) as wire:
             wire.send("GET", "/v2/keys/a?wait=true", {}, None, is_last=False)

@@ -27,7 +27,7 @@ def basic(login: str) -> Caller:
     return Caller(b"Basic " + b64encode(login.encode()))
 
 
-NOBODY = bcrypt.hashpw(b"", bcrypt.gensalt(4)).decode()
+CHEAP_DUMMY_HASH = bcrypt.hashpw(b"", bcrypt.gensalt(4)).decode()
 REFUSED = (UNAUTHORIZED, b"Insufficient credentials", 0)
 ANONYMOUS = Caller()
 BOB = basic("bob:pw")
@@ -99,7 +99,7 @@ class AuthSetup:
 def cheap(monkeypatch: pytest.MonkeyPatch) -> None:
     """Hash at the lowest cost, including the dummy hash for unknown users."""
     monkeypatch.setattr(auth_passwords.Passwords.__init__, "__defaults__", (4,))
-    monkeypatch.setattr(auth_passwords, "_DUMMY_HASH", NOBODY)
+    monkeypatch.setattr(auth_passwords, "_DUMMY_HASH", CHEAP_DUMMY_HASH)
 
 
 class Checks:

@@ -1,6 +1,6 @@
 """Permissions that are checked before a proposal, or at each renewal: spec/v3/auth.md section 4.
 
-`tests/conformance/v3/test_rights.py` has the result of each call for each kind of user.
+`tests/conformance/v3/test_permission_matrix.py` has the result of each call for each kind of user.
 """
 
 import pytest

@@ -19,7 +19,10 @@ PATH = "/etcdserverpb.Maintenance/Snapshot"
 
 
 class BothStores:
-    """A member that writes each value to both stores. Its jobs take one step per iteration."""
+    """A member that writes each value to both stores.
+
+    Its background jobs advance one step per event loop iteration.
+    """
 
     def __init__(self, value_count: int) -> None:
         self.backend, self.tree = SmallBackend(), Tree()
@@ -61,19 +64,20 @@ def test_both_stores_are_saved_at_one_moment(tmp_path: Path) -> None:
     assert not member.tree.old_values.is_wanted
 
 
-def test_authentication_that_is_enabled_after_the_check_protects_the_data(tmp_path: Path) -> None:
+def test_v2_data_is_omitted_if_auth_is_enabled_after_the_permission_check(tmp_path: Path) -> None:
     member = BothStores(1)
     member.source.has_auth = iter([False, True]).__next__
     with member.finish(member.begin(), tmp_path / "backup.db") as file:
         assert read_v2(file).is_omitted
 
 
-@pytest.mark.parametrize("is_measured", [False, True])
-def test_a_cancelled_call_releases_the_tree(is_measured: bool) -> None:
+@pytest.mark.parametrize("is_sending", [False, True])
+def test_a_cancelled_call_releases_the_tree(is_sending: bool) -> None:
     member = BothStores(100)
     member.caller.is_reading = False
     stream = member.begin()
-    (member.caller if is_measured else member.caller.loop).turn()
+    # Cancel after one event loop iteration, or once the response waits for the client to read.
+    (member.caller if is_sending else member.caller.loop).turn()
     assert member.tree.old_values.is_wanted
     member.caller.h2.reset_stream(stream)
     member.caller.turn()

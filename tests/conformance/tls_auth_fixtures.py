@@ -1,6 +1,6 @@
-"""Replacements for the harness's fixtures that provide guarded members.
+"""Replacements for the harness's fixtures that provide members with TLS and authentication.
 
-A guarded member has client TLS, requires client certificates and has authentication enabled. A
+Each member has client TLS, requires client certificates and has authentication enabled. A
 module that imports these fixtures runs its tests on such members. The soak also runs them on the
 real etcd, to confirm the expectations.
 """
@@ -38,14 +38,14 @@ def kind(request: pytest.FixtureRequest) -> Kind:
 
 @pytest.fixture(scope="module")
 def member(kind: Kind, files: Files, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
-    """A guarded member shared by the tests of a module, each of which uses its own keys."""
-    with AuthMember(kind, tmp_path_factory.mktemp("guarded"), files=files) as one:
+    """A member shared by the tests of a module, each of which uses its own keys."""
+    with AuthMember(kind, tmp_path_factory.mktemp("tls-auth"), files=files) as one:
         yield one.start()
 
 
 @pytest.fixture
 def launch(kind: Kind, files: Files, tmp_path: Path) -> Iterator[Launcher]:
-    """A factory for guarded members that belong to one test."""
+    """A factory for members that belong to one test."""
     launcher = Launcher(kind, tmp_path, partial(AuthMember, files=files))
     yield launcher
     launcher.close()

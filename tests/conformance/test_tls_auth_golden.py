@@ -12,8 +12,8 @@ import pytest
 
 from tests.conformance import differences, shifting, transcript
 from tests.conformance.comparing import compare, of_this_etcd
-from tests.conformance.guarded import files, kind, member
 from tests.conformance.replay import Player
+from tests.conformance.tls_auth_fixtures import files, kind, member
 from tests.harness.auth_members import LOGIN, AuthCluster, AuthMember
 from tests.harness.process import READY_DEADLINE_S, Kind, Member, wait_until
 from tests.harness.secure import Files
@@ -25,7 +25,7 @@ del SCENARIOS["auth_guest_denied"]  # these members already have users
 del SCENARIOS["response_framing"]  # chunking depends on the number of digits in the indexes
 
 
-#: Every second one of these runs outside the soak. Expiry does not depend on the user.
+#: Only every second one runs by default. Expiry does not depend on the user.
 QUICK = [name for name in transcript.EACH_KIND if not transcript.has_sleep(SCENARIOS[name])]
 
 
@@ -59,7 +59,7 @@ def play(member: AuthMember, scenario: str) -> None:
 
 
 @pytest.mark.parametrize("scenario", cases(QUICK[::2]))
-def test_scenario_guarded(scenario: str, member: Member) -> None:
+def test_scenario_with_tls_and_auth(scenario: str, member: Member) -> None:
     assert isinstance(member, AuthMember)
     play(member, scenario)
 
@@ -74,7 +74,7 @@ def three(files: Files, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Au
 
 @pytest.mark.soak
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_scenario_of_a_guarded_follower(scenario: str, three: AuthCluster) -> None:
+def test_scenario_on_a_follower_with_tls_and_auth(scenario: str, three: AuthCluster) -> None:
     follower = three.follower()
     play(follower, scenario)
     index = follower.request("GET", "/v2/keys/").index

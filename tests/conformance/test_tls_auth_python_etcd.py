@@ -1,13 +1,12 @@
 """python-etcd 0.4.5 against a member with mutual TLS and authentication.
 
 The tests in `python_etcd_suite` run again with a certificate and a password. Those that wait or
-restart a member run only in the soak.
+restart a member run only in soak runs.
 """
 
 import pytest
 
 from tests.conformance import python_etcd_suite as _python_etcd
-from tests.conformance.guarded import files, kind, launch, launch_etcdpy, member
 from tests.conformance.python_etcd_suite import (
     TestCluster,
     TestDirectories,
@@ -16,6 +15,7 @@ from tests.conformance.python_etcd_suite import (
     pool,
     test_a_malformed_parameter_is_a_value_error,
 )
+from tests.conformance.tls_auth_fixtures import files, kind, launch, launch_etcdpy, member
 
 __all__ = [
     "TestCluster",
@@ -45,20 +45,20 @@ def reads_of_three() -> dict[str, int]:
 
 
 @pytest.mark.soak
-class TestTtlGuarded(_python_etcd.TestTtl):
+class TestTtlWithTlsAndAuth(_python_etcd.TestTtl):
     """See `python_etcd_suite`."""
 
 
 @pytest.mark.soak
-class TestWatchGuarded(_python_etcd.TestWatch):
+class TestWatchWithTlsAndAuth(_python_etcd.TestWatch):
     """See `python_etcd_suite`."""
 
 
 @pytest.mark.soak
-class TestLockGuarded(_python_etcd.TestLock):
+class TestLockWithTlsAndAuth(_python_etcd.TestLock):
     """See `python_etcd_suite`."""
 
 
 @pytest.mark.soak
-class TestConnectionsGuarded(_python_etcd.TestConnections):
+class TestConnectionsWithTlsAndAuth(_python_etcd.TestConnections):
     """See `python_etcd_suite`."""

@@ -12,15 +12,15 @@ from typing import Any
 
 import pytest
 
-from tests.conformance.v3.guarded import Nameless, Root, credentials
 from tests.conformance.v3.player import DEADLINE_S, serves
 from tests.conformance.v3.scenario_groups import SETTINGS, Setting, differing
+from tests.conformance.v3.tls_auth_players import Nameless, Root, credentials
 from tests.harness.process import AS_3_5, Kind, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember
 
 #: Scenarios that show the member list or the leader, and so need a single member.
 SINGLE_MEMBER_ONLY = ("cluster_single", "maintenance_status")
-#: The scenarios that run outside the soak: one for each service, and none that sleeps.
+#: The scenarios that run by default: one for each service, and none that sleeps.
 QUICK = Setting(
     (
         "put_basic",

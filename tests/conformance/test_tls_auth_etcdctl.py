@@ -1,14 +1,14 @@
 """`ETCDCTL_API=2 etcdctl` against a member with mutual TLS and authentication.
 
-The tests in `etcdctl_suite` run again with a certificate and a password. Only those for keys and
-watches run outside the soak.
+The tests in `etcdctl_suite` run again with a certificate and a password. The key and watch tests
+always run; the others run only in soak runs.
 """
 
 import pytest
 
 from tests.conformance import etcdctl_suite as _etcdctl
-from tests.conformance.etcdctl_suite import Ctl, TestKeys, TestWatch, ctl, transcript_alone
-from tests.conformance.guarded import files, kind, launch, launch_etcdpy, member
+from tests.conformance.etcdctl_suite import Ctl, TestKeys, TestWatch, ctl, single_member_transcript
+from tests.conformance.tls_auth_fixtures import files, kind, launch, launch_etcdpy, member
 from tests.harness.process import Kind, Launcher
 
 __all__ = [
@@ -27,17 +27,17 @@ pytestmark = pytest.mark.needs("etcdctl")
 
 
 @pytest.mark.soak
-class TestDirectoriesGuarded(_etcdctl.TestDirectories):
+class TestDirectoriesWithTlsAndAuth(_etcdctl.TestDirectories):
     """See `etcdctl_suite`."""
 
 
 @pytest.mark.soak
-class TestOutputGuarded(_etcdctl.TestOutput):
+class TestOutputWithTlsAndAuth(_etcdctl.TestOutput):
     """See `etcdctl_suite`."""
 
 
 @pytest.mark.soak
-class TestClusterGuarded(_etcdctl.TestCluster):
+class TestClusterWithTlsAndAuth(_etcdctl.TestCluster):
     """See `etcdctl_suite`."""
 
 
@@ -48,6 +48,6 @@ def test_a_session_with_credentials_prints_the_same_on_etcdpy_and_etcd(
 ) -> None:
     ours = launch_etcdpy().start()
     reference = launch_etcdpy(kind=Kind.ETCD).start()
-    expected, got = transcript_alone(Ctl(reference)), transcript_alone(Ctl(ours))
+    expected, got = single_member_transcript(Ctl(reference)), single_member_transcript(Ctl(ours))
     for wanted, printed in zip(expected, got, strict=True):
         assert printed == wanted

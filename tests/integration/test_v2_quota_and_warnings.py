@@ -54,7 +54,7 @@ def test_a_new_cluster_and_its_joiners_limit_v2_by_default(tmp_path, release):
         assert f'etcdpy_limit{{flag="quota-bytes"}} {QUOTA_BYTES}' in metrics
         restart(founder, QUOTA, OLD_FORMAT, "--quota-bytes=0")
         assert not is_limited(founder)
-        restart(founder, QUOTA, sources=release)  # which still opens the directory
+        restart(founder, QUOTA, sources=release)  # the old release can still open the directory
         assert not is_limited(founder)
         restart(founder, QUOTA)
         assert is_limited(founder)
@@ -112,7 +112,7 @@ def test_snapshot_save_warns_of_an_older_server_and_the_restored_cluster_is_limi
 
 
 @pytest.mark.live
-def test_etcdctl_does_not_warn_about_etcd(tmp_path):
+def test_etcdctl_prints_no_v2_warnings_against_real_etcd(tmp_path):
     with Member(Kind.ETCD, tmp_path) as etcd:
         etcd.start()
         succeed(etcd, "user", "add", "root:pw", api="2")
@@ -120,7 +120,7 @@ def test_etcdctl_does_not_warn_about_etcd(tmp_path):
         assert etcdctl(etcd, "snapshot", "save", tmp_path / "backup.db")[::2] == (0, "")
 
 
-def test_the_log_and_etcdctl_warn_while_one_api_is_open(tmp_path):
+def test_the_log_and_etcdctl_warn_while_only_one_api_requires_auth(tmp_path):
     enabled, root = "Authentication Enabled\n", "--user=root:pw"
     v2_is_open, v3_is_open = f"Warning: {V2_IS_OPEN}.\n", f"Warning: {V3_IS_OPEN}.\n"
     with Member(Kind.ETCDPY, tmp_path, *FAST_HASHES) as member:

@@ -1,7 +1,7 @@
 """The v3 permission matrix: the outcome of many requests for each kind of user.
 
-`rights.json` has the outcomes on etcd 3.5.30. To record it again, run `python -m
-tests.conformance.v3.rights URL` against a new server that has authentication disabled.
+`permission_matrix.json` has the outcomes on etcd 3.5.30. To record it again, run `python -m
+tests.conformance.v3.permission_matrix URL` against a new server that has authentication disabled.
 """
 
 import json
@@ -15,7 +15,7 @@ from etcdpy.pb import rpc_pb2 as rpc
 from tests.conformance.v3.player import Player, messages_of, path_of
 from tests.conformance.v3.recordings import HERE, Script
 
-FILE = HERE / "rights.json"
+FILE = HERE / "permission_matrix.json"
 PASSWORD = "r"
 #: Roles by name, with their permissions: the type, the key and the range end.
 ROLES = {
