@@ -71,7 +71,9 @@ def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> d
         "lag": _find_lag(part, leader),
     }
     if isinstance(outcome, str):
-        unknown = dict.fromkeys(("leader", *_STATE_NUMBERS, "version", "requests_per_s", "p99_ms"))
+        unknown = dict.fromkeys(
+            ("leader", *_STATE_NUMBERS, "version", "is_compiled", "requests_per_s", "p99_ms")
+        )
         return row | {"role": "unknown", "is_healthy": False, "error": outcome} | unknown
     state, totals = outcome.state, describe_totals([(outcome.load.window_s, outcome.load.totals)])
     is_impaired = state.is_apply_stuck or has_alarm or outcome.readiness.is_suspended
@@ -82,6 +84,7 @@ def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> d
         "leader": f"{state.leader_id:x}" if state.leader_id else "",
         **{name: getattr(state, name) for name in _STATE_NUMBERS},
         "version": display_text(state.version),
+        "is_compiled": outcome.is_compiled,
         "requests_per_s": totals["requests_per_s"],
         "p99_ms": totals["p99_ms"],
     }

@@ -105,6 +105,8 @@ class Sample(NamedTuple):
     # Only for a period, which `load` then covers too.
     recorded_since_ms: int = 0
     deletions: Sequence[Deletion] = ()
+    # None if the member runs a release that does not report its build.
+    is_compiled: bool | None = None
 
 
 _Record = TypeVar("_Record", State, Alarm, Match, Backup, Readiness, Wait, Joiner, Deletion)
@@ -133,7 +135,10 @@ def decode_sample(data: bytes) -> Sample:
         unpacked = msgpack.unpackb(data, strict_map_key=False)
         state, alarms, matches, backup, load, *newer = read_array(unpacked)
         readiness, waits, joiners, *newest = newer or (["", False], [], [])
-        recorded_since_ms, deletions, *_ = newest or (0, [])
+        recorded_since_ms, deletions, *build = newest or (0, [])
+        is_compiled = build[0] if build else None
+        if not isinstance(is_compiled, bool | None):
+            raise ValueError("the kind of build is not a boolean")
         if type(recorded_since_ms) is not int or recorded_since_ms < 0:
             raise ValueError("the start of the records is not a time")
         sample = Sample(
@@ -147,6 +152,7 @@ def decode_sample(data: bytes) -> Sample:
             [_read_record(Joiner, joiner) for joiner in read_array(joiners, MEMBERS_MAX)],
             recorded_since_ms,
             [_read_record(Deletion, each) for each in read_array(deletions, DELETIONS_MAX)],
+            is_compiled,
         )
     except (msgpack.UnpackException, TypeError) as error:
         raise ValueError(f"the sample is malformed: {error}") from error

@@ -1,6 +1,7 @@
 """Reads this member's `Sample` from counters that its components keep anyway."""
 
 from etcdpy.base.loops import sleep
+from etcdpy.base.system.process import is_compiled
 from etcdpy.base.versions import __version__
 from etcdpy.consensus.messages import Role
 from etcdpy.consensus.status import Status
@@ -42,6 +43,7 @@ def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sam
             Joiner(_cut(one.request.name), _cut(one.request.peer_urls[0]), _cut(one.reason))
             for one in healer.joiners
         ],
+        is_compiled=is_compiled(),
     )
 
 

@@ -4,7 +4,9 @@ import json
 
 import pytest
 
+from etcdpy import __version__
 from etcdpy.base.api_warnings import ACTIVITY_PATH
+from etcdpy.base.system.process import is_compiled
 from etcdpy.cli.etcdctl.commands.healing.status import render
 from etcdpy.pb.generated import rpc_pb2
 from etcdpy.server.healing.resize import find_obstacle
@@ -12,8 +14,10 @@ from etcdpy.testing import Etcd, EtcdCluster
 from etcdpy.tree.members import Member
 from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.scripted import scripted
+from tests.harness.cluster import Cluster
 from tests.harness.healing import DEADLINE_S, KEYS, HealingCluster, keys_of
-from tests.harness.process import wait_until
+from tests.harness.process import Kind, wait_until
+from tests.harness.releases import FORMAT_6, unpack_release
 from tests.harness.top import HOSTILE, make_report, serving
 
 
@@ -128,6 +132,43 @@ def test_resizing_needs_a_size_and_the_feature_level(settings, error):
         assert "no fixed size, 1 voting" in cluster(etcd.client_url, "status")[1]
 
 
+def test_the_status_shows_each_members_version_and_build_beside_an_older_release(tmp_path):
+    with Cluster(Kind.ETCDPY, tmp_path, 2) as members:
+        current, old = members.members
+        old.sources, old.constants = unpack_release(FORMAT_6), {}
+        members.start()
+
+        def reported(url):
+            rows = json.loads(cluster(url, "status", "-w", "json")[1] or "{}").get("members", ())
+            return {row["name"]: (row["version"], row["is_compiled"]) for row in rows}
+
+        def shown(url):
+            rows = [line.split() for line in cluster(url, "status")[1].splitlines()[3:5]]
+            return {row[0]: row[2:4] for row in rows}
+
+        def versions_seen_by_the_old_member():
+            _, out, _ = run(["top", "-w", "json"], {"ETCDCTL_ENDPOINTS": old.client_url}, b"", "/")
+            return {row["version"] for row in json.loads(out or "{}").get("members", ())}
+
+        def expect(read, expected):
+            wait_until(lambda: read(current.client_url) == expected, DEADLINE_S, str(expected))
+
+        own = [__version__, "compiled" if is_compiled() else "pure"]
+        own_fields = (__version__, is_compiled())
+        expect(reported, {current.name: own_fields, old.name: ("0.2.0.dev3", None)})
+        expect(shown, {current.name: own, old.name: ["0.2.0.dev3", "unknown"]})
+        both = {__version__, "0.2.0.dev3"}
+        wait_until(lambda: versions_seen_by_the_old_member() == both, DEADLINE_S, "both versions")
+        old.kill()
+        expect(reported, {current.name: own_fields, old.name: (None, None)})
+        expect(shown, {current.name: own, old.name: ["unknown", "unknown"]})
+
+
+def test_a_compiled_member_is_shown_as_compiled():
+    *_, row = render({"members": [{"name": "a", "id": "1", "version": "1.2", "is_compiled": True}]})
+    assert row.split()[:4] == ["a", "1", "1.2", "compiled"]
+
+
 def test_etcd_and_older_releases_get_a_hint():
     with scripted({"Cluster/MemberList": [rpc_pb2.MemberListResponse()]}) as server:
         for args, hint in ((["status"], "endpoint status"), (["resize", "3"], "member add")):
@@ -147,7 +188,7 @@ def test_invalid_arguments_are_rejected(args):
 @pytest.mark.parametrize("value", [HOSTILE, None, -1, [HOSTILE], {"a": HOSTILE}])
 def test_a_field_of_any_type_renders_as_printable_text(value):
     names = ("name", "id", "role", "lag", "state", "detail", "peer_url", "reason", "alarm")
-    rows = [dict.fromkeys(names, value), value]
+    rows = [dict.fromkeys((*names, "version", "is_compiled"), value), value]
     report = dict.fromkeys(("members", "joiners", "alarms", "advice"), rows)
     for document in (report | {"size": value, "cluster_id": value}, dict.fromkeys(report, value)):
         assert all(line.isprintable() for line in render(document))

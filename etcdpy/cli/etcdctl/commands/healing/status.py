@@ -17,7 +17,7 @@ from etcdpy.cli.etcdctl.invocation import Invocation
 #: The fields of the activity report that `-w json` prints.
 _FIELDS: Final = ("cluster_id", "member_id", "size", "members", "joiners", "alarms", "advice")
 _COLUMNS: Final = (
-    *(Column(title, is_text=True) for title in ("MEMBER", "ID", "ROLE")),
+    *(Column(title, is_text=True) for title in ("MEMBER", "ID", "VERSION", "BUILD", "ROLE")),
     Column("LAG"),
     *(Column(title, is_text=True) for title in ("STATE", "DETAIL")),
 )
@@ -108,7 +108,15 @@ def _cells(member: Document) -> list[str]:
     if role == "unknown":
         role = "learner" if member.get("is_learner") else "voter"
     texts = (text_of(member, name) for name in ("state", "detail"))
-    return [_name(member), text_of(member, "id"), role, count_of(member, "lag"), *texts]
+    release = (text_of(member, "version") or "unknown", _describe_build(member))
+    return [_name(member), text_of(member, "id"), *release, role, count_of(member, "lag"), *texts]
+
+
+def _describe_build(member: Document) -> str:
+    is_compiled = member.get("is_compiled")
+    if not isinstance(is_compiled, bool):
+        return "unknown"
+    return "compiled" if is_compiled else "pure"
 
 
 def _describe_joiner(joiner: Document) -> str:
