@@ -10,6 +10,7 @@ import tomllib
 from pathlib import Path
 
 import pytest
+import yaml
 
 from etcdpy import __version__
 from tests.deploy import image
@@ -22,6 +23,7 @@ NAME = f"etcdpy_server-{__version__}"
 #: The Dockerfile compiles with the command that `make release PYTHON=python3` runs.
 COMPILE = "make wheel PYTHON=python3"
 BUILD_DEADLINE_S = 1800
+WORKFLOW = ROOT / ".github/workflows/ci.yml"
 
 pytestmark = pytest.mark.skipif(
     not (shutil.which("git") and shutil.which("make") and (ROOT / "tools").is_dir()),
@@ -97,6 +99,25 @@ def test_the_changelog_must_have_a_section_for_exactly_this_version(small: Path)
     (small / "CHANGELOG.md").write_text("## Unreleased\n## 1.2.30\n## 1.2.3rc1\n### 1.2.3\n")
     commit(small)
     assert_rejected(small, "1.2.3", 'CHANGELOG.md has no section "## 1.2.3"')
+
+
+@pytest.mark.skipif(not WORKFLOW.exists(), reason="needs the workflow")
+def test_the_workflow_releases_the_tags_version_on_every_python(small: Path) -> None:
+    steps = yaml.safe_load(WORKFLOW.read_text())["jobs"]["release"]["steps"]
+    (pythons,) = filter(None, (step.get("with", {}).get("python-version") for step in steps))
+    assert f"VERSIONS := {' '.join(pythons.split())}\n" in (ROOT / "Makefile").read_text()
+    (command,) = (step["run"] for step in steps if "run" in step)
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    done = subprocess.run(
+        ["sh", "-c", command],
+        cwd=small,
+        env={"PATH": path, "GITHUB_REF_NAME": "v1.2.4"},
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=BUILD_DEADLINE_S,
+    )
+    assert "release: VERSION is 1.2.4, but etcdpy/base/versions.py has 1.2.3" in done.stderr
 
 
 def test_older_wheels_of_the_version_are_replaced_and_other_versions_stay(tmp_path: Path) -> None:
