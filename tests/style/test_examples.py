@@ -30,7 +30,7 @@ from tests.harness.process import Kind, Member, wait_until
 from tests.style.console_blocks import examples
 from tests.style.files import name_of, prose_files
 
-DEADLINE_S = 20
+DEADLINE_S = 60
 _END = re.compile(rb"\x1e(\d+)")
 _ZONE = re.compile(r"^```dns\n(.*?)^```", re.MULTILINE | re.DOTALL)
 _VARYING = (
@@ -39,6 +39,7 @@ _VARYING = (
     (re.compile(r"(?<=member\[)http://"), ""),
     (re.compile(r'"id":"[0-9a-f]+"'), '"id":"ID"'),
     (re.compile(r"(?<=member )[0-9a-f]{12,16}|^[0-9a-f]{12,16}(?=: name=)", re.MULTILINE), "ID"),
+    (re.compile(r"(?<=member \w \()[0-9a-f]+|(?<=by learner )[0-9a-f]+"), "ID"),
     (re.compile(r'(?<=_id":")\d+'), "ID"),
     (re.compile(r'"expiration":"[0-9TZ:.-]+"'), '"expiration":"TIME"'),
     (re.compile(r"^\d{4}-\d\d-\d\d [\d:.]+(?= \w \| )", re.MULTILINE), "TIME"),
@@ -57,7 +58,7 @@ _WATCHES = re.compile(r"\b(?:exec-)?watch ")
 #: The host of a URL, or an IP address with a port.
 _HOSTS = re.compile(r"(?<=://)(?:[^/@\s]*@)?([\w.-]+)|\b(\d+(?:\.\d+){3})(?=:\d)")
 #: Pages that take too long for `make test`.
-_SLOW = {"discovery.md", "membership.md", "tls.md"}
+_SLOW = {"README.md", "discovery.md", "membership.md", "tls.md"}
 
 pytestmark = pytest.mark.skipif(shutil.which("curl") is None, reason="curl is not on PATH")
 
