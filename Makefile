@@ -12,6 +12,7 @@
 #   make reference                  etcd 3.5 from Debian, for tests and benchmarks to compare with
 #   make docs                       the manual as a website with search, in build/site
 #   make wheel                      compiled wheels in dist/ for each Python on the PATH; `run` uses them
+#   make qualify                    everything that a release must pass; resumes where it stopped
 #   make release VERSION=1.2.3      the sdist, all wheels and their checksums in dist/, built from HEAD
 
 PYTHON ?= python3
@@ -47,7 +48,7 @@ PYTEST := $(BIN)/python -m pytest
 SOAK = $(PYTEST) -n $(JOBS) --hypothesis-profile=soak
 # With COMPILED, recipes run in a copy of the project that contains the compiled modules. The style
 # tests are skipped there. Without COMPILED, recipes run in this directory.
-COPY := build/compiled
+COPY := build/compiled$(VENV:.venv%=%)
 ifdef COMPILED
 BUILT := $(COPY)/.ready
 IN := cp -rfT tests $(COPY)/tests && cp -rfT benchmarks $(COPY)/benchmarks && cd $(COPY) && \
@@ -74,7 +75,7 @@ test quick bench soak acceptance: export PATH := $(abspath $(REFERENCE)):$(PATH)
 test: export GOMAXPROCS := 1
 
 .PHONY: run cluster test others quick check bench soak acceptance simulate mutants wheel clean
-.PHONY: reference docs release unit
+.PHONY: reference docs release unit qualify
 
 run: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	@echo 'for etcdctl in another shell: export PATH="$(abspath $(BIN)):$$PATH"'
@@ -158,6 +159,9 @@ wheel: $(WHEEL_STAMP)
 	    $(MAKE) --no-print-directory wheel PYTHON=python$$version || exit 1; \
 	done)
 
+qualify: $(ACCEPT_STAMP)
+	@$(BIN)/python -m tools.qualify $(ARGS)
+
 release:
 	@$(PYTHON) tools/release.py '$(VERSION)'
 
@@ -168,7 +172,7 @@ $(UNPACKED)/.ready: $(WHEEL)
 $(COPY)/.ready: $(DEV_STAMP) setup.py $(shell find etcdpy etcdpy_pytest -name '*.py')
 	rm -rf $(COPY) && mkdir -p $(COPY)
 	cp -r etcdpy etcdpy_pytest docs pyproject.toml setup.py README.md LICENSE config.example.yml \
-	    Procfile Makefile $(COPY) && ln -s ../../$(VENV) $(COPY)/$(VENV)
+	    Procfile Makefile deploy examples $(COPY) && ln -s ../../$(VENV) $(COPY)/$(VENV)
 	cd $(COPY) && ETCDPY_COMPILE=1 $(BIN)/python setup.py --quiet build_ext --inplace
 	touch $@
 

@@ -12,11 +12,23 @@ from pathlib import Path
 import pytest
 from packaging.requirements import Requirement
 
-from tests.harness.process import ROOT
+from tests.harness.process import ROOT, Member
 
 #: What a build reads.
 SOURCES = ("etcdpy", "etcdpy_pytest", "pyproject.toml", "setup.py", "README.md", "LICENSE")
 DEADLINE_S = 120
+
+
+class InstalledMember(Member):
+    """A member that runs from an installed wheel instead of this checkout."""
+
+    program: Path
+
+    def arguments(self) -> list[str]:
+        return [str(self.program), *super().arguments()[len(self.kind.command()) :]]
+
+    def environment(self) -> dict[str, str]:
+        return {k: v for k, v in super().environment().items() if k != "PYTHONPATH"}
 
 
 def copy_sources(tree: Path) -> Path:

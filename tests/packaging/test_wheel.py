@@ -15,10 +15,11 @@ from packaging.requirements import Requirement
 
 from etcdpy import ETCD_VERSION, __version__
 from tests.harness.certificates import client_context
-from tests.harness.process import Kind, Member
+from tests.harness.process import Kind
 from tests.harness.secure import SecureMember
 from tests.harness.wheel import (
     DEADLINE_S,
+    InstalledMember,
     copy_sources,
     install_alone,
     requirements_of,
@@ -32,18 +33,6 @@ __all__ = ["wheel"]
 
 STATIC = ROOT / "etcdpy/server/console" / "static"
 PYTHONS = ("python3.11", "python3.12", "python3.13", "python3.14")
-
-
-class InstalledMember(Member):
-    """A member that runs from an installed wheel instead of this checkout."""
-
-    program: Path
-
-    def arguments(self) -> list[str]:
-        return [str(self.program), *super().arguments()[len(self.kind.command()) :]]
-
-    def environment(self) -> dict[str, str]:
-        return {k: v for k, v in super().environment().items() if k != "PYTHONPATH"}
 
 
 class SecureInstalledMember(InstalledMember, SecureMember):

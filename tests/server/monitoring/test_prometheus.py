@@ -1,0 +1,91 @@
+"""The shipped alert rules work in a real Prometheus that scrapes a cluster."""
+
+import json
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.acceptance.environment import run_or_skip
+from tests.harness.cluster import Cluster, request_json
+from tests.harness.monitoring_files import ALERTS, alerts
+from tests.harness.ports import free_port
+from tests.harness.process import ROOT, Kind, tied_to_parent, wait_until
+
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
+
+INSTALLED = ROOT / "build" / "prometheus"
+#: The alerts about missing members fire after one minute.
+DEADLINE_S = 180
+MEMBER_LOST = {"EtcdpyMembersDown", "EtcdpyQuorumInDanger"}
+
+
+def program(name: str) -> str:
+    path = INSTALLED / name
+    if not path.exists():
+        run_or_skip(["tests/harness/fetch_prometheus.sh", str(INSTALLED)], ROOT)
+    return str(path)
+
+
+def get(url: str, path: str) -> Any:
+    return request_json(url, "GET", f"/api/v1/{path}").json()["data"]
+
+
+@contextmanager
+def prometheus(directory: Path, cluster: Cluster) -> Iterator[str]:
+    """Yield the URL of a server that scrapes the cluster and evaluates the rules every second."""
+    targets = [member.client_url.removeprefix("http://") for member in cluster.all]
+    config = {
+        "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+        "rule_files": [str(ALERTS)],
+        "scrape_configs": [{"job_name": "etcdpy", "static_configs": [{"targets": targets}]}],
+    }
+    (directory / "prometheus.yml").write_text(json.dumps(config))
+    address, log_path = f"127.0.0.1:{free_port()}", directory / "prometheus.log"
+    # Debian's build defaults to the system's configuration and data.
+    paths = ["--config.file=prometheus.yml", "--storage.tsdb.path=prometheus-data"]
+    command = tied_to_parent([program("prometheus"), *paths, f"--web.listen-address={address}"])
+    with (
+        log_path.open("wb") as log,
+        subprocess.Popen(command, cwd=directory, stdout=log, stderr=log) as process,
+    ):
+        try:
+            wait_until(lambda: "Server is ready" in log_path.read_text(), DEADLINE_S, "Prometheus")
+            yield f"http://{address}"
+        finally:
+            process.kill()
+
+
+def test_promtool_accepts_every_rule() -> None:
+    command = [program("promtool"), "check", "rules", "--lint-fatal", str(ALERTS)]
+    assert f"SUCCESS: {len(alerts())} rules found" in subprocess.check_output(command, text=True)
+
+
+def test_alerts_fire_while_a_member_is_down_and_resolve_when_it_returns(tmp_path: Path) -> None:
+    with Cluster(Kind.ETCDPY, tmp_path, 3).start() as cluster, prometheus(tmp_path, cluster) as url:
+
+        def firing() -> dict[str, str]:
+            return {
+                alert["labels"]["alertname"]: alert["annotations"]["summary"]
+                for alert in get(url, "alerts")["alerts"]
+                if alert["state"] == "firing"
+            }
+
+        def is_healthy() -> bool:
+            leaders = get(url, "query?query=sum(etcd_server_has_leader)")["result"]
+            return [row["value"][1] for row in leaders] == ["3"] and not MEMBER_LOST & {*firing()}
+
+        assert cluster.leader().request("PUT", "/v2/keys/a", {"value": "1"}).status == 201
+        wait_until(is_healthy, DEADLINE_S, "metrics from all members")
+        lost = cluster.all[0]
+        lost.kill()
+        wait_until(lambda: {*firing()} >= MEMBER_LOST, DEADLINE_S, "the alerts")
+        assert firing()["EtcdpyMembersDown"] == "1 members of etcdpy are not responding"
+        cluster.restart([lost])
+        wait_until(is_healthy, DEADLINE_S, "the end of the alerts")
+        assert lost.request("GET", "/v2/keys/a?quorum=true").json()["node"]["value"] == "1"
+        rules = [rule for group in get(url, "rules")["groups"] for rule in group["rules"]]
+        assert [rule["health"] for rule in rules] == ["ok"] * len(alerts())

@@ -1,0 +1,143 @@
+"""The parts of the qualification, their time budgets and the skips that they may have."""
+
+import shlex
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+#: The first and the last of `VERSIONS` in the Makefile.
+OLDEST, NEWEST = "3.11", "3.14"
+#: The limit for the sum of the stages' budgets, on two cores.
+TOTAL_MINUTES_MAX = 120
+#: How long a campaign starts new rounds. The rest of its budget is for the last round.
+CAMPAIGN_S = 240
+
+#: The skip messages that every part may have, and why. Any other skip fails its part.
+SKIPS = {
+    "etcd's proxy does not respond to progress requests": "a limit of the real etcd",
+    "etcd's snapshots have no v2 data": "a limit of the real etcd",
+    "etcd waits for each lookup in turn": "a limit of the real etcd",
+    "etcd 3.4.23 has no --bump-revision": "the case runs with etcd 3.5",
+    "has different permission checks": "the case describes another release of the real etcd",
+    "no /config/local/log in this etcd": "etcd 3.5 removed the route",
+    "this etcd cannot update a directory": "etcd 3.5 lost this v2 behaviour",
+    "this etcd's sockets have names like host:port": "a limit of the real etcd",
+}
+COMPILED_SKIPS = {
+    **SKIPS,
+    "the modules are compiled": "these tests patch code, so they run in the pure parts",
+    "only pure Python gives the advice": "it runs in the pure parts",
+    "needs git, make and a checkout": "the build is a copy, so these run in the pure parts",
+}
+#: Arguments that make pytest write its report. The default format rejects `record_property`.
+_REPORT = "-o junit_family=xunit1 --junitxml=$QUALIFY_REPORT"
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """A shell command that must succeed within its budget.
+
+    It runs in the project's root. `$QUALIFY_PYTHON` is the Python of the development environment.
+    """
+
+    name: str
+    minutes: float
+    command: str
+    #: If set, the command writes no JUnit report to `$QUALIFY_REPORT`. Its output must match this
+    #: pattern instead, whose group is the number of cases that ran.
+    count_pattern: str = ""
+    #: Fragments of the allowed skip messages, each with its justification.
+    skips: Mapping[str, str] = field(default_factory=SKIPS.copy)
+    #: For a part that runs soak tests, the pytest arguments that select them.
+    selection: tuple[str, ...] = ()
+
+
+def _make(name: str, minutes: float, target: str, skips: Mapping[str, str] = SKIPS) -> Part:
+    return Part(name, minutes, f'make {target} ARGS="{_REPORT}"', skips=skips)
+
+
+def _soak(
+    name: str,
+    minutes: float,
+    *selection: str,
+    jobs: int = 0,
+    variables: str = "",
+    marker: str = "soak",
+) -> Part:
+    arguments = shlex.join(["-m", marker, "-n", str(jobs), "--dist=worksteal", *selection])
+    pytest = f'"$QUALIFY_PYTHON" -m pytest {_REPORT} {arguments}'
+    command = f"ETCDPY_SOAK_S={CAMPAIGN_S} {variables} {pytest}"
+    return Part(name, minutes, command, selection=selection)
+
+
+def _simulate(name: str, minutes: float, arguments: str, counted: str) -> Part:
+    command = f'"$QUALIFY_PYTHON" -m {arguments}'
+    return Part(name, minutes, command, count_pattern=rf"^(\d+) {counted}, 0 ")
+
+
+#: The parts of one stage run at the same time. Quick stages come first, to report failures early.
+_NAMED_STAGES = (
+    (Part("check", 3, "make check", count_pattern=r"no issues found in (\d+) source files"),),
+    (
+        _soak(
+            "upgrades",
+            6,
+            "tests/integration/test_archives.py",
+            "tests/integration/test_migration.py",
+            "tests/integration/test_upgrade.py",
+            marker="",  # the quick cases too, so that this part covers every format
+        ),
+        _soak(
+            "installation",
+            6,
+            "tests/packaging/test_wheel.py",
+            "tests/packaging/test_over_installed.py",
+            jobs=2,
+        ),
+        _soak("alerts", 6, "tests/server/monitoring/test_prometheus.py"),
+    ),
+    (
+        _simulate("simulator", 6, "tests.simulation --seeds 100", "seeds"),
+        _simulate("simulator-healing", 6, "tests.simulation --seeds 200 --healing", "seeds"),
+        _simulate("mutants", 6, "tests.simulation.mutants", "mutants"),
+    ),
+    (_make("pure-oldest", 11, f"test PYTHON=python{OLDEST}"),),
+    (_make("pure-newest", 11, f"test PYTHON=python{NEWEST}"),),
+    (_make("compiled-oldest", 12, f"test PYTHON=python{OLDEST} COMPILED=1", COMPILED_SKIPS),),
+    (_make("compiled-newest", 12, f"test PYTHON=python{NEWEST} COMPILED=1", COMPILED_SKIPS),),
+    (
+        _soak("cluster-faults", 7, "tests/integration/test_faults.py", jobs=2),
+        _soak("storage-faults", 7, "tests/integration/storage/test_faults.py"),
+        _soak("healing-faults", 7, "tests/server/healing/test_campaign.py"),
+        _soak(
+            "certificates",
+            7,
+            "tests/http/tls/test_fuzz.py",
+            # The other parts use Debian's Go, which matches Debian's copy of etcd's client.
+            variables='ETCDPY_SOAK_S=20 PATH="$PWD/build/qualify/programs/go/bin:$PATH"',
+        ),
+    ),
+    (
+        _soak(
+            "disaster",
+            8,
+            "tests/integration/disaster/test_restores.py",
+            variables="ETCDPY_SOAK_S=120",  # one round, because S3 outages add minutes to each
+        ),
+        _soak("backup-faults", 8, "tests/integration/disaster/test_target_faults.py"),
+        _soak("client-faults", 8, "tests/integration/test_python_clients.py"),
+        _soak(
+            "kill-9", 8, "tests/integration/test_durability.py", variables="ETCDPY_SOAK_ROUNDS=60"
+        ),
+    ),
+    (_make("acceptance", 30, "acceptance"),),
+)
+#: All soak tests that no other part names, so a new one is never left out.
+_OTHER_SOAK = _soak(
+    "other-soak",
+    13,
+    "tests",
+    *(f"--ignore={path}" for stage in _NAMED_STAGES for part in stage for path in part.selection),
+    jobs=4,
+    variables="ETCDPY_SOAK_EXAMPLES=2",
+)
+STAGES: tuple[tuple[Part, ...], ...] = (*_NAMED_STAGES, (_OTHER_SOAK,))
