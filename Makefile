@@ -21,6 +21,8 @@ PYTHON ?= python3
 JOBS_PER_CORE := $(if $(filter soak,$(MAKECMDGOALS)),2,3)
 JOBS ?= $(shell jobs=$$(( $$(nproc) * $(JOBS_PER_CORE) )); echo $$(( jobs < 16 ? jobs : 16 )))
 ARGS ?=
+# Some tests run make themselves, and must not inherit the arguments of `make test`.
+unexport ARGS
 # Multiplier for the number of examples that each property test gets in `make soak`.
 SOAK_EXAMPLES ?= 20
 
