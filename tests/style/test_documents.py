@@ -51,6 +51,7 @@ OTHER_FLAGS = {
     "healing",  # of the simulator
     "ignore-preflight-errors",
     "no-deps",  # of pip
+    *("minutes", "prepare", "table"),  # of `make qualify`
     *("build", "for", "from-literal", "replicas", "rm", "wait"),  # kubectl and docker compose
     "compiled",
     "connections",
