@@ -13,6 +13,7 @@ from typing import Any, Self
 
 from benchmarks.plan import Plan
 from benchmarks.samples import Row, Sample, rows
+from etcdpy import __version__
 from etcdpy.base.system.process import is_compiled
 from tests.harness.originals import find_original
 from tests.harness.process import ROOT
@@ -86,6 +87,7 @@ def machine(beside: str) -> dict[str, Any]:
         "kernel": platform.release(),
         "python": platform.python_version(),
         "build": "compiled" if is_compiled() else "plain Python",
+        "version": __version__,
         "commit": _output("git", "-C", str(ROOT), "rev-parse", "--short", "HEAD"),
         "etcd": f"etcdpy of {beside}" if beside else version,
     }

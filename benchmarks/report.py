@@ -1,37 +1,39 @@
-"""Write benchmark results into the performance pages: `python -m benchmarks.report FILE [PLAIN]`.
-
-FILE is a run of the compiled build and PLAIN a run in plain Python. `--v3 FILE` and `--plain FILE`
-update only the v3 or plain Python results, and `--tls FILE PLAIN` only those for mutual TLS.
-`--headline FILE` updates the tables of the part `headline`, including the README's.
+"""Write benchmark results into the published pages.  `benchmarks.figures` is the command.
 
 The text between the comments `figures: NAME` and `end` is generated, as are the charts. The runs
 are stored beside them, and a test checks that the pages match the runs.
 """
 
 import re
-import sys
+import shutil
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from statistics import median
 
-from benchmarks import headline_tables
+from benchmarks import conclusions, headline_tables
 from benchmarks.charts import Chart, draw
+from benchmarks.conclusions import Topics
 from benchmarks.contenders import COMPILED
+from benchmarks.groups import read_topics
 from benchmarks.kept import Run
 from benchmarks.samples import Row, number
 from benchmarks.summary import V2, V3, Selection, cpu_costs, summary
 from tests.harness.process import ROOT
 
-FOLDER = ROOT / "docs" / "performance"
-PAGES = (ROOT / "docs" / "performance.md", FOLDER / "tables.md", ROOT / "README.md")
-KEPT = FOLDER / "run.json"
-KEPT_PLAIN = FOLDER / "plain.json"
-KEPT_V3 = FOLDER / "v3.json"
-KEPT_HEADLINE = FOLDER / "headline.json"
-KEPT_TLS = (FOLDER / "tls.json", FOLDER / "tls-plain.json")
-#: The options that replace one stored run.
-_KEPT_BY_OPTION = {"--v3": KEPT_V3, "--plain": KEPT_PLAIN, "--headline": KEPT_HEADLINE}
+#: These paths are relative to the repository, or to the directory with a copy of the pages.
+FOLDER = Path("docs/performance")
+PAGES = ("docs/performance.md", "docs/performance/tables.md", "docs/sizing.md", "README.md")
+STORED = FOLDER / "run"
+#: The separate runs, by topic, that the pages show until `make figures` replaces them.
+_SEPARATE_RUNS = {
+    "headline": "headline.json",
+    "v2": "run.json",
+    "v3": "v3.json",
+    "plain": "plain.json",
+    "tls": "tls.json",
+    "tls-plain": "tls-plain.json",
+}
 SERVERS = ("etcdpy", "etcd")
 _BLOCK = re.compile(r"(<!-- figures: (\w+) -->\n).*?(<!-- end -->)", re.DOTALL)
 
@@ -136,6 +138,11 @@ def _machine(run: Run) -> str:
     return f"{_machine_and_command(run)}\n{rounds}\n"
 
 
+def _code(run: Run) -> str:
+    version = run.machine.get("version")
+    return f"version {version}" if version else f"commit {run.machine['commit']}"
+
+
 def _machine_and_command(run: Run) -> str:
     machine = run.machine
     has_both = any(COMPILED in row.values for row in run.rows)
@@ -143,7 +150,7 @@ def _machine_and_command(run: Run) -> str:
     return (
         f"{machine['cpus']} CPUs ({machine['cpu']}), {machine['memory_gib']} GiB, "
         f"Linux {machine['kernel']}, Python {machine['python']}, {machine['etcd'] or 'no etcd'}, "
-        f"etcdpy {build}; commit {machine['commit']}, {run.started}, {run.took_s} s.\n\n"
+        f"etcdpy {build}; {_code(run)}, {run.started}, {run.took_s} s.\n\n"
         f"    {run.command}\n"
     )
 
@@ -195,79 +202,91 @@ def _tls(runs: Sequence[Run]) -> str:
     return "\n".join(texts) or NOT_MEASURED
 
 
-def fill(
-    page: str,
-    run: Run,
-    plain: Run | None = None,
-    v3: Run | None = None,
-    tls: Sequence[Run] = (),
-    *,
-    headline: Run | None = None,
-) -> str:
-    """Return the page with the figures of all runs.  Raises: KeyError for an unknown block."""
+def _whole_run(topics: Topics) -> str:
+    code = _code(next(iter(topics.values())))
+    return f"The tables that name `make figures` as their command are from one run of {code}.\n"
+
+
+def _topic_table(topic: str, topics: Topics) -> str:
+    run = topics.get(topic)
+    return f"{table_of(run.rows)}\n{_machine_and_command(run)}" if run else NOT_MEASURED
+
+
+def _v2_costs(topics: Topics) -> str:
+    run = topics.get("units")
+    return f"{conclusions.v2_costs(topics)}\n{_machine_and_command(run)}" if run else NOT_MEASURED
+
+
+#: The blocks that need a run of `make figures`.  With separate runs, they keep their text.
+WHOLE_RUN_BLOCKS: dict[str, Callable[[Topics], str]] = {
+    "whole_run": _whole_run,
+    "etcd_ahead": conclusions.etcd_ahead,
+    "readme_etcd_ahead": conclusions.etcd_ahead_in_readme,
+    "v2_costs": _v2_costs,
+    "storage": partial(_topic_table, "storage"),
+    "pauses": partial(_topic_table, "pauses"),
+    "cpu_summary": conclusions.cpu_summary,
+    "v3_capacity": conclusions.v3_capacity,
+    "v2_capacity": conclusions.v2_capacity,
+    "lease_cores": conclusions.lease_cores,
+}
+
+
+def _render(name: str, topics: Topics) -> str:
+    if name in WHOLE_RUN_BLOCKS:
+        return WHOLE_RUN_BLOCKS[name](topics)
+    if name == "tls":
+        return _tls([topics[topic] for topic in ("tls", "tls-plain") if topic in topics])
+    v2_tables = {table: partial(_table_named, table) for table in TABLES}
+    for topic, blocks in (
+        ("headline", HEADLINE_BLOCKS),
+        ("plain", {"plain": _build}),
+        ("v3", V3_BLOCKS),
+        ("v2", {**BLOCKS, **v2_tables}),
+    ):
+        if name in blocks:
+            return blocks[name](topics[topic]) if topic in topics else NOT_MEASURED
+    raise KeyError(f"no figures are called {name}")
+
+
+def _table_named(name: str, run: Run) -> str:
+    return table_of(_rows(run, name))
+
+
+def fill(page: str, topics: Topics, *, is_one_run: bool = True) -> str:
+    """Return the page with the figures of the runs.  Raises: KeyError for an unknown block."""
 
     def block(match: re.Match[str]) -> str:
-        name = match[2]
-        if name == "plain":
-            text = _build(plain) if plain else NOT_MEASURED
-        elif name == "tls":
-            text = _tls(tls)
-        elif name in HEADLINE_BLOCKS:
-            text = HEADLINE_BLOCKS[name](headline) if headline else NOT_MEASURED
-        elif name in V3_BLOCKS:
-            text = V3_BLOCKS[name](v3) if v3 else NOT_MEASURED
-        else:
-            text = BLOCKS[name](run) if name in BLOCKS else table_of(_rows(run, _known(name)))
-        return f"{match[1]}\n{text}\n{match[3]}"
+        if match[2] in WHOLE_RUN_BLOCKS and not is_one_run:
+            return match[0]
+        return f"{match[1]}\n{_render(match[2], topics)}\n{match[3]}"
 
     return _BLOCK.sub(block, page)
 
 
-def _known(name: str) -> str:
-    if name not in TABLES:
-        raise KeyError(f"no figures are called {name}")
-    return name
+def stored(root: Path = ROOT) -> Topics:
+    """Return the runs that are stored beside the pages."""
+    if (root / STORED).exists():
+        return read_topics(root / STORED)
+    return {topic: Run.read(root / FOLDER / name) for topic, name in _SEPARATE_RUNS.items()}
 
 
-def refill(page: str) -> str:
-    """Return the page with the figures of the runs that are kept."""
-    paths = KEPT_PLAIN, KEPT_V3, KEPT_HEADLINE
-    plain, v3, headline = (Run.read(path) if path.exists() else None for path in paths)
-    tls = [Run.read(path) for path in KEPT_TLS if path.exists()]
-    return fill(page, Run.read(KEPT), plain, v3, tls, headline=headline)
+def refill(page: str, root: Path = ROOT) -> str:
+    """Return the page with the figures of the stored runs."""
+    return fill(page, stored(root), is_one_run=(root / STORED).exists())
 
 
-def main(arguments: list[str]) -> int:
-    is_tls = arguments[:1] == ["--tls"]
-    if len(arguments) not in ((3,) if is_tls else (1, 2)):
-        usage = "FILE [PLAIN] | --v3|--plain|--headline FILE | --tls FILE PLAIN"
-        print(f"usage: python -m benchmarks.report {usage}", file=sys.stderr)
-        return 2
-    if is_tls:
-        for path, kept in zip(arguments[1:], KEPT_TLS, strict=True):
-            Run.read(Path(path)).keep(kept)
-    elif arguments[0] in _KEPT_BY_OPTION:
-        Run.read(Path(arguments[1])).keep(_KEPT_BY_OPTION[arguments[0]])
-    else:
-        _keep(*map(Path, arguments))
-    for page in PAGES:
-        page.write_text(refill(page.read_text()))
-        print(f"{page.relative_to(ROOT)} has the figures of {arguments[-1]}")
-    return 0
-
-
-def _keep(path: Path, plain: Path | None = None) -> None:
-    """Keep a run, its charts, and that of the other build if there is a new one."""
-    run = Run.read(path)
-    if plain is not None:
-        Run.read(plain).keep(KEPT_PLAIN)
-    FOLDER.mkdir(exist_ok=True)
-    for old in FOLDER.glob("*.svg"):
+def publish(results: Path, root: Path) -> None:
+    """Write the pages, the charts and the runs in `results` below `root`, and remove older ones."""
+    topics = read_topics(results)
+    # Everything is rendered first, so that an error leaves the old pages intact.
+    texts = {root / name: fill((ROOT / name).read_text(), topics) for name in PAGES}
+    texts |= {root / STORED / path.name: path.read_text() for path in results.glob("*.json")}
+    if "v2" in topics:
+        texts |= {root / FOLDER / name: draw(one) for name, one in charts(topics["v2"]).items()}
+    shutil.rmtree(root / STORED, ignore_errors=True)
+    (root / STORED).mkdir(parents=True)
+    for old in [*(root / FOLDER).glob("*.svg"), *(root / FOLDER).glob("*.json")]:
         old.unlink()
-    for name, chart in charts(run).items():
-        (FOLDER / name).write_text(draw(chart))
-    run.keep(KEPT)
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    for path, text in texts.items():
+        path.write_text(text)

@@ -43,6 +43,8 @@ V2: Selection = {
     ("10,000 watchers", "kB each"): "Memory per watcher",
     ("1,000,000 keys: memory at peak", "MiB"): "Peak memory with a million keys",
     ("1,000,000 keys: restart", "s to ready"): "Restart with a million keys",
+    ("100,000 keys: memory at peak", "MiB"): "Peak memory with 100,000 keys",
+    ("100,000 keys: restart", "s to ready"): "Restart with 100,000 keys",
     ("leader killed with -9, next write", "ms"): "Write outage after kill -9 of the leader",
 }
 

@@ -50,8 +50,8 @@ def test_the_table_has_every_kubernetes_case() -> None:
 def test_the_report_fills_the_headline_blocks() -> None:
     run = Run("", 1, "python -m benchmarks", {**MACHINE, "build": "plain Python"}, PLAN, ROWS)
     page = "".join(f"<!-- figures: {name} -->\n<!-- end -->" for name in report.HEADLINE_BLOCKS)
-    assert report.fill(page, run).count("Not measured.") == len(report.HEADLINE_BLOCKS)
-    filled = report.fill(page, run, headline=run)
+    assert report.fill(page, {}).count("Not measured.") == len(report.HEADLINE_BLOCKS)
+    filled = report.fill(page, {"headline": run})
     assert "etcdpy plain Python and compiled" in filled
     assert f"| {BUSY} | Operations a second | 1,000 |" in filled
 

@@ -10,6 +10,7 @@ from benchmarks.charts import Chart, draw, nice, short
 from benchmarks.kept import Run
 from benchmarks.samples import Row
 from tests.benchmarks.sample_run import MACHINE, PLAN
+from tests.harness.process import ROOT
 
 SVG = "{http://www.w3.org/2000/svg}"
 
@@ -51,21 +52,21 @@ def test_each_row_is_in_one_table(run: Run) -> None:
 
 
 def test_the_page_can_be_filled_repeatedly(run: Run) -> None:
-    page = "".join(path.read_text() for path in report.PAGES)
-    filled = report.fill(page, run)
-    assert report.fill(filled, run) == filled
+    page = "".join((ROOT / name).read_text() for name in report.PAGES)
+    filled = report.fill(page, {"v2": run})
+    assert report.fill(filled, {"v2": run}) == filled
     assert "| GET, 64 conn | req/s | 30,000 | 20,000 | 1.50 |" in filled
     assert "2 CPUs (a processor)" in filled
     assert "etcd Version: 3.4.23, etcdpy compiled; commit abc" in filled
     with pytest.raises(KeyError, match="unheard"):
-        report.fill("<!-- figures: unheard -->\n<!-- end -->", run)
+        report.fill("<!-- figures: unheard -->\n<!-- end -->", {"v2": run})
 
 
 def test_plain_python_results_have_their_own_block(run: Run) -> None:
     page = "<!-- figures: plain -->\n<!-- end -->"
-    assert "Not measured." in report.fill(page, run)
+    assert "Not measured." in report.fill(page, {"v2": run})
     plain = Run(run.started, 60, run.command, {**MACHINE, "build": "plain Python"}, PLAN, run.rows)
-    filled = report.fill(page, run, plain)
+    filled = report.fill(page, {"plain": plain})
     assert "etcdpy plain Python; commit abc" in filled
     assert "| GET, 64 clients | req/s | 30,000 | 20,000 | 1.50 |" in filled
     assert "recursive" not in filled
@@ -73,14 +74,17 @@ def test_plain_python_results_have_their_own_block(run: Run) -> None:
 
 def test_mutual_tls_has_a_table_for_each_build(run: Run) -> None:
     page = "<!-- figures: tls -->\n<!-- end -->"
-    assert "Not measured." in report.fill(page, run)
-    assert report.fill(page, run, tls=[run, run]).count("| v3 Put, 64 conn | cpu us each |") == 2
+    assert "Not measured." in report.fill(page, {"v2": run})
+    assert (
+        report.fill(page, {"tls": run, "tls-plain": run}).count("| v3 Put, 64 conn | cpu us each |")
+        == 2
+    )
 
 
 def test_v3_results_have_their_own_blocks(run: Run) -> None:
     page = "<!-- figures: v3 -->\n<!-- end --><!-- figures: v3_keys -->\n<!-- end -->"
-    assert "Not measured." in report.fill(page, run)
-    filled = report.fill(page, run, v3=run)
+    assert "Not measured." in report.fill(page, {"v2": run})
+    filled = report.fill(page, {"v3": run})
     assert "| v3 Put, 64 conn | cpu us each | 20 | 70 | 0.29 |" in filled
     assert "| 1,000,000 v3 keys: restart | s to ready | 5 | 6 | 0.83 |" in filled
     assert "| GET, 64 conn" not in filled
@@ -88,14 +92,17 @@ def test_v3_results_have_their_own_blocks(run: Run) -> None:
 
 def test_the_cost_of_a_call_gives_the_rate_per_core_and_the_crossover_with_etcd(run: Run) -> None:
     page = "<!-- figures: v3_costs -->\n<!-- end --><!-- figures: v3_summary -->\n<!-- end -->"
-    filled = report.fill(page, run, v3=run)
+    filled = report.fill(page, {"v3": run})
     assert "| Put, 64 conn | 20 | 70 | 50,000 | 4 |" in filled
     assert "| Restart with a million keys | s to ready | 5 | 6 | 0.83 |" in filled
 
 
 def test_every_summary_row_is_in_the_published_runs() -> None:
-    for selection, path in ((summary.V2, report.KEPT), (summary.V3, report.KEPT_V3)):
-        assert selection.keys() <= {(row.case, row.unit) for row in Run.read(path).rows}
+    for selection, topic in ((summary.V2, "v2"), (summary.V3, "v3")):
+        missing = selection.keys() - {(row.case, row.unit) for row in report.stored()[topic].rows}
+        # A run has only one of the two sizes of the v2 tree.
+        sizes = {case.partition(" keys: ")[0] for case, _ in missing}
+        assert sizes in (set(), {"100,000"}, {"1,000,000"})
 
 
 def test_a_chart_needs_two_points(run: Run) -> None:

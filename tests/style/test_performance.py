@@ -1,20 +1,19 @@
 """The performance pages show exactly the results of the runs stored beside them."""
 
-from pathlib import Path
-
 import pytest
 
 from benchmarks import report
 from benchmarks.charts import draw
-from benchmarks.kept import Run
+from tests.harness.process import ROOT
 
 
-@pytest.mark.parametrize("page", report.PAGES, ids=lambda path: path.stem)
-def test_each_page_shows_the_stored_runs(page: Path) -> None:
-    assert report.refill(page.read_text()) == page.read_text()
+@pytest.mark.parametrize("name", report.PAGES)
+def test_each_page_shows_the_stored_runs(name: str) -> None:
+    page = (ROOT / name).read_text()
+    assert report.refill(page) == page
 
 
 def test_the_charts_show_the_stored_run() -> None:
-    run = Run.read(report.KEPT)
-    drawn = {path.name: path.read_text() for path in report.FOLDER.glob("*.svg")}
-    assert drawn == {name: draw(chart) for name, chart in report.charts(run).items()}
+    drawn = {path.name: path.read_text() for path in (ROOT / report.FOLDER).glob("*.svg")}
+    charts = report.charts(report.stored()["v2"])
+    assert drawn == {name: draw(chart) for name, chart in charts.items()}
