@@ -20,24 +20,24 @@ class Group:
     options: str
 
 
-#: The most important results come first.  The estimates must leave time to compile in 35 minutes.
+#: The most important results come first.  With the compilation, the run takes about 35 minutes.
 GROUPS = (
     Group("headline", "headline", False, 330, "--only headline"),
     Group("pure-calls", "plain", False, 160, "--only calls --connections 1 --connections 64"),
     Group("pure-v2", "plain", False, 55, "--only throughput --connections 1 --connections 64"),
     Group("pure-starts", "plain", False, 35, "--only starts"),
+    Group("pure-tls", "tls-plain", False, 110, "--only tls --rounds 2"),
     Group("pauses", "pauses", False, 100, "--only pauses"),
     Group("calls", "v3", True, 160, "--only calls --connections 1 --connections 64"),
     Group("events", "v3", True, 160, "--only events"),
     Group("starts", "v3", True, 35, "--only starts"),
     Group("versions", "v3", True, 140, "--only versions"),
     Group("listings", "v3", True, 25, "--only listings --keys 200000"),
-    Group("history", "v3", True, 60, "--only history --keys 50000"),
     Group("throughput", "v2", True, 55, "--only throughput --connections 1 --connections 64"),
     Group("replication", "v2", True, 45, "--only replication --connections 64"),
     Group("auth", "v2", True, 35, "--only auth"),
     Group("watchers", "v2", True, 70, "--only watchers"),
-    Group("keys", "v2", True, 110, "--only million --keys 100000"),
+    Group("keys", "v2", True, 160, "--only million --keys 100000"),
     Group("failover", "v2", True, 45, "--only failover --failovers 5"),
     Group("units", "units", True, 35, "--only units --server etcdpy"),
     Group("tls", "tls", True, 110, "--only tls --rounds 2"),
