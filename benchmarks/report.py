@@ -15,7 +15,7 @@ from benchmarks import conclusions, headline_tables
 from benchmarks.charts import Chart, draw
 from benchmarks.conclusions import Topics
 from benchmarks.contenders import COMPILED
-from benchmarks.groups import read_topics
+from benchmarks.groups import GROUPS, read_topics
 from benchmarks.kept import Run
 from benchmarks.samples import Row, number
 from benchmarks.summary import V2, V3, Selection, cpu_costs, summary
@@ -281,7 +281,8 @@ def publish(results: Path, root: Path) -> None:
     topics = read_topics(results)
     # Everything is rendered first, so that an error leaves the old pages intact.
     texts = {root / name: fill((ROOT / name).read_text(), topics) for name in PAGES}
-    texts |= {root / STORED / path.name: path.read_text() for path in results.glob("*.json")}
+    runs = [results / f"{group.name}.json" for group in GROUPS]
+    texts |= {root / STORED / path.name: path.read_text() for path in runs if path.exists()}
     if "v2" in topics:
         texts |= {root / FOLDER / name: draw(one) for name, one in charts(topics["v2"]).items()}
     shutil.rmtree(root / STORED, ignore_errors=True)
