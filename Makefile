@@ -9,6 +9,7 @@
 #   make simulate SEEDS=10000 TIME=600  up to SEEDS seeds; start none after TIME seconds
 #   make simulate ARGS='--seed 42 --trace'
 #   make bench COMPILED=1           run, test, soak or bench with the hot modules compiled (setup.py)
+#   make figures                    measure both builds beside etcd and rewrite the published figures
 #   make reference                  etcd 3.5 from Debian, for tests and benchmarks to compare with
 #   make docs                       the manual as a website with search, in build/site
 #   make wheel                      compiled wheels in dist/ for each Python on the PATH; `run` uses them
@@ -72,12 +73,12 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # The real etcd that `make reference` unpacks takes precedence over an installed one.
 REFERENCE := build/reference
-test quick bench soak acceptance: export PATH := $(abspath $(REFERENCE)):$(PATH)
+test quick bench figures soak acceptance: export PATH := $(abspath $(REFERENCE)):$(PATH)
 # The real etcd and etcdctl use less CPU time with one thread. Timed comparisons keep Go's default.
 test: export GOMAXPROCS := 1
 
 .PHONY: run cluster test others quick check bench soak acceptance simulate mutants wheel clean
-.PHONY: reference docs release unit qualify
+.PHONY: figures reference docs release unit qualify
 
 run: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	@echo 'for etcdctl in another shell: export PATH="$(abspath $(BIN)):$$PATH"'
@@ -127,6 +128,11 @@ docs: $(DEV_STAMP)
 
 bench: $(DEV_STAMP) $(BUILT)
 	$(IN) $(BIN)/python -m benchmarks $(ARGS)
+
+# Takes about 35 minutes and needs an idle machine. Repeat it to resume after a failure.
+figures: $(DEV_STAMP) $(COPY)/.ready
+	cp -rfT tests $(COPY)/tests && cp -rfT benchmarks $(COPY)/benchmarks
+	$(BIN)/python -m benchmarks.figures --compiled $(COPY) $(ARGS)
 
 # A version of `make test` that runs for hours, with more rounds, seeds and examples.
 # ETCDPY_SOAK_S sets how long faults are injected into the clusters, in seconds (default 1800).
