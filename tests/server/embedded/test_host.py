@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy import Server
+from etcdpy.base.logs import NOTICE
 from tests.server.embedded.helpers import put, run_python
 
 
@@ -75,6 +76,7 @@ def test_a_socket_file_is_removed_after_the_host_changes_directory(
 
 
 def test_log_records_have_standard_level_names(caplog: pytest.LogCaptureFixture) -> None:
+    logging.addLevelName(NOTICE, f"Level {NOTICE}")  # an earlier test may have run the command
     with caplog.at_level(logging.INFO, "etcdpy"), Server(unsafe_no_fsync=True):
         pass
     assert {record.levelname for record in caplog.records} - {"WARNING"} == {"INFO"}

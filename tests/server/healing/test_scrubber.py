@@ -117,6 +117,7 @@ async def test_after_a_pass_a_restart_finds_no_damage(damage: str) -> None:
         assert member.replica.scrubber.stats.failure_count == 0
 
 
+@pytest.mark.interpreted
 @in_loop
 async def test_damage_that_the_page_cache_hides_is_repaired(monkeypatch, caplog) -> None:
     disk = Disk()

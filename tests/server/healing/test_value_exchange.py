@@ -29,6 +29,8 @@ from tests.server.engine.simulated_member import (
     running,
 )
 
+pytestmark = pytest.mark.interpreted  # they replace a method of the transport
+
 HEADER = struct.Struct(">5sBQq")
 ABSENT = 0
 KEEPING_PUT = rpc.PutRequest(key=KEY, ignore_value=True).SerializeToString()
