@@ -95,8 +95,10 @@ cluster: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	done <Procfile; \
 	wait
 
+# The tests marked slow run only with ARGS, such as ARGS=tests for all of them.
 test: $(DEV_STAMP) $(BUILT)
-	$(IN) $(PYTEST) -n $(JOBS) --dist worksteal -m "not soak and not acceptance" $(ARGS)
+	$(IN) $(PYTEST) -n $(JOBS) --dist worksteal \
+	    -m "not soak and not acceptance$(if $(ARGS),, and not slow)" $(ARGS)
 	@$(if $(ARGS)$(COMPILED)$(filter-out file,$(origin PYTHON)),,$(MAKE) --no-print-directory others)
 
 unit: $(DEV_STAMP)

@@ -88,6 +88,27 @@ REFERENCE_IN_SOAK = {
     "http/tls/test_kinds.py::test_a_member_accepts_the_clients_that_go_accepts",
 }
 
+#: Modules and folders that a plain `make test` leaves out, to stay within its time. CI runs them.
+SLOW = (
+    "cli/importing/test_real_etcd.py",
+    "conformance/test_cluster_live.py",
+    "conformance/v3/test_newer_releases.py",
+    "integration/storage/",
+    "integration/test_archives.py",
+    "integration/test_faults.py",
+    "integration/test_large_rows.py",
+    "integration/test_migration.py",
+    "integration/test_upgrade.py",
+    "packaging/test_compiled.py",
+    "server/backup/shipping/test_integrity.py",
+    "server/bootstrap/test_loading.py",
+    "server/healing/test_recover.py",
+    "server/restore/test_restore_crash_points.py",
+    "simulation/",
+    "store/test_repairs.py",
+    "store/test_wal_damage.py",
+)
+
 
 @pytest.fixture(scope="module", autouse=True)
 def freeze_surviving_objects() -> Iterator[None]:
@@ -141,11 +162,13 @@ def _split_assert_rewriting(session: pytest.Session) -> None:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark the cases that need the real etcd, and those of `REFERENCE_IN_SOAK` as soak tests."""
+    """Mark the cases that need the real etcd, and those in `REFERENCE_IN_SOAK` and `SLOW`."""
     requirements.mark_if_live(item)
     test, _, case = item.nodeid.removeprefix("tests/").removesuffix("]").partition("[")
     if "etcd" in case.split("-") and {test, test.partition("::")[0]} & REFERENCE_IN_SOAK:
         item.add_marker(pytest.mark.soak)
+    if test.startswith(SLOW):
+        item.add_marker(pytest.mark.slow)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
