@@ -6,12 +6,15 @@ from pathlib import Path
 import pytest
 
 from etcdpy import Server
+from tests.harness.ports import BLOCK_PORTS, BLOCKS_PER_PROCESS, free_port
 from tests.server.embedded.helpers import take_census
 
 
 @pytest.fixture(scope="package", autouse=True)
 def _shared_descriptors_are_open() -> None:
-    """libuv opens a pipe for the whole process when the first loop is created."""
+    """libuv keeps a pipe from the first loop on, and `free_port` a lock for each block of ports."""
+    for _ in range(BLOCK_PORTS * BLOCKS_PER_PROCESS):
+        free_port()
     with Server(unsafe_no_fsync=True):
         gc.collect()
 
