@@ -315,7 +315,7 @@ def test_an_older_release_is_not_asked_until_it_is_upgraded(tmp_path: Path, rele
         zero_record(new, b"a")
         with pytest.raises(UnreadableError):
             get(new, b"a")
-        assert f"{old[0].id} does not support feature level 7" in new.log_text()
+        new.wait_for_log(f"{old[0].id} does not support feature level 7", deadline_s=DEADLINE_S)
         assert "lost the TCP streaming connection" not in new.log_text()
         for member in old:
             member.stop()
@@ -337,3 +337,20 @@ def test_an_older_release_opens_a_scrubbed_directory(
         member.stop()
         member.sources, member.constants = unpack_release(release), {}
         assert get(member.start(DEADLINE_S), b"a") == VALUES[b"a"]
+
+
+@pytest.mark.soak
+def test_a_value_of_one_mebibyte_is_fetched_after_a_kill(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(VALUES, b"a", random.Random(1).randbytes(1 << 20))
+    monkeypatch.setitem(globals(), "GONE", random.Random(2).randbytes(1_400_000))
+    with new_cluster(tmp_path) as cluster:
+        fill(cluster)
+        member = cluster.members[0]
+        member.kill()
+        flip_values(member, b"a")
+        member.start(DEADLINE_S)
+        assert get(member, b"a") == VALUES[b"a"]
+        wait_until_intact(member)
+        member.wait_for_log("auto-repair: ", deadline_s=DEADLINE_S)

@@ -187,3 +187,15 @@ def test_a_terminal_is_asked_and_a_signal_leaves_no_files(tmp_path: Path) -> Non
 
         code, shown = run_on_terminal([*args, "--yes"], variables)
         assert (code, "Continue?" in shown, list(stored(ctl, "/t/"))) == (0, False, ["/t/key"])
+
+
+def test_values_of_one_mebibyte_return(tmp_path: Path) -> None:
+    values = {f"/large/{letter}": (letter * (1 << 20), False) for letter in "abc"}
+    with Member(Kind.ETCDPY, tmp_path / "member") as member:
+        ctl = Etcdctl(member.start())
+        for key, (value, _) in values.items():
+            put(ctl, key, value)
+        snapshot = save(ctl, tmp_path)
+        ctl("del", "/large/", "--prefix")
+        assert "3 added" in ctl("restore", "/large/", "--from", snapshot)
+        assert stored(ctl, "/large/") == values
