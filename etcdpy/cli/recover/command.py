@@ -22,7 +22,7 @@ from etcdpy.store.recover_files import Reply, Request, Step
 #: How long a member may take to notice a request and to survey the others.
 SURVEY_TIMEOUT_S = 20.0
 #: How often the command says that it is still waiting.
-_NOTICE_INTERVAL_S: Final = 10.0
+_REMINDER_INTERVAL_S: Final = 10.0
 _POLL_S: Final = 0.05
 
 
@@ -73,7 +73,7 @@ def _prompt(lost: tuple[str, ...]) -> bool:
 
 def _exchange(request: Request, timeout_s: float) -> Reply:
     """Send a request, print the reply and return it. Raises: FatalError if it has a problem."""
-    files, began_s, notice_s = OsFiles(), time.monotonic(), _NOTICE_INTERVAL_S
+    files, began_s, reminder_s = OsFiles(), time.monotonic(), _REMINDER_INTERVAL_S
     with fatal_on_os_error("reach the member through", request.path):
         recover_files.send(files, request)
         while (reply := _take_reply(files, request)) is None:
@@ -81,10 +81,10 @@ def _exchange(request: Request, timeout_s: float) -> Reply:
             if waited_s > timeout_s:
                 recover_files.withdraw(files, request)
                 raise FatalError(_explain_silence(request.path))
-            if waited_s > notice_s:
-                notice_s += _NOTICE_INTERVAL_S
-                notice = f"Waiting for the member that runs in {request.path}"
-                print(printable(notice), file=sys.stderr, flush=True)
+            if waited_s > reminder_s:
+                reminder_s += _REMINDER_INTERVAL_S
+                reminder = f"Waiting for the member that runs in {request.path}"
+                print(printable(reminder), file=sys.stderr, flush=True)
             time.sleep(_POLL_S)
     for line in reply.lines:
         say(line)

@@ -96,7 +96,7 @@ class Unreadable(NamedTuple):
     is_compacted: bool = False  # whether a peer has replied that it has discarded the version
 
 
-class CopyJudge:
+class CopyVerifier:
     """Decides whether a peer's copy of a damaged version is the right one.
 
     A copy must match the index entry and the record's checksum. A lost sector takes the checksum

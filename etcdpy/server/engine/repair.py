@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from etcdpy.base.errors import UnreadableVersionError
 from etcdpy.mvcc.encoded_kv import key_of, mod_revision
 from etcdpy.mvcc.engine.batch import CHECKSUM_BYTES
-from etcdpy.mvcc.engine.damage import CopyJudge, Record, Remains, Unreadable, damaged_record
+from etcdpy.mvcc.engine.damage import CopyVerifier, Record, Remains, Unreadable, damaged_record
 from etcdpy.mvcc.engine.scanning import find_entry
 from etcdpy.mvcc.engine.stubs import size_of
 from etcdpy.mvcc.engine.version_file import versions_name
@@ -157,8 +157,8 @@ class Repairer:
         if version is not None:  # the fault has passed
             self._unreadable.pop(record, None)
             return version
-        judge = CopyJudge(before.remains, data[CHECKSUM_BYTES:])
-        answer = self.ask_peers(key_of(entry), mod_revision(entry), judge.accepts)
+        verifier = CopyVerifier(before.remains, data[CHECKSUM_BYTES:])
+        answer = self.ask_peers(key_of(entry), mod_revision(entry), verifier.accepts)
         if answer.version is not None:
             with self._lock:
                 self._write(record, entry, _Copy(answer.version, answer.detail))

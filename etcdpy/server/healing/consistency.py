@@ -142,7 +142,7 @@ class ConsistencyChecker:
         samples = {member_id: report.samples for member_id, report in reports.items()}
         mismatches = divergence.find_mismatches(samples) + hashes
         if mismatches and self._is_leader:
-            finding = divergence.judge(mismatches, self._parts.status.conf.voters)
+            finding = divergence.find_diverged(mismatches, self._parts.status.conf.voters)
             self._respond(finding, reports, is_from_hashes=bool(hashes))
             return
         self._differing_since_s = None

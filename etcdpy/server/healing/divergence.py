@@ -83,7 +83,7 @@ def _compare(samples: Mapping[int, Sample]) -> Mismatch:
     return Mismatch(tuple(groups), len({one.log for one in samples.values()} - {None}) <= 1)
 
 
-def judge(mismatches: Sequence[Mismatch], voters: Collection[int]) -> Finding:
+def find_diverged(mismatches: Sequence[Mismatch], voters: Collection[int]) -> Finding:
     """Find the members that a majority of `voters` contradicts. There must be a mismatch.
 
     One and the same majority must agree at every point. Otherwise a member that has diverged in one

@@ -39,7 +39,7 @@ class Joiner:
         return len(self.urls) > count
 
     def on_dial(self, urls: Collection[str], *, is_sole: bool) -> bool:
-        """Learn the URLs of a member that has dialled this address; return whether that is news.
+        """Learn the URLs of a member that has dialled this one; return whether anything changed.
 
         `is_sole` means that the flags list only this member, so the other is a former peer.
         """

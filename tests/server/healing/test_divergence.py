@@ -13,8 +13,8 @@ from etcdpy.server.healing.divergence import (
     Response,
     Sample,
     choose_response,
+    find_diverged,
     find_mismatches,
-    judge,
 )
 
 VOTERS = (1, 2, 3)
@@ -82,19 +82,19 @@ def test_a_member_without_the_whole_window_is_left_out_of_the_comparison_of_chan
     ],
 )
 def test_only_one_majority_of_voters_makes_suspects(mismatches, voters, suspects):
-    finding = judge(mismatches, voters)
+    finding = find_diverged(mismatches, voters)
     assert finding.suspects == suspects
     assert bool(finding.trusted) == bool(suspects)
     assert not finding.trusted & finding.suspects
 
 
 def test_a_finding_names_the_members_and_any_difference_of_the_logs():
-    finding = judge([mismatch("12", "3", logs_agree=False), mismatch("12", "3")], VOTERS)
+    finding = find_diverged([mismatch("12", "3", logs_agree=False), mismatch("12", "3")], VOTERS)
     assert not finding.logs_agree
     assert finding.description == (
         "the state of member 3 differs from that of the majority [1 2]; their logs differ too"
     )
-    assert judge([mismatch("1", "2")], VOTERS).description == (
+    assert find_diverged([mismatch("1", "2")], VOTERS).description == (
         "the states of members [1] and [2] differ, and no majority agrees"
     )
 

@@ -8,7 +8,7 @@ from functools import partial
 from etcdpy.cluster.membership import conf_changes
 from etcdpy.cluster.peers import dialer
 from etcdpy.consensus import membership
-from etcdpy.mvcc.engine.damage import CopyJudge
+from etcdpy.mvcc.engine.damage import CopyVerifier
 from etcdpy.server.healing import divergence, join_rules, joiner, mover, planner
 from etcdpy.server.healing.change_checksums import ChangeChecksums
 from etcdpy.server.healing.joiner import Joiner
@@ -210,7 +210,7 @@ of_dialer(
 )
 
 of_values(
-    CopyJudge.accepts,
+    CopyVerifier.accepts,
     copy_not_verified=("remains.record.checksum_of(version) == remains.checksum", "True"),
     two_equal_copies_prove_nothing=("or version in self._seen", ""),
 )
@@ -244,7 +244,7 @@ of_checksums(
 )
 of_divergence(divergence._compare, changes_not_compared=("len(split) > 1", "False"))
 of_divergence(
-    divergence.judge,
+    divergence.find_diverged,
     half_is_a_majority=("> len(voters)", ">= len(voters)"),
     learners_form_a_majority=("group.intersection(voters)", "group"),
     different_majorities_trusted=("frozenset.intersection(*majorities)", "majorities[0]"),
