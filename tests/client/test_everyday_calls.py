@@ -117,14 +117,20 @@ def test_update_starts_again_after_each_conflict_and_keeps_the_lease(client, oth
     assert (written.value, written.lease) == (b"new", lease.id)
 
 
-def test_an_update_that_fails_writes_nothing(client, other, prefix):
+def test_an_update_that_fails_writes_nothing(client, other, prefix, monkeypatch):
+    conflicts = []
+
     def conflict(_):
-        other.put(prefix, "theirs")
+        conflicts.append(other.put(prefix, "theirs"))
+        if len(conflicts) == 3:
+            # A real timeout could expire during a request, whose outcome would then be unknown.
+            monkeypatch.setattr("etcdpy.client.writes.monotonic", lambda: float("inf"))
         return "ours"
 
-    assert client.get(prefix) is None  # connects, which the short timeout must not include
-    with pytest.raises(etcdpy.DeadlineExceededError):
-        client.update(prefix, conflict, timeout=0.05)
+    with pytest.raises(etcdpy.DeadlineExceededError, match="Nothing was written"):
+        client.update(prefix, conflict, timeout=WAIT_S)
+    assert len(conflicts) == 3
+    monkeypatch.undo()
     with pytest.raises(ZeroDivisionError):
         client.update(prefix + "a", lambda _: 1 / 0)
     assert b"ours" not in [kv.value for kv in client.get_prefix(prefix)]
