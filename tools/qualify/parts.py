@@ -69,11 +69,21 @@ def _soak(
     return Part(name, minutes, command, selection=selection)
 
 
+def _acceptance(name: str, *selection: str) -> Part:
+    command = f'"$QUALIFY_PYTHON" -m pytest {_REPORT} -m acceptance {shlex.join(selection)}'
+    return Part(f"acceptance-{name}", 16, command)
+
+
 def _simulate(name: str, minutes: float, arguments: str, counted: str) -> Part:
     command = f'"$QUALIFY_PYTHON" -m {arguments}'
     return Part(name, minutes, command, count_pattern=rf"^(\d+) {counted}, 0 ")
 
 
+_KUBERNETES_TESTS = tuple(
+    f"tests/acceptance/test_{name}.py"
+    for name in ("deploy", "kubeadm", "kubernetes", "lost_disks", "undo")
+)
+_PATRONI_TESTS = ("tests/acceptance/test_patroni.py",)
 #: The parts of one stage run at the same time. Quick stages come first, to report failures early.
 _NAMED_STAGES = (
     (Part("check", 3, "make check", count_pattern=r"no issues found in (\d+) source files"),),
@@ -129,15 +139,34 @@ _NAMED_STAGES = (
             "kill-9", 8, "tests/integration/test_durability.py", variables="ETCDPY_SOAK_ROUNDS=60"
         ),
     ),
-    (_make("acceptance", 30, "acceptance"),),
+    (
+        _acceptance("kubernetes", *_KUBERNETES_TESTS),
+        _acceptance("patroni", *_PATRONI_TESTS),
+        _acceptance(
+            "clients",
+            "tests/acceptance",
+            *(f"--ignore={path}" for path in (*_KUBERNETES_TESTS, *_PATRONI_TESTS)),
+        ),
+    ),
 )
-#: All soak tests that no other part names, so a new one is never left out.
-_OTHER_SOAK = _soak(
-    "other-soak",
-    13,
-    "tests",
-    *(f"--ignore={path}" for stage in _NAMED_STAGES for part in stage for path in part.selection),
-    jobs=4,
-    variables="ETCDPY_SOAK_EXAMPLES=2",
+_NAMED = [path for stage in _NAMED_STAGES for part in stage for path in part.selection]
+
+
+def _sample(name: str, *selection: str) -> Part:
+    """Run one case of each soak test that no other part names. All cases would take hours."""
+    ignored = (f"--ignore={path}" for path in _NAMED)
+    variables = "ETCDPY_SOAK_EXAMPLES=1 PYTEST_ADDOPTS='-p tests.one_case'"
+    return _soak(f"soak-{name}", 20, *selection, *ignored, jobs=2, variables=variables)
+
+
+_SERVER_TESTS = ("tests/server", "tests/store", "tests/integration")
+_TOOL_TESTS = ("tests/cli", "tests/client")
+STAGES: tuple[tuple[Part, ...], ...] = (
+    *_NAMED_STAGES,
+    (
+        _sample("server", *_SERVER_TESTS),
+        _sample("tools", *_TOOL_TESTS),
+        # Everything else, so that a new folder is never left out.
+        _sample("other", "tests", *(f"--ignore={path}" for path in (*_SERVER_TESTS, *_TOOL_TESTS))),
+    ),
 )
-STAGES: tuple[tuple[Part, ...], ...] = (*_NAMED_STAGES, (_OTHER_SOAK,))

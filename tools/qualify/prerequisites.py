@@ -15,8 +15,8 @@ _DEADLINE_S = 900
 _PROGRAMS = "build/qualify/programs"
 #: Directories that come first on the PATH of the probes and of the parts.
 PATH_FIRST = ("build/reference", f"{_PROGRAMS}/bin")
-_SUITES = ("pure-*", "compiled-*", "other-soak")
-_ALL_TESTS = (*_SUITES, "acceptance")
+_SUITES = ("pure-*", "compiled-*", "soak-*")
+_ALL_TESTS = (*_SUITES, "acceptance-*")
 
 
 class Prerequisite(NamedTuple):
@@ -94,19 +94,19 @@ PREREQUISITES = (
         "tests/harness/fetch_prometheus.sh build/prometheus",
         is_automatic=True,
     ),
-    _conda(_KUBERNETES, "build/kubernetes-1.34", "kube-apiserver", ["acceptance"]),
-    _conda("seaweedfs=4.18", "build/seaweedfs-4.18", "weed", ["disaster", "other-soak"]),
-    _conda("docker-compose", "build/docker-compose", "docker-compose", ["other-soak"]),
+    _conda(_KUBERNETES, "build/kubernetes-1.34", "kube-apiserver", ["acceptance-*"]),
+    _conda("seaweedfs=4.18", "build/seaweedfs-4.18", "weed", ["disaster", "soak-*"]),
+    _conda("docker-compose", "build/docker-compose", "docker-compose", ["soak-*"]),
     _conda("go-nocgo=1.26", f"{_PROGRAMS}/go", "go", ["certificates"]),
     *(
         _debian(name, f"command -v {name}")
         for name in ("chromium", "curl", "gcc", "jq", "nginx", "npm", "openssl", "wrk")
     ),
-    *(_debian(name, f"command -v {name}", ["acceptance"]) for name in ("caddy", "haproxy")),
+    *(_debian(name, f"command -v {name}", ["acceptance-*"]) for name in ("caddy", "haproxy")),
     _debian("iproute2", "command -v ip"),
     _debian("nghttp2-client", "command -v h2load"),
     _debian("systemd", "command -v systemd-analyze"),
-    _debian("postgresql", "ls /usr/lib/postgresql/*/bin/initdb", ["acceptance"]),
+    _debian("postgresql", "ls /usr/lib/postgresql/*/bin/initdb", ["acceptance-*"]),
     _debian(
         "golang-go golang-etcd-server-dev",
         "command -v go && test -d /usr/share/gocode/src/go.etcd.io/etcd/clientv3",
