@@ -1,6 +1,7 @@
 """The wheel contains exactly what an installed etcdpy needs, and its commands run."""
 
 import ast
+import itertools
 import shutil
 import subprocess
 import sys
@@ -148,12 +149,18 @@ def test_an_installed_member_serves_the_console_and_its_licences(
             assert reply.body == path.read_bytes(), path
 
 
-@pytest.mark.soak
-def test_the_sdist_has_the_console_and_its_licences(tmp_path: Path) -> None:
-    shutil.copy(ROOT / "MANIFEST.in", copy_sources(tmp_path))
+@pytest.fixture(scope="module")
+def sdist(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    tree = copy_sources(tmp_path_factory.mktemp("sdist"))
+    shutil.copy(ROOT / "MANIFEST.in", tree)
     build = "from setuptools import build_meta; build_meta.build_sdist('dist')"
-    subprocess.run([sys.executable, "-c", build], cwd=tmp_path, check=True, timeout=DEADLINE_S)
-    (sdist,) = (tmp_path / "dist").glob("*.tar.gz")
+    subprocess.run([sys.executable, "-c", build], cwd=tree, check=True, timeout=DEADLINE_S)
+    (built,) = (tree / "dist").glob("*.tar.gz")
+    return built
+
+
+@pytest.mark.soak
+def test_the_sdist_has_the_console_and_its_licences(sdist: Path) -> None:
     with tarfile.open(sdist) as archive:
         names = {name.partition("/")[2] for name in archive.getnames()}
     assert {str(path.relative_to(ROOT)) for path in static_files()} <= names
@@ -207,8 +214,13 @@ def git_url(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 @pytest.mark.soak
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("source", ["wheel", "git_url"])
-@pytest.mark.parametrize("python", PYTHONS)
+@pytest.mark.parametrize(
+    ("python", "source"),
+    [
+        *((python, "wheel") for python in PYTHONS),
+        *itertools.product((PYTHONS[0], PYTHONS[-1]), ("sdist", "git_url")),
+    ],
+)
 def test_the_python_examples_run_in_a_fresh_environment(
     request: pytest.FixtureRequest, tmp_path: Path, python: str, source: str
 ) -> None:
