@@ -184,6 +184,7 @@ $(COPY)/.ready: $(DEV_STAMP) setup.py $(shell find etcdpy etcdpy_pytest -name '*
 	cp -r etcdpy etcdpy_pytest docs pyproject.toml setup.py README.md LICENSE config.example.yml \
 	    Procfile Makefile deploy examples $(COPY) && ln -s ../../$(VENV) $(COPY)/$(VENV)
 	cd $(COPY) && ETCDPY_COMPILE=1 $(BIN)/python setup.py --quiet build_ext --inplace
+	cd $(COPY) && $(BIN)/python -m etcdpy --version | grep --fixed-strings '(compiled)'
 	touch $@
 
 clean:

@@ -106,8 +106,8 @@ _NAMED_STAGES = (
         _soak("alerts", 6, "tests/server/monitoring/test_prometheus.py"),
     ),
     (
-        _simulate("simulator", 6, "tests.simulation --seeds 100", "seeds"),
-        _simulate("simulator-healing", 6, "tests.simulation --seeds 200 --healing", "seeds"),
+        # CI runs the first 200 seeds.
+        _simulate("simulator", 6, "tests.simulation --first 200 --seeds 100", "seeds"),
         _simulate("mutants", 6, "tests.simulation.mutants", "mutants"),
     ),
     (_make("pure-oldest", 11, f"test PYTHON=python{OLDEST}"),),
