@@ -537,7 +537,7 @@ connections-max: 0
 
 # Maximum number of connections to the peer URLs and, separately, to --listen-metrics-urls. Allow
 # ten for each other member.
-# (connections, 0 means no limit)
+# (connections, 0 means about a 32nd of the file descriptor limit, and at least 24)
 peer-connections-max: 0
 
 # Maximum size of an HTTP request line and headers. A larger request is rejected with 431.
