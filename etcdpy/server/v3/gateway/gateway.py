@@ -92,8 +92,8 @@ class Gateway:
         if exchange.head.method != "POST" and not has_socket:
             exchange.respond(failure(_BAD_METHOD))
             return
-        names = exchange.connection.info.certificate_names
-        if names and not self._uses_certificates and await _is_auth_enabled(self._port):
+        is_named = any(exchange.connection.info.certificate_names[:1])  # the others are CAs
+        if is_named and not self._uses_certificates and await _is_auth_enabled(self._port):
             exchange.respond(_WITH_NAME)
             return
         if has_socket and not self._is_websocket_loaded:
