@@ -11,10 +11,12 @@ groups:
           summary: "{{ $value }} members of {{ $labels.job }} are not responding"
 
       - alert: EtcdpyQuorumInDanger
+        # Some voter is missing and the others are at most a quorum, or no member responds.
         expr: |
-          count by (job) (up{job="etcdpy"} == 0)
-            >= (count by (job) (up{job="etcdpy"}) - 1) / 2
-          and count by (job) (up{job="etcdpy"}) > 1
+          count by (job) (etcd_server_is_learner{job="etcdpy"} == 0)
+            < max by (job) (etcdpy_cluster_voters{job="etcdpy"})
+            <= max by (job) (etcdpy_cluster_voters{job="etcdpy"}) / 2 + 1
+          or max by (job) (up{job="etcdpy"}) == 0
         for: 1m
         labels: {severity: critical}
         annotations:

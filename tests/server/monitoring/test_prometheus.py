@@ -64,6 +64,36 @@ def test_promtool_accepts_every_rule() -> None:
     assert f"SUCCESS: {len(alerts())} rules found" in subprocess.check_output(command, text=True)
 
 
+def test_the_quorum_alert_counts_voters_but_not_standbys(tmp_path: Path) -> None:
+    def case(voter_count: int, up_count: int, standby_count: int, is_firing: bool) -> dict:
+        series = []
+        for number in range(voter_count + standby_count):
+            is_standby = number >= voter_count
+            values = {"up": int(is_standby or number < up_count)}
+            if values["up"]:
+                values |= {"etcd_server_is_learner": int(is_standby)}
+                values |= {"etcdpy_cluster_voters": voter_count}
+            series += [
+                {"series": f'{name}{{job="etcdpy",instance="{number}"}}', "values": f"{value}x3"}
+                for name, value in values.items()
+            ]
+        query = 'count(ALERTS{alertname="EtcdpyQuorumInDanger",alertstate="firing"})'
+        samples = [{"labels": "{}", "value": 1}] * is_firing
+        return {
+            "interval": "1m",
+            "name": f"{up_count} of {voter_count} voters and {standby_count} standbys",
+            "input_series": series,
+            "promql_expr_test": [{"expr": query, "eval_time": "3m", "exp_samples": samples}],
+        }
+
+    safe = [(1, 1, 0), (2, 2, 0), (3, 3, 0), (3, 3, 1), (5, 4, 0), (5, 4, 2)]
+    endangered = [(2, 1, 0), (3, 2, 0), (3, 2, 1), (3, 1, 2), (3, 0, 0), (4, 3, 0), (5, 3, 1)]
+    tests = [case(*each, each in endangered) for each in (*safe, *endangered)]
+    path = tmp_path / "test.yml"
+    path.write_text(json.dumps({"rule_files": [str(ALERTS)], "tests": tests}))
+    subprocess.run([program("promtool"), "test", "rules", str(path)], check=True)
+
+
 def test_alerts_fire_while_a_member_is_down_and_resolve_when_it_returns(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3).start() as cluster, prometheus(tmp_path, cluster) as url:
 
