@@ -174,8 +174,9 @@ feature-gates: ''
 # (the host must not be empty)
 initial-advertise-peer-urls: 'http://localhost:2380'
 
-# Initial members of the cluster, as `name=peer-url,...`. Ignored once the member has data. If
-# omitted, it is derived from --name and --initial-advertise-peer-urls.
+# Initial members of the cluster, as `name=peer-url,...`. Once the member has data, it is only used
+# to find peers that have moved. If omitted, it is derived from --name and
+# --initial-advertise-peer-urls.
 # initial-cluster: 'default=http://localhost:2380'
 
 # Whether to bootstrap a new cluster (`new`) or join a running one (`existing`).

@@ -24,8 +24,9 @@ class ClusteringSettings:
     )
     initial_cluster = Setting(
         DEFAULT_INITIAL_CLUSTER,
-        "Initial members of the cluster, as `name=peer-url,...`. Ignored once the member has"
-        " data. If omitted, it is derived from --name and --initial-advertise-peer-urls.",
+        "Initial members of the cluster, as `name=peer-url,...`. Once the member has data, it is"
+        " only used to find peers that have moved. If omitted, it is derived from --name and"
+        " --initial-advertise-peer-urls.",
         MEMBERS,
     )
     initial_cluster_state = Setting(
