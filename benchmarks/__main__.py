@@ -14,7 +14,6 @@ from benchmarks import (
     authenticated,
     catchup,
     failover,
-    headline,
     headline_tables,
     history,
     kept,
@@ -28,7 +27,7 @@ from benchmarks import (
 )
 from benchmarks.activity import runner as activity
 from benchmarks.backup import runner as backup
-from benchmarks.plan import HEADLINE, Plan, parse, runs_of_wrk, waits_s
+from benchmarks.plan import Plan, parse, runs_of_wrk, waits_s
 from benchmarks.probe import quantile
 from benchmarks.samples import Sample, table
 from benchmarks.starts import UsualMember, measure_command, measure_library, seconds_to_health
@@ -284,7 +283,6 @@ def run_units(plan: Plan) -> Iterator[Sample]:
 
 RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
     "kubernetes": kubernetes.measure,
-    HEADLINE: headline.measure,
     "throughput": run_throughput,
     "values": run_values,
     "calls": run_calls,
@@ -324,7 +322,6 @@ LOADED_BY = {
     "storage": "",
     "tls": "",
     "calls": "h2load",
-    HEADLINE: "h2load",
     "events": "h2load",
     "growth": "h2load",
     "versions": "h2load",
@@ -356,10 +353,9 @@ def main(arguments: list[str]) -> int:
                 table(found, [one.name for one in plan.contenders], plan.beside), "\n", flush=True
             )
     run = kept.Run.of(plan, arguments, started_s, samples)
-    if not plan.beside and {"kubernetes", HEADLINE} & set(plan.parts):
-        selection = {**headline_tables.KUBERNETES, **headline_tables.SMALL_REQUESTS}
+    if not plan.beside and "kubernetes" in plan.parts:
         print("The factors are ratios of medians; above 1 is better than etcd.\n")
-        print(headline_tables.compare(run.rows, selection, run.machine["build"]))
+        print(headline_tables.compare(run.rows, headline_tables.KUBERNETES, run.machine["build"]))
     print(f"{time.time() - started_s:.0f} s; kept in {run.keep(plan.json)}")
     return 0
 

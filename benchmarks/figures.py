@@ -17,7 +17,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from benchmarks import report
-from benchmarks.groups import GROUPS, Group
+from benchmarks.groups import GROUPS, KUBERNETES, Group
 from benchmarks.kept import Run, machine
 from tests.harness import go
 from tests.harness.process import ROOT, tied_to_parent
@@ -25,8 +25,9 @@ from tests.harness.process import ROOT, tied_to_parent
 FULL = "--rounds 3 --seconds 1"
 #: These follow a group's own options, and so override its sizes.
 QUICK = "--quick --rounds 1 --keys 2000 --watchers 200 --failovers 1 --scale 0.005"
-#: A group is stopped after this multiple of its estimate, so that a hang cannot block the run.
-ESTIMATES_MAX = 4
+#: A group is stopped after this multiple of its estimate and this much more, so that a hang
+#: cannot block the run.  The extra time is for building load generators.
+ESTIMATES_MAX, EXTRA_S = 2, 120
 STOP_S_MAX = 30
 
 
@@ -51,7 +52,7 @@ def sources_digest() -> str:
 def arguments_of(group: Group, compiled: Path, *, is_quick: bool) -> list[str]:
     """Return the arguments of `python -m benchmarks` for a group."""
     words = f"{FULL} {group.options} {QUICK * is_quick}".split()
-    return [*words, "--compiled", str(compiled)] if group.topic == "headline" else words
+    return [*words, "--compiled", str(compiled)] if group is KUBERNETES else words
 
 
 def measure(group: Group, results: Path, compiled: Path, *, is_quick: bool) -> str | None:
@@ -70,7 +71,7 @@ def measure(group: Group, results: Path, compiled: Path, *, is_quick: bool) -> s
         ) as process,
     ):
         try:
-            code = process.wait(ESTIMATES_MAX * group.estimate_s)
+            code = process.wait(ESTIMATES_MAX * group.estimate_s + EXTRA_S)
         except subprocess.TimeoutExpired as error:
             return f"it did not finish in {error.timeout:.0f} s"
         finally:

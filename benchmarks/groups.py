@@ -1,12 +1,17 @@
-"""The groups that `make figures` measures, and how their runs are combined for the pages.
+"""The groups that `make figures` measures, and their saved runs.
 
 Each group is one invocation of `python -m benchmarks`, so that a failure loses only that group.
 """
 
-from dataclasses import dataclass, replace
+from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
 
 from benchmarks.kept import Run
+
+#: The runs by the name of their group.
+Runs = Mapping[str, Run]
+PURE_TITLE, COMPILED_TITLE = "Pure Python", "Compiled"
 
 
 @dataclass(frozen=True, slots=True)
@@ -14,51 +19,44 @@ class Group:
     """Benchmarks that are measured, saved and repeated together."""
 
     name: str
-    topic: str  # the runs of one topic are combined, and fill the same tables
-    is_compiled: bool
+    title: str
     estimate_s: int  # on two idle cores
     options: str
+    is_compiled: bool = False
 
 
-#: The most important results come first.  With the compilation, the run takes about 35 minutes.
+#: This group runs in pure Python, and has the compiled build as a third server.
+KUBERNETES = Group("kubernetes", "Kubernetes", 220, "--only kubernetes")
+_V3 = "--only calls --connections 1 --connections 64"
+_V2 = "--only throughput --connections 1 --connections 64"
+_STORAGE = "--storage restart --storage reads --storage bulk --storage shrink --scale 0.25"
+#: The most important results come first.  Most groups measure only pure Python, because it is the
+#: default installation and the slower build.
 GROUPS = (
-    Group("headline", "headline", False, 330, "--only headline"),
-    Group("pure-calls", "plain", False, 160, "--only calls --connections 1 --connections 64"),
-    Group("pure-v2", "plain", False, 55, "--only throughput --connections 1 --connections 64"),
-    Group("pure-starts", "plain", False, 35, "--only starts"),
-    Group("pure-tls", "tls-plain", False, 110, "--only tls --rounds 2"),
-    Group("pauses", "pauses", False, 100, "--only pauses"),
-    Group("calls", "v3", True, 160, "--only calls --connections 1 --connections 64"),
-    Group("events", "v3", True, 160, "--only events"),
-    Group("starts", "v3", True, 35, "--only starts"),
-    Group("versions", "v3", True, 140, "--only versions"),
-    Group("listings", "v3", True, 25, "--only listings --keys 200000"),
-    Group("throughput", "v2", True, 55, "--only throughput --connections 1 --connections 64"),
-    Group("replication", "v2", True, 45, "--only replication --connections 64"),
-    Group("auth", "v2", True, 35, "--only auth"),
-    Group("watchers", "v2", True, 70, "--only watchers"),
-    Group("keys", "v2", True, 160, "--only million --keys 100000"),
-    Group("failover", "v2", True, 45, "--only failover --failovers 5"),
-    Group("units", "units", True, 35, "--only units --server etcdpy"),
-    Group("tls", "tls", True, 110, "--only tls --rounds 2"),
-    Group(
-        "storage",
-        "storage",
-        True,
-        110,
-        "--storage restart --storage reads --storage bulk --storage shrink --scale 0.25",
-    ),
+    KUBERNETES,
+    Group("v3", "v3 requests", 170, _V3),
+    Group("v3-compiled", "v3 requests, compiled", 160, _V3, is_compiled=True),
+    Group("v3-keys", "A million v3 keys", 170, "--only versions"),
+    Group("storage", "Large v3 values", 140, _STORAGE),
+    Group("failover", "Failover", 50, "--only failover --failovers 5"),
+    Group("repair", "Repairing a member", 45, "--only repair --rounds 1 --server etcdpy"),
+    Group("v2", "v2 requests", 55, _V2),
+    Group("v2-compiled", "v2 requests, compiled", 55, _V2, is_compiled=True),
+    Group("starts", "Starting", 35, "--only starts"),
+    Group("v3-watchers", "v3 watchers", 140, "--only events --rounds 2"),
+    Group("tls", "Mutual TLS", 100, "--only tls --rounds 2 --watchers 5000"),
+    Group("pauses", "Pauses caused by large requests", 100, "--only pauses"),
+    Group("python", "Python clients", 100, "--only python --server etcdpy"),
+    Group("v2-members", "v2 writes to a cluster", 35, "--only replication --connections 64"),
+    Group("v2-costs", "CPU cost of v2 requests", 35, "--only units --server etcdpy"),
+    Group("v2-keys", "100,000 v2 keys", 110, "--only million --keys 100000 --rounds 2"),
+    Group("v2-watchers", "v2 watchers", 50, "--only watchers --rounds 2"),
+    Group("v2-auth", "v2 authentication", 35, "--only auth"),
+    Group("etcdctl", "etcdctl", 25, "--only listings --keys 200000"),
 )
 
 
-def read_topics(folder: Path) -> dict[str, Run]:
-    """Return the runs of the groups that are saved in `folder`, combined by topic."""
-    topics: dict[str, Run] = {}
-    for group in GROUPS:
-        path = folder / f"{group.name}.json"
-        if path.exists():
-            run = Run.read(path)
-            if first := topics.get(group.topic):
-                run = replace(first, took_s=first.took_s + run.took_s, rows=first.rows + run.rows)
-            topics[group.topic] = run
-    return topics
+def read_runs(folder: Path) -> Runs:
+    """Return the runs of the groups that are saved in `folder`."""
+    paths = {group.name: folder / f"{group.name}.json" for group in GROUPS}
+    return {name: Run.read(path) for name, path in paths.items() if path.exists()}

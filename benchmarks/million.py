@@ -69,7 +69,7 @@ def measure(
     with Probe(member.client_url) as probe:
         time.sleep(QUIET_S)
     yield from _pauses(member, f"{case}: quiet", probe)
-    yield from _snapshot_pauses(member, case)
+    yield from _snapshot_pauses(member, case, keys)
     member.stop()
     member.options = ()
     member.start(LOAD_S_MAX)
@@ -96,18 +96,22 @@ def _restart(member: Member) -> float:
     return time.perf_counter() - start
 
 
-def _snapshot_pauses(member: Member, case: str) -> Iterator[Sample]:
+def _snapshot_pauses(member: Member, case: str, keys: int) -> Iterator[Sample]:
     member.stop()
     member.options = ("--snapshot-count", str(SNAPSHOT_COUNT))
     member.start(LOAD_S_MAX)
     wait_for_snapshots([member])
     before = _snapshots(member)
+
+    def has_two() -> bool:
+        # etcdpy postpones a large snapshot until the log has grown by a share of its size.
+        member.request("PUT", "/v2/keys/filler", {"value": "v" * (keys // 10)})
+        # The first can be due after a few writes; up to the second there are enough to judge.
+        return len(_snapshots(member) - before) >= 2
+
     with PeakMemory(member.pid) as memory, Probe(member.client_url) as probe:
         try:
-            # The first can be due after a few writes; up to the second there are enough to judge.
-            wait_until(
-                lambda: len(_snapshots(member) - before) >= 2, SNAPSHOT_DEADLINE_S, "two snapshots"
-            )
+            wait_until(has_two, SNAPSHOT_DEADLINE_S, "two snapshots")
         except ServerError as error:
             print(f"{member.kind}: {error}")
             return

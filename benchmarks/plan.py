@@ -38,8 +38,6 @@ PARTS = (
     "catchup",
     "repair",
 )
-#: This part repeats cases of the others, so it runs only if it is named.
-HEADLINE = "headline"
 #: The cases of the part `storage` and their durations at full size, in seconds for each server.
 #: That part needs tens of gigabytes of disk space, so it runs only if `--storage` is given.
 STORAGE_CASES = {
@@ -153,7 +151,7 @@ def parse(arguments: list[str]) -> Plan:
     )
     if problem := _find_compiled_problem(plan):
         parser.error(problem)
-    if quick or found.seconds or plan.parts in (suites, (HEADLINE,)):
+    if quick or found.seconds or plan.parts == suites:
         return plan
     return fit(plan, found.minutes * 60, has_rounds=bool(found.rounds))
 
@@ -161,8 +159,8 @@ def parse(arguments: list[str]) -> Plan:
 def _find_compiled_problem(plan: Plan) -> str | None:
     if plan.compiled is None:
         return None
-    if not set(plan.parts) <= {"kubernetes", HEADLINE}:
-        return f"--compiled needs --only kubernetes or --only {HEADLINE}"
+    if plan.parts != ("kubernetes",):
+        return "--compiled needs --only kubernetes"
     if is_compiled():
         return "--compiled adds a build to a run of pure Python, but this run is compiled"
     if not any((plan.compiled / "etcdpy").rglob("*.so")):
@@ -172,9 +170,7 @@ def _find_compiled_problem(plan: Plan) -> str | None:
 
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m benchmarks", description=__doc__)
-    parser.add_argument(
-        "--only", action="append", choices=[*PARTS, HEADLINE], help="may be repeated"
-    )
+    parser.add_argument("--only", action="append", choices=PARTS, help="may be repeated")
     parser.add_argument(
         "--storage",
         action="append",
@@ -277,7 +273,6 @@ def waits_s(plan: Plan) -> float:
     thousands = plan.keys / 1000
     waits = {
         "kubernetes": 15 + 17.5 * plan.rounds,
-        HEADLINE: 20 + 32.0 * plan.rounds,
         "throughput": 3.0,
         "values": 3.0,
         "calls": 50.0,

@@ -69,6 +69,12 @@ def number(value: float) -> str:
     return f"{value:.3g}"
 
 
+def markdown(head: Sequence[str], lines: Sequence[Sequence[str]]) -> str:
+    """Return a Markdown table."""
+    first, *rest = (f"| {' | '.join(line)} |" for line in (head, *lines))
+    return "\n".join([first, "|---" * len(head) + "|", *rest, ""])
+
+
 def align(lines: Sequence[Sequence[str]]) -> str:
     """Return `lines` of cells in columns; the first two to the left, numbers to the right."""
     widths = [max(len(line[i]) for line in lines) for i in range(len(lines[0]))]

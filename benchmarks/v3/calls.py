@@ -99,24 +99,21 @@ def _loads_us() -> float:
     return (usage.ru_utime + usage.ru_stime) * 1e6
 
 
-def measure(
-    members: Sequence[Member], case: Case, seconds: int, rounds: int, names: Sequence[str] = ()
-) -> Iterator[Sample]:
-    """Run a case on the members in alternating rounds.  `names` default to the members' kinds."""
-    names = names or [member.kind for member in members]
+def measure(members: Sequence[Member], case: Case, seconds: int, rounds: int) -> Iterator[Sample]:
+    """Run a case on the members in alternating rounds."""
     print(f"  {case}", file=sys.stderr, flush=True)
     loads: list[list[Load]] = [[] for _ in members]
     for _ in range(rounds):
-        for found, member, name in zip(loads, members, names, strict=True):
+        for found, member in zip(loads, members, strict=True):
             before_us, load_before_us = cpu_us(member), _loads_us()
             load = case.run(member.client_url, case.clients, seconds)
             took_us = cpu_us(member) - before_us
             found.append(load)
-            yield Sample(str(case), "cpu us each", name, took_us / max(1, load.requests))
+            yield Sample(str(case), "cpu us each", member.kind, took_us / max(1, load.requests))
             load_us = (_loads_us() - load_before_us) / max(1, load.requests)
-            yield Sample(f"{case}: the load's own", "us each", name, load_us)
+            yield Sample(f"{case}: the load's own", "us each", member.kind, load_us)
             # Else the quicker one would have more history in each round, and work on it while the
             # other one has its turn.
             versions.compact(member)
-    for found, name in zip(loads, names, strict=True):
-        yield from told(str(case), name, found)
+    for found, member in zip(loads, members, strict=True):
+        yield from told(str(case), member.kind, found)

@@ -102,10 +102,12 @@ def transactions(keys: int) -> Iterator[TxnRequest]:
 def _fill_log(member: Member) -> None:
     """Write until a snapshot was taken and the next one is nearly due."""
     print(f"  writing until a snapshot is nearly due, {member.kind}", file=sys.stderr, flush=True)
+    wait_for_snapshots([member])  # etcdpy also takes them after many versions, as in the load
     write(member, writes_until_snapshot(member) + SPARE_WRITES)
     wait_for_snapshots([member])
+    begun_count = len(BEGUN.findall(member.log_text()))
     write(member, writes_until_snapshot(member) - SPARE_WRITES)
-    assert len(BEGUN.findall(member.log_text())) == 1
+    assert len(BEGUN.findall(member.log_text())) == begun_count
 
 
 def writes_until_snapshot(member: Member) -> int:

@@ -5,11 +5,10 @@ from pathlib import Path
 import pytest
 
 from benchmarks import conclusions, figures, report
-from benchmarks.groups import GROUPS, Group, read_topics
-from benchmarks.kept import Run
+from benchmarks.groups import GROUPS, Group
 from benchmarks.plan import parse
 from benchmarks.samples import Row
-from tests.benchmarks.sample_run import MACHINE, PLAN
+from tests.benchmarks.sample_run import PURE, row, run_of
 from tests.harness.process import ROOT
 
 #: Stands in for the benchmarks of a compiled build.  It logs its calls, and fails on request.
@@ -23,14 +22,6 @@ shutil.copy("run", sys.argv[-1])
 """
 
 
-def run_of(*rows: Row, build: str = "compiled") -> Run:
-    return Run("2026-01-01T00:00:00Z", 1, "", {**MACHINE, "build": build}, PLAN, list(rows))
-
-
-def row(case: str, unit: str, ours: float, theirs: float) -> Row:
-    return Row(case, unit, {"etcdpy": [ours], "etcd": [theirs]})
-
-
 def test_a_failed_group_does_not_stop_the_run_and_only_it_is_repeated(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -38,26 +29,26 @@ def test_a_failed_group_does_not_stop_the_run_and_only_it_is_repeated(
     (tmp_path / "benchmarks/__init__.py").touch()
     (tmp_path / "benchmarks/__main__.py").write_text(BENCHMARKS)
     run_of(row("v3 Range, 64 conn", "cpu us each", 25, 20)).keep(tmp_path / "run")
-    monkeypatch.setattr(figures, "GROUPS", [g for g in GROUPS if g.name in ("calls", "auth")])
+    monkeypatch.setattr(figures, "GROUPS", [group for group in GROUPS if group.is_compiled])
     monkeypatch.setattr(figures, "find_missing_tools", list)
     pages = tmp_path / "pages"
     words = [f"--compiled={tmp_path}", f"--results={tmp_path}/results", f"--pages={pages}"]
 
-    (tmp_path / "calls.fails").touch()
+    (tmp_path / "v3-compiled.fails").touch()
     assert figures.main(words) == 1
     assert "FAILED: it exited with status 3" in capsys.readouterr().out
     assert not pages.exists()
 
-    (tmp_path / "calls.fails").unlink()
-    (pages / report.FOLDER).mkdir(parents=True)
-    (pages / report.FOLDER / "v3.json").touch()
+    (tmp_path / "v3-compiled.fails").unlink()
+    (pages / report.STORED).mkdir(parents=True)
+    (pages / report.STORED / "v3.json").touch()
     assert figures.main(words) == 0
-    assert (tmp_path / "calls").read_text().split() == ["calls", "auth", "calls"]
-    assert not (pages / report.FOLDER / "v3.json").exists()
+    assert (tmp_path / "calls").read_text().split() == ["v3-compiled", "v2-compiled", "v3-compiled"]
+    assert not (pages / report.STORED / "v3.json").exists()
     texts = {name: (pages / name).read_text() for name in report.PAGES}
-    assert all(report.refill(text, pages) == text for text in texts.values())
+    assert all(report.fill(text, report.stored(pages)) == text for text in texts.values())
     assert "per client | not measured | 40,000 |" in texts["docs/sizing.md"]
-    assert "| cpu us each | Compiled | 25 | 20 | 1.25× |" in texts["docs/performance.md"]
+    assert "| Compiled | cpu us each: 25 vs 20 |" in texts["docs/performance.md"]
 
 
 def test_a_trial_cannot_write_the_published_pages(capsys: pytest.CaptureFixture[str]) -> None:
@@ -72,37 +63,33 @@ def test_the_benchmarks_accept_each_group(group: Group) -> None:
     assert parse(figures.arguments_of(group, ROOT, is_quick=True)).keys == 2000
 
 
-def test_the_runs_of_a_topic_are_combined(tmp_path: Path) -> None:
-    for name in ("calls", "events"):
-        run_of(row(name, "req/s", 1, 1)).keep(tmp_path / f"{name}.json")
-    run = read_topics(tmp_path)["v3"]
-    assert ([one.case for one in run.rows], run.took_s) == (["calls", "events"], 2)
-
-
 def test_every_result_in_which_etcd_is_better_is_listed() -> None:
     run = run_of(
         Row("mixed", "req/s", {"etcdpy": [5], "compiled": [20], "etcd": [10]}),
         row("quicker", "p99 ms", 1, 2),
         row("larger", "MiB", 3, 2),
+        row("larger, serializable Range probe", "worst ms", 9, 8),
         row("generator", "us each", 3, 2),
         Row("failing", "errors", {"compiled": [4]}),
         Row("alone", "s", {"etcdpy": [4]}),
-        build="plain Python",
+        build=PURE,
     )
-    assert conclusions.etcd_ahead({"headline": run}).splitlines()[-4:] == [
-        "|---|---|---|---|---|---|",
-        "| mixed | req/s | Pure Python | 5 | 10 | 2.00× |",
-        "| larger | MiB † | Pure Python | 3 | 2 | 1.50× |",
-        "| failing | errors | Compiled | 4 | 0 | – |",
+    assert conclusions.etcd_ahead({"kubernetes": run}).splitlines()[2:] == [
+        "| mixed | Pure Python | req/s: 5 vs 10 |",
+        "| larger | Pure Python | MiB †: 3 vs 2; serializable Range probe worst ms: 9 vs 8 |",
+        "| failing | Compiled | errors: 4 vs 0 |",
     ]
+    assert "2 of 3 workloads in pure Python, and in 1 of 2 in" in (
+        conclusions.etcd_ahead_in_readme({"kubernetes": run})
+    )
 
 
 def test_the_capacity_plan_follows_from_the_cpu_time_of_successful_requests() -> None:
     txn = "v3 Txn by Go's client, 64 conn"
-    topics = {
-        "v3": run_of(row(txn, "cpu us each", 80, 1)),
-        "plain": run_of(row(txn, "cpu us each", 1, 1), row(txn, "errors", 9, 0)),
+    runs = {
+        "v3-compiled": run_of(row(txn, "cpu us each", 80, 1)),
+        "v3": run_of(row(txn, "cpu us each", 1, 1), row(txn, "errors", 9, 0), build=PURE),
     }
     assert "0.8 [cores](#v3-capacity) in the compiled build and not measured" in (
-        conclusions.lease_cores(topics)
+        conclusions.lease_cores(runs)
     )

@@ -1,4 +1,4 @@
-"""The `headline` benchmarks: their plan, their tables, and the Kubernetes load on a cluster."""
+"""The Kubernetes load: its plan, its tables, and a run on a cluster."""
 
 from pathlib import Path
 
@@ -7,14 +7,13 @@ import pytest
 from benchmarks import report
 from benchmarks.contenders import Contender
 from benchmarks.headline_tables import KUBERNETES, compare
-from benchmarks.kept import Run
 from benchmarks.plan import parse
 from benchmarks.samples import Row
 from benchmarks.v3 import kubernetes
 from benchmarks.v3.caller import call
 from benchmarks.v3.mutual_tls import Certificates
 from etcdpy.pb.requests import PutRequest
-from tests.benchmarks.sample_run import MACHINE, PLAN
+from tests.benchmarks.sample_run import PURE, run_of
 from tests.harness import go
 from tests.harness.process import Kind, ServerError
 
@@ -27,19 +26,19 @@ ROWS = [
 
 def test_a_factor_above_1_is_better_than_etcd_for_costs_and_rates() -> None:
     assert compare(ROWS, KUBERNETES, "plain Python").splitlines() == [
-        "| Workload | Measure | etcd | Pure Python | Compiled |",
+        "| Workload | Measure | Pure Python | Compiled | etcd |",
         "|---|---|---|---|---|",
-        "| Busy, 3 members | CPU time per operation | 400 µs "
-        "| 200 µs (**2.00×**) | 100 µs (**4.00×**) |",
-        "| Busy, 3 members | Operations a second | 1,000 | 900 (**0.90×**) | 3,000 (**3.00×**) |",
+        "| Busy, 3 members | CPU time per operation "
+        "| 200 µs (**2.00×**) | 100 µs (**4.00×**) | 400 µs |",
+        "| Busy, 3 members | Operations a second | 900 (**0.90×**) | 3,000 (**3.00×**) | 1,000 |",
     ]
 
 
 def test_there_is_no_factor_after_errors_or_without_etcd() -> None:
     assert "×" not in compare([*ROWS, Row(BUSY, "errors", {"etcd": [1]})], KUBERNETES, "")
     alone = compare([Row(BUSY, "req/s", {"etcdpy": [900]})], KUBERNETES, "compiled")
-    assert "| etcd | Compiled |" in alone
-    assert "| – | 900 |" in alone
+    assert "| Compiled | etcd |" in alone
+    assert "| 900 | – |" in alone
 
 
 def test_the_table_has_every_kubernetes_case() -> None:
@@ -47,13 +46,12 @@ def test_the_table_has_every_kubernetes_case() -> None:
     assert {case for case, _ in KUBERNETES} == cases
 
 
-def test_the_report_fills_the_headline_blocks() -> None:
-    run = Run("", 1, "python -m benchmarks", {**MACHINE, "build": "plain Python"}, PLAN, ROWS)
-    page = "".join(f"<!-- figures: {name} -->\n<!-- end -->" for name in report.HEADLINE_BLOCKS)
-    assert report.fill(page, {}).count("Not measured.") == len(report.HEADLINE_BLOCKS)
-    filled = report.fill(page, {"headline": run})
-    assert "etcdpy plain Python and compiled" in filled
-    assert f"| {BUSY} | Operations a second | 1,000 |" in filled
+@pytest.mark.parametrize("name", ["kubernetes", "readme"])
+def test_the_report_fills_the_headline_blocks(name: str) -> None:
+    page = f"<!-- figures: {name} -->\n<!-- end -->"
+    assert "Not measured." in report.fill(page, {})
+    filled = report.fill(page, {"kubernetes": run_of(*ROWS, build=PURE)})
+    assert "| Busy, 3 members | Operations a second | 900 " in filled
 
 
 @pytest.mark.interpreted
@@ -61,13 +59,13 @@ def test_a_compiled_build_is_an_additional_contender(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     words = ["--server", "etcdpy", "--compiled", str(tmp_path)]
-    for only, problem in (("calls", "needs --only"), ("headline", "has no compiled build")):
+    for only, problem in (("calls", "needs --only"), ("kubernetes", "has no compiled build")):
         with pytest.raises(SystemExit):
             parse([*words, "--only", only])
         assert problem in capsys.readouterr().err
     (tmp_path / "etcdpy").mkdir()
     (tmp_path / "etcdpy" / "module.so").touch()
-    assert parse([*words, "--only", "headline"]).contenders == [
+    assert parse([*words, "--only", "kubernetes"]).contenders == [
         Contender("etcdpy", Kind.ETCDPY),
         Contender("compiled", Kind.ETCDPY, tmp_path.resolve()),
     ]

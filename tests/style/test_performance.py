@@ -3,17 +3,19 @@
 import pytest
 
 from benchmarks import report
-from benchmarks.charts import draw
+from benchmarks.groups import GROUPS
+from benchmarks.summary import SELECTIONS
 from tests.harness.process import ROOT
 
 
 @pytest.mark.parametrize("name", report.PAGES)
 def test_each_page_shows_the_stored_runs(name: str) -> None:
     page = (ROOT / name).read_text()
-    assert report.refill(page) == page
+    assert report.fill(page, report.stored()) == page
 
 
-def test_the_charts_show_the_stored_run() -> None:
-    drawn = {path.name: path.read_text() for path in (ROOT / report.FOLDER).glob("*.svg")}
-    charts = report.charts(report.stored()["v2"])
-    assert drawn == {name: draw(chart) for name, chart in charts.items()}
+def test_the_stored_runs_have_every_group_and_every_summary_row() -> None:
+    runs = report.stored()
+    assert list(runs) == [group.name for group in GROUPS]
+    measured = {(row.case, row.unit) for run in runs.values() for row in run.rows}
+    assert [key for keys in SELECTIONS.values() for key in keys if key not in measured] == []
