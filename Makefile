@@ -131,7 +131,8 @@ docs: $(DEV_STAMP)
 bench: $(DEV_STAMP) $(BUILT)
 	$(IN) $(BIN)/python -m benchmarks $(ARGS)
 
-# Takes about 35 minutes and needs an idle machine. Repeat it to resume after a failure.
+# Takes about 30 minutes after the compilation, and needs an idle machine.
+# Repeat it to resume after a failure.
 figures: $(DEV_STAMP) $(COPY)/.ready
 	cp -rfT tests $(COPY)/tests && cp -rfT benchmarks $(COPY)/benchmarks
 	$(BIN)/python -m benchmarks.figures --compiled $(COPY) $(ARGS)
