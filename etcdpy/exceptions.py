@@ -69,7 +69,7 @@ class PermissionDeniedError(RequestError):
 
 
 class NoSpaceError(RequestError):
-    """The cluster has exceeded its storage quota, and rejects writes that add data."""
+    """The cluster is over its quota or has a full disk, and rejects writes that add data."""
 
 
 class NotFoundError(RequestError):
@@ -85,7 +85,7 @@ class AlreadyExistsError(RequestError):
 
 
 class LeaseLostError(Error):
-    """The lease of a lock or an election has expired, so another client may hold it now."""
+    """A lease or the key of a lock or an election is gone, so another client may hold it now."""
 
 
 class LockTimeoutError(Error, TimeoutError):
