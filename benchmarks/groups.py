@@ -49,9 +49,9 @@ GROUPS = (
     Group("python", "Python clients", 100, "--only python --server etcdpy"),
     Group("v2-members", "v2 writes to a cluster", 35, "--only replication --connections 64"),
     Group("v2-costs", "CPU cost of v2 requests", 35, "--only units --server etcdpy"),
-    Group("v2-keys", "100,000 v2 keys", 110, "--only million --keys 100000 --rounds 2"),
+    Group("v2-keys", "50,000 v2 keys", 140, "--only million --keys 50000 --rounds 2"),
     Group("v2-watchers", "v2 watchers", 50, "--only watchers --rounds 2"),
-    Group("v2-auth", "v2 authentication", 35, "--only auth"),
+    Group("v2-auth", "v2 authentication", 30, "--only auth --rounds 1"),
     Group("etcdctl", "etcdctl", 25, "--only listings --keys 200000"),
 )
 

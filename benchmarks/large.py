@@ -19,8 +19,8 @@ TOP = "/v2/keys/fill"
 DEADLINE_S = 300.0
 SLOW_READERS = 10
 EXPIRING_KEYS = 100_000
-#: Longer than it takes to write them.
-TTL_S = 30
+#: For that many keys, and longer than it takes to write them.
+TTL_S, TTL_MIN_S = 30, 5
 CONNECTIONS = 64
 LAST_CHUNK = b"0\r\n\r\n"
 
@@ -97,10 +97,11 @@ def _slow_readers(member: Member, case: str) -> Iterator[Sample]:
 def _expiry(member: Member, keys: int) -> Iterator[Sample]:
     """Have keys expire at one moment: the server is stopped until the last one is due."""
     case = f"{keys:,} keys expire at once"
-    wrk.fill(member.client_url, CONNECTIONS, int(DEADLINE_S), keys, TTL_S)
+    ttl_s = max(TTL_MIN_S, TTL_S * keys // EXPIRING_KEYS)
+    wrk.fill(member.client_url, CONNECTIONS, int(DEADLINE_S), keys, ttl_s)
     last_s = time.monotonic()
     member.send_signal(signal.SIGSTOP)
-    time.sleep(max(0.0, last_s + TTL_S + 1 - time.monotonic()))
+    time.sleep(max(0.0, last_s + ttl_s + 1 - time.monotonic()))
     member.send_signal(signal.SIGCONT)
     with Probe(member.client_url) as probe:
         began_s = time.perf_counter()
