@@ -8,8 +8,8 @@ from benchmarks.summary import KEYS_MEMORY, NOT_MEASURED, is_rate, marked, media
 
 UNKNOWN = "not measured"
 _CPU = "cpu us each"
-#: These measure the load generator, or a server against itself.
-_NOT_COMPARABLE = ("us each", "disk / fresh", "resident / fresh")
+#: These measure the load generator, or a server against itself.  etcd does not shrink at all.
+_NOT_COMPARABLE = ("us each", "disk / fresh", "resident / fresh", "s to last decrease")
 #: The latency of another client belongs to the workload during which it was measured.
 _PROBE = re.compile(r"[,:] ([\w ]*probe)$")
 #: Each of 100,000 nodes renews its Lease object every 10 s.

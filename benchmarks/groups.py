@@ -48,7 +48,9 @@ GROUPS = (
     Group("pauses", "Pauses caused by large requests", 100, "--only pauses"),
     Group("python", "Python clients", 100, "--only python --server etcdpy"),
     Group("v2-members", "v2 writes to a cluster", 35, "--only replication --connections 64"),
-    Group("v2-costs", "CPU cost of v2 requests", 35, "--only units --server etcdpy"),
+    Group(
+        "v2-costs", "CPU cost of v2 requests", 40, "--only units --server etcdpy --watchers 20000"
+    ),
     Group("v2-keys", "50,000 v2 keys", 140, "--only million --keys 50000 --rounds 2"),
     Group("v2-watchers", "v2 watchers", 50, "--only watchers --rounds 2"),
     Group("v2-auth", "v2 authentication", 30, "--only auth --rounds 1"),
