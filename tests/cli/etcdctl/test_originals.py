@@ -4,32 +4,28 @@ The known differences are listed here. Those that are allowed for etcd 3.4 do no
 """
 
 import re
-import shlex
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 
-from tests.cli.etcdctl.recorded_sessions import KNOWN, REJECTED, SHADOWED, UNREACHED
+from tests.cli.etcdctl.recorded_sessions import KNOWN
+from tests.cli.etcdctl.replay import OPEN_SOCKETS, SESSIONS, as_since_3_5_28, replay
 from tests.conformance.v3.player import start
 from tests.conformance.v3.scenario_groups import USUAL_TIMERS
 from tests.harness.cluster import Cluster
 from tests.harness.originals import find_original
-from tests.harness.process import AS_3_5, ROOT, Kind
+from tests.harness.process import AS_3_5, Kind
 
 pytestmark = [
     pytest.mark.live,
     pytest.mark.soak,
     pytest.mark.timeout(600),
-    pytest.mark.parametrize("size", [1, 3]),
+    pytest.mark.parametrize("session", SESSIONS),
+    *OPEN_SOCKETS,
 ]
 
-PLAYER = ROOT / "tests" / "conformance" / "v3" / "etcdctl.py"
-OURS = shlex.join([sys.executable, "-m", "etcdpy.cli.etcdctl"])
-OUR_UTL = str(Path(sys.executable).with_name("etcdutl"))
 FLAGS = ("--bcrypt-cost=4", AS_3_5, *USUAL_TIMERS)
-_DIFFERENT = re.compile(r"^--- (\w+) (\d+): ", re.MULTILINE)
 #: etcd 3.4 responds without a header if there are no alarms.
 ALARMS = {("alarm_defrag_snapshot", 2), ("alarm_defrag_snapshot", 3)}
 #: etcd 3.4 lacks this call.
@@ -50,47 +46,26 @@ def version(program: str, *args: str) -> tuple[int, ...]:
     return tuple(map(int, found))
 
 
-def differences(
-    program: str, expected: str, utl: str | None, cluster: Cluster
-) -> set[tuple[str, int]]:
-    """Replay the sessions for this cluster size, and return the steps that differ."""
-    urls = ",".join(start(cluster).client_urls)
-    args = ["--check", "--ctl", program, "--edition", expected, "--endpoint", urls]
-    if utl:
-        args += ["--utl", utl]
-    if len(cluster.members) > 1:
-        args += ["--only", "cluster"]
-    result = subprocess.run(
-        [sys.executable, PLAYER, *args],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert "steps played" in result.stdout, result.stderr
-    print(result.stdout)
-    return {
-        (session, int(step)) for session, step in _DIFFERENT.findall(result.stdout)
-    } - TIMING_DEPENDENT
+def cluster_for(session: str, kind: Kind, directory: Path) -> Cluster:
+    return Cluster(kind, directory, 3 if session == "cluster" else 1, *FLAGS)
 
 
 @pytest.mark.needs("etcdctl")
-def test_etcds_etcdctl_on_our_server_matches_the_recording(size: int, tmp_path: Path) -> None:
+def test_etcds_etcdctl_on_our_server_matches_the_recording(session: str, tmp_path: Path) -> None:
     program = str(ETCDCTL)
     release = ".".join(map(str, version(program, "version")[:2]))
-    with Cluster(Kind.ETCDPY, tmp_path, size, *FLAGS) as cluster:
-        found = differences(program, release, find_original("etcdutl"), cluster)
-    assert found >= set(REJECTED)
-    assert found - set(REJECTED) <= KNOWN | (ALARMS if release == "3.4" else set())
+    known = KNOWN | TIMING_DEPENDENT | (ALARMS if release == "3.4" else set())
+    with cluster_for(session, Kind.ETCDPY, tmp_path) as cluster:
+        urls = start(cluster).client_urls
+        replay(session, urls, known, ctl=program, utl=find_original("etcdutl"), edition=release)
 
 
-@pytest.mark.live
-def test_our_etcdctl_on_etcd_matches_the_recording(size: int, tmp_path: Path) -> None:
+def test_our_etcdctl_on_etcd_matches_the_recording(session: str, tmp_path: Path) -> None:
     release = version(Kind.ETCD.command()[0], "--version")
-    with Cluster(Kind.ETCD, tmp_path, size, *FLAGS) as cluster:
-        found = differences(OURS, "3.5", OUR_UTL, cluster)
-    found -= SHADOWED | UNREACHED | DIRECTORIES
-    if release >= (3, 5, 28):  # the recording is of 3.5.16
-        assert found >= set(REJECTED)
-        found -= set(REJECTED) | STATUS
-    assert found <= (ALARMS | AUTH_STATUS if release < (3, 5) else set())
+    known = DIRECTORIES | TIMING_DEPENDENT | (ALARMS | AUTH_STATUS if release < (3, 5) else set())
+    with cluster_for(session, Kind.ETCD, tmp_path) as cluster:
+        urls = start(cluster).client_urls
+        if release >= (3, 5, 28):  # the recording is of 3.5.16
+            replay(session, urls, known | STATUS, as_since_3_5_28)
+        else:
+            replay(session, urls, known, lambda _: {})
