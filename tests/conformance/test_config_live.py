@@ -51,6 +51,7 @@ OWN = {
     "discovery-service",
     "enable-console",
     "console-read-only",
+    "join",
     "max-feature-level",
     "proxy-coalesce",
     "value-cache-bytes",

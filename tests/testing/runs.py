@@ -11,12 +11,17 @@ from tests.style.files import ROOT
 STRICT = ("-q", "--strict-markers", "--strict-config", "-W", "error")
 
 
+def user_environment() -> dict[str, str]:
+    """Return the environment without the settings of the test run that we are part of."""
+    return {k: v for k, v in os.environ.items() if not k.startswith(("PYTHON", "PYTEST"))}
+
+
 def run_pytest(directory: Path, *options: str, python: Path | None = None, **variables: str) -> str:
     """Return the output of a run that must pass.
 
     Without `python`, only the plugin of these sources is loaded, whether or not they are installed.
     """
-    environment = {k: v for k, v in os.environ.items() if not k.startswith(("PYTHON", "PYTEST"))}
+    environment = user_environment()
     if python is None:
         environment |= {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
         options += ("-p", "etcdpy_pytest")

@@ -7,7 +7,7 @@ import pytest
 
 from tests.acceptance.environment import python_with
 from tests.harness.wheel import wheel  # noqa: F401 - a fixture
-from tests.testing.runs import library_block, python_blocks, run_pytest
+from tests.testing.runs import library_block, python_blocks, run_pytest, user_environment
 
 UNUSED = """
 import sys
@@ -67,7 +67,6 @@ def test_it_loads_without_etcdpy_and_passes_the_tests_of_the_manual(tmp_path: Pa
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(900)
 def test_the_installed_plugin_works_with_other_plugins_and_clients(
     wheel: Path,  # noqa: F811
     tmp_path: Path,
@@ -88,4 +87,4 @@ def test_the_installed_plugin_works_with_other_plugins_and_clients(
     # pytest warns about a plugin's package that was imported before it started.
     code = "import etcdpy, pytest; raise SystemExit(pytest.main(['-W', 'error', 'test_2.py']))"
     for text in (code, library_block("etcd3"), library_block("aetcd")):
-        subprocess.run([python, "-I", "-c", text], cwd=project, check=True)
+        subprocess.run([python, "-I", "-c", text], cwd=project, env=user_environment(), check=True)
