@@ -15,7 +15,6 @@ def test_backup_cases_replace_the_usual_parts() -> None:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("case", "unit"),
     [

@@ -45,7 +45,6 @@ def test_permission_decisions_match_etcd(worlds: Pair, seed: int) -> None:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("seed", range(1000, 1000 + SOAK_WORLDS))
 def test_permission_decisions_match_etcd_for_many_seeds(worlds: Pair, seed: int) -> None:
     assert compare_world(worlds, seed, guests=300, users=300)

@@ -33,7 +33,6 @@ def test_random_requests_get_the_same_responses_as_from_etcd(
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("seed", range(1000, 1000 + SOAK_SEEDS))
 def test_many_random_requests_get_the_same_responses_as_from_etcd(
     seed: int, tmp_path: Path

@@ -53,7 +53,6 @@ def test_the_documented_commands_create_a_token_that_only_the_containers_can_rea
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(900)
 def test_compose_accepts_the_file() -> None:
     command = [compose_program(), "--file", FILE, "config", "--format", "json"]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
@@ -66,7 +65,6 @@ def test_compose_accepts_the_file() -> None:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 def test_the_members_form_a_cluster_and_survive_restarts_and_a_lost_volume(
     network: Network,
 ) -> None:

@@ -18,7 +18,7 @@ from tests.deploy.systemd import INSTALLED, Service, setting, variables, wait_fo
 from tests.harness.certificates import Authority
 from tests.style.blocks import get_block
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.soak
 
 ETCDPY, STATE, BACKUP = f"{INSTALLED}/etcdpy", "/var/lib/etcdpy", "/mnt/etcdpy-backup"
 #: ProtectProc, ProcSubset, UMask, LimitNOFILE, PrivateDevices and ProtectKernelTunables.

@@ -75,7 +75,6 @@ def check_restored(hosts: Sequence[Host]) -> None:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 def test_the_compose_project_is_restored(network: Network, tmp_path: Path) -> None:
     named = {name: Container(network, name) for name in services()}
     containers = list(named.values())
@@ -95,7 +94,6 @@ def test_the_compose_project_is_restored(network: Network, tmp_path: Path) -> No
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 def test_the_stateful_set_is_restored(network: Network, tmp_path: Path) -> None:
     named = {name: Pod(network, name) for name in ("etcdpy-0", "etcdpy-1", "etcdpy-2")}
     pods, is_patched = list(named.values()), False

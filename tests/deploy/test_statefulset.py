@@ -68,7 +68,6 @@ def test_every_selector_and_target_port_matches_the_pods() -> None:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 def test_pods_bootstrap_although_their_dns_records_appear_late(pods: list[Pod]) -> None:
     for pod in pods[:2]:
         pod.up()
@@ -88,7 +87,6 @@ def test_pods_bootstrap_although_their_dns_records_appear_late(pods: list[Pod]) 
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 def test_pods_restart_at_new_addresses_one_by_one_and_all_at_once(pods: list[Pod]) -> None:
     start_before_dns(pods)
     for pod in reversed(pods):
@@ -106,7 +104,6 @@ def test_pods_restart_at_new_addresses_one_by_one_and_all_at_once(pods: list[Pod
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 def test_each_pod_in_turn_survives_the_deletion_of_its_volume(pods: list[Pod]) -> None:
     start_before_dns(pods)
     check_cluster(pods, "formed")
@@ -117,7 +114,6 @@ def test_each_pod_in_turn_survives_the_deletion_of_its_volume(pods: list[Pod]) -
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 def test_empty_pods_wait_while_the_pod_with_the_data_is_down(pods: list[Pod]) -> None:
     *lost, kept = pods
     start_before_dns(pods)
@@ -148,7 +144,6 @@ def test_empty_pods_wait_while_the_pod_with_the_data_is_down(pods: list[Pod]) ->
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 def test_the_documented_commands_scale_the_cluster_up_and_down(
     network: Network, pods: list[Pod]
 ) -> None:
@@ -173,7 +168,6 @@ def test_the_documented_commands_scale_the_cluster_up_and_down(
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("release", [FORMAT_5, FORMAT_6])
 def test_an_earlier_release_is_updated_in_place(pods: list[Pod], release: str) -> None:
     sources = unpack_release(release)

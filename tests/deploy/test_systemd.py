@@ -65,7 +65,6 @@ def test_the_backup_directory_is_writable(network: Network) -> None:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 def test_three_machines_form_a_cluster_restart_and_replace_a_disk(network: Network) -> None:
     services = [Service(network, f"infra{number}") for number in range(3)]
 

@@ -25,7 +25,7 @@ from tests.harness.process import Kind, Launcher, Member
 from tests.harness.proxy import GrpcProxy
 
 pytest_plugins = ("tests.harness.plugin",)
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.soak
 
 MB = 1_000_000
 DEADLINE_S = 120

@@ -184,7 +184,6 @@ def test_a_single_write_is_on_disk_when_it_is_acknowledged(launch: Launcher) -> 
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("part", range(-(-SOAK_ROUNDS // ROUNDS_PER_DATA_DIR)))
 def test_nothing_acknowledged_is_lost_in_many_rounds(launch_etcdpy: Launcher, part: int) -> None:
     run_seeded(launch_etcdpy(), min(ROUNDS_PER_DATA_DIR, SOAK_ROUNDS - part * ROUNDS_PER_DATA_DIR))

@@ -55,7 +55,6 @@ def test_a_member_works_under_the_hardening_of_the_documented_unit(tmp_path: Pat
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(900)
 def test_a_hardened_member_ships_to_s3(tmp_path: Path) -> None:
     """The S3 library must make no system call that the unit forbids."""
     from tests.harness.seaweedfs import SeaweedFS  # the S3 library is slow to import

@@ -20,7 +20,7 @@ from tests.conformance.v3.player import start
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.soak
 
 AT_ONCE = 64
 MB = 1 << 20

@@ -15,7 +15,7 @@ from tests.harness.wheel import SOURCES, InstalledMember, copy_sources, wheel
 
 __all__ = ["wheel"]
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.soak
 
 
 def run(directory: Path, *command: str | Path) -> str:

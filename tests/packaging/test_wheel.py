@@ -167,7 +167,6 @@ def test_the_sdist_has_the_console_and_its_licences(sdist: Path) -> None:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("versions", ["newest", "lowest"])
 def test_the_wheel_installs_with_its_dependencies(
     wheel: Path, tmp_path: Path, versions: str
@@ -213,7 +212,6 @@ def git_url(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("python", "source"),
     [

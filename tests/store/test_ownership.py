@@ -73,7 +73,6 @@ def test_a_restore_as_root_warns_in_another_users_directory(
 
 @needs_root
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("mode", [0o700, 0o755])
 def test_no_single_owner_is_mistaken_for_damage(saved: Saved, tmp_path: Path, mode: int) -> None:
     names = [

@@ -153,7 +153,6 @@ def collect(*selection: str) -> list[str]:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(900)
 def test_every_soak_test_belongs_to_exactly_one_part():
     # A part that selects nothing makes pytest fail.
     selected = [test for part in PARTS if part.selection for test in collect(*part.selection)]

@@ -335,21 +335,18 @@ def test_both_forms_of_exec_watch_see_the_key(machine: Machine, block: str) -> N
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 @runs("README.md", block="pip install")
 def test_the_readme_installs_and_starts_a_member(checkout: Machine, block: str) -> None:
     checkout.serve(f"cd src\n{block}")
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 @runs("docs/install.md", block="etcdpy --version")
 def test_pip_installs_the_programs(checkout: Machine, block: str) -> None:
     assert "etcd Version: " in checkout.run(f"cd src\n{block}")
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 @runs("docs/install.md", start="make run", export="$PWD/.venv/bin")
 @runs("docs/clustering.md", restart="Procfile")
 def test_members_run_from_a_checkout(

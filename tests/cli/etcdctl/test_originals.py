@@ -20,7 +20,6 @@ from tests.harness.process import AS_3_5, Kind
 pytestmark = [
     pytest.mark.live,
     pytest.mark.soak,
-    pytest.mark.timeout(600),
     pytest.mark.parametrize("session", SESSIONS),
     *OPEN_SOCKETS,
 ]

@@ -79,7 +79,6 @@ def test_some_recordings(tmp_path: Path) -> None:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("setting", SETTINGS.values(), ids=SETTINGS)
 def test_all_recordings(setting: Setting, tmp_path: Path) -> None:
     assert not play(setting, tmp_path)

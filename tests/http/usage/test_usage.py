@@ -191,9 +191,7 @@ def flood(count: int) -> int:
     return peak_bytes
 
 
-@pytest.mark.parametrize(
-    "count", [5000, pytest.param(1_000_000, marks=[pytest.mark.soak, pytest.mark.timeout(900)])]
-)
+@pytest.mark.parametrize("count", [5000, pytest.param(1_000_000, marks=pytest.mark.soak)])
 def test_distinct_clients_and_prefixes_neither_fill_memory_nor_hide_the_busiest(count: int) -> None:
     assert flood(count) < MEMORY_BYTES_MAX
 

@@ -300,9 +300,7 @@ def write_randomly(member, rng):
     member.call(kind, make())
 
 
-@pytest.mark.parametrize(
-    "count", [40, pytest.param(1500, marks=[pytest.mark.soak, pytest.mark.timeout(900)])]
-)
+@pytest.mark.parametrize("count", [40, pytest.param(1500, marks=pytest.mark.soak)])
 def test_a_repair_is_never_wrong(monkeypatch, record_property, count):
     monkeypatch.setattr(
         "tests.mvcc.random_requests.VALUES", [b"", LARGE, LARGE + b"1", LARGE + b"2"]

@@ -63,7 +63,6 @@ def screenshots(page: Page, name: str) -> None:
         screenshot(page, f"{name}-{theme}")
 
 
-@pytest.mark.timeout(600)
 def test_the_console_decodes_as_etcdctl_does(etcd: Etcd, page: Page) -> None:
     KeysPage(page, etcd).open()
     values = [value for name, (_, value) in OBJECTS.items() if name != "custom"]

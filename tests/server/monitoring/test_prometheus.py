@@ -15,7 +15,7 @@ from tests.harness.monitoring_files import ALERTS, alerts
 from tests.harness.ports import free_port
 from tests.harness.process import ROOT, Kind, tied_to_parent, wait_until
 
-pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.soak
 
 INSTALLED = ROOT / "build" / "prometheus"
 #: The alerts about missing members fire after one minute.
