@@ -155,7 +155,7 @@ simulate: $(DEV_STAMP)
 # Inject one bug at a time into the Raft core, pump, storage and KV state machine, and report which
 # check detects it.
 mutants: $(DEV_STAMP)
-	$(BIN)/python -m tests.simulation.mutants $(ARGS)
+	$(BIN)/python -m tests.simulation.mutants --processes $$(nproc) $(ARGS)
 
 # These wheels install without a compiler. auditwheel tags each with the platforms it supports, and
 # rejects a wheel that only runs on this machine. A wheel's modification time is set to the start of

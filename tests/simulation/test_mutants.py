@@ -24,7 +24,7 @@ from tests.simulation.run import run
 
 LARGE_ROW = "snapshot drops the first of its last rows if it fills a block"
 
-#: Mutants that the first seeds catch, according to `python -m tests.simulation.mutants`.
+#: Mutants that the first seeds catch.
 QUICK = (
     "append acknowledged before the fsync",
     "change in effect before its commit is on disk",

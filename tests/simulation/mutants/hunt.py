@@ -1,11 +1,11 @@
-"""Finds out which test catches a mutant, and how many seeds that takes."""
+"""Finds out which test catches a mutant."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import redirect_stdout
-from dataclasses import dataclass, replace
-from functools import cache, partial
+from dataclasses import replace
+from functools import cache
 from io import StringIO
-from itertools import count, product
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -30,7 +30,7 @@ from tests.simulation.mutants import (
     watches,
 )
 from tests.simulation.mutants.harness import MUTANTS, Mutant, Patches, sabotaged
-from tests.simulation.plan import draw_plan
+from tests.simulation.plan import Plan, draw_plan
 from tests.simulation.rollbacks import rolled_back_disks
 from tests.simulation.run import run
 
@@ -55,10 +55,10 @@ SOURCES = (
 HUNT_ACTIONS = 600
 #: By the module of a mutant: the plans that can reveal it, if they are not the usual ones.
 PLANS = {admission.__name__: lost_disks, comparison.__name__: rolled_back_disks}
-#: The number of seeds with which each directed plan is tried.
-PLAN_SEEDS = 25
-#: The limit on seeds for a defect that a unit test has caught already.
-EXTRA_SEEDS = 20
+#: The directed plans run once after this many seeds of the other plans.
+DIRECTED_PERIOD = 8
+#: The seed after which `SINGLE_TESTS` run. The first few seeds catch most mutants.
+SINGLE_TESTS_AFTER = 3
 
 #: Tests for situations that no plan reaches reliably, such as a snapshot that interrupts other
 #: work.
@@ -76,43 +76,43 @@ SINGLE_TESTS = (
 BATCHES_MAX = 20_000
 
 
-@dataclass(frozen=True, slots=True)
-class Catch:
-    """What caught a mutant. `seeds` is 0 if no random plan did."""
-
-    mutant: str
-    seeds: int
-    invariant: str
-    directed: str  # the directed plan or single test that caught it, if no random plan did
-    transcripts: tuple[str, ...] = ()
-    histories: int = 0  # the number of random v3 histories until one caught it; 0 if none did
-
-    @property
-    def is_caught(self) -> bool:
-        """Whether anything caught it."""
-        return bool(self.seeds or self.directed or self.transcripts or self.histories)
-
-
-def hunt(defect: Mutant, seeds_max: int) -> Catch:
-    """Try to catch a defect with its component's tests and up to `seeds_max` seeds."""
+def hunt(name: str, seeds_max: int) -> str:
+    """Return the first check that catches a mutant, or "" if none does."""
+    defect = MUTANTS[name]
     _check_passing(defect.tests or SINGLE_TESTS)
     with sabotaged(defect):
-        if defect.tests:
-            return _hunt_decision(defect, seeds_max)
-        if defect.is_v3:
-            return replace(_simulate(defect, seeds_max), histories=failing_history(seeds_max))
-        return replace(_simulate(defect, seeds_max), transcripts=tuple(failing_transcripts()))
+        return next(filter(None, _checks(defect, seeds_max)), "")
 
 
-def _hunt_decision(defect: Mutant, seeds_max: int) -> Catch:
-    """Try a pure decision's unit tests, and the self-healing runs if it is part of them."""
-    test = failing_test(defect.tests)
-    seed_count = min(seeds_max, EXTRA_SEEDS) if test else seeds_max
-    for seed in range(seed_count if defect.name.startswith(healing.SIMULATED) else 0):
-        violation = run(self_healing(seed)).violation
-        if violation is not None:
-            return Catch(defect.name, seed + 1, violation.invariant, "")
-    return Catch(defect.name, 0, "", test)
+def _checks(defect: Mutant, seeds_max: int) -> Iterator[str]:
+    """Yield what each check has found, or "". The kinds take turns, as any may be the only one."""
+    if defect.tests:
+        yield failing_test(defect.tests)
+        is_simulated = defect.name.startswith(healing.SIMULATED)
+        yield from (_simulate(self_healing, seed) for seed in range(seeds_max * is_simulated))
+        return
+    if not defect.is_v3:
+        yield from (f"transcript {name}" for name in failing_transcripts())
+    draw = PLANS.get(defect.sabotage.__module__, random_plan)
+    for seed in range(seeds_max):
+        if defect.is_v3 and _is_history_failing(seed):
+            yield f"history {seed}"
+        yield _simulate(draw, seed)
+        if seed == SINGLE_TESTS_AFTER:
+            yield failing_test(SINGLE_TESTS)
+        rounds, rest = divmod(seed + 1, DIRECTED_PERIOD)
+        if not rest:
+            yield from (_simulate(plan, rounds - 1) for plan in DIRECTED)
+
+
+def random_plan(seed: int) -> Plan:
+    """Return the plan that most mutants are tried with."""
+    return draw_plan(seed, HUNT_ACTIONS)
+
+
+def _simulate(draw: Callable[[int], Plan], seed: int) -> str:
+    violation = run(draw(seed)).violation
+    return "" if violation is None else f"{draw.__name__} {seed}: {violation.invariant}"
 
 
 @cache
@@ -138,29 +138,17 @@ def failing_test(paths: Sequence[str]) -> str:
     return failed[0] if failed else ""
 
 
-def _simulate(defect: Mutant, seeds_max: int) -> Catch:
-    draw = PLANS.get(defect.sabotage.__module__, partial(draw_plan, action_count=HUNT_ACTIONS))
-    for seed in range(seeds_max):
-        violation = run(draw(seed)).violation
-        if violation is not None:
-            return Catch(defect.name, seed + 1, violation.invariant, "")
-    if test := failing_test(SINGLE_TESTS):
-        return Catch(defect.name, 0, "", test)
-    for seed, plan in product(range(PLAN_SEEDS), DIRECTED):
-        violation = run(plan(seed)).violation
-        if violation is not None:
-            return Catch(defect.name, 0, violation.invariant, plan.__name__)
-    return Catch(defect.name, 0, "", "")
-
-
 def failing_history(seeds_max: int) -> int:
     """Return how many random v3 histories it takes until one fails, or 0 if none does."""
-    for seed in range(seeds_max):
-        try:
-            twins.run(seed)
-        except Exception:  # any exception counts as catching the defect
-            return seed + 1
-    return 0
+    return next((seed + 1 for seed in range(seeds_max) if _is_history_failing(seed)), 0)
+
+
+def _is_history_failing(seed: int) -> bool:
+    try:
+        twins.run(seed)
+    except Exception:  # any exception counts as catching the defect
+        return True
+    return False
 
 
 def failing_transcripts() -> Iterator[str]:
