@@ -1,4 +1,4 @@
-"""A pytest plugin for `make qualify`: keeps one case of each parametrized test."""
+"""A pytest plugin that keeps one case of each parametrized test."""
 
 import pytest
 

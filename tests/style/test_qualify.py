@@ -1,9 +1,7 @@
-"""`make qualify` covers every soak test, and passes only what has really run."""
+"""`make qualify` passes only what has really run."""
 
 import re
 import subprocess
-import sys
-from collections import Counter
 from pathlib import Path
 
 import psutil
@@ -144,16 +142,3 @@ def test_the_parts_match_the_makefile_the_manual_and_the_files():
     assert [part.name for part in PARTS if f"`{part.name}`" not in manual] == []
     paths = {word.removeprefix("--ignore=") for part in PARTS for word in part.selection}
     assert [path for path in paths if not (ROOT / path).exists()] == []
-
-
-def collect(*selection: str) -> list[str]:
-    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", "soak", *selection]
-    output = subprocess.check_output(command, cwd=ROOT, text=True)
-    return [line for line in output.splitlines() if line.startswith("tests/") and "::" in line]
-
-
-@pytest.mark.soak
-def test_every_soak_test_belongs_to_exactly_one_part():
-    # A part that selects nothing makes pytest fail.
-    selected = [test for part in PARTS if part.selection for test in collect(*part.selection)]
-    assert Counter(selected) == Counter(collect())

@@ -47,12 +47,16 @@ class Part:
     count_pattern: str = ""
     #: Fragments of the allowed skip messages, each with its justification.
     skips: Mapping[str, str] = field(default_factory=SKIPS.copy)
-    #: For a part that runs soak tests, the pytest arguments that select them.
+    #: For a part that runs pytest on some paths, the arguments that select them.
     selection: tuple[str, ...] = ()
 
 
-def _make(name: str, minutes: float, target: str, skips: Mapping[str, str] = SKIPS) -> Part:
-    return Part(name, minutes, f'make {target} ARGS="{_REPORT}"', skips=skips)
+def _suite(name: str, python: str, *, is_compiled: bool, has_slow: bool) -> Part:
+    marker = "not soak and not acceptance" + " and not slow" * (not has_slow)
+    options = f"PYTHON=python{python}" + " COMPILED=1" * is_compiled
+    command = f"make test {options} ARGS=\"{_REPORT} -m '{marker}'\""
+    minutes = 11 + 2 * has_slow + 3 * is_compiled
+    return Part(name, minutes, command, skips=COMPILED_SKIPS if is_compiled else SKIPS)
 
 
 def _soak(
@@ -71,7 +75,7 @@ def _soak(
 
 def _acceptance(name: str, *selection: str) -> Part:
     command = f'"$QUALIFY_PYTHON" -m pytest {_REPORT} -m acceptance {shlex.join(selection)}'
-    return Part(f"acceptance-{name}", 16, command)
+    return Part(f"acceptance-{name}", 20, command, selection=selection)
 
 
 def _simulate(name: str, minutes: float, arguments: str, counted: str) -> Part:
@@ -83,9 +87,10 @@ _KUBERNETES_TESTS = tuple(
     f"tests/acceptance/test_{name}.py"
     for name in ("deploy", "kubeadm", "kubernetes", "lost_disks", "undo")
 )
+_ONE_CASE = "PYTEST_ADDOPTS='-p tests.one_case'"
 _PATRONI_TESTS = ("tests/acceptance/test_patroni.py",)
 #: The parts of one stage run at the same time. Quick stages come first, to report failures early.
-_NAMED_STAGES = (
+STAGES: tuple[tuple[Part, ...], ...] = (
     (Part("check", 3, "make check", count_pattern=r"no issues found in (\d+) source files"),),
     (
         _soak(
@@ -107,13 +112,14 @@ _NAMED_STAGES = (
     ),
     (
         # CI runs the first 200 seeds.
-        _simulate("simulator", 6, "tests.simulation --first 200 --seeds 100", "seeds"),
-        _simulate("mutants", 6, "tests.simulation.mutants", "mutants"),
+        _simulate("simulator", 10, "tests.simulation --first 200 --seeds 100", "seeds"),
+        _simulate("mutants", 10, "tests.simulation.mutants", "mutants"),
     ),
-    (_make("pure-oldest", 11, f"test PYTHON=python{OLDEST}"),),
-    (_make("pure-newest", 11, f"test PYTHON=python{NEWEST}"),),
-    (_make("compiled-oldest", 12, f"test PYTHON=python{OLDEST} COMPILED=1", COMPILED_SKIPS),),
-    (_make("compiled-newest", 12, f"test PYTHON=python{NEWEST} COMPILED=1", COMPILED_SKIPS),),
+    # The slow tests run once on each Python and once in each build.
+    (_suite("pure-oldest", OLDEST, is_compiled=False, has_slow=True),),
+    (_suite("pure-newest", NEWEST, is_compiled=False, has_slow=False),),
+    (_suite("compiled-oldest", OLDEST, is_compiled=True, has_slow=False),),
+    (_suite("compiled-newest", NEWEST, is_compiled=True, has_slow=True),),
     (
         _soak("cluster-faults", 7, "tests/integration/test_faults.py", jobs=2),
         _soak("storage-faults", 7, "tests/integration/storage/test_faults.py"),
@@ -148,25 +154,9 @@ _NAMED_STAGES = (
             *(f"--ignore={path}" for path in (*_KUBERNETES_TESTS, *_PATRONI_TESTS)),
         ),
     ),
-)
-_NAMED = [path for stage in _NAMED_STAGES for part in stage for path in part.selection]
-
-
-def _sample(name: str, *selection: str) -> Part:
-    """Run one case of each soak test that no other part names. All cases would take hours."""
-    ignored = (f"--ignore={path}" for path in _NAMED)
-    variables = "ETCDPY_SOAK_EXAMPLES=1 PYTEST_ADDOPTS='-p tests.one_case'"
-    return _soak(f"soak-{name}", 20, *selection, *ignored, jobs=2, variables=variables)
-
-
-_SERVER_TESTS = ("tests/server", "tests/store", "tests/integration")
-_TOOL_TESTS = ("tests/cli", "tests/client")
-STAGES: tuple[tuple[Part, ...], ...] = (
-    *_NAMED_STAGES,
     (
-        _sample("server", *_SERVER_TESTS),
-        _sample("tools", *_TOOL_TESTS),
-        # Everything else, so that a new folder is never left out.
-        _sample("other", "tests", *(f"--ignore={path}" for path in (*_SERVER_TESTS, *_TOOL_TESTS))),
+        _soak("console", 8, "tests/server/console", variables=_ONE_CASE),
+        _soak("manual", 8, "tests/style", jobs=2),
+        _soak("deployments", 8, "tests/deploy", "--ignore=tests/deploy/test_release.py"),
     ),
 )

@@ -15,7 +15,7 @@ _DEADLINE_S = 900
 _PROGRAMS = "build/qualify/programs"
 #: Directories that come first on the PATH of the probes and of the parts.
 PATH_FIRST = ("build/reference", f"{_PROGRAMS}/bin")
-_SUITES = ("pure-*", "compiled-*", "soak-*")
+_SUITES = ("pure-*", "compiled-*", "console", "manual", "deployments")
 _ALL_TESTS = (*_SUITES, "acceptance-*")
 
 
@@ -95,8 +95,8 @@ PREREQUISITES = (
         is_automatic=True,
     ),
     _conda(_KUBERNETES, "build/kubernetes-1.34", "kube-apiserver", ["acceptance-*"]),
-    _conda("seaweedfs=4.18", "build/seaweedfs-4.18", "weed", ["disaster", "soak-*"]),
-    _conda("docker-compose", "build/docker-compose", "docker-compose", ["soak-*"]),
+    _conda("seaweedfs=4.18", "build/seaweedfs-4.18", "weed", ["disaster"]),
+    _conda("docker-compose", "build/docker-compose", "docker-compose", ["deployments"]),
     _conda("go-nocgo=1.26", f"{_PROGRAMS}/go", "go", ["certificates"]),
     *(
         _debian(name, f"command -v {name}")
