@@ -64,8 +64,14 @@ def _losses(runs: Runs) -> dict[str, dict[str, list[str]]]:
 
 def etcd_ahead(runs: Runs) -> str:
     """Return a table of every result of the run in which etcd is better."""
+    v2_workloads = {
+        _PROBE.sub("", row.case)
+        for name, run in runs.items()
+        if name.startswith("v2")
+        for row in run.rows
+    }
     lines = [
-        [workload, build, "; ".join(losses[build])]
+        ["v2: " * (workload in v2_workloads) + workload, build, "; ".join(losses[build])]
         for build in (PURE_TITLE, COMPILED_TITLE)
         for workload, losses in _losses(runs).items()
         if build in losses
