@@ -95,7 +95,7 @@ STAGES: tuple[tuple[Part, ...], ...] = (
     (
         _soak(
             "upgrades",
-            6,
+            8,
             "tests/integration/test_archives.py",
             "tests/integration/test_migration.py",
             "tests/integration/test_upgrade.py",
@@ -103,12 +103,12 @@ STAGES: tuple[tuple[Part, ...], ...] = (
         ),
         _soak(
             "installation",
-            6,
+            8,
             "tests/packaging/test_wheel.py",
             "tests/packaging/test_over_installed.py",
             jobs=2,
         ),
-        _soak("alerts", 6, "tests/server/monitoring/test_prometheus.py"),
+        _soak("alerts", 8, "tests/server/monitoring/test_prometheus.py"),
     ),
     (
         # CI runs the first 200 seeds.
