@@ -9,10 +9,10 @@ import atexit
 import ctypes
 import json
 import os
-import select
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Mapping, Sequence
 from functools import cache
 from itertools import cycle
@@ -50,15 +50,12 @@ class Adopted:
 
     def wait(self, timeout: float) -> int:
         """Return the exit code. Raises: subprocess.TimeoutExpired."""
-        if self.poll() is None:
-            descriptor = os.pidfd_open(self.pid)
-            poller = select.poll()
-            poller.register(descriptor, select.POLLIN)
-            poller.poll(timeout * 1000)
-            os.close(descriptor)
-        code = self.poll()
-        if code is None:
-            raise subprocess.TimeoutExpired(str(self.pid), timeout)
+        # This polls, because some builds of Python have no `os.pidfd_open`.
+        end_s = time.monotonic() + timeout
+        while (code := self.poll()) is None:
+            if time.monotonic() > end_s:
+                raise subprocess.TimeoutExpired(str(self.pid), timeout)
+            time.sleep(0.002)
         return code
 
 
