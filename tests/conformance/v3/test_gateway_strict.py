@@ -116,6 +116,7 @@ REQUESTS = [
     ("kv/range", r'{"key":"YQ==","x":"\ud83d\ude00 \\ud800"}', 200),
     ("kv/range", '{"key":"YQ==","x":' + "[" * 3000 + "]" * 3000 + "}", 200),
     ("kv/range", '{"key":"YQ==","x":' + "[" * 10_001 + "]" * 10_001 + "}", 400),
+    ("kv/range", '{"key":"YQ==","x":' + '{"x":' * 10_001 + "1" + "}" * 10_002, 400),
     ("kv/range", '{"key":"YQ==","key":"Yg=="}', 400),
     ("kv/range", '{"key":"YQ==","range_end":null,"rangeEnd":"Yg=="}', 400),
     ("kv/range", '{"key":"YQ==","keys_only":1}', 400),

@@ -9,7 +9,7 @@ import json
 import re
 from typing import Final, NoReturn
 
-from etcdpy.base.go.gojson.reader import JsonError, Number, Object, Value, parse_prefix
+from etcdpy.base.go.gojson.reader import DEPTH_MAX, JsonError, Number, Object, Value, parse_prefix
 
 #: In a longer text, a syntax error is reported only by its position. Producing Go's message needs a
 #: second pass, which takes several seconds for the largest body.
@@ -50,7 +50,10 @@ def _skip_space(text: str, at: int) -> int:
 def _parse_value(text: str, begin: int) -> tuple[Value, int]:
     """Return the value at `begin` and where it ends. Raises: JsonError."""
     try:
-        return _DECODER.raw_decode(text, begin)
+        value, end = _DECODER.raw_decode(text, begin)
+        # Since Python 3.14, only the size of the stack limits the nesting.
+        if end - begin <= 2 * DEPTH_MAX or not _is_too_deep(value):
+            return value, end
     except json.JSONDecodeError as error:
         if len(text) - begin > _EXPLAINED_CHARS_MAX:
             raise JsonError(f"invalid JSON at line {error.lineno}, column {error.colno}") from None
@@ -63,6 +66,22 @@ def _parse_value(text: str, begin: int) -> tuple[Value, int]:
         is_truncated = str(error) == "unexpected end of JSON input"
         raise JsonError(_UNEXPECTED_EOF if is_truncated else str(error)) from None
     return value, begin + len(rest[:size].decode("utf-8", "surrogateescape"))
+
+
+def _is_too_deep(value: Value) -> bool:
+    """Return whether objects and arrays are nested more deeply than Go allows."""
+    level = [value]
+    for _ in range(DEPTH_MAX):
+        below: list[Value] = []
+        for one in level:
+            if isinstance(one, Object):
+                below += one.values
+            elif isinstance(one, list):
+                below += one
+        if not below:
+            return False
+        level = below
+    return any(isinstance(one, (Object, list)) for one in level)
 
 
 def _check_unicode(text: str) -> None:
