@@ -112,6 +112,12 @@ SLOW = (
 )
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    # Hypothesis looks for the owner of its own generator with `gc.get_referrers`, which cannot see
+    # the objects that `freeze_surviving_objects` has frozen.
+    config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed")
+
+
 @pytest.fixture(scope="module", autouse=True)
 def freeze_surviving_objects() -> Iterator[None]:
     """Freeze the objects that outlive a module, so that caches do not slow down `gc.collect`."""

@@ -179,6 +179,8 @@ def test_a_cached_read_never_blocks(
     files = OsFiles()
     handle = files.create(str(tmp_path / "file"))
     files.write(handle, 0, b"abcde")
+    if not hasattr(os, "RWF_NOWAIT"):  # as in conda's builds; the data is cached anyway
+        monkeypatch.setattr(os, "RWF_NOWAIT", 0, raising=False)
     if error is not None:
 
         def refuse(*_: object) -> int:
