@@ -202,7 +202,7 @@ def dial(request, servers, implementation):
     return lambda *where: dial_in_a_loop(context, *where)
 
 
-def test_our_clients_accept_the_servers_that_go_accepts(servers, dial):
+def test_our_clients_accept_the_servers_that_go_accepts(servers, dial, request):
     def is_accepted(name):
         with Greeter(servers.pairs[name]) as server:
             try:
@@ -211,7 +211,9 @@ def test_our_clients_accept_the_servers_that_go_accepts(servers, dial):
                 return False
         return True
 
-    assert servers.differences(is_accepted) == []
+    # etcdctl also accepts what only OpenSSL accepts, which depends on the build of OpenSSL.
+    tolerated = {"an Ed448 key"} if request.node.callspec.params["dial"] == "etcdctl" else set()
+    assert set(servers.differences(is_accepted)) <= tolerated
 
 
 @pytest.mark.parametrize("name", ["ordinary", "extended usage any", "CA signed again"])

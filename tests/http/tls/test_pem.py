@@ -3,6 +3,7 @@
 Source: each form was given to etcd 3.5.16. The messages are etcd's, up to the parenthesis.
 """
 
+import ssl
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -157,6 +158,14 @@ def write_rsa(directory: Path, bits: int, *flags: str) -> Pair:
     return made
 
 
+def is_loaded_by_openssl(pair: Pair) -> bool:
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(pair.cert, pair.key)
+    except ssl.SSLError:
+        return False
+    return True
+
+
 @pytest.mark.parametrize(
     ("bits", "flags", "cause"),
     [
@@ -177,6 +186,8 @@ def test_weak_certificates_are_reported(
     )
     weak = write_rsa(tmp_path, bits, *flags)
     expected = f"tls: the certificate is too weak (weak.pem: {cause})"
+    if "-sha1" in flags and is_loaded_by_openssl(weak):
+        expected = ""  # OpenSSL 3.6 leaves the signature to the other side: see `test_kinds`
     assert load(weak.cert, weak.key) == expected
 
 
