@@ -184,7 +184,7 @@ $(COPY)/.ready: $(DEV_STAMP) setup.py $(shell find etcdpy etcdpy_pytest -name '*
 	rm -rf $(COPY) && mkdir -p $(COPY)
 	cp -r etcdpy etcdpy_pytest docs pyproject.toml setup.py README.md LICENSE config.example.yml \
 	    Procfile Makefile CHANGELOG.md CONTRIBUTING.md MANIFEST.in .dockerignore .gitignore deploy \
-	    examples tools $(COPY) && ln -s ../../$(VENV) $(COPY)/$(VENV)
+	    SECURITY.md .github examples tools $(COPY) && ln -s ../../$(VENV) $(COPY)/$(VENV)
 	cd $(COPY) && ETCDPY_COMPILE=1 $(BIN)/python setup.py --quiet build_ext --inplace
 	cd $(COPY) && $(BIN)/python -m etcdpy --version | grep --fixed-strings '(compiled)'
 	touch $@
