@@ -147,14 +147,16 @@ class ThreadRunner:
 
     async def run(self, function: Callable[[], T]) -> T:
         """Run `function` in a thread and return its result. Cancellation does not interrupt it."""
-        assert self._job is None
+        # A job that finished before it was awaited is still here, because `_done` runs later.
+        assert self._job is None or self._job.done()
         job: asyncio.Future[T] = running_loop().run_in_executor(None, function)
         self._job = job
         job.add_done_callback(self._done)
         return await asyncio.shield(job)
 
     def _done(self, job: "asyncio.Future[T]") -> None:
-        self._job = None
+        if self._job is job:
+            self._job = None
         if not job.cancelled():
             # Retrieve the exception, or asyncio logs it if the caller was cancelled.
             job.exception()

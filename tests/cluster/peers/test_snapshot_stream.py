@@ -3,13 +3,15 @@
 import asyncio
 import struct
 import time
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from etcdpy.base.errors import FatalError
+from etcdpy.cluster.peers import snapshot_stream
 from etcdpy.cluster.peers.protocol import Cause
-from etcdpy.cluster.peers.snapshot_stream import RateLimiter
+from etcdpy.cluster.peers.snapshot_stream import RateLimiter, ThreadRunner
 from etcdpy.consensus.codec import encode_messages
 from etcdpy.consensus.messages import SnapshotRequest
 from tests.cluster.peers.raw_peer import RawConnection, dial, lone_member
@@ -344,6 +346,26 @@ def test_another_timeout_applies_after_the_last_byte(caplog: pytest.LogCaptureFi
 
     run(test)
     assert logged(caplog, "(no progress for 0.05 s)") == 1
+
+
+def test_a_call_may_finish_before_it_is_awaited(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Python 3.14 returns a finished future if the thread was quick."""
+
+    async def test() -> None:
+        loop, runner = asyncio.get_running_loop(), ThreadRunner()
+        finished, pending = loop.create_future(), loop.create_future()
+        finished.set_result(1)
+        jobs = [finished, pending]
+        executing = SimpleNamespace(run_in_executor=lambda *_: jobs.pop(0))
+        monkeypatch.setattr(snapshot_stream, "running_loop", lambda: executing)
+        assert await runner.run(int) == 1
+        idle = loop.create_task(runner.wait_idle())
+        idle.add_done_callback(lambda _: pending.cancel())  # fails the test if it is too early
+        loop.call_later(0.01, pending.set_result, 2)
+        assert await runner.run(int) == 2
+        await idle
+
+    run(test)
 
 
 # Invalid snapshots
