@@ -288,6 +288,16 @@ class _ParallelBuild(build_ext):
         return path
 
 
+def _patch_throw(source: Path) -> None:
+    """Make mypyc's runtime pass an exception to an awaited object with one argument.
+
+    Python 3.12 deprecates `throw(type, value, traceback)`. In a program that turns warnings into
+    errors, the warning would replace the exception, even a cancellation.
+    """
+    old, new = b"(_m, type, value, traceback, NULL)", b"(_m, value, NULL)"
+    source.write_bytes(source.read_bytes().replace(old, new))
+
+
 def _compile_options(paths: list[str]) -> dict[str, object]:
     """Translate these files to C, and return the arguments with which `setup()` compiles them."""
     from mypyc.build import mypycify
@@ -299,6 +309,7 @@ def _compile_options(paths: list[str]) -> dict[str, object]:
     modules = mypycify(
         paths, opt_level=level, debug_level="0", group_name="etcdpy", multi_file=True
     )
+    _patch_throw(Path("build", "misc_ops.c"))
     library = modules[0]
     runtime = [one for one in library.sources if "___" not in Path(one).name]
     # The small files come last, to occupy a CPU that finishes its bundles early.

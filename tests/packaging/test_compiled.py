@@ -16,6 +16,7 @@ from importlib.metadata import packages_distributions
 from pathlib import Path
 from typing import Any
 
+import mypyc
 import pytest
 from packaging.requirements import Requirement
 
@@ -85,6 +86,14 @@ def script(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
     monkeypatch.setattr("setuptools.setup", dict)
     monkeypatch.delenv("ETCDPY_COMPILE", raising=False)
     return runpy.run_path(str(ROOT / "setup.py"))
+
+
+def test_the_runtime_does_not_use_the_deprecated_signature_of_throw(
+    script: dict[str, Any], tmp_path: Path
+) -> None:
+    source = Path(shutil.copy(Path(mypyc.__path__[0], "lib-rt", "misc_ops.c"), tmp_path))
+    script["_patch_throw"](source)
+    assert re.search(r"throw_\);[^}]*\(_m, value, NULL\)", source.read_text())
 
 
 GIB = 2**30
