@@ -79,9 +79,13 @@ def test_the_minority_is_only_reported_without_the_flag_and_rebuilt_with_it(tmp_
         assert is_logged(cluster, f"the state of member {c.id} differs")
         assert (v2_values(c)["/a"], alarms_of(a)) == ("<wrong>", [])
 
+        # No member may fall behind and receive a snapshot. One from `c` would make the wrong state
+        # the majority's (see docs/damage.md), and one for `c` would leave nothing to rebuild.
         for member in cluster.members:
-            member.stop()
-            member.options += ("--auto-repair",)
+            keys_of(member)
+        for member in reversed(cluster.members):
+            member.kill()
+            member.options += ("--auto-repair", "--snapshot-count=1000")
         for member in cluster.members:
             member.launch()
         c.wait_for_log("fetched the snapshot", deadline_s=DEADLINE_S)
