@@ -13,7 +13,8 @@ class Members:
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
 
-    def list(self, *, serializable: bool = False, timeout: float | None = None) -> list[Member]:
+    # The result is quoted, or Python 3.14 would take `list` to mean this method.
+    def list(self, *, serializable: bool = False, timeout: float | None = None) -> "list[Member]":
         """Return all members. A `serializable` list needs no quorum, but may be out of date."""
         return finish(self._runtime.run(calls.list_members(serializable=serializable), timeout))
 
@@ -57,7 +58,7 @@ class AsyncMembers:
 
     async def list(
         self, *, serializable: bool = False, timeout: float | None = None
-    ) -> list[Member]:
+    ) -> "list[Member]":
         """Return all members. A `serializable` list needs no quorum, but may be out of date."""
         return await self._runtime.run(calls.list_members(serializable=serializable), timeout)
 

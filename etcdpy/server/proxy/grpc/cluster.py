@@ -62,7 +62,7 @@ class Registry:
         """Raise RpcError unless a member accepts a MemberList call from this client."""
         await ForwardedMethod(self._cluster, "/etcdserverpb.Cluster/MemberList").forward(call, b"")
 
-    async def list(self) -> list[rpc_pb2.Member]:
+    async def list_members(self) -> list[rpc_pb2.Member]:
         """Return the proxies as members. Raises: RpcError."""
         found = []
         if self._prefix:
@@ -119,7 +119,7 @@ class MemberList(AsyncMethod):
     async def run(self, call: Call, message: bytes) -> None:
         """Respond with the list of proxies."""
         await self._registry.check_caller(call)
-        response = rpc_pb2.MemberListResponse(members=await self._registry.list())
+        response = rpc_pb2.MemberListResponse(members=await self._registry.list_members())
         call.reply(response.SerializeToString())
 
 
