@@ -155,8 +155,8 @@ STAGES: tuple[tuple[Part, ...], ...] = (
         ),
     ),
     (
-        _soak("console", 8, "tests/server/console", variables=_ONE_CASE),
-        _soak("manual", 8, "tests/style", jobs=2),
-        _soak("deployments", 8, "tests/deploy", "--ignore=tests/deploy/test_release.py"),
+        _soak("console", 9, "tests/server/console", jobs=2, variables=_ONE_CASE),
+        _soak("manual", 9, "tests/style", jobs=2),
+        _soak("deployments", 9, "tests/deploy", "--ignore=tests/deploy/test_release.py"),
     ),
 )
