@@ -40,8 +40,8 @@ V2_COSTS = {
     "PUT by proxy, at the proxy": "PUT, at a proxy",
     "a watch opened, at the member": "Opening a watch, at a member",
     "a watch opened, at the proxy": "Opening a watch, at a proxy",
-    "a watch told, at the member": "Delivering an event to one watcher, at a member",
-    "a watch told, at the proxy": "Delivering an event to one watcher, at a coalescing proxy",
+    "a watch event, at the member": "Delivering an event to one watcher, at a member",
+    "a watch event, at the proxy": "Delivering an event to one watcher, at a coalescing proxy",
 }
 
 

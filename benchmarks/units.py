@@ -106,4 +106,4 @@ def _measure_watches(name: str, server: Member, writer: Member, stand: Stand) ->
         writer.request("PUT", watchers.KEY, {"value": "1"})
         crowd.receive_all()
         told_us = (cpu_us(server) - before_us) / count
-        yield Sample(f"a watch told, at the {name}", _UNIT, kind, told_us)
+        yield Sample(f"a watch event, at the {name}", _UNIT, kind, told_us)
