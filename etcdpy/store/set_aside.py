@@ -16,6 +16,7 @@ from typing import Final
 from etcdpy.base.errors import FatalError
 from etcdpy.store import names
 from etcdpy.store.descriptions import read_descriptions
+from etcdpy.store.diverged_marker import DIVERGED_NAME
 from etcdpy.store.files import Files, fatal_on_os_error, make_dirs, read_whole, write_whole
 from etcdpy.store.layout import (
     FORMAT_NAME,
@@ -36,7 +37,14 @@ from etcdpy.store.scrub_file import SCRUB_NAME
 SET_ASIDE_NAME: Final = "set-aside"
 _MARKER_NAME: Final = "unfinished"
 _KEEP_NAME: Final = "keep"
-_MEMBER_NAMES: Final = (STORE_NAME, PEERS_NAME, WITHDRAWAL_NAME, REBUILD_NAME, SCRUB_NAME)
+_MEMBER_NAMES: Final = (
+    STORE_NAME,
+    PEERS_NAME,
+    WITHDRAWAL_NAME,
+    REBUILD_NAME,
+    DIVERGED_NAME,
+    SCRUB_NAME,
+)
 _MEMBER_FILE: Final = re.compile("|".join(re.escape(basename(name)) for name in _MEMBER_NAMES))
 
 

@@ -65,10 +65,11 @@ def no_versions(_: SnapshotReader) -> AbstractContextManager[Iterable[tuple[int,
 
 
 class SnapshotOrigin(NamedTuple):
-    """Where outgoing snapshots come from. Both functions block."""
+    """Where outgoing snapshots come from. The functions run in a thread."""
 
     open_snapshot: Callable[[], SnapshotReader | None]  # opens the newest one, if there is any
     open_versions: OpenVersions
+    check: Callable[[], None]  # before each block; raises PeerConnectionError to end the transfer
 
 
 class LocalDamageError(FatalError):
@@ -185,8 +186,8 @@ class _Totals(NamedTuple):
 def pack(origin: SnapshotOrigin, message: Message) -> Generator[bytes, None, None]:
     """Yield the encoded blocks of the snapshot in `message`. Blocking; close the generator.
 
-    Raises: PeerConnectionError if that snapshot is not the newest; LocalDamageError if the versions
-        cannot be read; any error from the file.
+    Raises: PeerConnectionError if that snapshot is not the newest or the origin's check fails;
+        LocalDamageError if the versions cannot be read; any error from the file.
     """
     assert message.snapshot is not None
     reader = origin.open_snapshot()
@@ -197,7 +198,9 @@ def pack(origin: SnapshotOrigin, message: Message) -> Generator[bytes, None, Non
             raise superseded()
         try:
             with origin.open_versions(reader) as versions:
-                yield from _frame(message, reader, versions)
+                for block in _frame(message, reader, versions):
+                    origin.check()
+                    yield block
         except FatalError as error:
             raise LocalDamageError(str(error)) from error
 

@@ -101,6 +101,8 @@ class PeerTransport:
         # Called when a peer reports that this member was removed from the cluster.
         self.on_removed: Callable[[int], None] = lambda _: None
         self.on_service_message: Callable[[int, bytes], None] = lambda _sender, _payload: None
+        # A majority has contradicted this member's state, so no peer may get a snapshot of it.
+        self.is_state_diverged = False
         # Called when the data of an outgoing snapshot turns out to be damaged.
         self.on_fatal: Callable[[FatalError], None] = lambda _: None
         # Called with each valid incoming handshake, before it is accepted or rejected.
@@ -120,7 +122,7 @@ class PeerTransport:
         self._stopping: set[asyncio.Task[None]] = set()  # shutdown tasks of removed peers
         self._receiver: Receiver | None = None
         self._snapshots = SnapshotSender(
-            SnapshotOrigin(open_snapshot, open_versions),
+            SnapshotOrigin(open_snapshot, open_versions, self.check_state),
             self.dialer,
             limits,
             self._report_snapshot,
@@ -263,6 +265,11 @@ class PeerTransport:
             self._report_snapshot(request.to, is_ok=False)
             return
         self._snapshots.begin(request, peer)
+
+    def check_state(self) -> None:
+        """Raise PeerConnectionError if no snapshot may be sent. Any thread may call it."""
+        if self.is_state_diverged:
+            raise PeerConnectionError(Cause.STOPPED, "this member's state has diverged")
 
     def _report_damage(self, error: FatalError) -> None:
         self.on_fatal(error)

@@ -49,6 +49,7 @@ from etcdpy.server.engine.loading import StoreRestorer, hold_snapshots
 from etcdpy.server.engine.retention import HeldFiles
 from etcdpy.server.settings.config import Config
 from etcdpy.store.datadir import DataDir
+from etcdpy.store.diverged_marker import unmark_diverged
 from etcdpy.store.files import fatal_on_os_error
 from etcdpy.store.findings import RecoveryWarning
 from etcdpy.store.peer_records import AdmissionState
@@ -199,6 +200,7 @@ async def _restart(config: Config, data_dir: DataDir, limits: Limits) -> Initial
         )
     if config.force_new_cluster:  # the operator has chosen this member's state
         remove_rebuild(data_dir)
+        unmark_diverged(data_dir)
     start = reopen(data_dir, limits)
     if start.is_interrupted and config.join:
         start.storage.close()

@@ -3,6 +3,8 @@
 The leader collects everyone's checksums of the recent changes, outside the log. With a corruption
 check flag, it also collects hashes of all v3 data. `divergence` decides on both together. A member
 that is told to rebuild stops, and its next start fetches a snapshot (`state_fetching`).
+One that is not rebuilt gets a notice, and then keeps its state to itself: a single copy could make
+that state the majority's.
 """
 
 import asyncio
@@ -10,6 +12,7 @@ import logging
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from os.path import join
 from typing import Final
 
 from etcdpy.base.errors import DivergedError, EtcdError, FatalError
@@ -24,11 +27,12 @@ from etcdpy.server.healing import consistency_protocol as protocol
 from etcdpy.server.healing import divergence
 from etcdpy.server.healing.change_checksums import ChangeChecksums
 from etcdpy.server.healing.components import StateComponents
-from etcdpy.server.healing.consistency_protocol import Order, Query, Report
+from etcdpy.server.healing.consistency_protocol import Notice, Order, Query, Report
 from etcdpy.server.healing.divergence import Circumstances, Finding, Mismatch, Response
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v3.backend import Backend
 from etcdpy.server.v3.maintenance.corruption import fetch_hashes
+from etcdpy.store.diverged_marker import DIVERGED_NAME, is_marked_diverged, mark_diverged
 from etcdpy.store.rebuild_marker import Rebuild, write_rebuild
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -79,6 +83,9 @@ class ConsistencyChecker:
         self._rebuilds: list[tuple[int, float]] = []  # the member and the time of each order
         self._task: asyncio.Task[None] | None = None
         self._stopping: asyncio.Task[None] | None = None
+        self._marking: asyncio.Task[None] | None = None
+        if is_marked_diverged(parts.start.data_dir):
+            self._withhold_state()
 
     async def start(self) -> None:
         """Run the initial corruption check, and start the others. Raises: FatalError."""
@@ -95,13 +102,14 @@ class ConsistencyChecker:
         if self._task is not None:
             self._task.cancel()
             await asyncio.gather(self._task, return_exceptions=True)
-        if self._stopping is not None:
-            await self._stopping  # it must not outlast the directory's lock
+        for task in (self._marking, self._stopping):
+            if task is not None:
+                await task  # it must not outlast the directory's lock
 
     def is_diverged(self) -> bool:
-        """Return whether this member is about to be rebuilt, or the CORRUPT alarm may mean it."""
+        """Return whether this member was told so, or the CORRUPT alarm may mean it."""
         named = {member_id for _, member_id in self._parts.kv_machine.store.alarms.find(CORRUPT)}
-        return self._stopping is not None or bool(named & {0, self._own_id})
+        return self._parts.transport.is_state_diverged or bool(named & {0, self._own_id})
 
     async def compare_hashes(self) -> list[Mismatch]:
         """Compare all v3 data with that of the peers that respond."""
@@ -189,8 +197,14 @@ class ConsistencyChecker:
         response = divergence.choose_response(finding, given)
         if response is Response.REBUILD:
             self._order_rebuild(finding, now_s)
-        elif response is Response.RAISE_ALARM:
+            return
+        if response is Response.RAISE_ALARM:
             self._raise_alarm(finding)
+        for member_id in finding.suspects.intersection(reports):
+            if member_id == self._own_id:
+                self._accept_notice()
+            elif reports[member_id].release == __version__:  # each round repeats it
+                self._parts.transport.send_service_message(member_id, protocol.encode(Notice()))
 
     def _report(self, finding: Finding) -> None:
         if self._config.repairs_itself:
@@ -242,11 +256,34 @@ class ConsistencyChecker:
             return
         elif isinstance(message, Query):
             self._parts.transport.send_service_message(sender, protocol.encode(self._make_report()))
+        elif isinstance(message, Notice):
+            self._accept_notice()
         elif self._config.repairs_itself:
             self._obey(message)
 
+    def _accept_notice(self) -> None:
+        if not self._parts.transport.is_state_diverged:
+            self._withhold_state()
+            self._marking = spawn(self._store_notice(), "marking the state as diverged")
+
+    def _withhold_state(self) -> None:
+        self._parts.transport.is_state_diverged = True
+        log.error(
+            "divergence: the state of this member differs from the majority's, so it sends no"
+            " snapshots and avoids leading; replace it, or if its state is right, stop it and"
+            " delete %s",
+            join(self._parts.start.data_dir.path, DIVERGED_NAME),
+        )
+
+    async def _store_notice(self) -> None:
+        try:
+            await to_thread(mark_diverged, self._parts.start.data_dir)
+        except FatalError as error:
+            log.error("%s; replace this member instead of restarting it", error)
+
     def _obey(self, order: Order) -> None:
         reason = "its state differs from the majority's, so it restarts and fetches theirs"
+        self._parts.transport.is_state_diverged = True
         self._suspend(reason)
         donors = [peer for peer in self._parts.transport.peers if peer.member_id in order.donors]
         urls = tuple(peer.current_url for peer in donors)

@@ -32,15 +32,22 @@ class Order(NamedTuple):
     donors: list[int]
 
 
-_KINDS: Final = (Query, Report, Order)
+class Notice(NamedTuple):
+    """The leader tells a member that is not rebuilt that its state differs from the majority's.
+
+    Versions before 0.2.0 reject it, so it is sent only to members of the leader's own release.
+    """
 
 
-def encode(message: Query | Report | Order) -> bytes:
+_KINDS: Final = (Query, Report, Order, Notice)
+
+
+def encode(message: Query | Report | Order | Notice) -> bytes:
     """Return the payload of a service message."""
     return PREFIX + bytes(msgpack.packb([_KINDS.index(type(message)), *message]))
 
 
-def decode(payload: bytes) -> Query | Report | Order:
+def decode(payload: bytes) -> Query | Report | Order | Notice:
     """Parse a payload that starts with PREFIX. Raises: PeerError."""
     try:
         match msgpack.unpackb(payload[len(PREFIX) :]):
@@ -50,6 +57,8 @@ def decode(payload: bytes) -> Query | Report | Order:
                 return Report(repairs_itself, release, [_read_sample(row) for row in rows])
             case [2, int(index_min), list(donors)] if all(type(one) is int for one in donors):
                 return Order(index_min, donors)
+            case [3]:
+                return Notice()
     except (ValueError, msgpack.UnpackException) as error:
         raise PeerError(f"malformed checksum message: {error}") from error
     raise PeerError("malformed checksum message")

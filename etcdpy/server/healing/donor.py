@@ -39,7 +39,7 @@ class Donor:
             raise PeerConnectionError(Cause.PROTOCOL_ERROR, "the request has no valid index")
         message = self._make_message(handshake.sender, max(index_min, self._outdated_index + 1))
         versions = partial(outgoing_versions, parts.start.data_dir.versions, parts.start.storage)
-        origin = SnapshotOrigin(self._open_snapshot, versions)
+        origin = SnapshotOrigin(self._open_snapshot, versions, transport.check_state)
         self._transfer_count += 1
         try:
             await send_pulled(exchange, origin, message, transport.identity, transport.limits)
@@ -71,7 +71,8 @@ class Donor:
         """Describe the newest snapshot, or start a newer one. Raises: PeerConnectionError."""
         parts, status = self._parts, self._parts.status
         is_corrupt = bool(parts.kv_machine.store.alarms.find(CORRUPT))
-        if is_corrupt or status.withdrawal is not None or parts.is_suspended():
+        is_wrong = is_corrupt or parts.transport.is_state_diverged
+        if is_wrong or status.withdrawal is not None or parts.is_suspended():
             raise later("its own data is in doubt")
         if self._transfer_count >= parts.transport.limits.snapshots_max:
             raise later("it is sending other snapshots")

@@ -34,6 +34,7 @@ from etcdpy.server.healing.waiting_server import Waiting
 from etcdpy.server.settings.config import Config
 from etcdpy.store.damage import DamagedStoreError, RepairKind
 from etcdpy.store.datadir import DataDir
+from etcdpy.store.diverged_marker import unmark_diverged
 from etcdpy.store.kept_log import KeptLog
 from etcdpy.store.peer_records import read_records
 from etcdpy.store.rebuild_marker import Rebuild, find_rebuild, remove_rebuild, write_rebuild
@@ -198,6 +199,7 @@ class StateFetcher:
         assert meta is not None
         for finding in self._log.join(meta):
             log.warning("%s", finding)
+        unmark_diverged(data_dir)
         remove_rebuild(data_dir)
         self._old_files.clear()
         data_dir.repairs[RepairKind.SNAPSHOT] += 1

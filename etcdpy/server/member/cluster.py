@@ -161,11 +161,16 @@ class ClusterManager:
         """Give up leadership for a stuck apply or an unsendable snapshot. Call this regularly."""
         self._stuck_apply.check(self._loop.time())
         replica, directory = self._replica, self._replica.engine_runner.directory
-        if directory.is_transfer_blocked:
+        reason = ""
+        if replica.transport.is_state_diverged:  # it would also expire leases by that state
+            reason = "its state has diverged"
+        elif directory.is_transfer_blocked:
             directory.is_transfer_blocked = False
+            reason = "a damaged value keeps it from sending a snapshot"
+        if reason:
             first, progress = replica.storage.first_index(), replica.driver.status.progress
             behind = [member_id for member_id, each in progress.items() if each.match + 1 < first]
-            self.give_up_leadership("a damaged value keeps it from sending a snapshot", behind)
+            self.give_up_leadership(reason, behind)
 
     def give_up_leadership(self, reason: str, unfit: Collection[int]) -> None:
         """If this member leads, ask a voter that is not `unfit` to take over."""

@@ -3,11 +3,12 @@
 import asyncio
 import errno
 import gc
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import count
 from random import Random
 from typing import Any
+from unittest.mock import Mock
 
 import msgpack
 import pytest
@@ -15,7 +16,7 @@ import pytest
 from etcdpy.base.blocks import HEADER_BYTES, read_header
 from etcdpy.base.errors import FatalError, NoSpaceError, PeerError
 from etcdpy.base.levels import V3_ENGINE
-from etcdpy.cluster.peers.protocol import PeerConnectionError
+from etcdpy.cluster.peers.protocol import Cause, PeerConnectionError
 from etcdpy.cluster.peers.snapshot_stream import BlockKind, LocalDamageError, SnapshotOrigin, pack
 from etcdpy.cluster.snapshots.receiving import ReceivedSnapshots, RestoredSnapshot
 from etcdpy.cluster.snapshots.taking import write_snapshot_now
@@ -118,10 +119,10 @@ class Leader(Member):
         write_snapshot_now(self.storage, machines, self.meta, V3_ENGINE)
         self.storage.snapshot_saved(self.meta)
 
-    def blocks(self) -> Iterator[Block]:
+    def blocks(self, check: Callable[[], None] = lambda: None) -> Iterator[Block]:
         """Yield the blocks of the stream, from the header to the footer."""
         versions = partial(outgoing_versions, self.directory, self.storage)
-        origin = SnapshotOrigin(self.storage.open_snapshot, versions)
+        origin = SnapshotOrigin(self.storage.open_snapshot, versions, check)
         for block in pack(origin, Message(MessageKind.SNAPSHOT, 2, 1, 1, snapshot=self.meta)):
             kind, machine, item_count, _ = read_header(block)
             yield kind, machine, item_count, block[HEADER_BYTES:]
@@ -188,6 +189,15 @@ def contents(store: Store) -> tuple[object, ...]:
         versions += zip(run.serials, run.sub_revisions, run.versions, strict=True)
         serial = run.next_serial
     return versions, digest_of(store)
+
+
+def test_a_transfer_that_has_begun_ends_when_the_state_turns_out_to_be_wrong() -> None:
+    check = Mock()
+    blocks = Leader().blocks(check)
+    assert next(blocks)[0] == BlockKind.HEADER
+    check.side_effect = PeerConnectionError(Cause.STOPPED, "diverged")
+    with pytest.raises(PeerConnectionError, match="diverged"):
+        next(blocks)
 
 
 def test_the_follower_gets_the_same_store_without_the_dead_versions() -> None:

@@ -15,6 +15,7 @@ from tests.harness.releases import FORMAT_5, FORMAT_6, unpack_release
 from tests.server.healing.states import (
     FEW_ENTRIES,
     assert_equal_states,
+    damage_snapshots,
     forge_snapshot,
     set_v2,
     v2_values,
@@ -68,19 +69,25 @@ def refresh(cluster, key):
     cluster.request_any("PUT", f"/v2/keys{key}?refresh=true&ttl=3600")
 
 
+def report_divergence(cluster):
+    """Start without --auto-repair, and have the leader find that the last member differs."""
+    for member in cluster.members:
+        member.options = tuple(one for one in member.options if one != "--auto-repair")
+    last = cluster.members[-1]
+    diverge(cluster.start(), last, "/a")
+    swap(cluster, "/a")
+    wait_until(lambda: withheld_count(cluster, "rebuild"), DEADLINE_S, "the report")
+    wait_until((last.data_dir / "member" / "diverged").exists, DEADLINE_S, "the marker")
+    return cluster.members
+
+
 def test_the_minority_is_only_reported_without_the_flag_and_rebuilt_with_it(tmp_path):
     with make_cluster(tmp_path, *FEW_ENTRIES) as cluster:
-        for member in cluster.members:
-            member.options = tuple(one for one in member.options if one != "--auto-repair")
-        a, _, c = cluster.start().members
-        diverge(cluster, c, "/a")
-        swap(cluster, "/a")
-        wait_until(lambda: withheld_count(cluster, "rebuild"), DEADLINE_S, "the report")
+        a, _, c = report_divergence(cluster)
         assert is_logged(cluster, f"the state of member {c.id} differs")
         assert (v2_values(c)["/a"], alarms_of(a)) == ("<wrong>", [])
 
-        # No member may fall behind and receive a snapshot. One from `c` would make the wrong state
-        # the majority's (see docs/damage.md), and one for `c` would leave nothing to rebuild.
+        # If `c` fell behind and received a snapshot, nothing would be left to rebuild.
         for member in cluster.members:
             keys_of(member)
         for member in reversed(cluster.members):
@@ -93,6 +100,52 @@ def test_the_minority_is_only_reported_without_the_flag_and_rebuilt_with_it(tmp_
         assert_equal_states(cluster)
         assert cluster.listed()[c.name]["id"] == c.id
         assert not (c.data_dir / "member" / "rebuild").exists()
+        assert not (c.data_dir / "member" / "diverged").exists()
+
+
+def test_a_reported_member_passes_its_state_to_no_peer_even_after_a_restart(tmp_path):
+    with make_cluster(tmp_path, *FEW_ENTRIES) as cluster:
+        a, b, c = report_divergence(cluster)
+        b.kill()
+        write_keys(a)
+        keys_of(c)
+        a.kill()
+        c.kill()
+
+        # Only `c` can win the election, and `b` needs a snapshot.
+        c.launch()
+        b.launch()
+
+        def is_transfer_over():
+            return "failed to be sent to" in c.log_text() or "applying snapshot" in b.log_text()
+
+        wait_until(is_transfer_over, DEADLINE_S, "the transfer")
+        a.launch()
+        assert v2_values(b)["/a"] == "swapped"
+        assert keys_of(b) == keys_of(a)
+        c.wait_for_log("because its state has diverged", deadline_s=DEADLINE_S)
+
+        # Nor does `c` help a member that has lost its snapshots.
+        a.kill()
+        b.kill()
+        damage_snapshots(b)
+        b.launch()
+        b.wait_for_log("its own data is in doubt", deadline_s=DEADLINE_S)
+        a.launch()
+        b.wait_for_log(f"from member {a.id}", deadline_s=DEADLINE_S)
+        assert v2_values(b)["/a"] == "swapped"
+
+
+def test_forcing_a_new_cluster_from_a_reported_member_lets_it_send_snapshots_again(tmp_path):
+    with make_cluster(tmp_path, *FEW_ENTRIES) as cluster:
+        a, b, c = report_divergence(cluster)
+        for member in (a, b, c):
+            member.kill()
+        c.options += ("--force-new-cluster",)
+        c.launch()
+        assert v2_values(c)["/a"] == "<wrong>"
+        assert not (c.data_dir / "member" / "diverged").exists()
+        assert "has diverged" not in c.log_text()
 
 
 def test_a_member_whose_log_differs_too_is_named_in_the_alarm_and_keeps_its_data(tmp_path):

@@ -5,7 +5,7 @@ import pytest
 
 from etcdpy.base.errors import PeerError
 from etcdpy.server.healing import consistency_protocol as protocol
-from etcdpy.server.healing.consistency_protocol import Order, Query, Report
+from etcdpy.server.healing.consistency_protocol import Notice, Order, Query, Report
 from etcdpy.server.healing.divergence import (
     Circumstances,
     Finding,
@@ -124,7 +124,8 @@ def test_the_response_to_each_kind_of_finding(finding, changed, response):
 
 
 @pytest.mark.parametrize(
-    "message", [Query(), Report(True, "1", [CORRECT, Sample(600, 1)]), Order(7, [1, 2**64 - 1])]
+    "message",
+    [Query(), Report(True, "1", [CORRECT, Sample(600, 1)]), Order(7, [1, 2**64 - 1]), Notice()],
 )
 def test_a_message_survives_encoding(message):
     decoded = protocol.decode(protocol.encode(message))
@@ -136,7 +137,7 @@ def test_a_message_survives_encoding(message):
     [
         b"",
         b"\xc1",
-        *map(msgpack.packb, (5, [3], [0, 0], [1, True, "1", [[1, 2]]], [1, True, 1, []])),
+        *map(msgpack.packb, (5, [4], [0, 0], [1, True, "1", [[1, 2]]], [1, True, 1, []])),
         msgpack.packb([1, True, "1", [[1, [], 3, 4]]]),
         *map(msgpack.packb, ([1, True, "1", 5], [2, "x", []], [2, 1, [None]], {1: 2})),
     ],
