@@ -166,7 +166,7 @@ def test_garbage_unknown_peers_and_half_open_connections_are_harmless(cluster: C
 def check_lines(lines: list[str]) -> None:
     """Check that each problem was logged once, and that nothing else names its sender."""
     # An ID can contain "bad", and a member that has not started yet refuses connections.
-    marks = re.compile(r"rejected|(?<!connection )refused|\bbad|127\.0\.0\.1:1:")
+    marks = re.compile(r"rejected|(?<!connection )refused|\bbad(01)?\b|127\.0\.0\.1:1:")
     logged = list(filter(marks.search, lines))
     assert {text: sum(text in line for line in logged) for text in LINES} == LINES
     others = [line for line in logged if not any(text in line for text in LINES)]

@@ -15,6 +15,7 @@ from tests.harness.ports import free_port
 from tests.harness.process import wait_until
 from tests.server.console.browser import TIMEOUT_S, screenshot
 from tests.server.console.keys_page import KeysPage
+from tests.server.console.requests import base64, send
 
 pytest.importorskip("playwright")
 from playwright.sync_api import Page, expect
@@ -108,7 +109,10 @@ def test_the_tree_loads_and_follows_under_a_rate_limit(page: Page) -> None:
         etcd.client.put("/a/b/c", "value")
         keys = KeysPage(page, etcd).open()
         expect(keys.names).to_have_text(["/", "a/", "b/", "c"])
-        etcd.client.put("/a/b/d", "value")
+        # The page's polling can use up all of its own address's limit.
+        put = {"key": base64("/a/b/d")}
+        reply = send(etcd.client_url, "POST", "/v3/kv/put", body=put, source="127.0.0.2")
+        assert reply.status == 200
         expect(keys.names).to_have_text(["/", "a/", "b/", "c", "d"])
 
 
