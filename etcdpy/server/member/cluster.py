@@ -158,7 +158,7 @@ class ClusterManager:
         self._replica.linearizer.expire(now_s, self._causes.explain)
 
     def check_apply(self) -> None:
-        """Give up leadership for a stuck apply or an unsendable snapshot. Call this regularly."""
+        """Give up leadership if apply is stuck or no snapshot can be sent. Call this regularly."""
         self._stuck_apply.check(self._loop.time())
         replica, directory = self._replica, self._replica.engine_runner.directory
         reason = ""
