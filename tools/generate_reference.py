@@ -23,12 +23,13 @@ INTRODUCTION = """\
 This page lists the public API of `etcdpy` and `etcdpy.testing`; all other modules are internal.
 [Python API](python.md) and [Testing with pytest](python-testing.md) explain how to use it.
 Times are in seconds. A class that is shown without a constructor is only returned by other methods.
+The type `Access` is one of `"read"`, `"write"` and `"readwrite"`.
 
 | Constant | Meaning |
 |---|---|
 | `__version__` | The version of etcdpy |
 | `ETCD_VERSION` | The etcd release that the server reports by default |
-| `CLUSTER_VERSION` | The cluster version that members agree on |
+| `CLUSTER_VERSION` | The version that members agree on internally; `/version` shows another |
 | `PEER_VERSION` | The etcd version that members report to each other |
 """
 #: The sections, and the modules below `etcdpy` whose classes they describe, in this order.

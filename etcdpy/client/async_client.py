@@ -201,7 +201,9 @@ class AsyncClient(AsyncKvMethods):
         on_lost: Callable[[AsyncLease], object] | None = None,
         timeout: float | None = None,
     ) -> AsyncLease:
-        """Grant a lease of `ttl` seconds, rounded up. Use `await` or `async with` on the result.
+        """Grant a lease of `ttl` seconds, rounded up and raised to the server's minimum.
+
+        Use `await` or `async with` on the result.
 
         With `keep_alive` it is renewed in the background. If it is lost, other than by `revoke` or
         by closing the client, `on_lost(lease)` is called once. Callbacks run one at a time in a

@@ -41,8 +41,9 @@ from etcdpy.client.watch_state import WatchState
 class Client(KvMethods):
     """A thread-safe client for the v3 API of etcdpy or etcd. Use it in a `with` block, or close it.
 
-    Keys and values are `bytes`; a `str` argument is encoded as UTF-8. Each method takes a `timeout`
-    in seconds, where None is the client's default and `math.inf` is no limit.
+    Keys and values are `bytes`; a `str` argument is encoded as UTF-8. A method that sends a
+    request takes a `timeout` in seconds, where None is the client's default and `math.inf` is no
+    limit. `lock` and `semaphore` wait without a limit by default.
 
     The client uses one endpoint until it fails, then switches to the next. Reads are retried until
     the timeout. A write is retried only if it certainly was not executed; otherwise it raises
@@ -209,7 +210,7 @@ class Client(KvMethods):
         on_lost: Callable[[Lease], object] | None = None,
         timeout: float | None = None,
     ) -> Lease:
-        """Grant a lease of `ttl` seconds, rounded up.
+        """Grant a lease of `ttl` seconds, rounded up and raised to the server's minimum.
 
         With `keep_alive` it is renewed in the background. If it is lost, other than by `revoke` or
         by closing the client, `on_lost(lease)` is called once. Callbacks run one at a time in a

@@ -157,8 +157,8 @@ class KvMethods:
         With `lease` (a lease or its ID), the key is deleted when the lease ends; without it, the
         key loses any lease that it had. `prev_kv` adds the replaced pair to the result.
 
-        With `ttl` instead, the key is deleted after that many seconds, rounded up. Each such call
-        grants a lease, which is not renewed.
+        With `ttl` instead, the key is deleted after that many seconds, rounded up and raised to the
+        server's minimum (2 by default). Each such call grants a lease, which is not renewed.
 
         Raises: LeaseNotFoundError, NoSpaceError.
         """
