@@ -39,7 +39,9 @@ class Namespace:
         timeout_s: float | None = None,
     ) -> CallResult:
         """Make a unary call. Raises: MalformedError."""
-        target = _BY_PATH[path]
+        target = _BY_PATH.get(path)
+        if target is None:  # etcdpy's own calls describe or resize the whole cluster
+            return await self._cluster.call(path, message, metadata=metadata, timeout_s=timeout_s)
         inner = self._keys.translate(target.request, message, self._keys.add)
         response = await self._cluster.call(path, inner, metadata=metadata, timeout_s=timeout_s)
         if not response.status.is_ok:

@@ -124,6 +124,12 @@ def test_the_proxy_registers_in_its_namespace(proxy: GrpcProxy, member: Member) 
     assert "granted with TTL(77s)" in ctl("lease", "timetolive", f"{lease:x}")
 
 
+def test_the_cluster_status_is_forwarded_despite_a_namespace(
+    proxy: GrpcProxy, member: Member
+) -> None:
+    assert member.name in Etcdctl(proxy)("cluster", "status")
+
+
 def test_messages_to_and_from_members_are_limited(proxy: GrpcProxy, member: Member) -> None:
     assert "vs. 100000" in Etcdctl(proxy)("put", "big", "v" * 100_000, code=1)
     for size, code in ((150_000, 0), (200_000, 1)):
