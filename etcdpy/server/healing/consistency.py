@@ -12,6 +12,7 @@ import logging
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from math import inf
 from os.path import join
 from typing import Final
 
@@ -84,6 +85,7 @@ class ConsistencyChecker:
         self._task: asyncio.Task[None] | None = None
         self._stopping: asyncio.Task[None] | None = None
         self._marking: asyncio.Task[None] | None = None
+        self._remind_at_s = inf  # when to report again that this member has diverged
         if is_marked_diverged(parts.start.data_dir):
             self._withhold_state()
 
@@ -131,6 +133,8 @@ class ConsistencyChecker:
         while True:
             await sleep(min(filter(None, (INTERVAL_S, hash_interval_s))))
             self._keep_checksums(is_wanted=bool(self._parts.transport.peers))
+            if loop.time() >= self._remind_at_s:
+                self._withhold_state()
             if not self._is_leader:
                 self._differing_since_s = None
                 continue
@@ -268,6 +272,9 @@ class ConsistencyChecker:
 
     def _withhold_state(self) -> None:
         self._parts.transport.is_state_diverged = True
+        # The leader may never see the difference again, but the alert must keep firing.
+        self._remind_at_s = running_loop().time() + REPORT_INTERVAL_S
+        self._journal.withheld[Action.REBUILD] += 1
         log.error(
             "divergence: the state of this member differs from the majority's, so it sends no"
             " snapshots and avoids leading; replace it, or if its state is right, stop it and"

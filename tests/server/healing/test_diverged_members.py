@@ -113,6 +113,7 @@ def test_a_reported_member_passes_its_state_to_no_peer_even_after_a_restart(tmp_
         c.kill()
 
         # Only `c` can win the election, and `b` needs a snapshot.
+        c.constants[CHECKS + "REPORT_INTERVAL_S"] = 0.5
         c.launch()
         b.launch()
 
@@ -124,6 +125,8 @@ def test_a_reported_member_passes_its_state_to_no_peer_even_after_a_restart(tmp_
         assert v2_values(b)["/a"] == "swapped"
         assert keys_of(b) == keys_of(a)
         c.wait_for_log("because its state has diverged", deadline_s=DEADLINE_S)
+        c.wait_for_log("the state of this member differs", count=2, deadline_s=DEADLINE_S)
+        assert metrics(c.client_url)["etcdpy_repair_actions_withheld_total", "rebuild"] >= 2
 
         # Nor does `c` help a member that has lost its snapshots.
         a.kill()
