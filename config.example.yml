@@ -175,7 +175,7 @@ feature-gates: ''
 initial-advertise-peer-urls: 'http://localhost:2380'
 
 # Initial members of the cluster, as `name=peer-url,...`. Once the member has data, it is only used
-# to find peers that have moved. If omitted, it is derived from --name and
+# to find peers that have moved. If omitted and --name is set, it is derived from the name and
 # --initial-advertise-peer-urls.
 # initial-cluster: 'default=http://localhost:2380'
 
@@ -421,7 +421,7 @@ tls-max-version: ''
 # (each origin needs a port)
 cors: '*'
 
-# Host names accepted in the Host header of requests without TLS; `*` accepts all.
+# Host names accepted in HTTP requests to the client URLs without TLS; `*` accepts all.
 host-whitelist: '*'
 
 # Type of v3 authentication token: `simple`, or `jwt` with the options sign-method, priv-key,
@@ -562,7 +562,7 @@ body-timeout: 60000
 # (ms, 0 means no timeout)
 send-timeout: 600000
 
-# Maximum number of concurrent v2 watches; further ones are rejected. A connection has at most one.
+# Maximum number of concurrent v2 watches; further ones are rejected.
 # (watches, 0 means no limit)
 watchers-max: 0
 

@@ -25,8 +25,8 @@ class ClusteringSettings:
     initial_cluster = Setting(
         DEFAULT_INITIAL_CLUSTER,
         "Initial members of the cluster, as `name=peer-url,...`. Once the member has data, it is"
-        " only used to find peers that have moved. If omitted, it is derived from --name and"
-        " --initial-advertise-peer-urls.",
+        " only used to find peers that have moved. If omitted and --name is set, it is derived from"
+        " the name and --initial-advertise-peer-urls.",
         MEMBERS,
     )
     initial_cluster_state = Setting(

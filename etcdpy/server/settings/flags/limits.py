@@ -73,8 +73,7 @@ class LimitSettings:
     )
     watchers_max = Setting(
         0,
-        "Maximum number of concurrent v2 watches; further ones are rejected. A connection has at"
-        " most one.",
+        "Maximum number of concurrent v2 watches; further ones are rejected.",
         unit="watches",
         allowed="0 means no limit",
     )

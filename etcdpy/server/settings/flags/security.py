@@ -151,7 +151,7 @@ class SecuritySettings:
     )
     host_whitelist = Setting(
         ("*",),
-        "Host names accepted in the Host header of requests without TLS; `*` accepts all.",
+        "Host names accepted in HTTP requests to the client URLs without TLS; `*` accepts all.",
         HOSTS,
     )
 
