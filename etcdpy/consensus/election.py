@@ -226,6 +226,7 @@ def _become_leader(state: State) -> None:
     state.reset(state.term)
     state.role = Role.LEADER
     state.leader_id = state.id
+    state.counters.leaders_seen += 1
     replication.append_own(state, EntryKind.NORMAL, [state.first_entry()])
     state.term_start_index = state.log.last_index
     state.pending_change_index = state.log.last_index

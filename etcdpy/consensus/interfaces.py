@@ -193,6 +193,10 @@ class RaftStatus(Protocol):
         """The leader's member ID, or 0 if the leader is unknown."""
 
     @property
+    def leaders_seen(self) -> int:
+        """How often a leader has become known, even the same one again."""
+
+    @property
     def last_index(self) -> int:
         """The last index of the log."""
 

@@ -106,6 +106,7 @@ class Counters:
     """Event counters for the metrics."""
 
     elections_started: int = 0
+    leaders_seen: int = 0  # how often a leader became known, even the same one again
     transfers_seen: int = 0  # elections for a leadership transfer that this member took part in
     proposals_dropped: int = 0
     forwards_refused: int = 0  # forwarded batches that were duplicates or reached a non-leader
@@ -337,3 +338,5 @@ class State:
         self.reset(term)
         self.role = Role.FOLLOWER
         self.leader_id = leader_id
+        if leader_id:
+            self.counters.leaders_seen += 1

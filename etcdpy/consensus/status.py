@@ -58,6 +58,11 @@ class Status:
         return self._state.leader_id
 
     @property
+    def leaders_seen(self) -> int:
+        """How often a leader has become known, even the same one again."""
+        return self._state.counters.leaders_seen
+
+    @property
     def is_current(self) -> bool:
         """Whether a local read is linearizable right now, without a ReadIndex round."""
         return is_current(self._state)

@@ -30,6 +30,18 @@ def test_a_member_without_a_leader_reports_its_own_state() -> None:
     assert (status.leader_id, status.queued_count, status.queued_bytes) == (0, 2, 5)
 
 
+def test_a_leader_that_is_lost_and_returns_in_the_same_term_is_seen_twice() -> None:
+    cluster = Cluster.of(3)
+    cluster.elect(1)
+    leader, follower = Status(cluster[1].core), Status(cluster[2].core)
+    assert (leader.leaders_seen, follower.leaders_seen) == (1, 1)
+    cluster[2].run(Batch(must_campaign=True))  # the others reject the pre-vote
+    assert follower.leader_id == 0
+    cluster[1].run(Batch(proposals=[b"a"]))
+    cluster.settle()
+    assert (follower.leader_id, follower.term, follower.leaders_seen) == (1, 2, 2)
+
+
 def test_a_transfer_is_reported_until_it_is_done() -> None:
     cluster = Cluster.of(3)
     cluster.elect(1)

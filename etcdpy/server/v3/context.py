@@ -274,14 +274,15 @@ class Unary(Method):
 class Proposal(CallWaiter):
     """Waits until a call's command is applied, then sends the response."""
 
-    __slots__ = ("_had_leader", "context")
+    __slots__ = ("_leaders_seen", "context")
 
     def __init__(self, context: ServiceContext, call: Call) -> None:
         # Every write passes here, so set the fields of the base class without calling it.
         self.call = call
         self._is_done = False
         self.context = context
-        self._had_leader = context.backend.raft.leader_id != 0
+        raft = context.backend.raft
+        self._leaders_seen = -1 if raft.leader_id else raft.leaders_seen
 
     def finish(self, result: Result) -> None:
         """Send the result as the response."""
@@ -290,14 +291,13 @@ class Proposal(CallWaiter):
     def set_exception(self, error: EtcdError, /) -> None:
         """End the call with the error.
 
-        If there was no leader both when the command was proposed and now, the command was not
-        executed and the client may retry. That case is reported as DEADLINE_EXCEEDED.
+        If there has been no leader since the command was proposed, it was not executed. Only that
+        case is reported as DEADLINE_EXCEEDED, after which etcd's Go client repeats even a write.
         """
         failure = rpc_error_of(error)
         if (
             failure.code == Code.UNAVAILABLE
-            and not self._had_leader
-            and not self.context.backend.raft.leader_id
+            and self._leaders_seen == self.context.backend.raft.leaders_seen
         ):
             failure = RpcError(Code.DEADLINE_EXCEEDED, "context deadline exceeded")
         self.call.fail_with_error(failure)

@@ -33,6 +33,7 @@ class Raft:
         self.term = 2
         self.term_start_index = 0
         self.leader_id = MEMBER_ID
+        self.leaders_seen = 1
         self.commit = self.applied = 4
 
     @property

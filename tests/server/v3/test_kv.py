@@ -252,18 +252,21 @@ def test_backend_errors_become_grpc_statuses(method: str, request_: Message) -> 
         ((MEMBER_ID, MEMBER_ID), (14, TIMED_OUT.decode())),
         ((MEMBER_ID, 0), (14, TIMED_OUT.decode())),
         ((0, MEMBER_ID), (14, TIMED_OUT.decode())),
+        ((0, MEMBER_ID, 0), (14, TIMED_OUT.decode())),
         ((0, 0), (4, "context deadline exceeded")),  # the write cannot have been applied
     ],
 )
 def test_a_write_with_an_unknown_outcome_times_out(
-    leaders: tuple[int, int], status: tuple[int, str]
+    leaders: tuple[int, ...], status: tuple[int, str]
 ) -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     backend.is_held = True
-    backend.raft.leader_id, later = leaders
+    backend.raft.leader_id, *later = leaders
     stream = caller.open("KV/Put", put(b"foo"))
-    backend.raft.leader_id = later
+    for leader_id in later:
+        backend.raft.leader_id = leader_id
+        backend.raft.leaders_seen += bool(leader_id)
     ((_, waiter),) = backend.proposed
     assert not waiter.done()
     waiter.set_exception(EtcdError(RAFT_INTERNAL, TIMED_OUT))
