@@ -51,6 +51,7 @@ def _is_open(state: State) -> bool:
         state.role is LEADER
         and state.transfer_to == 0
         and state.id in state.voters  # a leader that removed itself stays to announce the commit
+        and not state.is_removed  # its peers may be a majority that a recovery has left behind
         and state.uncommitted_bytes < state.config.uncommitted_bytes_max
         and not state.is_apply_behind
         and (not state.queued or state.log_room.fits((state.queued[0].data,)))

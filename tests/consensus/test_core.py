@@ -68,6 +68,18 @@ def test_a_removed_member_does_not_campaign_even_with_a_vote() -> None:
     assert member.soft_states[-1].is_removed
 
 
+def test_a_leader_that_is_told_of_its_removal_appends_no_more_proposals() -> None:
+    cluster = Cluster.of(3)
+    cluster.elect(1)
+    state = cluster[1].state
+    last_index = state.log.last_index
+    cluster[1].step(Message(MessageKind.REMOVED, 1, 3))
+    for member_id in (1, 2):
+        cluster[member_id].run(Batch(proposals=[b"a"]))
+    cluster.settle()
+    assert (state.role, state.log.last_index) == (Role.LEADER, last_index)
+
+
 def test_a_member_removed_before_this_start_is_notified() -> None:
     member = Member(RaftConfig(1, removed=(9,)), with_log([2]))
     sent = member.step(Message(MessageKind.PRE_VOTE, 1, 9, 9, index=9, log_term=9))

@@ -26,7 +26,7 @@ from etcdpy.cluster.membership.members import LINGER_S, Cluster
 from etcdpy.cluster.membership.reconfiguration import Reconfiguration
 from etcdpy.cluster.membership.stuck_apply import StuckApplyMonitor
 from etcdpy.cluster.membership.timeout_causes import TimeoutCauses
-from etcdpy.consensus.messages import ConfChange, Role, SoftState
+from etcdpy.consensus.messages import ConfChange, Message, MessageKind, Role, SoftState
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.server.healing import mover, slow_disk
 from etcdpy.server.healing.finder import Finder
@@ -88,7 +88,7 @@ class ClusterManager:
             driver, start.member_id, transport.is_active, retry_s=2 * election_s
         )
         transport.on_peer_lost = self._early_election.peer_lost
-        transport.on_removed = lambda _: self._leave(is_reported_by_peer=True)
+        transport.on_removed = self._removal_reported
         self._finder = Finder(config, transport)
         self._mover = mover.Mover(
             config, transport, self.members, self.reconfiguration, replica.level
@@ -175,6 +175,11 @@ class ClusterManager:
     def give_up_leadership(self, reason: str, unfit: Collection[int]) -> None:
         """If this member leads, ask a voter that is not `unfit` to take over."""
         self._stuck_apply.give_up_leadership(self._loop.time(), reason, unfit)
+
+    def _removal_reported(self, peer_id: int) -> None:
+        # After a recovery, a returning majority could otherwise elect a leader while it lingers.
+        self._replica.driver.step(Message(MessageKind.REMOVED, self._member_id, peer_id))
+        self._leave(is_reported_by_peer=True)
 
     def _leave(self, *, is_reported_by_peer: bool) -> None:
         self.members.leave(is_reported_by_peer=is_reported_by_peer)

@@ -165,6 +165,35 @@ def test_lost_members_that_return_rejoin_and_keep_the_writes_that_only_they_have
         assert f"keys: {len(KEYS) + 1}\n" in run(b, "salvage", str(old_data), str(saved))[1]
 
 
+def test_a_returning_majority_acknowledges_no_write_once_it_knows_of_the_recovery(tmp_path):
+    with HealingCluster(tmp_path, 3) as cluster:
+        a, b, c = start(cluster)
+        assert keys_of(a) == KEYS
+        b.kill()
+        c.kill()
+        assert recover(a, ACCEPT, "--confirm-stopped=m2,m3")[0] == 0
+        a.wait_ready()
+        linger = "etcdpy.cluster.membership.members.LINGER_S"
+        for member in (b, c):
+            member.constants[linger] = 10 * DEADLINE_S
+            member.launch()
+            member.wait_for_log("removed member", deadline_s=DEADLINE_S)
+
+        def is_acknowledged():
+            responses = (one.try_request("PUT", "/v2/keys/lost", {"value": "x"}) for one in (b, c))
+            return any(one is not None and one.status < 300 for one in responses)
+
+        with pytest.raises(Exception, match="a write is acknowledged"):
+            wait_until(is_acknowledged, 3, "a write is acknowledged")
+
+        for member in (b, c):
+            member.kill()
+            del member.constants[linger]
+            member.launch()
+        cluster.wait_for_voters(cluster.members, but=b.id)
+        assert keys_of(b) == keys_of(c) == KEYS
+
+
 @pytest.mark.parametrize(
     "level", [LATEST, *(pytest.param(n, marks=pytest.mark.soak) for n in (V3_ENGINE, DISK_SAFETY))]
 )

@@ -22,7 +22,7 @@ HEALING: tuple[Metric[MetricSources], ...] = (
     ),
     counter(
         "etcdpy_repair_actions_withheld_total",
-        "Repairs that were due, but that this member only logged, mostly for lack of --auto-repair.",
+        "Repairs that were due, but that this member only logged, as without --auto-repair.",
         lambda m: {action.value: m.journal.withheld[action] for action in Action},
         "action",
     ),
