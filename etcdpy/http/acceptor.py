@@ -151,14 +151,11 @@ class Acceptor:
             self._timer.cancel()
         for listener in self._listeners:
             listener.close()
-        arriving = dict(self._arriving)
+        arriving = list(self._arriving)
         for task in arriving:
             if task not in self._connecting:
                 task.cancel()
         await asyncio.gather(*arriving, return_exceptions=True)
-        for task, accepted in arriving.items():
-            if task.cancelled():  # possibly before the task had started
-                accepted.close()
 
     def _listen(self) -> None:
         is_full = self._open_count >= self._connections_max
@@ -194,7 +191,12 @@ class Acceptor:
             self._open_count += 1
             task = spawn(self._connect(accepted, listener, address), "connection setup")
             self._arriving[task] = accepted
-            task.add_done_callback(self._arriving.pop)
+            task.add_done_callback(self._end_setup)
+
+    def _end_setup(self, task: "asyncio.Task[None]") -> None:
+        accepted = self._arriving.pop(task)
+        if task.cancelled():  # possibly before it had started, and not only by `close`
+            accepted.close()
 
     def _retry_accept(self) -> None:
         self._timer = None

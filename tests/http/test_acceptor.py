@@ -5,6 +5,7 @@ import errno
 import socket
 from typing import Any, cast
 
+import pytest
 import uvloop
 
 from etcdpy.http.acceptor import Acceptor, Listener
@@ -96,7 +97,8 @@ class RecordingSocket(socket.socket):
         return accepted, address
 
 
-def test_a_connection_that_was_only_just_accepted_is_closed_as_well() -> None:
+@pytest.mark.parametrize("is_embedded", [False, True])
+def test_a_connection_that_was_only_just_accepted_is_closed_as_well(is_embedded: bool) -> None:
     """The setup task may be cancelled before it runs, so the acceptor must close the socket."""
 
     async def test() -> None:
@@ -107,6 +109,10 @@ def test_a_connection_that_was_only_just_accepted_is_closed_as_well() -> None:
             client.connect(listener.getsockname())
             async with asyncio.timeout(DEADLINE_S):
                 accepted = await listener.accepted_sockets
+            if is_embedded:  # such a member cancels all its tasks when it stops
+                (setup,) = asyncio.all_tasks() - {asyncio.current_task()}
+                setup.cancel()
+                await asyncio.wait([setup])
             await acceptor.close()
             assert accepted.fileno() == -1
 
