@@ -149,6 +149,8 @@ def test_a_rejected_message_ends_the_stream_and_the_next_stream_works() -> None:
         try:
             await one.start()
             await two.start()
+            # Until then it may send on the stream that two dialled, which counts as a failed dial.
+            await until(lambda: one.has_dialled(two), "dialled")
             one.send(Message(MessageKind.TRANSFER, 2, 1, TERM, 1))
             refused = two.transport.counters.rejected
             await until(
