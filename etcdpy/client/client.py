@@ -46,9 +46,10 @@ class Client(KvMethods):
     limit. `lock` and `semaphore` wait without a limit by default.
 
     The client uses one endpoint until it fails, then switches to the next. Reads are retried until
-    the timeout. A write is retried only if it certainly was not executed; otherwise it raises
-    UnavailableError or DeadlineExceededError with `may_have_applied` set. Other failed requests
-    raise RequestError or one of its subclasses, and wrong arguments TypeError or ValueError.
+    the timeout, unless the client has never reached a member and every endpoint has failed. A
+    write is retried only if it certainly was not executed; otherwise it raises UnavailableError or
+    DeadlineExceededError with `may_have_applied` set. Other failed requests raise RequestError or
+    one of its subclasses, and wrong arguments TypeError or ValueError.
     """
 
     @explains_foreign_arguments
