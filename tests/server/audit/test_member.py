@@ -155,6 +155,17 @@ def test_a_wrong_v2_password_for_the_report_is_recorded(tmp_path: Path) -> None:
     }
 
 
+def test_a_rejected_console_request_is_recorded_with_its_whole_path(tmp_path: Path) -> None:
+    with Etcd(audit_log=tmp_path / "audit.log", enable_console=True) as server:
+        audited = Audited(server.client_url, tmp_path / "audit.log")
+        # The console's guard rejects the first request, and the report's route the second.
+        for headers, status in (({}, 403), ({"X-Etcdpy-Console": "1"}, 400)):
+            with closing(HTTPConnection(audited.address, timeout=30)) as connection:
+                connection.request("GET", "/ui/api/report?history=301", headers=headers)
+                assert connection.getresponse().status == status
+        assert [line["path"] for line in audited.take()] == ["/ui/api/report"] * 2
+
+
 def test_v3_rejections_name_only_users_that_exist(tmp_path: Path) -> None:
     path = tmp_path / "audit.log"
     with Etcd(

@@ -145,6 +145,8 @@ def _path_of(exchange: Exchange) -> bytes:
     if path == exchange.head.target:
         # Any other form of target may contain credentials.
         path = unquote_to_bytes(path.partition(b"?")[0]) if path.startswith(b"/") else b""
+    elif exchange.head.target.startswith(_CONSOLE_API + b"/"):  # the console strips its prefix
+        path = _CONSOLE_API + path.removeprefix(_CONSOLE_API)
     is_api = path.startswith((_CONSOLE_API + b"/v2/", _CONSOLE_API + b"/v3/"))
     return path.removeprefix(_CONSOLE_API) if is_api else path
 
