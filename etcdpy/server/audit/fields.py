@@ -51,7 +51,7 @@ def optional_text(name: bytes, value: bytes) -> bytes:
 
 
 def hex_id(name: bytes, value: int) -> bytes:
-    """Return a member or lease ID in hexadecimal, as etcdctl prints it."""
+    """Return a member or lease ID in hexadecimal, without leading zeros."""
     return b',"%b":"%x"' % (name, value)
 
 

@@ -45,7 +45,10 @@ JOINER_EXPIRY_S = 10.0
 #: this and `join_client.CONFIRM_TIMEOUT_S` must add up to less than `join_client.TIMEOUT_S`.
 COMMIT_WAIT_S = 1.0
 
-_KEPT = "%s may have writes that this cluster lacks; salvage or remove it by hand"
+_KEPT = (
+    "%s may have writes that this cluster lacks; run 'etcdpy salvage' on its numbered"
+    " directories, or remove it by hand"
+)
 
 
 class HealerComponents(NamedTuple):
