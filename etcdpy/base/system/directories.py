@@ -1,10 +1,22 @@
-"""Syncs a directory that the user has chosen, such as that of a backup."""
+"""Creates and syncs directories that the user has chosen, such as that of a backup."""
 
 import errno
 import os
 from pathlib import Path
 
 from etcdpy.base.system.durability import fsync
+
+
+def make_private_directory(path: Path) -> None:
+    """Create a directory and its missing parents, for their owner only. Raises: OSError.
+
+    `Path.mkdir` applies its mode only to the last directory.
+    """
+    try:
+        path.mkdir(mode=0o700, exist_ok=True)
+    except FileNotFoundError:
+        make_private_directory(path.parent)
+        path.mkdir(mode=0o700, exist_ok=True)
 
 
 def sync_directory(path: Path) -> None:

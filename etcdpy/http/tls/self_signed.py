@@ -23,6 +23,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.addresses import split_host_port
 from etcdpy.base.go.os_errors import reason_of
+from etcdpy.base.system.directories import make_private_directory
 
 log = logging.getLogger("etcdpy.embed")
 
@@ -54,7 +55,7 @@ def make_self_signed(directory: Path, addresses: Sequence[str], years: int = 1) 
         with contextlib.suppress(ValueError):  # a unix socket path has no host
             hosts.append(split_host_port(address).host)
     try:
-        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        make_private_directory(directory)
         _write(made, hosts, years * YEAR)
     except OSError as error:
         raise ConfigError(f"could not get certs ({error.filename}: {reason_of(error)})") from error

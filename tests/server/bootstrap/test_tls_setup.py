@@ -124,6 +124,7 @@ def test_auto_tls_generates_a_certificate_in_the_data_directory(tmp_path: Path) 
     assert clients is not None
     for side in ("client", "peer"):
         assert (tmp_path / "d" / "fixtures" / side / "key.pem").exists()
+    assert (tmp_path / "d").stat().st_mode & 0o777 == 0o700
     assert not dialing.context().check_hostname
 
 

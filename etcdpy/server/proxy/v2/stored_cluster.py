@@ -12,6 +12,7 @@ from pathlib import Path
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.os_errors import describe_error, reason_of
+from etcdpy.base.system.directories import make_private_directory
 from etcdpy.base.system.durability import fsync
 
 NAME = "cluster"
@@ -29,7 +30,7 @@ class StoredCluster:
         """
         self.path = directory / NAME
         try:
-            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            make_private_directory(directory)
         except OSError as error:
             raise ConfigError(f"mkdir {directory}: {reason_of(error)}") from error
 

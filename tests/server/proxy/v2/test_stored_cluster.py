@@ -18,10 +18,11 @@ def test_the_file_round_trips_in_etcds_format(tmp_path: Path) -> None:
 
 
 def test_only_the_owner_can_access_the_files(tmp_path: Path) -> None:
-    StoredCluster(tmp_path / "proxy").write(["http://a:1"])
-    assert (tmp_path / "proxy").stat().st_mode & 0o777 == 0o700
-    assert (tmp_path / "proxy" / "cluster").stat().st_mode & 0o777 == 0o600
-    assert [p.name for p in (tmp_path / "proxy").iterdir()] == ["cluster"]
+    directory = tmp_path / "data" / "proxy"
+    StoredCluster(directory).write(["http://a:1"])
+    assert [one.stat().st_mode & 0o777 for one in (directory.parent, directory)] == [0o700] * 2
+    assert (directory / "cluster").stat().st_mode & 0o777 == 0o600
+    assert [p.name for p in directory.iterdir()] == ["cluster"]
 
 
 def test_an_interrupted_write_leaves_the_previous_file(tmp_path: Path) -> None:
