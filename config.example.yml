@@ -405,8 +405,8 @@ peer-cert-allowed-hostname: ''
 # its address.
 experimental-peer-skip-client-san-verification: false
 
-# Allowed TLS 1.2 cipher suites for clients and peers, by their Go names; all secure suites if
-# empty.
+# Allowed TLS 1.2 cipher suites for clients and peers, by their Go names; Python's default suites
+# if empty.
 cipher-suites: []
 
 # Minimum TLS version for client and peer connections.
@@ -545,7 +545,7 @@ peer-connections-max: 0
 # (bytes, 1024 to 1052672)
 head-bytes-max: 1052672
 
-# Maximum size of an HTTP request body, measured with its value URL-encoded. A larger request is
+# Maximum size of a v2 request body, measured with its value URL-encoded. A larger request is
 # rejected.
 # (bytes, 1 to 10485760)
 body-bytes-max: 10485760

@@ -50,7 +50,7 @@ class LimitSettings:
     )
     body_bytes_max = Setting(
         BODY_BYTES_MAX,
-        "Maximum size of an HTTP request body, measured with its value URL-encoded. A larger"
+        "Maximum size of a v2 request body, measured with its value URL-encoded. A larger"
         " request is rejected.",
         unit="bytes",
         allowed=f"1 to {BODY_BYTES_MAX}",

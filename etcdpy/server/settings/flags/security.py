@@ -129,7 +129,7 @@ class SecuritySettings:
     )
     cipher_suites = Setting(
         (),
-        "Allowed TLS 1.2 cipher suites for clients and peers, by their Go names; all secure"
+        "Allowed TLS 1.2 cipher suites for clients and peers, by their Go names; Python's default"
         " suites if empty.",
         STRING_LIST,
     )
