@@ -132,7 +132,7 @@ def _backup(member: Member, _: Span) -> Iterator[object]:
         data = b"".join(_blobs(stream))
     assert stream.status is not None
     if not stream.status.is_ok:
-        assert stream.status.code in UNKNOWN, stream.status
+        assert stream.status.code in UNKNOWN or DAMAGED in stream.status.text, stream.status
         raise _ended("a backup", member, stream)
     for position, value in BoltFile(data).buckets[b"key"].items():
         yield position, fingerprint(value)

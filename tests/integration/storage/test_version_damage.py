@@ -11,9 +11,11 @@ from typing import NamedTuple
 
 import pytest
 
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.mvcc.engine.rewriting import DEAD_BYTES_MIN
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.cli.salvage.checking import Contents, check_salvage, restore, salvage
+from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
 from tests.harness.metrics import metrics
 from tests.harness.process import Kind, Member, run_to_end, wait_until
@@ -217,6 +219,18 @@ def test_a_compaction_skips_a_damaged_value_until_it_is_overwritten(
     assert {**Contents.read(member).keys, b"gone": GONE} == original.contents.keys
     member.stop()
     assert verify(member)[0] == 0
+
+
+def test_a_backup_that_needs_a_damaged_value_fails_with_a_status_that_is_not_retried(
+    member: Member,
+) -> None:
+    """etcd's `etcdctl snapshot save` repeats the request without end after UNAVAILABLE."""
+    flip_value(member, LARGE)
+    member.start(DEADLINE_S)
+    with BlockingClient([member.client_url]) as client:
+        status = client.call("/etcdserverpb.Maintenance/Snapshot", b"", timeout_s=DEADLINE_S).status
+    damaged = "etcdserver: a value of revision 2 is damaged on this member"
+    assert (status.code, status.text) == (Code.DATA_LOSS, damaged)
 
 
 def test_logged_comparisons_are_replayed_if_size_and_checksum_determine_them(

@@ -14,7 +14,7 @@ from collections.abc import Generator, Iterable
 from time import perf_counter_ns
 from typing import TYPE_CHECKING, Final, Protocol
 
-from etcdpy.base.errors import EtcdError
+from etcdpy.base.errors import EtcdError, UnreadableVersionError
 from etcdpy.base.go.durations import format_duration
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.logs import fields
@@ -160,7 +160,11 @@ class _SnapshotJob:
             return False
         except Exception as error:
             self.close()
-            self._call.fail_with_error(error)
+            if isinstance(error, UnreadableVersionError) and not error.may_recover:
+                # After UNAVAILABLE, etcd's `etcdctl snapshot save` would retry without end.
+                self._call.fail(Code.DATA_LOSS, error.client_text)
+            else:
+                self._call.fail_with_error(error)
             return False
         if self._call.waiting_bytes < WAITING_BYTES_MAX:
             return True
