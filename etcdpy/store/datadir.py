@@ -358,8 +358,9 @@ class DataDir:
         self.is_incomplete = is_marked or INCOMPLETE_NAME in names
         if self.is_incomplete and not is_for_restore:
             raise ConfigError(
-                f"data directory {self.path} is incomplete: a snapshot restore or a backup into it "
-                f"did not finish; run the restore again, or remove the directory"
+                f"data directory {self.path} is incomplete: a snapshot restore, an import or a "
+                f"backup into it did not finish; run the restore again (or the import), or remove "
+                f"the directory"
             )
         if found is not None and found.state == READY:
             reject_unmounted(self._files, self.path, names)
