@@ -4,11 +4,12 @@ import json
 import os
 import re
 import secrets
+import signal
 import subprocess
 
 import pytest
 
-from etcdpy import Client, CompactedError
+from etcdpy import Client, CompactedError, Error
 from etcdpy.base.levels import DISK_SAFETY, LATEST, V3_ENGINE
 from etcdpy.server.restore.continuous.bump import BUMP_STEP
 from etcdpy.store import recover_files
@@ -27,6 +28,7 @@ from tests.harness.healing import (
     wipe,
     write_keys,
 )
+from tests.harness.metrics import metrics
 from tests.harness.process import Kind, wait_until
 from tests.harness.shipping import wait_until_shipped
 from tests.server.healing.recover_command import recover
@@ -162,6 +164,37 @@ def test_a_backup_with_later_writes_is_pointed_out_and_keeps_them(tmp_path):
         wait_until_shipped([a], DEADLINE_S)
         rehearsal = run(a, "restore", str(backup), "--dry-run", "--timeline", timeline.name)[1]
         assert f"keys: {len(KEYS) + 1}" in rehearsal
+
+
+def test_a_deposed_leader_with_a_longer_log_is_still_behind_the_backup(tmp_path):
+    backup, unreplicated_count = tmp_path / "backup", 10
+    with Cluster(Kind.ETCDPY, tmp_path, 3, *TIMERS, f"--backup-url={backup}") as cluster:
+        a, *lost = cluster.members
+        a.options += ("--election-timeout=30000",)  # it keeps leading without its followers
+        start(cluster)
+        with Client(cluster.client_urls, timeout=DEADLINE_S) as client:
+            client.maintenance.move_leader(int(a.id, 16))
+        write_keys(a)
+        wait_until_shipped(cluster.members, DEADLINE_S)
+        for member in lost:
+            member.send_signal(signal.SIGSTOP)
+        with Client(a.client_url, timeout=0.2) as client:
+            for _ in range(unreplicated_count):
+                with pytest.raises(Error):
+                    client.put("/unreplicated", "")
+        for member in cluster.members:
+            member.kill()
+        cluster.restart(lost)
+        write_keys(lost[0], ["/key/later"])
+        wait_until_shipped(lost, DEADLINE_S)
+        lost_index = metrics(lost[0].client_url)["etcd_server_proposals_committed_total", ""]
+        for member in lost:
+            member.kill()
+        a.launch()
+
+        code, output = recover(a, ACCEPT)
+        assert int(re.search(r"this member\): log ends at index (\d+)", output)[1]) > lost_index
+        assert (code, "has later writes than this member" in output) == (1, True)
 
 
 def test_no_promise_is_made_if_the_backup_is_ahead(tmp_path):
