@@ -108,9 +108,10 @@ def _merge_advice(
         isinstance(one.outcome, Sample) and one.trouble.state == State.REJECTED for one in parts
     ):
         return own  # the members that it cannot reach may well work
-    if any(one.state == State.NO_QUORUM and one.remedy == REPAIR_CERTIFICATES for one in names):
+    quorum_remedies = [one.remedy for one in names if one.state == State.NO_QUORUM]
+    if REPAIR_CERTIFICATES in quorum_remedies:
         return own  # and so may these
-    return [*own, *_advise(states, size)]
+    return [*own, *_advise(states, size, is_quorum_advised=bool(quorum_remedies))]
 
 
 def _explain(
@@ -162,13 +163,15 @@ def _describe_joiner(joiner: Joiner, *, is_operator: bool) -> dict[str, str]:
     return {name: display_text(text) for name, text in shown._asdict().items()}
 
 
-def _advise(states: Mapping[Member, MemberState], size: int) -> Iterator[str]:
+def _advise(
+    states: Mapping[Member, MemberState], size: int, *, is_quorum_advised: bool
+) -> Iterator[str]:
     """Yield what only an operator can do, the most urgent first."""
     voters = [member for member in states if not member.is_learner]
     absent = (MemberState.DOWN, MemberState.WAITING, MemberState.SUSPENDED, MemberState.REJECTED)
     missing = [voter for voter in voters if states[voter] in absent]
     has_quorum = len(voters) - len(missing) >= majority(len(voters))
-    if not has_quorum:
+    if not has_quorum and not is_quorum_advised:
         yield (
             f"Too few voters work for a quorum, as this member sees it: start or reconnect"
             f" {', '.join(sorted(map(_name, missing)))}. Only if the data of a majority is lost for"

@@ -121,3 +121,11 @@ def test_an_expired_certificate_is_no_reason_to_recover():
     (advice,) = describe_situation(parts, None, 3, is_operator=True).advice
     assert "certificates.md" in advice
     assert "recover" not in advice
+
+
+def test_the_remedy_for_a_lost_quorum_is_given_once():
+    own = sample(leader_id=0)._replace(trouble=Trouble(*explain_no_quorum("m2, m3")))
+    parts = [part(1, own), part(2, UNREACHABLE), part(3, UNREACHABLE)]
+    (advice,) = describe_situation(parts, None, 3, is_operator=True).advice
+    assert "start or reconnect m2, m3" in advice
+    assert "etcdpy recover" in advice
