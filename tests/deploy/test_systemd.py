@@ -55,6 +55,12 @@ def test_the_boot_does_not_wait_for_a_quorum() -> None:
     assert setting("Conflicts") == setting("Before") == "shutdown.target"
 
 
+def test_a_backup_share_is_mounted_while_the_member_runs() -> None:
+    """Network mounts are ordered before this target. Source: systemd.mount(5)."""
+    assert "remote-fs.target" in setting("After").split()
+    assert "remote-fs.target" not in setting("Requires")  # a failed mount must not stop a member
+
+
 def test_the_environment_file_names_only_settings_that_exist() -> None:
     named = set(re.findall(r"ETCD_[A-Z_]+", (DEPLOY / "etcdpy.env").read_text()))
     assert named - {flag_to_env(field.flag) for field in FIELDS} == {"ETCD_CONFIG_FILE"}
