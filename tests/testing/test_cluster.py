@@ -116,6 +116,20 @@ def test_a_repair_waits_for_a_quorum_and_other_faults_still_work(etcd_cluster: E
     assert etcd_cluster.connect(member=first).get("/a").value == b"1"
 
 
+@pytest.mark.etcd(strict_reconfig_check=False)  # it would reject the removal for 5 s
+def test_a_member_that_ran_before_the_first_repair_can_ask_for_one(
+    etcd_cluster: EtcdCluster,
+) -> None:
+    wiped, removed = etcd_cluster.followers
+    etcd_cluster.wipe(wiped)
+    etcd_cluster.wait_for_repair(wiped)
+    removed_id = ids_of_voters(etcd_cluster)[removed.name]
+    etcd_cluster.partition(removed)  # so it learns of its removal from a peer, and asks to return
+    etcd_cluster.connect(member=wiped).members.remove(removed_id)
+    etcd_cluster.heal()
+    assert removed.join(60)
+
+
 @pytest.mark.soak
 @pytest.mark.etcd(client_certs=True)
 def test_one_member_can_be_repaired_more_often_than_the_daily_limit(

@@ -90,6 +90,7 @@ class Plan(NamedTuple):
     joining: Joining
     conditions: Conditions
     host_loop: asyncio.AbstractEventLoop | None
+    is_in_cluster: bool  # `allow_repairs` may turn repairs on while it runs
 
 
 class _ThreadSyncedFiles(MeasuredFiles):
@@ -339,7 +340,8 @@ class Instance(Host):
         plan = self.plan
         if plan.joining.is_first:
             self._electing = spawn(hurry_election(member), "first election")
-        if plan.config.repairs_itself:  # they stay open for the member that may replace this one
+        # They stay open for the member that may replace this one.
+        if plan.config.repairs_itself or plan.is_in_cluster:
             borrowed = ([one._replace(is_borrowed=True) for one in kind] for kind in listeners)
             listeners = Listeners(*borrowed)
         try:

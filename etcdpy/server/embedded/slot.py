@@ -109,7 +109,9 @@ class Slot:
             map(_has_free_port, self.given["listen_peer_urls"])
         )
         joining = joining._replace(has_free_peer_port=is_free and not self.is_in_cluster)
-        plan = Plan(self.config, self._listeners, joining, self.conditions, host_loop)
+        plan = Plan(
+            self.config, self._listeners, joining, self.conditions, host_loop, self.is_in_cluster
+        )
         self.instance = Instance(plan, self._sockets.pop_all())
         self.has_started = True
         self.instance.thread.start()
