@@ -11,22 +11,21 @@ from tests.simulation.whole.violation import fail
 from tests.simulation.whole.world import World
 
 VALUE_BYTES = 100_000
-#: The link needs 4 s for one write of each.
 WRITERS = 50
 ROUNDS = 7
-#: The time in which the window adapts to the link, and what a small write may take after that.
+LINK_BYTES_PER_S = 20 * MBIT
+#: The time in which the window adapts to the link.
 ADAPTING_S = 15.0
-SMALL_WRITE_S = 2.0
 
 
 async def a_small_write_passes_gateway_writers_at_the_leader(seed: int) -> World:
     world, leader, _ = await _create(seed)
-    return await _overload(world, leader, _put_v3)
+    return await _overload(world, leader, _put_v3, copies=2)
 
 
 async def a_small_write_passes_v2_writers_at_a_follower(seed: int) -> World:
     world, _, followers = await _create(seed)
-    return await _overload(world, followers[0], _put_v2)
+    return await _overload(world, followers[0], _put_v2, copies=3)
 
 
 async def _put_v3(node: Node, size: int) -> int:
@@ -38,8 +37,13 @@ async def _put_v2(node: Node, size: int) -> int:
     return (await node.request("/v2/keys/queue?value=" + "v" * size, {}, 20.0))[0]
 
 
-async def _overload(world: World, node: Node, put: Callable[[Node, int], Awaitable[int]]) -> World:
-    _narrow(world, 20 * MBIT)
+async def _overload(
+    world: World, node: Node, put: Callable[[Node, int], Awaitable[int]], *, copies: int
+) -> World:
+    """A write crosses the link `copies` times: to each follower, and first to the leader."""
+    _narrow(world, LINK_BYTES_PER_S)
+    # In a single queue, a small write would wait for one write of each writer.
+    queue_s = WRITERS * VALUE_BYTES * copies / LINK_BYTES_PER_S
 
     async def write() -> None:
         for _ in range(ROUNDS):
@@ -51,7 +55,7 @@ async def _overload(world: World, node: Node, put: Callable[[Node, int], Awaitab
     for _ in range(5):
         start_s = KERNEL.now
         status = await put(node, 1)
-        if status not in (200, 201) or KERNEL.now - start_s > SMALL_WRITE_S:
+        if status not in (200, 201) or KERNEL.now - start_s > queue_s / 2:
             fail(f"a small write took {KERNEL.now - start_s:.2f} s, with the status {status}")
     await writers
     return world
