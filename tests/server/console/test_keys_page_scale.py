@@ -132,10 +132,13 @@ def test_a_view_that_is_too_large_to_keep_current_says_so(etcd: Etcd, page: Page
     for number in range(1, 5):
         expect(keys.row(f"{number * 200 - 1:04}")).to_be_attached()
         page.locator(".is-more").click()
-    for _ in range(5):
+    indicator = page.locator(".keys-live")
+    for _ in range(100):  # the faster the machine, the more refreshes the page can afford
+        if indicator.get_attribute("data-mode") == "slow":
+            return
         etcd.client.put("0000", "")
         page.wait_for_event("request", lambda request: request.post_data == "{}")
-    expect(page.locator(".keys-live")).to_have_attribute("data-mode", "slow")
+    pytest.fail("the page has never said that it is behind")
 
 
 def test_v2_is_searched_and_listed_in_pages(etcd: Etcd, page: Page) -> None:

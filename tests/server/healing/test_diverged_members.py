@@ -240,7 +240,10 @@ def test_an_upgrade_with_authentication_and_failed_writes_causes_no_report(tmp_p
             member.stop()
             member.sources, member.options, member.constants = ROOT, options, constants
             cluster.restart()
-        wait_until(lambda: is_logged(cluster, f"6 to {LATEST}\n"), DEADLINE_S, "the upgrade")
+        upgrades = [f"from {level} to {LATEST}\n" for level in (5, 6)]  # a quick upgrade skips 6
+        wait_until(
+            lambda: any(is_logged(cluster, one) for one in upgrades), DEADLINE_S, "the upgrade"
+        )
         for member in cluster.members:
             write(member)
         with Client(cluster.client_urls, user="root", password="secret") as client:
