@@ -188,10 +188,10 @@ class Members:
         def on_silence() -> None:
             log.warning("%s does not respond; using other members until it does", url)
             self.director.hanging.add(url)
-            self.upstream.close_at(url, keep=connection, spares_waits=True)
+            self.upstream.close_at(url, spares_waits=True)
 
         def give_up() -> None:
-            self.upstream.close_at(url, keep=connection, spares_waits=False)
+            self.upstream.close_at(url, spares_waits=False)
 
         loop = asyncio.get_running_loop()
         timer = loop.call_later(RESPONSE_TIMEOUT_S, on_silence)
@@ -199,7 +199,7 @@ class Members:
         try:
             while self.director.has(url) and not self.upstream.is_closed:
                 try:
-                    connection = await self.upstream.connect(url, is_fresh=True)
+                    connection = await self.upstream.connect(url, is_fresh=True, is_probe=True)
                     connection.begin(is_for_head=False)
                     await connection.send(
                         b"GET /version HTTP/1.1\r\nHost: %b\r\n\r\n" % endpoint.host

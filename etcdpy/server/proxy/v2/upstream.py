@@ -80,6 +80,7 @@ class UpstreamConnection(asyncio.Protocol):
         self.is_used = False  # the connection has carried a request before
         self.has_sent = False  # some bytes of the current request were sent
         self.is_plain_wait = False  # its client would miss changes if it had to start again
+        self.is_probe = False  # it waits for a hanging member to respond again
 
     # The request
 
@@ -269,9 +270,12 @@ class Upstream:
         """The number of connections, whether in use, idle or being dialed."""
         return len(self._open)
 
-    async def connect(self, url: str, *, is_fresh: bool = False) -> UpstreamConnection:
+    async def connect(
+        self, url: str, *, is_fresh: bool = False, is_probe: bool = False
+    ) -> UpstreamConnection:
         """Return an idle or new connection to a member, always a new one if `is_fresh` is true.
 
+        `is_probe` exempts a new one from `close_at`, which can run before this method returns.
         Raises: UpstreamError, TooManyConnectionsError.
         """
         idle = self._idle.get(url)
@@ -283,7 +287,7 @@ class Upstream:
             raise TooManyConnectionsError
         try:
             async with asyncio.timeout(self._timeouts.dial_timeout_s):
-                return await self._dial(url)
+                return await self._dial(url, is_probe=is_probe)
         except TimeoutError:
             raise UpstreamError("dial: i/o timeout", is_sent=False) from None
         except (OSError, ValueError) as error:
@@ -306,9 +310,9 @@ class Upstream:
             for connection in self._idle.pop(url):
                 connection.close()
 
-    def close_at(self, url: str, *, keep: UpstreamConnection | None, spares_waits: bool) -> None:
-        """Close the connections to one member, which fails its requests."""
-        for connection in [one for one, at in self._open.items() if at == url and one is not keep]:
+    def close_at(self, url: str, *, spares_waits: bool) -> None:
+        """Close the connections to one member, which fails its requests. A probe stays open."""
+        for connection in [one for one, at in self._open.items() if at == url and not one.is_probe]:
             if not (spares_waits and connection.is_plain_wait):
                 connection.close()
 
@@ -329,7 +333,7 @@ class Upstream:
                 return True
         return False
 
-    async def _dial(self, url: str) -> UpstreamConnection:
+    async def _dial(self, url: str, *, is_probe: bool) -> UpstreamConnection:
         """Raises: OSError, ValueError."""
         parts = urlsplit(url)
         context = self._tls.context() if parts.scheme in TLS_SCHEMES else None
@@ -337,6 +341,7 @@ class Upstream:
         name = without_zone(host) if context is not None else None
         loop = asyncio.get_running_loop()
         connection = UpstreamConnection(self._timeouts, self._lost)
+        connection.is_probe = is_probe
         self._open[connection] = url
         try:
             if parts.scheme.startswith("unix"):

@@ -1,14 +1,20 @@
 """The v2 proxy leaves a member that accepts connections and never responds."""
 
+import asyncio
+import random
 import threading
+from unittest.mock import Mock
 
 import pytest
 
-from etcdpy.server.proxy.v2 import failover
+from etcdpy.http.tls.contexts import ClientTls
+from etcdpy.server.proxy.v2 import failover, upstream
+from etcdpy.server.proxy.v2.stats import ProxyStats
 from tests.conformance.rawhttp import Wire, WireError
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import get, put
+from tests.harness.virtual_time import run_virtual
 from tests.server.proxy.v2.serving import ProxyThread, ScriptedMember, read_head
 
 
@@ -112,3 +118,37 @@ def test_only_a_plain_wait_outlasts_a_hang_unless_that_is_long(monkeypatch, is_l
                 plain.read_chunk()
         runs.set()
         assert is_long or plain.read_chunk() == b"{}\n"
+
+
+@pytest.mark.parametrize("timer_s", [0.0, failover.PLAIN_WAIT_S_MAX])
+def test_a_probe_that_connects_just_as_a_timer_fires_keeps_its_member_last(monkeypatch, timer_s):
+    urls, connections = ["http://a:1", "http://b:1"], []
+
+    async def dial(make_protocol, *_, **__):
+        """Return later than `connection_made`, as an event loop does, with the timer in between."""
+        await asyncio.sleep(failover.RESPONSE_TIMEOUT_S + timer_s - 0.1)
+        connection, transport = make_protocol(), Mock()
+        transport.is_closing.return_value, transport.get_extra_info.return_value = False, None
+        transport.abort = lambda: connection.connection_lost(None)
+        connection.connection_made(transport)
+        connections.append(connection)
+        await asyncio.sleep(0.2)
+
+    async def send(endpoint):
+        await asyncio.sleep(2 * failover.HEALTH_CHECK_AFTER_S)
+
+    async def test():
+        director = failover.Director(5.0, 30.0, random.Random(1))
+        director.refresh(urls)
+        pool = upstream.Upstream(ClientTls(), upstream.Timeouts(), 10)
+        members = failover.Members(director, pool, ProxyStats(), 5.0)
+        first, second = members.available()
+        await members.send_with_failover(send)
+        await asyncio.sleep(2 * failover.PLAIN_WAIT_S_MAX)
+        assert members.available() == [second, first]
+        connections[0].data_received(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+        await asyncio.sleep(1.0)
+        assert members.available() == [first, second]
+
+    monkeypatch.setattr(upstream, "dial", dial)
+    run_virtual(test)
