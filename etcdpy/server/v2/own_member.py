@@ -124,7 +124,10 @@ class OwnMember:
         return self.tree.watch(path, is_recursive=is_recursive, is_stream=is_stream, since=since)
 
     def refuse_watches(self, refusal: str) -> None:
-        """Send watches away and reject new ones with `refusal`, or accept them if it is empty."""
+        """Send watches away and reject new ones with `refusal`, or accept them if it is empty.
+
+        Call it repeatedly: a stream that is catching up is not in the hub until it has caught up.
+        """
         self._watch_refusal = refusal
         for watcher in list(self.tree.hub.watchers()) if refusal else ():
             if watcher.owner is not None:

@@ -1,13 +1,17 @@
-"""An outage ends no v2 key that is being renewed, and a quiet watch resumes however old it is."""
+"""An outage ends no v2 key that is being renewed, and a quiet watch resumes however old it is.
+
+A stream does not stay at a member that is left behind.
+"""
 
 import asyncio
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 
 from tests.simulation.whole import faults, product
 from tests.simulation.whole.node import Node
 from tests.simulation.whole.scenarios import create_cluster
 from tests.simulation.whole.stalls import list_voters
 from tests.simulation.whole.system.kernel import KERNEL
+from tests.simulation.whole.system.sockets import BUFFER_BYTES
 from tests.simulation.whole.v2_clients import RENEW_S, RENEWALS, keep_renewing, keys, put
 from tests.simulation.whole.v2_record import TTL_S
 from tests.simulation.whole.violation import fail
@@ -143,3 +147,25 @@ async def a_quiet_watch_resumes_after_3000_writes(seed: int) -> World:
 async def a_quiet_watch_resumes_beyond_a_short_history(seed: int) -> World:
     product.shorten_history(10)
     return await _resume(await _start(seed, snapshot_count="10"), 50)
+
+
+async def a_stream_that_is_catching_up_ends_at_a_member_that_is_left_behind(seed: int) -> World:
+    """Its client pauses in the history, and reads on only after the other watches have ended."""
+    world = await _start(seed)
+    leader, node, _ = await list_voters(world)
+    value = "v" * 15_000
+    indexes = [await put(world, "/k", value=value) for _ in range(BUFFER_BYTES // len(value))]
+    reader, writer = await asyncio.open_connection(node.machine.ip, node.client_port)
+    query = f"wait=true&stream=true&waitIndex={indexes[0]}"
+    writer.write(f"GET /v2/keys/k?{query} HTTP/1.0\r\n\r\n".encode())
+    async with faults.split([leader], [node]):
+        await asyncio.sleep(8.0)
+        if (response := await _wait(node, "/k", indexes[0])).get("errorCode") != 300:
+            fail(f"a new watch gets {response} from a member that is left behind")
+        try:
+            with suppress(ConnectionError):
+                await asyncio.wait_for(reader.read(), 2.0)
+        except TimeoutError:
+            fail("the stream stays open at a member that is left behind")
+    writer.close()
+    return world
