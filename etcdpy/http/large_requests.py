@@ -117,6 +117,10 @@ class LargeRequests:
         """Whether a further claim has to wait, unless it fits the reserve."""
         return self._shared_bytes >= self.shared_bytes_max or bool(self._waiters)
 
+    def count_slow_bytes(self) -> int:
+        """Return the bytes granted to slow requests, which stay so until their responses."""
+        return self._slow_bytes
+
     def request(self, claim: Claim, client: Hashable) -> bool:
         """Grant a claim and return True, or queue it."""
         if not self._is_check_due and self.is_busy:

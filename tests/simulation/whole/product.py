@@ -96,6 +96,11 @@ def shorten_history(event_count: int) -> None:
     import_module("etcdpy.tree.history").EVENTS_MAX = event_count
 
 
+def limit_memory(limit_bytes: int) -> None:
+    """Let members find this memory limit. No member may have started yet."""
+    import_module("etcdpy.base.system.memory").find_usable_bytes = lambda: limit_bytes
+
+
 @contextmanager
 def observing_tree(on_event, on_sync):
     """Report each v2 event, and then the time and kind of each SYNC, that any member applies."""

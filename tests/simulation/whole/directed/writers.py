@@ -2,11 +2,16 @@
 
 import asyncio
 from base64 import b64encode
+from collections import Counter
 from collections.abc import Awaitable, Callable
 
+from etcdpy.http.grpc.client import Client
+from etcdpy.pb import rpc_pb2 as rpc
+from tests.simulation.whole import product
 from tests.simulation.whole.directed.links import MBIT, _create, _narrow
 from tests.simulation.whole.node import Node
-from tests.simulation.whole.system.kernel import KERNEL
+from tests.simulation.whole.system.kernel import KERNEL, current_process
+from tests.simulation.whole.system.sockets import LINKS
 from tests.simulation.whole.violation import fail
 from tests.simulation.whole.world import World
 
@@ -26,6 +31,33 @@ async def a_small_write_passes_gateway_writers_at_the_leader(seed: int) -> World
 async def a_small_write_passes_v2_writers_at_a_follower(seed: int) -> World:
     world, _, followers = await _create(seed)
     return await _overload(world, followers[0], _put_v2, copies=3)
+
+
+async def slow_grpc_uploads_that_end_together_are_all_written(seed: int) -> World:
+    return await _upload_together(seed, _put_grpc)
+
+
+async def slow_gateway_uploads_that_end_together_are_all_written(seed: int) -> World:
+    return await _upload_together(seed, _put_v3)
+
+
+async def _upload_together(seed: int, put: Callable[[Node, int], Awaitable[int]]) -> World:
+    """The member accepts more slow uploads than its write queue holds of other writes."""
+    product.limit_memory(256 << 20)
+    world, _, (node, _) = await _create(seed)
+    _narrow(world, 200 * MBIT)
+    LINKS[current_process().machine.ip, node.machine.ip].bytes_per_s = 100 * MBIT
+    statuses = Counter(await asyncio.gather(*(put(node, 500_000) for _ in range(40))))
+    if set(statuses) != {200}:
+        fail(f"the uploads got the statuses {dict(statuses)}")
+    return world
+
+
+async def _put_grpc(node: Node, size: int) -> int:
+    client, request = Client(node.client_url), rpc.PutRequest(key=b"x", value=bytes(size))
+    result = await client.call("/etcdserverpb.KV/Put", request.SerializeToString())
+    await client.close()
+    return 200 if result.status.is_ok else result.status.code
 
 
 async def _put_v3(node: Node, size: int) -> int:
