@@ -107,7 +107,8 @@ async def _serve_until_signal(
     # The registry of proxies, for MemberList. Without it, clients get the real member list.
     registry = Registry(cluster, prefix, own, settings.resolver_ttl_s) if own else None
     parts = MetricSources(ProxyState(cluster))
-    grpc, port = complete_services(methods_of(parts.shared, registry), client_limits(settings))
+    methods = methods_of(parts.shared, registry)
+    grpc, port = complete_services(methods, client_limits(settings), is_proxy=True)
     caller = port.connect()
     if settings.experimental_enable_grpc_logging:
         grpc = GrpcConfig(logged(grpc.methods, port), grpc.limits)

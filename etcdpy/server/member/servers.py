@@ -142,12 +142,12 @@ class Servers:
 
 
 def complete_services(
-    services: dict[bytes, Method], limits: GrpcLimits
+    services: dict[bytes, Method], limits: GrpcLimits, *, is_proxy: bool = False
 ) -> tuple[GrpcConfig, InProcessServer]:
     """Add the health, lock and election services; also return a port for in-process calls."""
     methods = health_methods() | services
     port = InProcessServer(methods, limits, running_loop())
-    port.server.add_methods(lock_methods(port) | election_methods(port))
+    port.server.add_methods(lock_methods(port, is_proxy=is_proxy) | election_methods(port))
     return GrpcConfig(port.server.methods, limits), port
 
 
