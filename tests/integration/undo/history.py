@@ -53,6 +53,7 @@ class Accident:
     api: int
     positions: list[int] = field(default_factory=list)
     keys: set[bytes] = field(default_factory=set)
+    times_ms: list[int] = field(default_factory=list)
 
     def hits(self, key: bytes) -> bool:
         """Return whether it changed a key, or the TTL of a v2 directory above it."""
@@ -263,3 +264,4 @@ class Client:
             accident.keys |= changed
             position = len(damaged.entries) if self.api == 2 else damaged.store.revision
             accident.positions.append(position)
+            accident.times_ms.append(damaged.time_ms(len(damaged.entries)))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.integration.undo.checking import check_seed
+from tests.integration.undo.checking import FOUND_IN_ROWS, check_seed
 from tests.integration.undo.shell import Shell
 
 QUICK = {
@@ -38,10 +38,11 @@ def shell():
         yield one
 
 
-def check(seed, directory, shell):
+def check(seed, directory, shell, *, unsuggested_count=0):
     result = check_seed(seed, directory, shell)
     print(*map(ascii, "\n".join(result.transcript).split("\n")), sep="\n")
     assert result.failures == []
+    assert result.counts[FOUND_IN_ROWS] == unsuggested_count
     # Skipping every key would be no difference that counts as a failure.
     assert any(count for name, count in result.counts.items() if name.startswith("keys restored"))
 
@@ -49,6 +50,10 @@ def check(seed, directory, shell):
 @pytest.mark.parametrize("seed", QUICK.values(), ids=QUICK)
 def test_undo_leaves_the_history_without_the_accident(seed, tmp_path, shell):
     check(seed, tmp_path, shell)
+
+
+def test_one_overwritten_key_among_ordinary_edits_is_undone_from_its_row(tmp_path, shell):
+    check(2112, tmp_path, shell, unsuggested_count=1)
 
 
 @pytest.mark.parametrize("seed", MORE.values(), ids=MORE)
