@@ -84,7 +84,7 @@ class AccessCheck:
         if checkpoints := archive.list_checkpoints(timeline):
             with suppress(DamagedObjectError, MissingObjectError):  # all members would meet these
                 archive.get_checkpoint(checkpoints[-1])
-        elif not any(target.list_objects(f"{timeline}/{objects.CHUNKS}")):
+        elif not target.has_objects(f"{timeline}/{objects.CHUNKS}"):
             raise BackupError(
                 f"{target.url} lacks the cluster's timeline {timeline}: check that all members have"
                 " the same --backup-url, and that a directory is shared and mounted"

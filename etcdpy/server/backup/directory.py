@@ -87,6 +87,10 @@ class DirectoryTarget:
                 if not stat.S_ISDIR(status.st_mode):
                     yield Listed(prefix + base, status.st_size, status.st_mtime)
 
+    def has_objects(self, folder: str) -> bool:
+        """Return whether `folder` has a file."""
+        return any(self.list_objects(folder))
+
     def list_folders(self) -> list[str]:
         """Return the subdirectories in order."""
         with _translating_errors("list", self.url):

@@ -93,6 +93,11 @@ class S3Target:
             if not heap or heap[0].name != listed.name:  # such a server can also repeat a name
                 yield listed
 
+    def has_objects(self, folder: str) -> bool:
+        """Return whether `folder` has an object, without reading the pages after the first one."""
+        found = (one for page in self._pages(f"{folder}/", "") for one in page.get("Contents", ()))
+        return any(not one["Key"].endswith("/") for one in found)
+
     def list_folders(self) -> list[str]:
         """Return the top-level folders in order."""
         prefixes = (one for page in self._pages("", "") for one in page.get("CommonPrefixes", ()))

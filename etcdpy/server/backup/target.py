@@ -46,6 +46,9 @@ class Target(Protocol):
         `before` ends the listing early. A server that does not sort may then omit earlier objects.
         """
 
+    def has_objects(self, folder: str) -> bool:
+        """Return whether any object is directly in `folder`. This is cheaper than a listing."""
+
     def list_folders(self) -> list[str]:
         """Return the top-level folders in order. A location that was never written has none."""
 

@@ -3,16 +3,11 @@
 import base64
 import hashlib
 import logging
-import os
 import subprocess
 import sys
-import threading
 import traceback
 from collections.abc import Iterator
-from http.client import HTTPMessage
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
-from typing import NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -24,66 +19,24 @@ from etcdpy.server.backup.archive import Archive
 from etcdpy.server.backup.s3 import ATTEMPTS_MAX, DELETE_COUNT_MAX, S3Target
 from etcdpy.server.backup.target import BackupError, MissingObjectError
 from tests.harness.process import ROOT
-from tests.harness.seaweedfs import s3_environment
+from tests.server.backup.scripted_s3 import (
+    COMPLETE,
+    MODIFIED,
+    TRUNCATED,
+    Request,
+    Response,
+    Scripted,
+    serving,
+    truncated,
+)
 from tests.server.restore.continuous.backups import at_index, restored_index, usual_source
-
-TRUNCATED = "<IsTruncated>true</IsTruncated>"
-COMPLETE = "<IsTruncated>false</IsTruncated>"
-MODIFIED = "<LastModified>2026-01-01T00:00:00Z</LastModified>"
-
-
-class Request(NamedTuple):
-    method: str
-    path: str
-    headers: HTTPMessage
-    body: bytes
-
-
-class Response(NamedTuple):
-    status: int = 200
-    body: str | bytes = ""
-    missing_bytes: int = 0  # announced, but not sent
-
-
-class Handler(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"
-    server: "Scripted"
-
-    def respond(self) -> None:
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        self.server.requests.append(Request(self.command, self.path, self.headers, body))
-        response = self.server.respond(self.server.requests[-1])
-        self.send_response_only(response.status)
-        self.send_header("Content-Length", str(len(response.body) + response.missing_bytes))
-        self.send_header("Connection", "close")
-        self.end_headers()
-        self.wfile.write(os.fsencode(response.body))
-
-    do_GET = do_PUT = do_POST = do_DELETE = respond
-
-
-class Scripted(HTTPServer):
-    """Sends `responses` in order, and keeps the requests."""
-
-    def __init__(self) -> None:
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.responses: list[Response] = []
-        self.requests: list[Request] = []
-        self.address = f"127.0.0.1:{self.server_port}"
-
-    def respond(self, _request: Request) -> Response:
-        return self.responses.pop(0)
 
 
 @pytest.fixture
 def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Scripted]:
     monkeypatch.setattr(ExponentialBackoff, "delay_amount", lambda *_: 0.0)
-    with Scripted() as scripted, s3_environment(f"http://{scripted.address}"):
-        thread = threading.Thread(target=scripted.serve_forever, args=(0.01,))
-        thread.start()
+    with serving() as scripted:
         yield scripted
-        scripted.shutdown()
-        thread.join()
         monkeypatch.undo()  # before the environment is restored
 
 
@@ -100,10 +53,6 @@ def page(*names: str, end: str = COMPLETE) -> Response:
     rest = f"<Size>1</Size>{MODIFIED}"
     contents = "".join(f"<Contents><Key>p/{name}</Key>{rest}</Contents>" for name in names)
     return Response(body=f"<ListBucketResult>{contents}{end}</ListBucketResult>")
-
-
-def truncated(token: str) -> str:
-    return f"<IsTruncated>true</IsTruncated><NextContinuationToken>{token}</NextContinuationToken>"
 
 
 def deleted(**codes: str) -> Response:

@@ -66,6 +66,7 @@ def test_listings_are_sorted_and_stay_within_their_folder(target: Target, url: s
         target.put(name, b"x")
     open_target(f"{url}2").put("other/log/7", b"x")
     assert target.list_folders() == ["t", "t-2"]
+    assert [target.has_objects(one) for one in ("t/log", "t/lo", "t")] == [True, False, False]
     every = ["t/log/1", "t/log/2-x", "t/log/3"]
     for after in ("", "a", "t/log/", "t/log/1", "t/log/2", "t/log/3", "t/log/9", "u"):
         assert names(target, "t/log", after) == [name for name in every if name > after], after

@@ -81,10 +81,27 @@ def _read_recent(
     return None if find_setbacks(catalog) else catalog
 
 
-def list_segments(archive: Archive, timeline: str, first_min: int = 0) -> Iterator[SegmentInfo]:
+def list_runs(
+    archive: Archive, timeline: str, runs: list[SegmentInfo], end: int
+) -> Iterable[SegmentInfo]:
+    """List the segments of `runs` at least up to the log index `end`. Raises: BackupError."""
+    needed = [run for run in runs if run.first <= end]
+    if not needed:
+        return ()
+    if len(needed) < len(runs):
+        found = list(list_segments(archive, timeline, runs[0].first, f"{needed[-1].name}~"))
+        # A server that does not sort may omit segments from a listing that ends early.
+        if sum(info.size_bytes for info in found) == sum(run.size_bytes for run in needed):
+            return found
+    return list_segments(archive, timeline, runs[0].first)
+
+
+def list_segments(
+    archive: Archive, timeline: str, first_min: int = 0, before: str = ""
+) -> Iterator[SegmentInfo]:
     """Yield the segments that begin at `first_min` or later, in order. Raises: BackupError."""
     after = objects.segments_from(timeline, first_min)
-    for listed in archive.target.list_objects(f"{timeline}/{objects.LOG}", after):
+    for listed in archive.target.list_objects(f"{timeline}/{objects.LOG}", after, before):
         if (info := objects.read_segment_name(listed.name, listed.size_bytes)) is not None:
             yield info
 

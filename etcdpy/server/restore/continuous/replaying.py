@@ -15,7 +15,7 @@ from etcdpy.server.backup.target import BackupError
 from etcdpy.server.restore.continuous.checkpoints import State
 from etcdpy.server.restore.continuous.choosing import Axis, Point
 from etcdpy.server.restore.continuous.downloads import OBJECT_ERRORS, download_ahead
-from etcdpy.server.restore.continuous.listing import list_segments
+from etcdpy.server.restore.continuous.listing import list_runs
 from etcdpy.server.restore.continuous.timelines import Moment
 
 
@@ -71,7 +71,7 @@ def download_segments(
     """Yield the segments that may lead from the log index `start` to a point. Close it later."""
     runs = [run for run in span.segments if run.last > start]
     end = point.value if point.axis is Axis.INDEX else span.last_index
-    listed = list_segments(archive, timeline, runs[0].first) if runs else ()
+    listed = list_runs(archive, timeline, runs, end)
     needed = (one for one in takewhile(lambda one: one.first <= end, listed) if one.last > start)
     return download_ahead(needed, archive.get_segment, _size_of)
 

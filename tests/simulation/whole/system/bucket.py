@@ -39,6 +39,9 @@ class Bucket:
             if name.rpartition("/")[0] == folder and after < name < (before or "~"):
                 yield _target().Listed(name, len(data), written_s)
 
+    def has_objects(self, folder: str) -> bool:
+        return any(self.list_objects(folder))
+
     def list_folders(self) -> list[str]:
         self._request()
         return sorted({name.partition("/")[0] for name in self.objects if "/" in name})
