@@ -92,7 +92,8 @@ import os, signal, sys, threading
 import etcdpy
 
 def hold(mutex):  # as the thread that renews leases may at the moment of a fork
-    thread = threading.Thread(target=mutex.acquire)
+    # Without waiting, because that thread may really have held it.
+    thread = threading.Thread(target=mutex.acquire, args=(False,))
     thread.start()
     thread.join()
 
