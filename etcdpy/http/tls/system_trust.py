@@ -13,6 +13,8 @@ from etcdpy.http.tls.pem import decode_authorities
 def default_context() -> ssl.SSLContext:
     """Return a client context that trusts the system's CAs."""
     context = ssl.create_default_context()
+    # Python 3.13 sets this flag, which rejects certificates that etcd and older Pythons accept.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     trust_directories(context)
     return context
 
