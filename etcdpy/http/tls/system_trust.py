@@ -13,8 +13,9 @@ from etcdpy.http.tls.pem import decode_authorities
 def default_context() -> ssl.SSLContext:
     """Return a client context that trusts the system's CAs."""
     context = ssl.create_default_context()
-    # Python 3.13 sets this flag, which rejects certificates that etcd and older Pythons accept.
+    # Python 3.13 changed the default of both flags. These values match Go.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     trust_directories(context)
     return context
 

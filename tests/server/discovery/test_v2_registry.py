@@ -203,10 +203,13 @@ def test_an_unreachable_registry_is_a_retryable_error() -> None:
     assert str(rejected.value) == "dial tcp 127.0.0.1:1: connect: connection refused"
 
 
+@pytest.mark.parametrize("is_intermediate", [False, True])
 def test_a_ca_file_in_ssl_cert_dir_is_trusted(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_intermediate: bool
 ) -> None:
-    pair = Authority(tmp_path).issue("registry")
+    (tmp_path / "untrusted").mkdir()
+    root = Authority(tmp_path / "untrusted", "root") if is_intermediate else None
+    pair = Authority(tmp_path, issuer=root).issue("registry")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.cert, pair.key)
     monkeypatch.setenv("SSL_CERT_DIR", str(tmp_path))
