@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 #: The first and the last of `VERSIONS` in the Makefile.
 OLDEST, NEWEST = "3.11", "3.14"
 #: The limit for the sum of the stages' budgets, on two cores.
-TOTAL_MINUTES_MAX = 132
+TOTAL_MINUTES_MAX = 141
 #: How long a campaign starts new rounds. The rest of its budget is for the last round.
 CAMPAIGN_S = 240
 
@@ -169,9 +169,9 @@ _NAMED_STAGES = (
         ),
     ),
     (
-        _soak("console", 7, "tests/server/console", jobs=2, variables=_ONE_CASE),
-        _soak("manual", 7, "tests/style", jobs=2),
-        _simulate("undo", 7, "tests.integration.undo --first 1000 --time 240", "seeds"),
+        _soak("console", 9, "tests/server/console", jobs=2, variables=_ONE_CASE),
+        _soak("manual", 9, "tests/style", jobs=2),
+        _simulate("undo", 9, "tests.integration.undo --first 1000 --time 240", "seeds"),
     ),
     # Alone, because it compares times. Its last case may be repeated after the ten minutes.
     (Part("compare", 12, "make compare", count_pattern=r"^(\d+) cases, 0 failed"),),
@@ -180,22 +180,22 @@ _SERVER_TESTS = ("tests/server", "tests/store", "tests/integration")
 _TOOL_TESTS = ("tests/cli", "tests/client")
 
 
-def _sample(name: str, *paths: str, without: tuple[str, ...] = ()) -> Part:
+def _sample(name: str, *paths: str, without: tuple[str, ...] = (), jobs: int = 2) -> Part:
     """Run one case of each soak test in `paths` that no other part runs. All would take hours."""
     named = [word for stage in _NAMED_STAGES for part in stage for word in part.selection]
     ignored = [f"--ignore={path}" for path in (*named, *without) if path.startswith(paths)]
     variables = f"ETCDPY_SOAK_EXAMPLES=1 {_ONE_CASE}"
-    return _soak(f"soak-{name}", 21, *paths, *ignored, jobs=2, variables=variables)
+    return _soak(f"soak-{name}", 28, *paths, *ignored, jobs=jobs, variables=variables)
 
 
 #: The parts of one stage run at the same time. Quick stages come first, to report failures early.
 STAGES: tuple[tuple[Part, ...], ...] = (
     *_NAMED_STAGES,
     (
-        _sample("server", *_SERVER_TESTS),
+        _sample("server", *_SERVER_TESTS, jobs=3),  # the longest
         _sample("tools", *_TOOL_TESTS),
         # Everything else, so that a new folder is never left out.
         _sample("other", "tests", without=(*_SERVER_TESTS, *_TOOL_TESTS)),
-        _soak("release", 21, _RELEASE_TEST),
+        _soak("release", 28, _RELEASE_TEST),
     ),
 )
