@@ -25,6 +25,10 @@ from etcdpy.tree.members import Member
 #: How long a new joiner that no longer responds still counts. DNS may omit it for a moment.
 REMEMBER_S = 60
 
+UNLISTED_REMEDY = (
+    "--join does not list the silent machines: if they are retired or lost for good, restart this"
+    " member, which then no longer waits for them unless --initial-cluster lists them"
+)
 _SAVE_REMEDY = "restore a backup, or save what the disks hold with 'etcdpy salvage'"
 _SILENCE_REMEDY = (
     "start them, and check that their peer URLs can be reached; only if none of them can run again,"
@@ -120,6 +124,11 @@ class Joiner:
         """Decide when `former` has belonged to a cluster of which no member has responded."""
         return _explain_loss(former, responses)
 
+    def _select_listed(self, responses: Responses) -> Responses:
+        """Return the responses from the addresses that `--join` lists or resolves to."""
+        seeds = self.request.seeds
+        return {url: one for url, one in responses.items() if url in seeds or url not in self.urls}
+
     def _rule_out_founding(self) -> None:
         """Remember that a cluster exists, in case its members fall silent."""
         if self.request.loss is Loss.NEW:
@@ -140,8 +149,14 @@ class Joiner:
         self._seen_s = {url: at for url, at in self._seen_s.items() if now_s - at < REMEMBER_S}
         self._seen_s |= {one.peer_urls[0]: now_s for one in joiners}
         self.request = self.request._replace(candidates=tuple(sorted(self._seen_s)[:URLS_MAX]))
-        if any(isinstance(one, str) for one in responses.values()):
+        if any(isinstance(one, str) for one in self._select_listed(responses).values()):
             return _wait_for_founders(responses)
+        if any(isinstance(one, str) for one in responses.values()):
+            return _wait(
+                "founding a cluster needs a response from each machine that may have data"
+                f" ({_summary(responses)}); start them with the same join token, and check that"
+                f" their peer URLs can be reached; {UNLISTED_REMEDY}"
+            )
         joiners.sort(key=lambda one: one.peer_urls)
         if obstacle := _find_obstacle(self.request, joiners):
             return _wait(obstacle)

@@ -22,7 +22,7 @@ from etcdpy.server.bootstrap.admission_state import abandon
 from etcdpy.server.bootstrap.initial_cluster import NewCluster, Placement, derive_members
 from etcdpy.server.bootstrap.tls_setup import MemberTls
 from etcdpy.server.healing.join_protocol import JoinRequest, JoinResponse, Loss, Verdict
-from etcdpy.server.healing.joiner import Joiner, Responses, list_joiners
+from etcdpy.server.healing.joiner import UNLISTED_REMEDY, Joiner, Responses, list_joiners
 from etcdpy.server.healing.listening import serving
 from etcdpy.server.healing.waiting_server import Waiting
 from etcdpy.server.member.continuous_backup import open_archive
@@ -40,10 +40,6 @@ CHECK_INTERVAL_S = 5.0
 #: The pause after a failed restore, which may have downloaded the whole backup.
 RETRY_S = 60.0
 
-_UNLISTED_REMEDY = (
-    "--join does not list the silent machines: if they are retired or lost for good, restart this"
-    " member, which then no longer waits for them"
-)
 _OLDER_RELEASE_REMEDY = (
     "a member of 0.3.0 that has learned of a cluster takes no part in restoring the backup:"
     " upgrade it, or stop all members and run 'etcdpy restore'"
@@ -219,11 +215,8 @@ class _GuardedJoiner(Joiner):
     ) -> JoinResponse:
         wait = super()._decide_after_loss(former, responses, now_s)
         seeds, joiners = self.request.seeds, list_joiners(responses)
-        listed = {
-            url: one for url, one in responses.items() if url in seeds or url not in self.urls
-        }
-        if seeds and not joiners and _can_restore(list_joiners(listed)):
-            return wait._replace(reason=f"{wait.reason}; {_UNLISTED_REMEDY}")
+        if seeds and not joiners and _can_restore(list_joiners(self._select_listed(responses))):
+            return wait._replace(reason=f"{wait.reason}; {UNLISTED_REMEDY}")
         # A member that lists only itself has learned of the cluster from others, which are silent.
         if not seeds or not _can_restore(joiners):
             return wait

@@ -68,6 +68,18 @@ def test_a_silent_member_prevents_the_founding() -> None:
     assert f"needs all listed members ({url_of(3)}: {DOWN}); start them" in reason
 
 
+@pytest.mark.parametrize("seeds", [URLS, DNS_NAME])
+def test_a_founder_says_how_to_stop_waiting_for_a_retired_machine(seeds: tuple[str, ...]) -> None:
+    requests = [founder(number, seeds=seeds) for number in (1, 2, 3)]
+    joiner, responses = Joiner(requests[0], "token"), responses_of(*requests) | {url_of(4): DOWN}
+    joiner.on_dial([url_of(4)], is_sole=False)
+    reason = reason_of(joiner.decide(responses, 0))
+    assert f"({url_of(4)}: {DOWN}); start them" in reason
+    assert "retired or lost for good, restart this member" in reason
+    # A restart does not help while a listed member is silent too.
+    assert "restart" not in reason_of(joiner.decide(responses | {url_of(3): DOWN}, 0))
+
+
 def test_a_dns_name_needs_as_many_members_as_the_size() -> None:
     alone = founder(1, seeds=DNS_NAME, candidates=URLS[:1])
     assert "needs 3 members, and 1 were found" in reason_of(decide(alone, responses_of(alone)))

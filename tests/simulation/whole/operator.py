@@ -23,7 +23,8 @@ EMPTY = re.compile(r"(empty|remove) (its|the|all|this member's) data[ -]dir|data
 UPDATE = re.compile(r"member update ([0-9a-f]+) --peer-urls")
 RECOVER = re.compile(r"etcdpy recover")
 RESTORE = re.compile(r"--if-empty=restore")
-REMEDIES = (RESTORE, SALVAGE, REPLACE, EMPTY, UPDATE, RECOVER)
+RESTART = re.compile(r"each machine that may have data .* restart this member")
+REMEDIES = (RESTORE, SALVAGE, REPLACE, EMPTY, UPDATE, RECOVER, RESTART)
 
 
 async def restore_service(world: World) -> None:
@@ -38,6 +39,11 @@ async def restore_service(world: World) -> None:
         if serving := [node for node in roles if roles[node] == "voter"]:
             if not await _undo_second_cluster(world, complaints, serving):
                 await _bring_back(world, complaints, serving)
+        elif waiting := [node for node in complaints if RESTART.search(complaints[node])]:
+            for node in waiting:
+                world.note("restart to forget a retired machine", node)
+                await node.stop()
+                node.start()
         else:
             await _rebuild(world, complaints)
     fail(f"the remedies do not work: {complaints}")
