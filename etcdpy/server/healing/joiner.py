@@ -24,10 +24,13 @@ from etcdpy.tree.members import Member
 
 #: How long a new joiner that no longer responds still counts. DNS may omit it for a moment.
 REMEMBER_S = 60
+#: How many silent peers a reason names.
+_NAMED_MAX = 3
 
 UNLISTED_REMEDY = (
-    "--join does not list the silent machines: if they are retired or lost for good, restart this"
-    " member, which then no longer waits for them unless --initial-cluster lists them"
+    "--join does not list the silent machines: if they are retired or lost for good, keep them"
+    " stopped and restart this member, which then no longer waits for them unless --initial-cluster"
+    " lists them"
 )
 _SAVE_REMEDY = "restore a backup, or save what the disks hold with 'etcdpy salvage'"
 _SILENCE_REMEDY = (
@@ -149,13 +152,14 @@ class Joiner:
         self._seen_s = {url: at for url, at in self._seen_s.items() if now_s - at < REMEMBER_S}
         self._seen_s |= {one.peer_urls[0]: now_s for one in joiners}
         self.request = self.request._replace(candidates=tuple(sorted(self._seen_s)[:URLS_MAX]))
-        if any(isinstance(one, str) for one in self._select_listed(responses).values()):
-            return _wait_for_founders(responses)
-        if any(isinstance(one, str) for one in responses.values()):
+        if silent := {url for url, one in responses.items() if isinstance(one, str)}:
+            # A machine that rejects the token is running, perhaps in a cluster that serves.
+            if silent & {*self._select_listed(responses)} or _blame_token(responses):
+                return _wait_for_founders(responses)
             return _wait(
                 "founding a cluster needs a response from each machine that may have data"
-                f" ({_summary(responses)}); start them with the same join token, and check that"
-                f" their peer URLs can be reached; {UNLISTED_REMEDY}"
+                f" ({_summary(responses)}); start them, and check that their peer URLs can be"
+                f" reached; {UNLISTED_REMEDY}"
             )
         joiners.sort(key=lambda one: one.peer_urls)
         if obstacle := _find_obstacle(self.request, joiners):
@@ -232,4 +236,6 @@ def _wait_for_founders(responses: Responses) -> JoinResponse:
 
 def _summary(responses: Responses) -> str:
     errors = [f"{url}: {one}" for url, one in responses.items() if isinstance(one, str)]
-    return "; ".join(errors[:3]) or "it knows of no other member"
+    if len(errors) > _NAMED_MAX:
+        errors[_NAMED_MAX:] = [f"and {len(errors) - _NAMED_MAX} more"]
+    return "; ".join(errors) or "it knows of no other member"

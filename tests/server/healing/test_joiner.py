@@ -4,7 +4,14 @@ from typing import Any
 
 import pytest
 
-from etcdpy.server.healing.join_protocol import URLS_MAX, JoinRequest, JoinResponse, Loss, Verdict
+from etcdpy.server.healing.join_protocol import (
+    URLS_MAX,
+    WRONG_TOKEN,
+    JoinRequest,
+    JoinResponse,
+    Loss,
+    Verdict,
+)
 from etcdpy.server.healing.joiner import REMEMBER_S, Joiner, Responses
 from tests.server.healing.views import CLUSTER_ID, VOTERS, request_of, url_of
 
@@ -75,9 +82,15 @@ def test_a_founder_says_how_to_stop_waiting_for_a_retired_machine(seeds: tuple[s
     joiner.on_dial([url_of(4)], is_sole=False)
     reason = reason_of(joiner.decide(responses, 0))
     assert f"({url_of(4)}: {DOWN}); start them" in reason
-    assert "retired or lost for good, restart this member" in reason
+    assert "keep them stopped and restart this member" in reason
     # A restart does not help while a listed member is silent too.
     assert "restart" not in reason_of(joiner.decide(responses | {url_of(3): DOWN}, 0))
+    assert "restart" not in reason_of(joiner.decide(responses | {url_of(4): WRONG_TOKEN}, 0))
+
+
+def test_a_reason_counts_the_silent_machines_that_it_does_not_name() -> None:
+    reason = reason_of(decide(founder(1), {url_of(number): DOWN for number in range(2, 7)}))
+    assert f"{url_of(4)}: {DOWN}; and 2 more)" in reason
 
 
 def test_a_dns_name_needs_as_many_members_as_the_size() -> None:
