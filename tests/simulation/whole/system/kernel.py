@@ -68,9 +68,13 @@ class Kernel:
             self.wake(self.thread, timeout_s)
         # Python keeps these for each real thread.
         loop, hooks = asyncio._get_running_loop(), sys.get_asyncgen_hooks()
+        if task := loop and asyncio.current_task(loop):  # per thread since Python 3.14
+            asyncio._leave_task(loop, task)
         asyncio._set_running_loop(None)
         self._scheduler.switch()
         asyncio._set_running_loop(loop)
+        if task:
+            asyncio._enter_task(loop, task)
         sys.set_asyncgen_hooks(*hooks)
 
     def sleep(self, duration_s: float) -> None:
