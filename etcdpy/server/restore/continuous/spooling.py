@@ -4,6 +4,7 @@ import marshal
 import os
 import threading
 from collections.abc import Iterator
+from concurrent.futures import CancelledError
 from contextlib import contextmanager, suppress
 from tempfile import TemporaryFile
 from typing import IO
@@ -69,17 +70,31 @@ class _SpoolingArchive(Archive):
 
     def __init__(self, archive: Archive, file: IO[bytes]) -> None:
         super().__init__(archive.target, archive.key)
-        self.lock = threading.Lock()
+        self.lock = threading.Condition()
         self.file: IO[bytes] | None = file
         self._size_bytes = 0
         self._offsets: dict[int, int] = {}  # by the name's hash, which is far smaller than it
+        self._busy_names: set[str] = set()
 
     def get_segment(self, info: SegmentInfo) -> Segment:
         """Read and verify a segment, from the file if possible."""
+        with self.lock:
+            # A download that ran ahead of the previous pass may still be fetching it.
+            self.lock.wait_for(lambda: info.name not in self._busy_names)
+            self._busy_names.add(info.name)
+        try:
+            return self._read_or_fetch(info)
+        finally:
+            with self.lock:
+                self._busy_names.remove(info.name)
+                self.lock.notify_all()
+
+    def _read_or_fetch(self, info: SegmentInfo) -> Segment:
         data = b""
         with self.lock, suppress(OSError):
-            offset = self._offsets.get(hash(info.name))
-            if self.file is not None and offset is not None:
+            if self.file is None:  # it ran ahead of the last pass, so nobody waits for it
+                raise CancelledError
+            if (offset := self._offsets.get(hash(info.name))) is not None:
                 data = os.pread(self.file.fileno(), info.size_bytes, offset)
         with self._reading(info.name):
             is_new = len(data) != info.size_bytes
