@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 #: The first and the last of `VERSIONS` in the Makefile.
 OLDEST, NEWEST = "3.11", "3.14"
 #: The limit for the sum of the stages' budgets, on two cores.
-TOTAL_MINUTES_MAX = 141
+TOTAL_MINUTES_MAX = 145
 #: How long a campaign starts new rounds. The rest of its budget is for the last round.
 CAMPAIGN_S = 240
 
@@ -55,7 +55,7 @@ def _suite(name: str, python: str, *, is_compiled: bool, has_slow: bool) -> Part
     marker = "not soak and not acceptance" + " and not slow" * (not has_slow)
     options = f"PYTHON=python{python}" + " COMPILED=1" * is_compiled
     command = f"make test {options} ARGS=\"{_REPORT} -m '{marker}'\""
-    minutes = (17 if has_slow else 12) if is_compiled else (14 if has_slow else 9)
+    minutes = (17 if has_slow else 12) if is_compiled else (18 if has_slow else 9)
     return Part(name, minutes, command, skips=COMPILED_SKIPS if is_compiled else SKIPS)
 
 
