@@ -24,6 +24,8 @@ FORMAT_6 = "eac5ed07"
 FORMAT_7 = "2e71b2f1"
 #: Version 0.3.0, in which an outage counts against every v2 TTL; it writes format 8.
 FORMAT_8 = "99b96a00"
+#: Version 0.4.0, which has no `/v2/raw` and ignores `after`; it writes format 9.
+FORMAT_9 = "b623842a"
 
 
 def unpack_release(commit: str) -> Path:
