@@ -48,6 +48,7 @@ SOAK_TIMEOUT_S = 900
 #: the expectations are right, or repeats the `etcdpy` case, so it runs in `make soak`.
 REFERENCE_IN_SOAK = {
     "client/test_views.py",
+    "integration/test_graceful_stop.py",
     "integration/test_lifecycle.py",
     "conformance/test_etcdctl.py",
     "conformance/test_golden.py",
@@ -80,6 +81,7 @@ SLOW = (
     "conformance/test_discovery_live.py",
     "conformance/test_v3_discovery.py",
     "conformance/v3/test_counters.py",
+    "conformance/v3/test_gateway_large.py::test_chunks_that_are_not_read",
     "conformance/v3/test_newer_releases.py",
     "conformance/v3/test_permission_matrix.py",
     "deploy/test_chart.py",

@@ -65,11 +65,6 @@ class Connection(Channel):
         self._is_closing = False  # further input is discarded
 
     @property
-    def is_open(self) -> bool:
-        """Whether bytes written now can still reach the client."""
-        return self.transport is not None
-
-    @property
     def has_pending_request(self) -> bool:
         """Whether a request is waiting for its response."""
         return self._exchange is not None
@@ -156,6 +151,13 @@ class Connection(Channel):
         self._is_draining = True
         if self._exchange is None:
             self.abort()
+        else:
+            self._exchange.framing = self._exchange.framing._replace(is_keep_alive=False)
+
+    def end_streams(self) -> None:
+        """End the current response if it would not end by itself."""
+        if self._exchange is not None and self._exchange.responder is not None:
+            self._exchange.responder.on_shutdown()
 
     def _leave_exchange(self) -> None:
         """Abandon the current exchange, and notify its responder that the client is gone."""

@@ -49,6 +49,9 @@ class Responder(Protocol):
     def on_half_close(self) -> None:
         """Handle EOF from the client, which may still be reading."""
 
+    def on_shutdown(self) -> None:
+        """End the response if the server must not wait for it. This is called repeatedly."""
+
     def pause_writing(self) -> None:
         """Pause the response because the client has stopped reading."""
 

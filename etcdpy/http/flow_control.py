@@ -9,12 +9,19 @@ from etcdpy.http.exchange import Exchange
 class FlowControl:
     """The responder of an exchange whose handler is a coroutine, which awaits `drain`."""
 
-    def __init__(self, exchange: Exchange, on_disconnect: Callable[[], None] | None = None) -> None:
+    def __init__(
+        self,
+        exchange: Exchange,
+        on_disconnect: Callable[[], None] | None = None,
+        on_shutdown: Callable[[], None] | None = None,
+    ) -> None:
         """`on_disconnect` is called when the client disconnects.
 
         As in etcd, it is also called on a half-close, which looks the same as a closed socket.
+        Without `on_shutdown`, a server that stops waits for the response.
         """
         self._on_disconnect = on_disconnect
+        self._on_shutdown = on_shutdown
         self._resumed: asyncio.Event | None = None  # only while the response is paused
         if exchange.connection.is_writing_paused:
             self.pause_writing()
@@ -48,3 +55,8 @@ class FlowControl:
         """Call `on_disconnect` if there is one; otherwise the response continues."""
         if self._on_disconnect is not None:
             self._on_disconnect()
+
+    def on_shutdown(self) -> None:
+        """Call `on_shutdown` if there is one."""
+        if self._on_shutdown is not None:
+            self._on_shutdown()

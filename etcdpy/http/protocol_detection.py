@@ -46,11 +46,6 @@ class ProtocolDetector(asyncio.Protocol):
         self.info = info
         self.transport: asyncio.Transport | None = None
 
-    @property
-    def is_open(self) -> bool:
-        """Whether the client is still connected."""
-        return self.transport is not None
-
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Store the transport, and register with the server."""
         self.transport = cast(asyncio.Transport, transport)
@@ -88,6 +83,9 @@ class ProtocolDetector(asyncio.Protocol):
     def close_gracefully(self) -> None:
         """Close the connection, which has no pending request."""
         self.abort()
+
+    def end_streams(self) -> None:
+        """Do nothing, because no response has begun."""
 
     def abort(self) -> None:
         """Close the connection."""

@@ -42,8 +42,7 @@ _DRAIN_INTERVAL_S = 0.01
 class Server(ServerState):
     """Serves any number of listening sockets. Create it on the event loop that runs it.
 
-    Connections are accepted after `start`, and served after `set_ready`. `stop` closes them within
-    milliseconds, without terminating the bodies of watch responses.
+    Connections are accepted after `start`, and served after `set_ready`, until `stop`.
     """
 
     def __init__(
@@ -126,13 +125,13 @@ class Server(ServerState):
     async def stop(self, drain_s: float = 0.0) -> None:
         """Close the listeners and connections, and wait until all tasks have ended.
 
-        Requests over TLS, including watches, get up to `drain_s` to finish. So do unary gRPC calls,
-        but not gRPC streams.
+        Pending requests get up to `drain_s` to finish, because a client repeats a write whose
+        response it has lost. Watches and other streams are ended at once.
         """
         self._is_stopping = True
         if self._acceptor is not None:
             await self._acceptor.close()
-        await self._drain(drain_s)
+        await self._drain(drain_s if self.is_ready else 0.0)
         connections = list(self._connections)
         transports = [c.transport for c in connections if c.transport is not None]
         for connection in connections:
@@ -144,15 +143,16 @@ class Server(ServerState):
         await self._flush(transports)
 
     async def _drain(self, drain_s: float) -> None:
-        """Close TLS and gRPC connections gracefully, and wait up to `drain_s` for their
-        requests.
-        """
-        serving = [c for c in self._connections if c.info.is_tls or isinstance(c, Http2Connection)]
+        """Close each connection after its pending requests, and wait up to `drain_s` for them."""
+        serving = list(self._connections)
         for connection in serving:
             connection.close_gracefully()
         deadline_s = self.loop.time() + drain_s
-        while any(c.has_pending_request and c.is_open for c in serving):
-            if self.loop.time() >= deadline_s:
+        while True:
+            for connection in serving:  # repeated, because a pending request may become a stream
+                connection.end_streams()
+            serving = [c for c in serving if c.has_pending_request and _is_open(c.transport)]
+            if not serving or self.loop.time() >= deadline_s:
                 return
             await sleep(_DRAIN_INTERVAL_S)
 
@@ -259,3 +259,7 @@ class Server(ServerState):
             exchange.abort()
         else:
             exchange.reject(500)
+
+
+def _is_open(transport: asyncio.Transport | None) -> bool:
+    return transport is not None and not transport.is_closing()

@@ -150,6 +150,11 @@ class HttpStream(Channel):
             if self._exchange is not None and self._exchange.responder is not None:
                 self._exchange.responder.resume_writing()
 
+    def on_shutdown(self) -> None:
+        """End the response if it would not end by itself."""
+        if self._exchange is not None and self._exchange.responder is not None:
+            self._exchange.responder.on_shutdown()
+
     def leave_exchange(self) -> None:
         """Abandon the exchange, and notify its responder that the client is gone."""
         exchange, self._exchange = self._exchange, None
@@ -176,3 +181,10 @@ class StreamEvents(Method):
         stream = call.state
         if isinstance(stream, HttpStream):
             stream.leave_exchange()
+
+    def on_shutdown(self, call: Call) -> bool:
+        """Let the handler decide whether the server waits for its response."""
+        stream = call.state
+        if isinstance(stream, HttpStream):
+            stream.on_shutdown()
+        return call.is_over

@@ -151,7 +151,7 @@ async def _serve_until_signal(
                 refreshing.result()  # only a bug ends this task, so raise its exception
             refreshing.cancel()
             log_signal(stop_signal.result())
-            await server.stop()
+            await server.stop(config.request_timeout_s)
             return stop_signal.result()
     finally:
         members.upstream.close()

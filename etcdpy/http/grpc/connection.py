@@ -12,7 +12,9 @@ import logging
 from functools import partial
 from typing import Final
 
+from etcdpy.base.error_texts import STOPPED
 from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.system.tcp_options import limit_unsent
 from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.grpc.admission import STREAM_WINDOW
@@ -298,11 +300,6 @@ class Connection:
         return self._sender.transport
 
     @property
-    def is_open(self) -> bool:
-        """Whether bytes written now can still reach the client."""
-        return self._sender.transport is not None and not self._is_ended
-
-    @property
     def has_pending_request(self) -> bool:
         """Whether a call is waiting for its response; watches and other streams do not count."""
         return self._sender.has_pending_request
@@ -327,7 +324,7 @@ class Connection:
             or not any(call.is_incomplete for call in calls)
         ):
             return False
-        self.abort()
+        self._end(Http2ConnectionError(frames.NO_ERROR, ""))
         return True
 
     def close_gracefully(self) -> None:
@@ -337,10 +334,15 @@ class Connection:
         self._sender.put(frames.goaway(frames.LAST_STREAM, frames.NO_ERROR, ""))
         self._sender.put(_PING + DRAIN_PAYLOAD)
 
+    def end_streams(self) -> None:
+        """End the calls that would not end by themselves."""
+        self._sender.end_streams()
+
     def abort(self) -> None:
-        """Close the connection now, with a GOAWAY that tells the client which calls were not
-        started.
-        """
+        """Close the connection now. A GOAWAY tells the client which calls were not started."""
+        # Some clients report a call that ends without a status as INTERNAL, and do not retry it.
+        for call in list(self._sender.calls.values()):
+            call.abort(Code.UNAVAILABLE, STOPPED.decode())
         self._end(Http2ConnectionError(frames.NO_ERROR, ""))
 
     def send_ping(self) -> None:

@@ -209,6 +209,10 @@ class LocalStream:
             self._flush()
         self._call.cancel()
 
+    def on_shutdown(self) -> bool:
+        """Fail the call and return True, unless a server that stops waits for it."""
+        return self._call.method.on_shutdown(self._call)
+
     async def receive(self) -> bytes | None:
         """Wait for the next message; return None once the call has ended."""
         call = self._call

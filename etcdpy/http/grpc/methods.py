@@ -5,14 +5,21 @@ This module is deliberately not compiled, so that both compiled and interpreted 
 """
 
 from collections.abc import Awaitable
-from typing import TYPE_CHECKING
+from time import perf_counter_ns
+from typing import TYPE_CHECKING, Final
 
+from etcdpy.base.error_texts import STOPPED
+from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.errors import RpcError
 
 if TYPE_CHECKING:
     from etcdpy.http.grpc.calls import Call
 
 __all__ = ["Method", "RpcError"]
+
+#: After this long, shutdown assumes that a call which `may_block` is waiting for another client.
+_BLOCKED_NS: Final = NS_PER_S
 
 
 class Method:
@@ -52,3 +59,11 @@ class Method:
     def prepare_shutdown(self) -> Awaitable[None] | None:
         """Send last messages before a graceful shutdown. Never wait for a client to read."""
         return None
+
+    def on_shutdown(self, call: "Call") -> bool:
+        """Fail a call that would not end by itself, and return whether it is such a call."""
+        is_blocked = self.may_block and perf_counter_ns() - call.began_ns > _BLOCKED_NS
+        is_waiting = self.is_endless or is_blocked or (self.is_stream and not call.is_input_over)
+        if is_waiting:
+            call.abort(Code.UNAVAILABLE, STOPPED.decode())
+        return is_waiting

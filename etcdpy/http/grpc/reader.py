@@ -295,6 +295,7 @@ class FrameReader:
         elif payload == DRAIN_PAYLOAD:  # all calls sent before our GOAWAY have arrived
             sender.put(frames.goaway(self.last, frames.NO_ERROR, ""))
             sender.is_draining = self.is_final = True
+            sender.end_streams()
 
     def _open_window(self, stream: bytes, payload: bytes) -> None:
         if len(payload) != 4:

@@ -275,6 +275,11 @@ class Sender:
             for call in calls
         )
 
+    def end_streams(self) -> None:
+        """End the calls for which a shutdown does not wait."""
+        for call in list(self.calls.values()):
+            call.method.on_shutdown(call)
+
     def write_gathered(self) -> None:
         """Write the frames that have been batched so far."""
         if not self._parts:

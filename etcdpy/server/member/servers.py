@@ -79,6 +79,7 @@ class Servers:
         make_gateway = partial(
             LazyGateway,
             port,
+            backend.response_memory,
             calls_max=grpc.limits.streams_max,
             operations_max=config.max_txn_ops,
         )
@@ -132,7 +133,7 @@ class Servers:
         self.clients.suspend()
 
     async def stop_clients(self, drain_s: float) -> None:
-        """Stop the client and metrics servers. Requests over TLS get `drain_s` to finish."""
+        """Stop the client and metrics servers. Pending requests get `drain_s` to finish."""
         if drain_s:
             for method in self.local.methods.values():
                 if (preparing := method.prepare_shutdown()) is not None:

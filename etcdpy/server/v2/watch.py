@@ -194,6 +194,10 @@ class WatchFeed:
             self.on_disconnect()
             self._exchange.end()
 
+    def on_shutdown(self) -> None:
+        """Abort the response, as etcd does."""
+        self.abort()
+
     def on_disconnect(self) -> None:
         """Unregister the watcher."""
         if self._heartbeat is not None:

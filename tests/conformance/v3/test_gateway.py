@@ -22,6 +22,7 @@ from websockets.sync.client import connect
 
 from tests.conformance.v3.gateway_client import _DEADLINE_S, ask
 from tests.conformance.v3.recordings import Scenario, scenarios
+from tests.harness.auth_requests import http as request
 from tests.harness.process import AS_3_5, Kind, Member
 
 
@@ -70,6 +71,31 @@ def test_calls_work_over_a_websocket(kind: Kind, tmp_path: Path) -> None:
         with connect(f"{url}/v3/kv/range", open_timeout=_DEADLINE_S) as socket:
             socket.send('{"key": "YQ=="}')
             assert json.loads(socket.recv(_DEADLINE_S))["kvs"][0]["value"] == "MQ=="
+
+
+def test_a_browser_logs_in_with_the_websocket_subprotocol(tmp_path: Path) -> None:
+    with Member(Kind.ETCDPY, tmp_path) as member:
+        url = member.start().client_url.replace("http", "ws", 1) + "/v3/kv/put"
+        root = {"name": "root", "password": "secret"}
+        for path, body in (
+            ("user/add", root),
+            ("role/add", {"name": "root"}),
+            ("user/grant", {"user": "root", "role": "root"}),
+            ("enable", {}),
+        ):
+            assert request(member, "POST", f"/v3/auth/{path}", body).status == 200
+        token = request(member, "POST", "/v3/auth/authenticate", root).json()
+        cookie = {"Cookie": f"token={token['token']}; other={'x' * 9000}"}
+
+        def put(**options: Any) -> tuple[str | None, list[str]]:
+            with connect(url, open_timeout=_DEADLINE_S, **options) as socket:
+                socket.send(json.dumps(PUT["body"]))
+                return socket.subprotocol, list(json.loads(socket.recv(_DEADLINE_S)))
+
+        assert put(subprotocols=["Bearer", token["token"]]) == ("Bearer", ["header"])
+        assert put(subprotocols=["Bearer", "wrong"]) == ("Bearer", ["error"])
+        assert put(additional_headers={"Authorization": token["token"]}) == (None, ["header"])
+        assert put(additional_headers=cookie) == (None, ["error"])
 
 
 def test_a_streamed_request_body_is_processed_as_it_arrives(tmp_path: Path) -> None:

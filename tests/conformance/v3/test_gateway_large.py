@@ -5,7 +5,8 @@ import json
 import socket
 from base64 import b64encode
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
+from pathlib import Path
 
 import psutil
 import pytest
@@ -13,8 +14,11 @@ from websockets.sync.client import connect
 
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.gateway.json_codec import write_message
+from etcdpy.server.v3.gateway.streaming import CHUNK_BYTES_MAX
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.process import Kind, Member
+
+pytest_plugins = ("tests.harness.plugin",)
 
 DEADLINE_S = 60.0
 VALUE = bytes(range(250)) * 4000
@@ -79,6 +83,79 @@ def test_long_watch_responses_are_lines(member: Member) -> None:
             events = json.loads(response.readline())["result"].get("events", [])
             values += [event["kv"]["value"] for event in events]
     assert values == [b64encode(VALUE).decode()] * 3
+
+
+def open_watch(member: Member, create: dict) -> socket.socket:
+    body = json.dumps({"create_request": create}).encode()
+    client = socket.create_connection(("127.0.0.1", member.client_port), DEADLINE_S)
+    client.sendall(b"POST /v3/watch HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n" % len(body))
+    client.sendall(body)
+    return client
+
+
+def read_chunks(client: socket.socket) -> Iterator[bytes]:
+    with client.makefile("rb") as reader:
+        while reader.readline() != b"\r\n":
+            pass
+        while size := int(reader.readline(), 16):
+            yield reader.read(size + 2)[:-2]
+
+
+@pytest.mark.parametrize(
+    ("count", "size"), [(300, 10), (9, 1000), (5, len(VALUE)), (CHUNK_BYTES_MAX // 10**6, 10**6)]
+)
+def test_a_watch_response_is_one_chunk(kind: Kind, tmp_path: Path, count: int, size: int) -> None:
+    """Libraries such as etcd3gw parse each chunk as a message."""
+    with Member(kind, tmp_path) as member:
+        member.start()
+        for number in range(count):
+            call(member, "Put", rpc.PutRequest(key=b"l%d" % number, value=VALUE[:size]))
+        with (
+            open_watch(member, {**LARGE, "prev_kv": True}) as client,
+            closing(read_chunks(client)) as chunks,
+        ):
+            assert json.loads(next(chunks))["result"]["created"]
+            call(member, "DeleteRange", rpc.DeleteRangeRequest(key=b"l", range_end=b"m"))
+            assert len(json.loads(next(chunks))["result"]["events"]) == count
+
+
+def test_a_watch_response_beyond_the_limit_is_a_line_in_several_chunks(tmp_path: Path) -> None:
+    count = CHUNK_BYTES_MAX // len(VALUE) + 1
+    with Member(Kind.ETCDPY, tmp_path) as member:
+        member.start()
+        for number in range(count):
+            call(member, "Put", rpc.PutRequest(key=b"l%d" % number, value=VALUE))
+        with (
+            open_watch(member, {**LARGE, "prev_kv": True}) as client,
+            closing(read_chunks(client)) as chunks,
+        ):
+            next(chunks)
+            call(member, "DeleteRange", rpc.DeleteRangeRequest(key=b"l", range_end=b"m"))
+            parts = [next(chunks)]
+            while not parts[-1].endswith(b"\n"):
+                parts.append(next(chunks))
+    assert max(map(len, parts)) < len(VALUE)
+    assert len(json.loads(b"".join(parts))["result"]["events"]) == count
+
+
+def test_chunks_that_are_not_read_count_as_memory_for_responses(tmp_path: Path) -> None:
+    """Forty such chunks would take 530 MB. The stalled clients make room for one that reads."""
+    with Member(Kind.ETCDPY, tmp_path) as member, ExitStack() as stack:
+        member.start()
+        for number in range(10):
+            call(member, "Put", rpc.PutRequest(key=b"l%d" % number, value=VALUE))
+        call(member, "DeleteRange", rpc.DeleteRangeRequest(key=b"l", range_end=b"m"))
+        create = {**LARGE, "prev_kv": True, "start_revision": 12}
+        process = psutil.Process(member.pid)
+        before = process.memory_info().rss
+        for _ in range(40):
+            stack.enter_context(open_watch(member, create))
+        member.wait_for_log("responses that their clients do not read", deadline_s=DEADLINE_S)
+        assert process.memory_info().rss - before < 400_000_000
+        stack.close()
+        with open_watch(member, create) as client, closing(read_chunks(client)) as chunks:
+            next(chunks)
+            assert len(json.loads(next(chunks))["result"]["events"]) == 10
 
 
 def request_huge_response(member: Member) -> socket.socket:

@@ -5,10 +5,12 @@ from collections.abc import Callable
 import h2.events
 import pytest
 
+from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.grpc.ping_policy import STRIKES_MAX
 from etcdpy.http.grpc.reader import DRAIN_PAYLOAD
 from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS, GrpcLimits
+from etcdpy.http.grpc.trailers import status_block
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.frames import NO_STREAM, frame
 from etcdpy.http.http2.header_blocks import CONTINUATIONS_MAX
@@ -257,7 +259,9 @@ def test_graceful_shutdown_waits_for_calls_but_not_for_streams() -> None:
         client, frame(frames.PING, frames.ACK, NO_STREAM, DRAIN_PAYLOAD) + head_of(ECHO, 7)
     )
     late = b"\0\0\0\7"
-    assert output == frames.goaway(b"\0\0\0\5", 0, "") + frames.reset(late, frames.REFUSED_STREAM)
+    assert output.startswith(frames.goaway(b"\0\0\0\5", 0, ""))
+    assert output.count(status_block(Code.UNAVAILABLE, "etcdserver: server stopped")) == 1
+    assert output.endswith(frames.reset(late, frames.REFUSED_STREAM))
     for call in client.services.late.calls:
         assert client.server.has_pending_request
         assert not client.wire.is_closed
@@ -266,11 +270,12 @@ def test_graceful_shutdown_waits_for_calls_but_not_for_streams() -> None:
     assert client.wire.is_closed
 
 
-def test_an_abort_sends_a_goaway_with_the_last_stream_that_was_started() -> None:
+def test_an_abort_fails_the_calls_and_names_the_last_stream_that_was_started() -> None:
     client = Client()
     client.ask(LATE, b"x")
     client.server.abort()
-    assert client.wire.read() == frames.goaway(FIRST, frames.NO_ERROR, "")
+    status = status_block(Code.UNAVAILABLE, "etcdserver: server stopped")
+    assert client.wire.read().endswith(status + frames.goaway(FIRST, frames.NO_ERROR, ""))
     assert client.wire.is_closed
     client.services.late.calls[0].reply(b"nobody")
     client.loop.turn()

@@ -103,6 +103,10 @@ class ClientWatch:
         else:
             self.forward_unshared()
 
+    def on_shutdown(self) -> None:
+        """Abort the response, as a member does."""
+        self._exchange.abort()
+
     def pause_writing(self) -> None:
         """Stop sending events because the client is not reading."""
         self.is_paused = True

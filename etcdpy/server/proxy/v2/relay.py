@@ -18,7 +18,7 @@ from etcdpy.server.proxy.v2 import headers
 from etcdpy.server.proxy.v2.failover import Endpoint, Members, NoResponseError
 from etcdpy.server.proxy.v2.headers import UpstreamRequest
 from etcdpy.server.proxy.v2.response_parser import ResponseHead
-from etcdpy.server.proxy.v2.routing import find_watch, is_watch
+from etcdpy.server.proxy.v2.routing import find_watch, is_watch, may_wait
 from etcdpy.server.proxy.v2.stats import FAILED_SENDING, label_of
 from etcdpy.server.proxy.v2.upstream import UpstreamConnection, UpstreamError
 
@@ -65,6 +65,11 @@ class Relay:
         self._is_ending = self._is_endless
         if self._is_ending and not self._is_mid_event:
             self.end(is_whole=not self._has_heartbeat)
+
+    def on_shutdown(self) -> None:
+        """Abort a watch or a wait for a lock. Other requests complete normally."""
+        if may_wait(self._exchange.head):
+            self._exchange.abort()
 
     def pause_writing(self) -> None:
         """Stop reading from the member because the client is not reading."""

@@ -6,6 +6,7 @@ Source: spec/v2/cluster.md section 9; etcd's proxy.
 """
 
 import json
+import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
@@ -21,6 +22,7 @@ from etcdpy.server.v2.routes import redirect, respond_to_asterisk
 METRICS = b"/metrics"
 CONFIG = b"/v2/config/local/proxy"
 _KEYS = b"/v2/keys/"
+_V3_WAIT = re.compile(rb"/v3[^?]*/(?:watch|observe|keepalive|snapshot|lock|campaign)(?:\?|$)").match
 _NOT_IMPLEMENTED = Response(501, is_bare=True)
 _OPTIONS = Response(200)
 
@@ -70,6 +72,11 @@ def is_watch(head: Head) -> bool:
     """Return whether a request is a watch, which ends when its client half-closes."""
     path, _, query = head.target.partition(b"?")
     return head.method == "GET" and path.startswith(_KEYS) and b"wait=true" in query
+
+
+def may_wait(head: Head) -> bool:
+    """Return whether the response to a request can take any length of time."""
+    return find_watch(head) is not None or _V3_WAIT(head.target) is not None
 
 
 def find_watch(head: Head) -> keys.Watch | None:

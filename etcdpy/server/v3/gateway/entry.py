@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Final
 
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.local import InProcessServer
+from etcdpy.http.response_memory import ResponseMemory
 
 if TYPE_CHECKING:
     from etcdpy.server.v3.gateway.gateway import Gateway
@@ -20,6 +21,7 @@ class LazyGateway:
     def __init__(
         self,
         port: InProcessServer,
+        memory: ResponseMemory,
         *,
         calls_max: int,
         operations_max: int,
@@ -27,6 +29,7 @@ class LazyGateway:
         has_challenge: bool = False,
     ) -> None:
         self._port = port
+        self._memory = memory
         self._calls_max = calls_max
         self._operations_max = operations_max
         self._uses_certificates = uses_certificates
@@ -38,6 +41,7 @@ class LazyGateway:
         if self._gateway is None:
             self._gateway = import_module(MODULE).Gateway(
                 self._port,
+                self._memory,
                 calls_max=self._calls_max,
                 operations_max=self._operations_max,
                 uses_certificates=self._uses_certificates,

@@ -20,6 +20,7 @@ from etcdpy.http.grpc.client_call import TIMED_OUT, CallResult, Status
 from etcdpy.http.grpc.local import InProcessServer, LocalClient
 from etcdpy.http.grpc.local_call import LocalStream
 from etcdpy.http.http2.hpack import Field
+from etcdpy.http.response_memory import ResponseMemory
 from etcdpy.http.wire import Response
 from etcdpy.pb.rpc_pb2 import AuthStatusResponse
 from etcdpy.server.v3.gateway import websocket
@@ -58,6 +59,7 @@ class Gateway:
     def __init__(
         self,
         port: InProcessServer,
+        memory: ResponseMemory,
         *,
         calls_max: int,
         operations_max: int,
@@ -73,6 +75,7 @@ class Gateway:
         self._has_challenge = has_challenge
         self._uses_certificates = uses_certificates
         self._port = port
+        self._memory = memory
         self._slots = CallSlots(calls_max)
         self._operations_max = operations_max
         self._body_bytes_max = port.message_bytes_max * _BODY_BYTES_PER_MESSAGE
@@ -124,11 +127,14 @@ class Gateway:
             exchange.is_audited = True  # as the gRPC call
             exchange.is_batched = not has_socket
             stream = client.open_raw(target.path, metadata=_metadata_of(exchange, deadline_s))
-            if is_stream:
-                accept = websocket.accept if has_socket else HttpClient
-                stream_client = accept(exchange, stream, self._body_bytes_max)
-                if stream_client is not None:
-                    await relay(stream_client, stream, target, self._turn)
+            if has_socket:
+                socket = websocket.accept(exchange, stream, self._body_bytes_max)
+                if socket is not None:
+                    await relay(socket, stream, target, self._turn)
+            elif is_stream:
+                reader = HttpClient(exchange, stream, self._body_bytes_max, self._memory)
+                with closing(reader):
+                    await relay(reader, stream, target, self._turn)
             else:
                 assert message is not None
                 await self._call(exchange, stream, target, message)
@@ -193,7 +199,7 @@ def _metadata_of(exchange: Exchange, deadline_s: float | None) -> list[Field]:
     """Convert the client's HTTP headers to gRPC metadata."""
     fields: list[Field] = []
     headers = exchange.head.fields.headers
-    token = exchange.head.fields.authorization
+    token = websocket.find_token(exchange) or exchange.head.fields.authorization
     if token:
         fields.append((b"token", token))
     for name, value in headers.items():

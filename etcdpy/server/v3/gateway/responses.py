@@ -44,6 +44,9 @@ class TruncatedError(Exception):
 class Output(Protocol):
     """The destination of a response that is sent in parts."""
 
+    async def prepare(self, size: int) -> None:
+        """Wait until a response that has `size` bytes in protobuf can be sent in parts."""
+
     def send_part(self, part: bytes) -> None:
         """Send a part of a response, other than the last."""
 
@@ -87,6 +90,7 @@ class Responses:
             if (message := _maybe_parse(kind, data)) is not None:
                 return (write_result if is_stream else write_message)(message)
             self._input[:0] = data
+        await self._output.prepare(size)
         self._parts.append(b'{"result":' if is_stream else b"")
         await self._convert_message(kind, size)
         self._parts.append(b"}\n" if is_stream else b"")

@@ -7,6 +7,8 @@ Source: spec/v3/gateway.md section 2, "Streams".
 
 import asyncio
 import re
+from collections.abc import Hashable
+from functools import partial
 from typing import Final, Protocol
 
 from etcdpy.base.go.grpc_codes import Code
@@ -16,6 +18,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.flow_control import FlowControl
 from etcdpy.http.grpc.client_call import TIMED_OUT, Status
 from etcdpy.http.grpc.local_call import LocalStream
+from etcdpy.http.response_memory import ResponseMemory, TaskHolder
 from etcdpy.http.wire import Response
 from etcdpy.server.v3.gateway.json_codec import (
     HEADERS,
@@ -30,6 +33,11 @@ from etcdpy.server.v3.gateway.responses import Output, Responses, TruncatedError
 
 #: The characters that affect JSON nesting. Escape sequences are matched so as to skip them.
 _MARKS: Final = re.compile(rb'\\.|["{}\[\]]', re.DOTALL)
+#: A stream's response of up to this size in protobuf is one HTTP chunk. A longer one is sent in
+#: parts, so that it is never in memory as a whole.
+CHUNK_BYTES_MAX: Final = 16 * 1024 * 1024
+#: The expected size of JSON for each byte of protobuf: 4/3 for values, and more for short keys.
+_JSON_GROWTH: Final = 2
 
 
 class Client(Output, Protocol):
@@ -144,13 +152,27 @@ class Splitter:
         return self._text
 
 
+def control_flow(exchange: Exchange, stream: LocalStream) -> FlowControl:
+    """Return a responder that ends `stream` if the client leaves or the server stops."""
+    return FlowControl(exchange, stream.cancel, partial(_shut_down, exchange, stream))
+
+
+def _shut_down(exchange: Exchange, stream: LocalStream) -> None:
+    """End a call that is endless. A client that does not read is not waited for."""
+    if stream.on_shutdown() and exchange.connection.is_writing_paused:
+        exchange.abort()
+
+
 class HttpOutput:
     """The body of an HTTP response, sent in parts as fast as the client reads."""
 
     def __init__(self, exchange: Exchange, stream: LocalStream) -> None:
         """`stream` is cancelled when the client disconnects."""
         self._exchange = exchange
-        self._flow_control = FlowControl(exchange, on_disconnect=stream.cancel)
+        self._flow_control = control_flow(exchange, stream)
+
+    async def prepare(self, size: int) -> None:
+        """Do nothing, because no part is kept."""
 
     def send_part(self, part: bytes) -> None:
         """Send a part of the body immediately."""
@@ -167,12 +189,41 @@ class HttpOutput:
         self._exchange.abort()
 
 
-class HttpClient(HttpOutput):
-    """A client that streams requests in the HTTP body and receives one line per response."""
+class _Chunk(TaskHolder):
+    """The parts of one long response, and their claim on the memory for responses."""
 
-    def __init__(self, exchange: Exchange, stream: LocalStream, text_bytes_max: int) -> None:
+    def __init__(self, memory: ResponseMemory, exchange: Exchange) -> None:
+        connection = exchange.connection
+        client = connection.origin.v3_client(exchange.head.fields.authorization)
+        super().__init__(memory, client, connection.find_transport())
+        self.parts: list[bytes] = []
+        self.is_sent = False  # its memory is now the transport's buffer
+        self._exchange = exchange
+
+    def find_stall(self) -> Hashable:
+        """Return None unless the chunk waits for its client; then a measure of the progress."""
+        return self._exchange.connection.find_stall()
+
+    def reset(self) -> None:
+        """Abort the response, whose client has stopped reading."""
+        self.grant.release()
+        self._exchange.abort()
+
+
+class HttpClient(HttpOutput):
+    """A client that streams requests in the HTTP body and receives one line per response.
+
+    Each line is one chunk, as in etcd, because libraries such as etcd3gw parse every chunk as a
+    message. Call `close` at the end.
+    """
+
+    def __init__(
+        self, exchange: Exchange, stream: LocalStream, text_bytes_max: int, memory: ResponseMemory
+    ) -> None:
         exchange.send_continue()
         super().__init__(exchange, stream)
+        self._memory = memory
+        self._chunk: _Chunk | None = None  # while a long response is converted or sent
         self._body = exchange.open_body()
         self.is_short_and_complete = self._body.is_over and self._body.buffered_bytes <= SHORT_BYTES
         self._splitter = Splitter()
@@ -193,9 +244,40 @@ class HttpClient(HttpOutput):
         text, self._splitter = splitter.rest(), Splitter()
         return text if text.strip() else None
 
+    async def prepare(self, size: int) -> None:
+        """Wait for the memory to collect a long response. HTTP/1.0 and HTTP/2 have no chunks."""
+        if size <= CHUNK_BYTES_MAX and not self._exchange.framing.is_http10:
+            chunk = self._chunk = _Chunk(self._memory, self._exchange)
+            chunk.grant.claim_whole(size * _JSON_GROWTH)
+            await chunk.wait()
+
+    def send_part(self, part: bytes) -> None:
+        """Keep a part until its response is complete, if there is memory for that."""
+        if self._chunk is None:
+            super().send_part(part)
+        else:
+            self._chunk.parts.append(part)
+
     def send(self, line: bytes) -> None:
         """Send a response immediately."""
-        self.send_part(line)
+        chunk = self._chunk
+        if chunk is not None:
+            line = b"".join([*chunk.parts, line])
+            chunk.parts, chunk.is_sent = [], True
+            chunk.grant.claim(len(line))
+        super().send_part(line)
+
+    async def ready(self) -> None:
+        """Wait until the client is ready for more data."""
+        await self._flow_control.drain()
+        if self._chunk is not None and self._chunk.is_sent:
+            self.close()
+
+    def close(self) -> None:
+        """Release the memory of the current response."""
+        chunk, self._chunk = self._chunk, None
+        if chunk is not None:
+            chunk.grant.release()
 
     def reject(self, status: Status) -> None:
         """End the response with the error for an invalid request."""

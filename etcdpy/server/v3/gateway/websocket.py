@@ -9,22 +9,34 @@ from typing import Any, Final, cast
 
 from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.flow_control import FlowControl
 from etcdpy.http.grpc.client_call import Status
 from etcdpy.http.grpc.local_call import LocalStream
 from etcdpy.http.wire import TEXT_TYPE, Response
 from etcdpy.server.v3.gateway.json_codec import write_stream_error
-from etcdpy.server.v3.gateway.streaming import Splitter
+from etcdpy.server.v3.gateway.streaming import Splitter, control_flow
 
 _BAD_ORIGIN: Final = Response(403, TEXT_TYPE, b"Access from this origin is not allowed\n")
 #: Reading from the socket pauses while more than this many bytes are waiting to be forwarded.
 _WAITING_BYTES_MAX: Final = 1 << 20
+#: The headers that the library needs. It would reject others, such as a long cookie.
+_HANDSHAKE: Final = ("Upgrade", "Connection", "Sec-WebSocket-Key", "Sec-WebSocket-Version")
+_SUBPROTOCOL: Final = "Sec-WebSocket-Protocol"
+_BEARER: Final = "Bearer"
 
 
 def is_upgrade_request(exchange: Exchange) -> bool:
     """Return whether a request asks for a WebSocket upgrade."""
     head = exchange.head
     return head.method == "GET" and head.fields.headers.get("Upgrade", "").lower() == "websocket"
+
+
+def find_token(exchange: Exchange) -> bytes:
+    """Return the token of `new WebSocket(url, ["Bearer", token])`, as a browser can set no header.
+
+    etcd also takes the cookie `token`, but a browser sends that for the pages of any site.
+    """
+    token = exchange.header(_SUBPROTOCOL).partition(_BEARER + ",")[2]
+    return token.strip(" ").encode("utf-8", "surrogateescape")
 
 
 def preload() -> None:
@@ -44,7 +56,7 @@ def accept(
 
     protocol: Any = server.ServerProtocol(max_size=text_bytes_max)
     # The library parses the handshake itself, so rebuild it from the headers.
-    lines = [f"{name}: {value}" for name, value in headers.items()]
+    lines = [f"{name}: {value}" for name in _HANDSHAKE for value in headers.getall(name, ())]
     protocol.receive_data(
         "\r\n".join(["GET / HTTP/1.1", *lines, "", ""]).encode("latin-1", "replace")
     )
@@ -62,6 +74,8 @@ def accept(
         _discard(protocol)
         _discard(events[0])
         return None
+    if _BEARER in map(str.strip, exchange.header(_SUBPROTOCOL).split(",")):
+        response.headers[_SUBPROTOCOL] = _BEARER  # a browser fails the handshake without it
     protocol.send_response(response)
     return WebSocketClient(exchange, stream, protocol, socket, text_bytes_max)
 
@@ -84,7 +98,7 @@ class WebSocketClient(asyncio.Protocol):
     ) -> None:
         """`protocol` is the `websockets` protocol, with the handshake response queued."""
         self.is_short_and_complete = False
-        self._flow_control = FlowControl(exchange, on_disconnect=stream.cancel)
+        self._flow_control = control_flow(exchange, stream)
         self._protocol = protocol
         self._socket = socket
         self._splitter = Splitter()
@@ -161,6 +175,9 @@ class WebSocketClient(asyncio.Protocol):
     def send(self, line: bytes) -> None:
         """Send a response as a text message, or as the last fragment of one."""
         self._send_frame(line.rstrip(b"\n"), is_last=True)
+
+    async def prepare(self, size: int) -> None:
+        """Do nothing, because a long message is sent in fragments."""
 
     def send_part(self, part: bytes) -> None:
         """Send a fragment of a text message."""

@@ -57,6 +57,9 @@ class Reader:
         self.is_reading.set()
         self._clock = clock
 
+    async def prepare(self, size: int) -> None:
+        pass
+
     def send_part(self, part: bytes) -> None:
         self.parts.append((self._clock[0], part))
 
