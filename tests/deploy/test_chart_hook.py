@@ -1,8 +1,11 @@
 """The chart's jobs enable authentication, and delete a volume only after its member is removed."""
 
 import os
+import ssl
 import subprocess
+import threading
 from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from types import ModuleType
 
@@ -167,8 +170,11 @@ def test_v2_gets_a_root_and_no_guest_access(hook: ModuleType, url: str, has_gues
         hook.auth()
 
 
-def test_v2_authentication_is_enabled_over_mutual_tls(hook: ModuleType, tmp_path: Path) -> None:
-    authority = Authority(tmp_path)
+@pytest.mark.parametrize("is_intermediate", [False, True])
+def test_v2_authentication_is_enabled_over_mutual_tls(
+    hook: ModuleType, tmp_path: Path, is_intermediate: bool
+) -> None:
+    authority = Authority(tmp_path, issuer=Authority(tmp_path, "root") if is_intermediate else None)
     pair = authority.issue("member", "member", ips=("127.0.0.1",))
     ca, cert, key = map(str, (authority.path, pair.cert, pair.key))
     tls = {"cert_file": cert, "key_file": key, "trusted_ca_file": ca, "client_cert_auth": True}
@@ -181,3 +187,33 @@ def test_v2_authentication_is_enabled_over_mutual_tls(hook: ModuleType, tmp_path
         request = ("--cacert", ca, "--cert", cert, "--key", key, f"{server.client_url}/v2/keys")
         assert '"errorCode":110' in curl(*request)
         assert '"action":"get"' in curl(*request, "-uroot:a")
+
+
+def test_a_claim_is_deleted_if_kubernetes_has_an_intermediate_ca(
+    hook: ModuleType, tmp_path: Path
+) -> None:
+    authority = Authority(tmp_path, issuer=Authority(tmp_path, "root"))
+    pair, paths = authority.issue("api"), []
+    for name, text in {
+        "ca.crt": authority.path.read_text(),
+        "namespace": "n",
+        "token": "t",
+    }.items():
+        (tmp_path / name).write_text(text)
+
+    class Api(BaseHTTPRequestHandler):
+        def do_DELETE(self) -> None:
+            paths.append(self.path)
+            self.send_response(200)
+            self.end_headers()
+
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(pair.cert, pair.key)
+    with HTTPServer(("127.0.0.1", 0), Api) as api:
+        api.socket = context.wrap_socket(api.socket, server_side=True)
+        threading.Thread(target=api.handle_request, daemon=True).start()
+        os.environ["KUBERNETES_SERVICE_HOST"] = "127.0.0.1"
+        os.environ["KUBERNETES_SERVICE_PORT"] = str(api.server_port)
+        hook.ACCOUNT = tmp_path
+        hook.delete_claim("data-a-3")
+    assert paths == ["/api/v1/namespaces/n/persistentvolumeclaims/data-a-3"]

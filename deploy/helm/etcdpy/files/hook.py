@@ -82,6 +82,14 @@ def read_metrics(pod: str) -> str:
         return str(response.read().decode())
 
 
+def new_context() -> ssl.SSLContext:
+    """Return a client context for which, as in Go, a trusted CA need not be a root."""
+    # The default context of Python 3.13 rejects the CAs of some clusters.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
+
+
 def delete_claim(claim: str) -> None:
     """Ask Kubernetes to delete a volume claim, which it does once the pod has gone."""
     host, port = os.environ["KUBERNETES_SERVICE_HOST"], os.environ["KUBERNETES_SERVICE_PORT"]
@@ -92,8 +100,7 @@ def delete_claim(claim: str) -> None:
         headers={"Authorization": f"Bearer {(ACCOUNT / 'token').read_text()}"},
         method="DELETE",
     )
-    # The default context of Python 3.13 rejects the CAs of some clusters.
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = new_context()
     context.load_verify_locations(ACCOUNT / "ca.crt")
     try:
         urllib.request.urlopen(request, timeout=30, context=context).close()
@@ -160,7 +167,7 @@ def enable_v2_authentication(password: str) -> None:
 
 def request_v2(password: str, method: str, path: str, body: object = None) -> bytes:
     """Send a request to /v2/auth as root. Until v2 has authentication, that is v3's root."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = new_context()
     if "ETCDCTL_CACERT" in os.environ:
         context.load_verify_locations(os.environ["ETCDCTL_CACERT"])
     if "ETCDCTL_CERT" in os.environ:
