@@ -18,7 +18,9 @@ from etcdpy.client.core.options import ChannelOptions
 from etcdpy.client.core.retry import CallRetry, is_alive
 from etcdpy.http.grpc.client import Client, ClientProtocol, ResponseRoom, Stream
 from etcdpy.http.grpc.client_call import CLOSING, TIMED_OUT, CallResult, ClientCall, Status
+from etcdpy.http.grpc.endpoints import Endpoint
 from etcdpy.http.http2.hpack import Field
+from etcdpy.http.tls.contexts import ClientTls
 
 #: How long a call is retried after its first failure, if its caller has that much time.
 RETRY_WINDOW_S: Final = 2.5
@@ -48,6 +50,7 @@ class AsyncChannel:
         self._on_silence = on_silence
         self._is_closed = False
         self._tls = tls
+        self._system_tls = ClientTls()  # kept, because loading the CAs blocks the loop for 0.1 s
         self._options = options or ChannelOptions()
         self.balancer = Balancer(endpoints)
         self._clients = {text: self._make_client(text) for text in endpoints}
@@ -274,10 +277,12 @@ class AsyncChannel:
         return status
 
     def _make_client(self, endpoint: str) -> Client:
-        options = self._options
+        options, tls = self._options, self._tls
+        if tls is None and Endpoint.parse(endpoint, has_tls=bool(self._has_tls)).is_tls:
+            tls = self._system_tls.context
         return Client(
             endpoint,
-            self._tls,
+            tls,
             has_tls=self._has_tls,
             connect_timeout_s=options.dial_timeout_s,
             size_max=options.received_bytes_max,

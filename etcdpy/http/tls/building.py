@@ -23,6 +23,8 @@ from etcdpy.http.tls.verifying import VerifyingContext
 
 #: OpenSSL's X509_V_FLAG_POLICY_CHECK, for which `ssl` has no name. Go always checks policies.
 _POLICY_CHECK = 0x80
+#: The object identifier of the basic constraints extension, in DER.
+_BASIC_CONSTRAINTS = bytes.fromhex("0603551d13")
 
 
 def _check_pair(settings: TlsSettings) -> None:
@@ -73,6 +75,10 @@ def client_context(settings: TlsSettings, *, is_blocking: bool = False) -> ssl.S
     context.make_unverified = partial(client_context, settings._replace(is_self_signed=True))
     if not is_blocking:
         context.load_verifier()
+    elif any(_BASIC_CONSTRAINTS not in each for each in context.load_authorities()):
+        # Only in strict mode does OpenSSL reject such a CA, and so leave the decision to our
+        # verifier. For other CAs, that mode would cause many needless second connections.
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
     return context
 
 

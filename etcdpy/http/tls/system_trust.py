@@ -10,16 +10,6 @@ from contextlib import suppress
 from etcdpy.http.tls.pem import decode_authorities
 
 
-def default_context() -> ssl.SSLContext:
-    """Return a client context that trusts the system's CAs."""
-    context = ssl.create_default_context()
-    # Python 3.13 changed the default of both flags. These values match Go.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    trust_directories(context)
-    return context
-
-
 def trust_directories(context: ssl.SSLContext) -> None:
     """Add the certificates in `SSL_CERT_DIR` to a context that has the default CA file."""
     found = directory_authorities()

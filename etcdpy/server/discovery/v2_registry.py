@@ -23,7 +23,7 @@ from etcdpy.base.libraries import aiohttp, yarl
 from etcdpy.base.srv import NameLookupError
 from etcdpy.cluster.peers.client import TooLongError, open_session, read_body, resolve_zone
 from etcdpy.cluster.peers.failures import describe_request_error
-from etcdpy.http.tls.system_trust import default_context
+from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.http.tls.verification import describe_handshake_error
 
 #: Timeouts for a request other than a watch, and for connecting, as in etcd.
@@ -165,7 +165,7 @@ class Registry:
 async def open_registry(base: "yarl.URL", proxy: "yarl.URL | None") -> AsyncIterator[Registry]:
     """Yield a client for the server at `base`."""
     async with open_session(CONNECT_TIMEOUT_S) as session:
-        yield Registry(session, base, proxy, base.scheme != "https" or default_context())
+        yield Registry(session, base, proxy, base.scheme != "https" or ClientTls().context())
 
 
 def _read(response: "aiohttp.ClientResponse", body: bytes) -> Node | None:
