@@ -108,6 +108,12 @@ class AsyncRuntime:
         self._tasks.add(task := spawn(run(), name))
         task.add_done_callback(on_done)
 
+    def call_from_finalizer(self, close: Callable[[], None]) -> None:
+        """Call a function in the client's loop, if that is still open."""
+        if self._caller.loop is not None:
+            with suppress(RuntimeError):
+                self._caller.loop.call_soon_threadsafe(close)
+
     async def join(self, until_s: float) -> None:
         """Cancel and await the background tasks. A callback may call this, so skip its task."""
         self._is_joined = True

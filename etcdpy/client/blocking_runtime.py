@@ -14,6 +14,7 @@ from etcdpy.client.core.pool import ChannelPool
 from etcdpy.client.core.streams import Watcher
 from etcdpy.client.core.watches import ConnectionListener
 from etcdpy.client.errors import error_of
+from etcdpy.client.per_process import PerProcess
 from etcdpy.client.runtime import (
     ReopenableStream,
     Runtime,
@@ -40,7 +41,8 @@ class BlockingRuntime:
         self.credentials = settings.credentials
         self._caller = caller
         self._settings = settings
-        self._threads: dict[threading.Thread, None] = {}  # an ordered set
+        # An ordered set. Without fork hooks, a child would take its parent's threads for alive.
+        self._threads = PerProcess[dict[threading.Thread, None]](dict)
 
     def resolve_timeout_s(self, timeout: float | None) -> float:
         """Return a caller's timeout, or the client's default for None."""
@@ -86,14 +88,19 @@ class BlockingRuntime:
         """Run work in a daemon thread, so that an unclosed client does not delay the exit."""
         thread = threading.Thread(target=lambda: finish(work()), name=name, daemon=True)
         thread.start()
-        self._threads[thread] = None
-        for other in self._threads.copy():
+        threads = self._threads.get()
+        threads[thread] = None
+        for other in threads.copy():
             if not other.is_alive():
-                self._threads.pop(other, None)
+                threads.pop(other, None)
+
+    def call_from_finalizer(self, close: Callable[[], None]) -> None:
+        """Call a function at once, because any thread may close a stream."""
+        close()
 
     async def join(self, until_s: float) -> None:
         """Wait for the background threads. A callback may call this, so skip its thread."""
-        for thread in self._threads.copy():
+        for thread in self._threads.get().copy():
             if thread is not threading.current_thread():
                 thread.join(max(0.0, until_s - monotonic()))
 

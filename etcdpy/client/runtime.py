@@ -117,6 +117,9 @@ class Runtime(Protocol):
     def start(self, work: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
         """Run work in the background. It must catch its exceptions, and allow a second call."""
 
+    def call_from_finalizer(self, close: Callable[[], None]) -> None:
+        """Call a function that closes a stream, from whichever thread collects garbage."""
+
     async def join(self, until_s: float) -> None:
         """Wait for the background work, which has been told to end."""
 

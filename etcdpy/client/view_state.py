@@ -1,11 +1,10 @@
 """The local copy of a key range. One worker changes it, and any thread may read it."""
 
-import os
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import AbstractContextManager, nullcontext
 from threading import RLock
 
 from etcdpy.client.arguments import to_bytes
+from etcdpy.client.per_process import PerProcess
 from etcdpy.client.results import Event, EventType, KeyValue
 
 
@@ -46,51 +45,47 @@ class ViewState:
         self.revision = 0
         self._kvs: dict[bytes, KeyValue] = {}
         self._snapshot: ViewSnapshot | None = None  # of the current revision, once requested
-        self._mutex = RLock()  # reentrant, because a signal handler may read the view
-        self._pid = os.getpid()
-
-    @property
-    def is_inherited(self) -> bool:
-        """Whether this process is a forked child, in which the copy is not updated."""
-        return self._pid != os.getpid()
+        self._mutex = PerProcess(RLock)  # reentrant, because a signal handler may read the view
+        #: The changes that `on_change` has not finished with, with `prev_kv`. Each is noted before
+        #: it is made, so that a child which is forked at any moment can report it.
+        self.unreported: list[Event] = []
 
     def get(self, key: bytes) -> KeyValue:
         """Return one pair. Raises: KeyError."""
-        with self._locked():
+        with self._mutex.get():
             return self._kvs[key]
 
     def count(self) -> int:
         """Return the number of keys."""
-        with self._locked():
+        with self._mutex.get():
             return len(self._kvs)
 
     def snapshot(self) -> ViewSnapshot:
         """Return all pairs with their revision."""
-        with self._locked():
+        with self._mutex.get():
             if self._snapshot is None:
                 kvs = {key: self._kvs[key] for key in sorted(self._kvs)}
                 self._snapshot = ViewSnapshot(kvs, self.revision)
             return self._snapshot
 
-    def apply(self, events: Iterable[Event], revision: int) -> tuple[Event, ...]:
-        """Atomically apply all events of one revision, and return them with `prev_kv`."""
-        applied = []
-        with self._locked():
+    def apply(self, events: Iterable[Event], revision: int) -> None:
+        """Atomically apply all events of one revision."""
+        with self._mutex.get():
+            self._snapshot = None
             for event in events:
-                applied.append(Event(event.type, event.kv, self._kvs.pop(event.key, None)))
+                self.unreported.append(Event(event.type, event.kv, self._kvs.get(event.key)))
                 if event.type is EventType.PUT:
                     self._kvs[event.key] = event.kv
-            self.revision, self._snapshot = revision, None
-        return tuple(applied)
+                else:
+                    self._kvs.pop(event.key, None)
+            self.revision = revision
 
-    def replace(self, kvs: dict[bytes, KeyValue], revision: int) -> tuple[Event, ...]:
-        """Atomically replace all pairs, and return the differences in key order.
+    def replace(self, kvs: dict[bytes, KeyValue], revision: int) -> None:
+        """Atomically replace all pairs, and note the differences in key order.
 
         Whole pairs are compared, because a restored cluster reuses revisions for other values.
         """
         old = self._kvs
-        with self._locked():
-            self._kvs, self.revision, self._snapshot = kvs, revision, None
         events = [
             Event(EventType.PUT, kv, old.get(key)) for key, kv in kvs.items() if kv != old.get(key)
         ]
@@ -98,8 +93,6 @@ class ViewState:
             Event(EventType.DELETE, KeyValue(key, b"", 0, revision, 0, 0), old[key])
             for key in old.keys() - kvs.keys()
         ]
-        return tuple(sorted(events, key=lambda event: event.key))
-
-    def _locked(self) -> AbstractContextManager[object]:
-        """Return the mutex. A forked child has no writer, and may have inherited it locked."""
-        return nullcontext() if self.is_inherited else self._mutex
+        self.unreported += sorted(events, key=lambda event: event.key)
+        with self._mutex.get():
+            self._kvs, self.revision, self._snapshot = kvs, revision, None

@@ -3,10 +3,16 @@
 The watch comes first, so that neither a compaction nor a restore can fall between the two steps.
 After every lost connection, both steps are repeated. A resumed watch would be cheaper, but it
 cannot detect a restored cluster whose new writes have already passed the view's revision.
+
+A forked child starts its own worker when it first reads the view. A fork hook would miss uWSGI's
+workers, and would run the callbacks in children that have no use for the view.
 """
 
 import logging
 import math
+import os
+import threading
+import weakref
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -19,8 +25,9 @@ from etcdpy.client.coordination.keeper import Keeper
 from etcdpy.client.core.streams import StreamError
 from etcdpy.client.errors import compacted_error, error_of, status_of_reason
 from etcdpy.client.paged_read import PagedRead
+from etcdpy.client.per_process import PerProcess
 from etcdpy.client.results import Event, KeyValue, decode_event
-from etcdpy.client.runtime import Latch, WatchStream, wait_for_any
+from etcdpy.client.runtime import Latch, WatchStream, finish, wait_for_any
 from etcdpy.client.view_state import ViewState
 from etcdpy.client.watch_state import ConnectionLog
 from etcdpy.exceptions import ClientClosedError, CompactedError, Error, RequestError
@@ -33,8 +40,19 @@ log = logging.getLogger("etcdpy.client")
 
 #: The pause after a failed attempt to read the range again.
 _RETRY_DELAY_S: Final = 1.0
+#: The longest wait of a forked child's first read, well below gunicorn's worker timeout of 30 s.
+_RESTART_WAIT_S: Final = 5.0
 
 _Callback = Callable[[tuple[Event, ...]], object]
+
+
+class _Restart:
+    """The start of a view's worker in one forked child."""
+
+    def __init__(self) -> None:
+        self.began_s = monotonic()
+        self.claim = threading.Lock()  # taken permanently by the thread that starts the worker
+        self.attempted = Latch()  # set once reading the range has succeeded or failed
 
 
 class ViewUpdater:
@@ -47,18 +65,21 @@ class ViewUpdater:
         self._runtime = keeper.runtime
         self._span = span
         self._timeout_s = self._runtime.resolve_timeout_s(timeout)
-        self._closed = Latch()
+        self._was_closed = False
         self._stream: WatchStream | None = None
         self._is_current = False
         self._is_starting = False
         self._on_change: _Callback | None = None
-        self._initial: tuple[Event, ...] | None = None  # until the first callback
+        self._has_reported = False  # the first callback is made even without events
+        self._worker_pid = self._readers_pid = os.getpid()  # readers elsewhere must wait
+        self._restart = PerProcess(_Restart)
+        self._local = threading.local()  # `is_worker` is set in the worker's thread
         self._log = ConnectionLog(f"the view of {self.description}")
 
     @property
     def is_stale(self) -> bool:
         """Whether changes of the store are not reaching the copy."""
-        return not self._is_current or self._is_closed() or self.state.is_inherited
+        return not self._is_current or self._is_closed() or self._worker_pid != os.getpid()
 
     async def start(self, on_change: _Callback | None) -> None:
         """Read the range, unless that is done, and update it in the background. Raises: Error."""
@@ -69,7 +90,7 @@ class ViewUpdater:
             raise RuntimeError("another task is already starting this view; await it only once")
         self._is_starting, self._on_change = True, on_change
         try:
-            self._initial = await self._load(self._timeout_s)
+            await self._load(self._timeout_s)
             self._runtime.start(self._update_until_closed, "etcdpy view")
         except BaseException:
             self._close_stream()
@@ -77,17 +98,49 @@ class ViewUpdater:
         finally:
             self._is_starting = False
 
+    def restart_if_forked(self) -> None:
+        """In a forked child, start a thread for the view, and wait until it has read the range."""
+        if self._readers_pid == (pid := os.getpid()) or self._is_closed():
+            return
+        if hasattr(self._local, "is_worker") and self._worker_pid != pid:
+            return  # the callback has forked, and would do so again in each child
+        restart = self._restart.get()
+        if is_first := restart.claim.acquire(blocking=False):
+            self._close_stream()
+            self._worker_pid = pid
+            self._runtime.start(self._update_until_closed, "etcdpy view")
+        until_s = restart.began_s + min(self._timeout_s, _RESTART_WAIT_S)
+        finish(wait_for_any(self._runtime, (restart.attempted, self._keeper.closed), until_s))
+        if is_first and not restart.attempted.is_set:
+            log.warning(
+                "the view of %s is stale until this process reaches a member", self.description
+            )
+        self._readers_pid = pid
+
+    def warn_if_forked(self) -> None:
+        """Log once in a forked child that the view's task has stayed with the parent."""
+        if self._readers_pid != (pid := os.getpid()) and not self._is_closed():
+            self._readers_pid = pid
+            log.warning(
+                "the view of %s is stale in a forked child; create the AsyncClient after the fork",
+                self.description,
+            )
+
+    def close_with(self, owner: object) -> None:
+        """Close the view when `owner` is collected."""
+        weakref.finalize(owner, self._runtime.call_from_finalizer, self.close).atexit = False
+
     def close(self) -> None:
-        """End the worker; any thread may call this."""
-        self._closed.set()
+        """End the worker; any thread or a finalizer may call this."""
+        self._was_closed = True
         self._close_stream()
 
     def _is_closed(self) -> bool:
-        return self._closed.is_set or self._keeper.closed.is_set
+        return self._was_closed or self._keeper.closed.is_set
 
     def _check_open(self) -> None:
         self._keeper.check_open()
-        if self._closed.is_set:
+        if self._was_closed:
             raise ClientClosedError("the view is closed. Create a new one with client.view().")
 
     def _close_stream(self) -> None:
@@ -105,10 +158,8 @@ class ViewUpdater:
             self._log(False, cause)
 
     async def _update_until_closed(self) -> None:
-        initial, self._initial = self._initial, None  # the runtime may restart this worker
+        self._local.is_worker = True
         try:
-            if initial is not None:
-                await self._notify(initial)
             while not self._is_closed():
                 try:
                     await self._update()
@@ -117,30 +168,34 @@ class ViewUpdater:
                     self._on_stale(str(error))
                     if not isinstance(error, Error):
                         log.exception("failed to update the view of %s", self.description)
-                    latches = self._closed, self._keeper.closed
-                    await wait_for_any(self._runtime, latches, monotonic() + _RETRY_DELAY_S)
+                    self._restart.get().attempted.set()
+                    if not self._is_closed():
+                        until_s = monotonic() + _RETRY_DELAY_S
+                        await wait_for_any(self._runtime, (self._keeper.closed,), until_s)
         finally:
             self._close_stream()
+            self._restart.get().attempted.set()
 
     async def _update(self) -> None:
         """Read the range if the copy is stale, and then apply events until the watch breaks."""
         if not self._is_current:
-            events = await self._load(math.inf)
+            await self._load(math.inf)
             self._log(True, "")
-            if events:
-                await self._notify(events)
+            self._restart.get().attempted.set()
+        await self._notify()
         with suppress(CompactedError):  # the callbacks were too slow for the watch
             while not (fields := await self._receive(math.inf)).get(numbers.WATCH_RESPONSE_CREATED):
                 # Without fragments, a response holds all events of each of its revisions.
                 received = map(decode_event, fields[numbers.WATCH_RESPONSE_EVENTS])
                 for revision, of_revision in groupby(received, lambda event: event.revision):
                     if revision > self.state.revision and not self._is_closed():
-                        await self._notify(self.state.apply(of_revision, revision))
+                        self.state.apply(of_revision, revision)
+                        await self._notify()
         if self._is_current:  # otherwise the watch has resumed after an outage
             self._on_stale("the events that it needs have been compacted")
 
-    async def _load(self, start_timeout_s: float) -> tuple[Event, ...]:
-        """Start a new watch and read the range; return what has changed. Raises: Error."""
+    async def _load(self, start_timeout_s: float) -> None:
+        """Start a new watch and read the range. Raises: Error."""
         self._close_stream()
         self._stream = self._runtime.new_watch_stream()
         self._stream.listen(self._on_connection)
@@ -149,9 +204,9 @@ class ViewUpdater:
         await self._receive(start_timeout_s)
         while True:
             with suppress(CompactedError):  # between two pages
-                events = self.state.replace(*await self._read())
+                self.state.replace(*await self._read())
                 self._is_current = True
-                return events
+                return
 
     async def _read(self) -> tuple[dict[bytes, KeyValue], int]:
         """Return all pairs of the range and their revision. Raises: Error."""
@@ -189,9 +244,14 @@ class ViewUpdater:
             raise error_of(status_of_reason(reason.decode(errors="replace")), endpoints=endpoints)
         return fields
 
-    async def _notify(self, events: tuple[Event, ...]) -> None:
-        if self._on_change is not None and not self._is_closed():
-            try:
+    async def _notify(self) -> None:
+        events = tuple(self.state.unreported)
+        is_due = (events or not self._has_reported) and not self._is_closed()
+        try:
+            if is_due and self._on_change is not None:
                 await self._runtime.invoke(partial(self._on_change, events))
-            except Exception:
-                log.exception("the on_change callback of the view of %s failed", self.description)
+        except Exception:
+            log.exception("the on_change callback of the view of %s failed", self.description)
+        finally:
+            self._has_reported = True
+            self.state.unreported.clear()

@@ -19,6 +19,8 @@ class _View(Mapping[bytes, KeyValue]):
             raise TypeError(f"on_change must be a function of (view, events), got {on_change!r}")
         self._updater = updater
         self._on_change = on_change
+        if on_change is None:  # nothing can observe such a view once it is dropped
+            updater.close_with(self)
 
     @property
     def revision(self) -> int:
@@ -34,6 +36,7 @@ class _View(Mapping[bytes, KeyValue]):
 
         A stale view keeps its last contents. A member that hangs is noticed within 15 seconds.
         """
+        self._check_process()
         return self._updater.is_stale
 
     def snapshot(self) -> ViewSnapshot:
@@ -63,14 +66,18 @@ class _View(Mapping[bytes, KeyValue]):
 
     def __repr__(self) -> str:
         revision = self._updater.state.revision
-        at = f" at revision {revision}{' stale' * self.is_stale}" if revision else ""
+        at = f" at revision {revision}{' stale' * self._updater.is_stale}" if revision else ""
         return f"<{type(self).__name__} of {self._updater.description}{at}>"
 
     @property
     def _state(self) -> ViewState:
         if not self._updater.state.revision:
             raise RuntimeError("the view is not loaded yet: use `await` or `async with` on it")
+        self._check_process()
         return self._updater.state
+
+    def _check_process(self) -> None:
+        self._updater.warn_if_forked()
 
     async def _start(self) -> Self:
         on_change = self._on_change
@@ -84,7 +91,8 @@ class View(_View):
     A thread keeps it up to date, so reading it makes no request. Any thread may read it, and never
     sees a part of a transaction. Keys are whole keys, and can be looked up as `str` or `bytes`.
     Iteration is over a snapshot, in key order. After an outage, a compaction or a restore, the view
-    reads the prefix again. It runs until it or its client is closed, or its `with` block ends.
+    reads the prefix again, as it does when a forked child first uses it. It runs until it or its
+    client is closed or its `with` block ends; without `on_change`, also until it is dropped.
     """
 
     def __init__(self, updater: ViewUpdater, on_change: _OnChange | None, /) -> None:
@@ -100,6 +108,9 @@ class View(_View):
     def close(self) -> None:
         """Stop the updates, without waiting for a running callback. The contents stay readable."""
         self._updater.close()
+
+    def _check_process(self) -> None:
+        self._updater.restart_if_forked()
 
 
 class AsyncView(_View):

@@ -123,23 +123,26 @@ def test_a_reader_waits_until_a_revision_is_applied():
 
 
 @pytest.mark.soak
-def test_a_view_is_stale_in_a_forked_child_and_continues_in_the_parent(server, prefix):
+def test_an_async_view_is_stale_in_a_forked_child_and_says_so_once(server, prefix):
     program = f"""
-import os, time, etcdpy
-with etcdpy.Client({server.client_url!r}) as client, client.view({prefix!r}) as view:
-    if not os.fork():
-        print(view.is_stale, len(view), flush=True)
-    else:
+import asyncio, os, etcdpy
+async def main():
+    async with etcdpy.AsyncClient({server.client_url!r}) as client, client.view({prefix!r}) as view:
+        if not os.fork():
+            print(view.is_stale, len(view), flush=True)
+            os._exit(0)
         os.wait()
-        client.put({prefix!r}, "")
+        await client.put({prefix!r}, "")
         while not view:
-            time.sleep(0.01)
+            await asyncio.sleep(0.01)
         print(view.is_stale, len(view))
+asyncio.run(main())
 """
     result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, timeout=WAIT_S, check=True
     )
     assert result.stdout == b"True 0\nFalse 1\n"
+    assert result.stderr.count(b"create the AsyncClient after the fork") == 1
 
 
 def test_a_view_of_a_namespace_has_only_its_keys(server, connect, client, prefix):
@@ -154,7 +157,7 @@ def test_a_client_forgets_the_worker_of_a_closed_view(client, prefix):
     runtime = unwrapped(client)._runtime
 
     def workers():
-        return list(runtime._threads if isinstance(client, etcdpy.Client) else runtime._tasks)
+        return list(runtime._threads.get() if isinstance(client, etcdpy.Client) else runtime._tasks)
 
     def is_forgotten():
         client.view(prefix).close()

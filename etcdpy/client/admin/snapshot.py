@@ -13,14 +13,25 @@ from pathlib import Path
 from typing import Final
 
 from etcdpy.base.api_warnings import V2_IS_OMITTED
-from etcdpy.base.system.directories import sync_directory
-from etcdpy.base.system.durability import fsync
 from etcdpy.base.system.real_clock import monotonic
 from etcdpy.client.core.retry import StreamRetry
 from etcdpy.client.runtime import ReopenableStream, Runtime
 from etcdpy.exceptions import RequestError
 from etcdpy.pb.messages.maintenance import SnapshotResponse
 from etcdpy.pb.snapshot_v2 import V2Content, content_of
+
+try:
+    from etcdpy.base.system.directories import sync_directory
+    from etcdpy.base.system.durability import fsync
+except ImportError:  # Windows has no fcntl, and cannot sync a directory
+
+    def fsync(handle: int) -> None:
+        """Write a file's data to the disk."""
+        os.fsync(handle)
+
+    def sync_directory(path: Path) -> None:
+        """Do nothing."""
+
 
 log = logging.getLogger("etcdpy.client")
 
@@ -51,14 +62,18 @@ class _PartFile:
             message = "the snapshot is incomplete or corrupt: its SHA-256 hash does not match"
             raise RequestError(message, code="DATA_LOSS")
         self._file.flush()
+        size = self._file.tell()
         fsync(self._file.fileno())
+        self._file.close()  # Windows can neither rename nor delete an open file
         self._path.replace(self._target)
         sync_directory(self._target.parent)
-        return self._file.tell()
+        return size
 
     def close(self) -> None:
-        self._path.unlink(missing_ok=True)
-        self._file.close()
+        try:
+            self._file.close()
+        finally:
+            self._path.unlink(missing_ok=True)
 
 
 async def save(

@@ -43,6 +43,8 @@ class Callbacks:
         with self._mutex:
             if not lease.is_lost:
                 self._waiting.pop(lease, None)
+            if not self._waiting:
+                self.wake()
 
     def submit(self, callback: Callback) -> None:
         """Run a callback that `take_waiting` has returned."""
@@ -70,7 +72,7 @@ class Callbacks:
     def _start(self) -> None:
         if self._ended.is_set:
             self._ended = Latch()
-            self._runtime.start(self._run_until_closed, "etcdpy lease callbacks")
+            self._runtime.start(self._run_until_idle, "etcdpy lease callbacks")
 
     def _collect(self) -> None:
         """Queue the callbacks of lost leases, and note when to check again."""
@@ -78,13 +80,13 @@ class Callbacks:
             self._due.append(self._waiting.pop(lease))
         self._wakes_s = min((lease.expires_s for lease in self._waiting), default=math.inf)
 
-    async def _run_until_closed(self) -> None:
+    async def _run_until_idle(self) -> None:
         self._worker = self._runtime.current()
         while True:
             self._signal.clear()
             with self._mutex:
                 self._collect()
-                if self._closed.is_set and not self._due:
+                if not self._due and (self._closed.is_set or not self._waiting):
                     self._ended.set()
                     return
             if not self._due:

@@ -7,14 +7,16 @@ later. A failed revocation is repeated in the background until the lease has exp
 
 import logging
 import math
+import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import ContextVar
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from threading import RLock
+from types import FrameType
 from typing import Any, NamedTuple, Self
-from weakref import WeakSet
+from weakref import WeakSet, ref
 
 from etcdpy.base.system.real_clock import monotonic
 from etcdpy.client import txn
@@ -24,6 +26,7 @@ from etcdpy.client.coordination.keeper import Keeper, check_callback
 from etcdpy.client.coordination.lease_state import LeaseState, to_ttl
 from etcdpy.client.coordination.queueing import Attempt, DroppedError, describe_foreign, quoted
 from etcdpy.client.core.contention import Ticket, key_of
+from etcdpy.client.per_process import PerProcess
 from etcdpy.client.runtime import Latch, left_until, wait_for_any
 from etcdpy.exceptions import Error, LeaseLostError, LeaseNotFoundError, LockTimeoutError
 
@@ -87,6 +90,8 @@ class _Block:
     """A `with` block of an election."""
 
     contender: "Contender"
+    #: The generator that contains the block, if any, while the block is open.
+    generator: FrameType | None = None
     is_open: bool = True
 
 
@@ -95,14 +100,37 @@ class _Block:
 _blocks: ContextVar[tuple[_Block, ...]] = ContextVar("etcdpy election blocks", default=())
 
 
-class _Occupant(NamedTuple):
-    """The thread or task that is using a contender, from its attempt until it releases."""
+@dataclass(eq=False)
+class _Caller:
+    """One context on one thread or task.
 
-    owner: object
+    A thread alone is no identity: a web server's pool lends it to the next request while the last
+    one still holds a lock. Each request has a context of its own.
+    """
+
+    runner: ref[object]
+
+
+#: One for the thread and one for the task, because a task may use both kinds of client.
+_callers: ContextVar[tuple[_Caller, ...]] = ContextVar("etcdpy callers", default=())
+
+
+class _Occupant(NamedTuple):
+    """The caller that is using a contender, from its attempt until it releases."""
+
+    owner: _Caller
     block: _Block | None
-    #: The other threads or tasks that have tried to acquire in the meantime.
-    rivals: WeakSet[object]
+    #: The other callers that have tried to acquire in the meantime.
+    rivals: WeakSet[_Caller]
     left: Latch
+
+
+@dataclass(slots=True)
+class _Turn:
+    """Who uses a contender in one process."""
+
+    mutex: RLock = field(default_factory=RLock)
+    occupant: _Occupant | None = None
 
 
 class Contender:
@@ -117,8 +145,7 @@ class Contender:
         #: The current tenure, or else the last one.
         self.tenure: Tenure | None = None
         self._runtime = keeper.runtime
-        self._mutex = RLock()
-        self._occupant: _Occupant | None = None
+        self._turn = PerProcess(_Turn)
         self._foreign_key = b""  # the last one that was logged
 
     def get_tenure(self) -> Tenure:
@@ -156,7 +183,7 @@ class Contender:
     async def release(self, timeout: float | None) -> None:
         """Give up the key. Raises: LeaseLostError if it was lost before, RuntimeError."""
         end_s = monotonic() + self._runtime.resolve_timeout_s(timeout)
-        with self._mutex:
+        with self._turn.get().mutex:
             tenure = self.get_tenure()
             tenure.end()
         await self._give_up(tenure, end_s)
@@ -167,26 +194,41 @@ class Contender:
         Any other thread or task may resign, such as one that shuts the program down.
         """
         end_s = monotonic() + self._runtime.resolve_timeout_s(timeout)
-        with self._mutex:
-            tenure, occupant = self.tenure, self._occupant
-            if tenure is None or tenure.is_over or occupant is None:
+        turn = self._turn.get()
+        with turn.mutex:
+            tenure, occupant = self.tenure, turn.occupant
+            if tenure is None or tenure.is_over:
                 return
-            caller, winner = self._runtime.current(), occupant.block
-            if caller is not occupant.owner and (block is None or block is not winner):
-                is_other_block = block is not None and winner is not None and winner.is_open
-                if is_other_block or caller in occupant.rivals:
-                    return
+            if occupant is not None and not self._may_resign(occupant, block):
+                return
             tenure.end()
         await self._give_up(tenure, end_s)
 
-    def enter_block(self) -> None:
-        """Note that the caller has entered the `with` block of an election."""
-        _blocks.set((*(one for one in _blocks.get() if one.is_open), _Block(self)))
+    def _may_resign(self, occupant: _Occupant, block: _Block | None) -> bool:
+        caller, winner = self._identify(), occupant.block
+        if caller is occupant.owner or (block is not None and block is winner):
+            return True
+        is_other_block = block is not None and winner is not None and winner.is_open
+        return not is_other_block and caller not in occupant.rivals
 
-    async def resign_on_exit(self, error: BaseException | None) -> None:
-        """Leave the block of an election, and resign unless another block has won."""
-        if (block := self._find_block()) is not None:
-            block.is_open = False
+    def enter_block(self, generator: FrameType | None = None) -> None:
+        """Note that the caller has entered the `with` block of an election."""
+        _blocks.set((*(one for one in _blocks.get() if one.is_open), _Block(self, generator)))
+
+    async def resign_on_exit(
+        self, error: BaseException | None, generator: FrameType | None = None
+    ) -> None:
+        """Leave the block of an election, and resign unless another block has won.
+
+        A `generator` may be resumed in another context than the one that has its block, as a
+        dependency of FastAPI is.
+        """
+        block, occupant = self._find_block(), self._turn.get().occupant
+        if block is None and generator is not None:
+            winner = occupant.block if occupant else None
+            block = winner if winner and winner.generator is generator else _Block(self)
+        if block is not None:
+            block.is_open, block.generator = False, None
             _blocks.set(tuple(one for one in _blocks.get() if one.is_open))
         await self._exit(self.resign(None, block), error)
 
@@ -216,7 +258,8 @@ class Contender:
             await self.keeper.abandon(tenure.lease, end_s)
             raise
         finally:
-            self._leave()
+            if not tenure.lease.is_inherited:  # otherwise the turn was taken in the parent
+                self._leave()
 
     async def proclaim(self, value: bytes, timeout: float | None) -> None:
         """Change the key's value. Raises: LeaseLostError, RuntimeError."""
@@ -238,23 +281,30 @@ class Contender:
 
     async def _enter(self, end_s: float, *, blocking: bool) -> bool:
         """Wait until no other thread or task uses this object; return false at the deadline."""
-        owner = self._runtime.current()
+        caller, turn = self._identify(), self._turn.get()
         while True:
             self.keeper.check_open()
-            with self._mutex:
-                if (occupant := self._occupant) is None:
-                    self._occupant = _Occupant(owner, self._find_block(), WeakSet(), Latch())
+            with turn.mutex:
+                if (occupant := turn.occupant) is None:
+                    turn.occupant = _Occupant(caller, self._find_block(), WeakSet(), Latch())
                     return True
-                occupant.rivals.add(owner)
-            if occupant.owner is owner and blocking:
+                occupant.rivals.add(caller)
+            if blocking and _would_wait_for_itself(caller, occupant.owner):
                 raise RuntimeError(f"{self.title} is not reentrant: release it first")
             if monotonic() >= end_s:
                 return False
             await wait_for_any(self._runtime, (occupant.left, self.keeper.closed), end_s)
 
+    def _identify(self) -> _Caller:
+        callers, runner = _callers.get(), self._runtime.current()
+        if (caller := next((one for one in callers if one.runner() is runner), None)) is None:
+            _callers.set((*callers[-1:], caller := _Caller(ref(runner))))
+        return caller
+
     def _leave(self) -> None:
-        with self._mutex:
-            occupant, self._occupant = self._occupant, None
+        turn = self._turn.get()
+        with turn.mutex:
+            occupant, turn.occupant = turn.occupant, None
         assert occupant is not None
         occupant.left.set()
 
@@ -311,6 +361,16 @@ class Contender:
         elif lease.is_inherited:
             reason = "it belongs to the parent process"
         return LeaseLostError(f"{self.title} was lost {when}: {reason}")
+
+
+def _would_wait_for_itself(caller: _Caller, owner: _Caller) -> bool:
+    """Return whether the caller is the owner, or would block the event loop of the owner."""
+    if caller is owner:
+        return True
+    if caller.runner() is owner.runner() and (asyncio := sys.modules.get("asyncio")):
+        with suppress(RuntimeError):
+            return asyncio.get_running_loop() is not None
+    return False
 
 
 def _report_loss(tenure: Tenure, on_lost: Callable[[Any], object], facade: object) -> object:

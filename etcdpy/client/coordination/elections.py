@@ -1,8 +1,10 @@
 """The public election classes."""
 
+import sys
 from collections.abc import AsyncGenerator, Generator
 from contextlib import closing
-from typing import Self
+from types import FrameType
+from typing import Final, Self
 
 from etcdpy.client.arguments import to_bytes
 from etcdpy.client.coordination.leases import AsyncLease, Lease
@@ -10,6 +12,15 @@ from etcdpy.client.coordination.locks import Holder
 from etcdpy.client.coordination.observer import Observer, find_leader
 from etcdpy.client.results import KeyValue
 from etcdpy.client.runtime import finish
+
+#: `inspect.CO_GENERATOR`; that module takes long to import.
+_CO_GENERATOR: Final = 0x20
+
+
+def _find_generator() -> FrameType | None:
+    """Return the frame that has called `__enter__` or `__exit__`, if it is a generator's."""
+    frame = sys._getframe(2)  # noqa: SLF001 - documented, despite its name
+    return frame if frame.f_code.co_flags & _CO_GENERATOR else None
 
 
 class _Election(Holder):
@@ -43,11 +54,11 @@ class Election(_Election):
         return Lease(self._contender.keeper, self._lease_spec())
 
     def __enter__(self) -> Self:
-        self._contender.enter_block()
+        self._contender.enter_block(_find_generator())
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
-        finish(self._contender.resign_on_exit(error))
+        finish(self._contender.resign_on_exit(error, _find_generator()))
 
     def campaign(
         self, value: str | bytes, *, blocking: bool = True, timeout: float | None = None

@@ -5,10 +5,10 @@ its TTL, because a watch stays silent if its member hangs or the cluster is rest
 """
 
 import logging
-import math
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
+from threading import RLock
 from typing import Final
 
 from etcdpy.base.system.real_clock import monotonic
@@ -59,24 +59,27 @@ class HeldKeys:
     """The keys that a client holds. The keeper calls `add` and `discard` under its mutex."""
 
     def __init__(
-        self, runtime: Runtime, closed: Latch, on_deleted: Callable[[LeaseState], None]
+        self,
+        runtime: Runtime,
+        mutex: RLock,
+        closed: Latch,
+        on_deleted: Callable[[LeaseState], None],
     ) -> None:
         self._runtime = runtime
+        self._mutex = mutex
         self._closed = closed
         self._on_deleted = on_deleted
         self._held: dict[LeaseState, _Held] = {}
-        self._added = runtime.signal()
         self._has_worker = False
 
     def add(self, lease: LeaseState, ticket: Ticket, revision: int) -> None:
         """Watch a key, which existed at `revision`, until its lease is lost or discarded."""
         if not self._has_worker:
-            self._runtime.start(self._watch_until_closed, "etcdpy lock watch")
+            self._runtime.start(self._watch_until_idle, "etcdpy lock watch")
             self._has_worker = True
         now_s = monotonic()
         read_s = now_s + lease.timer.ttl_s / 3
         self._held[lease] = _Held(lease, ticket, revision, now_s + _DELAY_S, read_s)
-        self._added.set()
 
     def discard(self, lease: LeaseState) -> None:
         """Stop watching the key of a lease."""
@@ -86,13 +89,15 @@ class HeldKeys:
         """Return the key of each lease."""
         return {lease: held.ticket for lease, held in self._held.copy().items()}
 
-    async def _watch_until_closed(self) -> None:
-        while not self._closed.is_set:
+    async def _watch_until_idle(self) -> None:
+        pause_s = _DELAY_S
+        while True:
+            await wait_for_any(self._runtime, (self._closed,), monotonic() + pause_s)
+            with self._mutex:
+                if self._closed.is_set or not self._held:
+                    self._has_worker = False
+                    return
             pause_s = _DELAY_S
-            self._added.clear()
-            if not self._held:
-                with self._closed.calling(self._added.set):
-                    await self._added.wait(math.inf)
             try:
                 if self._find_watchable():
                     with (
@@ -105,7 +110,6 @@ class HeldKeys:
             except Exception:
                 log.exception("failed to watch the keys of held locks; retrying")
                 pause_s = _ATTEMPT_S
-            await wait_for_any(self._runtime, (self._closed,), monotonic() + pause_s)
 
     def _find_watchable(self) -> dict[bytes, _Held]:
         """Return the keys that have been held for long enough, and forget those that are lost."""

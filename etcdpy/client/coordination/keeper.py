@@ -1,9 +1,9 @@
 """The leases of one client.
 
-Four workers (threads or tasks) start when they are first needed and end with the client. One renews
-all leases, one runs the `on_lost` callbacks, one watches the keys of held locks, and one repeats
-revocations that have failed. They are separate so that a slow callback delays no renewal, and an
-unreachable server no callback.
+Four workers (threads or tasks) run only while they have work, so a client that is dropped without
+`close` keeps none. One renews all leases, one runs the `on_lost` callbacks, one watches the keys of
+held locks, and one repeats revocations that have failed. They are separate so that a slow callback
+delays no renewal, and an unreachable server no callback.
 """
 
 import logging
@@ -45,6 +45,8 @@ _ATTEMPT_S: Final = 1.0
 _EARLY_FRACTION: Final = 1 / 12
 #: The pause after an unexpected exception, which also limits how often it is logged.
 _RESTART_DELAY_S: Final = 1.0
+#: How long the renewer outlives its last lease, so that a series of brief locks needs only one.
+_LINGER_S: Final = 0.2
 
 
 class Keeper:
@@ -61,12 +63,14 @@ class Keeper:
         self._mutex = RLock()  # reentrant, because a signal handler may close the client
         self._renewed: set[LeaseState] = set()
         self._callbacks = Callbacks(self.runtime, self._mutex, self.closed)
-        self._held = HeldKeys(self.runtime, self.closed, partial(_on_deleted, ref(self)))
+        self._held = HeldKeys(
+            self.runtime, self._mutex, self.closed, partial(_on_deleted, ref(self))
+        )
         self._known: WeakSet[LeaseState] = WeakSet()
         self._of_locks: set[LeaseState] = set()  # revoked on close
         self._abandoned: deque[tuple[LeaseState, float]] = deque()  # each with when it expires
         self._renewals: Renewals | None = None
-        self._renewer, self._revoker = self.runtime.signal(), self.runtime.signal()
+        self._renewer = self.runtime.signal()
         self._has_revoker = False
         self._renewer_wakes_s = math.inf
         self._pid = os.getpid()  # last, because other threads compare it without the mutex
@@ -126,7 +130,7 @@ class Keeper:
             self.check_open()
             if self._renewals is None:
                 self._renewals = Renewals(self.runtime)
-                self.runtime.start(self._renew_until_closed, "etcdpy lease renewals")
+                self.runtime.start(self._renew_until_idle, "etcdpy lease renewals")
             self._renewed.add(lease)
             if is_for_lock:
                 self._of_locks.add(lease)
@@ -192,6 +196,8 @@ class Keeper:
             self._callbacks.discard(lease)
             self._held.discard(lease)
             lease.is_revoked = True
+            if not self._renewed and self._renewer_wakes_s > monotonic() + _LINGER_S:
+                self._renewer.set()
         lease.ended.set()
         with suppress(LeaseNotFoundError):
             await self.runtime.run(lease_state.revoke(lease.id), timeout_s)
@@ -221,10 +227,9 @@ class Keeper:
             of_locks = list(self._of_locks)
             self._renewed.clear()
         self._renewer.set()
-        self._revoker.set()
         self._callbacks.wake()
-        if self._renewals is not None:
-            self._renewals.close()
+        if (renewals := self._renewals) is not None:
+            renewals.close()
         end_s = monotonic() + min(_CLEANUP_TIMEOUT_S, self.runtime.resolve_timeout_s(None))
         for lease in of_locks:
             if monotonic() >= end_s:
@@ -246,18 +251,15 @@ class Keeper:
                 return
             if not self._has_revoker:
                 self._has_revoker = True
-                self.runtime.start(self._revoke_until_closed, "etcdpy lease revocations")
+                self.runtime.start(self._revoke_until_idle, "etcdpy lease revocations")
             self._abandoned.append((lease, monotonic() + lease.timer.ttl_s))
-        self._revoker.set()
 
-    async def _revoke_until_closed(self) -> None:
+    async def _revoke_until_idle(self) -> None:
         while True:
-            self._revoker.clear()
-            if self.closed.is_set:
-                return
-            if not self._abandoned:
-                await self._revoker.wait(math.inf)
-                continue
+            with self._locked():
+                if self.closed.is_set or not self._abandoned:
+                    self._has_revoker = False
+                    return
             lease, expires_s = self._abandoned.popleft()
             next_s = monotonic() + _ATTEMPT_S
             try:
@@ -273,17 +275,24 @@ class Keeper:
             with self._locked():
                 self._of_locks.discard(lease)
 
-    async def _renew_until_closed(self) -> None:
-        assert self._renewals is not None
+    async def _renew_until_idle(self) -> None:
+        renewals, idle_until_s = self._renewals, math.inf
+        assert renewals is not None
         while True:
             self._renewer.clear()
-            if self.closed.is_set:
-                return
-            if not (due := self._find_due(monotonic())):
+            with self._locked():
+                due = self._find_due(now_s := monotonic())
+                idle_until_s = math.inf if self._renewed else min(idle_until_s, now_s + _LINGER_S)
+                self._renewer_wakes_s = min(self._renewer_wakes_s, idle_until_s)
+                if self.closed.is_set or now_s >= idle_until_s:
+                    self._renewals = None
+                    renewals.close()
+                    return
+            if not due:
                 await self._renewer.wait(self._renewer_wakes_s)
                 continue
             try:
-                pause_s = await self._renewals.renew(due)
+                pause_s = await renewals.renew(due)
             except Exception:
                 log.exception("failed to renew leases; retrying")
                 pause_s = _RESTART_DELAY_S

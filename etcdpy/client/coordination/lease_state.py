@@ -2,6 +2,7 @@
 
 import math
 import os
+import time
 from dataclasses import dataclass
 from threading import RLock
 from typing import Final
@@ -101,7 +102,7 @@ class LeaseState:
 
 def lease_clock_s() -> float:
     """Return the time for TTLs. Unlike `time.monotonic`, it passes during a system suspend."""
-    return steady_ns() / 1e9
+    return steady_ns() / 1e9 if hasattr(time, "clock_gettime_ns") else monotonic()  # as on Windows
 
 
 def to_ttl(ttl: float) -> int:

@@ -97,7 +97,7 @@ class Lock(_Lock):
         request is limited by the client's timeout. A failed attempt leaves the queue.
 
         Raises: LockTimeoutError; LeaseLostError if the lease ends during the wait; RuntimeError if
-        this thread has acquired it already.
+        this thread has acquired it already in the same `contextvars` context.
         """
         return finish(self._contender.acquire(self, b"", timeout, blocking=blocking))
 

@@ -1,0 +1,27 @@
+"""State that a forked child must not share with its parent, such as a mutex or a set of threads.
+
+The process ID is compared on each use, because uWSGI forks without running Python's fork hooks.
+"""
+
+import os
+from collections.abc import Callable
+from typing import Generic, TypeVar
+
+_T = TypeVar("_T")
+
+
+class PerProcess(Generic[_T]):
+    """A value that each process creates on its first use. It is thread-safe without a mutex."""
+
+    def __init__(self, make: Callable[[], _T]) -> None:
+        self._make = make
+        self._by_pid: dict[int, _T] = {}
+
+    def get(self) -> _T:
+        """Return the value of this process."""
+        pid = os.getpid()
+        if (value := self._by_pid.get(pid)) is None:
+            value = self._by_pid.setdefault(pid, self._make())
+            for ancestor in self._by_pid.copy().keys() - {pid}:  # a descendant may get its ID
+                self._by_pid.pop(ancestor, None)
+        return value
