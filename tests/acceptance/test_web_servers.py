@@ -86,6 +86,7 @@ SERVERS = {
     "gunicorn with threads": f"{_GUNICORN} --threads=4 application:wsgi",
     "gunicorn with FastAPI": f"{_GUNICORN} -k uvicorn.workers.UvicornWorker api:asgi",
     "uWSGI": _UWSGI,
+    "uWSGI with fork hooks": f"{_UWSGI} --py-call-uwsgi-fork-hooks",
     "uWSGI with threads": f"{_UWSGI} --threads=4",
 }
 UVICORN = "uvicorn --fd={fd} api:asgi"
@@ -154,15 +155,17 @@ def test_every_worker_follows_a_modules_view_and_takes_turns_at_its_lock(
             return len(workers) >= 2
 
         workers: set[int] = set()
-        client.put("/flags/a", value)
         wait_until(have_both_seen_it, DEADLINE_S, f"{value!r} in both workers")
         return workers
 
     with serving(SERVERS[name], programs, client, tmp_path) as get:
         first = workers_with("first")
+        client.put("/flags/a", "second")
         assert workers_with("second") == first
         psutil.Process(min(first)).kill()  # the master forks a replacement
-        assert workers_with("third") != first
+        assert workers_with("second") != first
+        client.put("/flags/a", "third")
+        workers_with("third")
         overlapping(get, "/count", 20)
     assert [one.value for one in client.get_prefix("/count")] == [b"20"]
 

@@ -19,6 +19,7 @@ import pytest
 import uvloop
 
 from etcdpy.cli.etcdctl.client.tls import make_tls_context
+from etcdpy.http.grpc.endpoints import tls_or_default
 from etcdpy.http.tls import chains
 from etcdpy.http.tls.chains import TrustStore
 from etcdpy.http.tls.contexts import ClientTls, ServerTls
@@ -213,6 +214,23 @@ def test_our_clients_accept_the_servers_that_go_accepts(servers, dial, request):
 
     # etcdctl also accepts what only OpenSSL accepts, which depends on the build of OpenSSL.
     tolerated = {"an Ed448 key"} if request.node.callspec.params["dial"] == "etcdctl" else set()
+    assert set(servers.differences(is_accepted)) <= tolerated
+
+
+@pytest.mark.parametrize("connect", [dial_blocking, dial_in_a_loop])
+def test_the_same_servers_are_accepted_without_a_ca_file(servers, connect, monkeypatch):
+    monkeypatch.setenv("SSL_CERT_FILE", str(servers.trusted))
+    context = tls_or_default(None)
+
+    def is_accepted(name):
+        with Greeter(servers.pairs[name]) as server:
+            try:
+                connect(context, server.address)
+            except ssl.SSLError:
+                return False
+        return True
+
+    tolerated = {"an Ed448 key"} if connect is dial_blocking else set()
     assert set(servers.differences(is_accepted)) <= tolerated
 
 

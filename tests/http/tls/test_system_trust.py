@@ -1,7 +1,6 @@
 """Without a CA file, our clients verify a server by the same rules as with one."""
 
 import asyncio
-import ssl
 import subprocess
 import sys
 
@@ -9,13 +8,10 @@ import pytest
 from yarl import URL
 
 import etcdpy
-from etcdpy.http.grpc.endpoints import tls_or_default
 from etcdpy.server.discovery.v2_registry import open_registry
-from tests.harness.certificates import SERVER_AUTH
 from tests.harness.process import ROOT, tied_to_parent
 from tests.http.tls import kinds
 from tests.http.tls.kinds import CA, Case, issue, key_usage, leaf
-from tests.http.tls.test_kinds import Greeter, Written, dial_blocking, dial_in_a_loop
 
 ROOT_CA = issue("root", None, CA)
 UNCONSTRAINED = issue("middle", ROOT_CA, key_usage("key_cert_sign"))
@@ -90,21 +86,3 @@ def test_a_client_without_a_ca_file_rejects_what_go_rejects(served, connect, mon
 def test_a_blocking_client_with_a_ca_file_rejects_the_same(served):
     case, url, trusted = served
     check(case, with_client, url, ca_file=trusted)
-
-
-@pytest.mark.parametrize("dial", [dial_blocking, dial_in_a_loop])
-def test_the_systems_cas_accept_the_kinds_that_go_accepts(dial, tmp_path, monkeypatch):
-    servers = Written.make(tmp_path, SERVER_AUTH)
-    monkeypatch.setenv("SSL_CERT_FILE", str(servers.trusted))
-    context = tls_or_default(None)
-
-    def is_accepted(name):
-        with Greeter(servers.pairs[name]) as server:
-            try:
-                dial(context, server.address)
-            except ssl.SSLError:
-                return False
-        return True
-
-    tolerated = {"an Ed448 key"} if dial is dial_blocking else set()
-    assert set(servers.differences(is_accepted)) <= tolerated
