@@ -5,8 +5,12 @@ A proposal that cannot be appended or forwarded yet waits in a queue.
 There are two guarantees. First, Raft appends a proposal at most once. A forwarded batch is
 addressed to the leader of one term, so other members drop it. It also has a unique ID, so the
 leader drops duplicates. Lost proposals are not retried, and the proposer times out. Second, a
-queued proposal is dropped once its proposer has timed out. A write reported as failed therefore
-cannot take effect an hour later when a leader is elected.
+queued proposal is dropped once its proposer has timed out, so a member without a leader does not
+save up failed writes for the next one.
+
+A write that has timed out may still take effect, and no time limits that: once it is forwarded or
+appended, nothing withdraws it. If both followers' disks stall, for example, the leader keeps its
+entries and commits them when the disks return.
 
 Configuration changes take the same path, and `membership` decides when one may be appended.
 """
