@@ -210,12 +210,18 @@ class LeaderQueries:
     def _serve_renewal(self, lease_id: int, reply: Reply, is_confirmed: bool) -> None:
         if not is_confirmed or not self._lessor.sync_term():
             reply(None)
-        elif lease_id in self._unapplied.find():
+        elif self._depends_on_apply(lease_id):
             # The lease must not expire during the wait, because its revocation may be rejected.
             self._lessor.maybe_extend(lease_id, self._loop.time())
             self._serve_after_apply(Kind.RENEW, lease_id, reply)
         else:
             self._lessor.renew(lease_id, reply)
+
+    def _depends_on_apply(self, lease_id: int) -> bool:
+        """Return whether a committed entry may change the reply to a renewal."""
+        if lease_id not in self._unapplied.find():
+            return False
+        return self._unapplied.has_grant(lease_id) or not self._lessor.is_revoking(lease_id)
 
     def _serve_after_apply(self, kind: Kind, lease_id: int, reply: Reply) -> None:
         serve = partial(self._handlers[kind], lease_id, reply)

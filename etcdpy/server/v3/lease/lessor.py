@@ -4,6 +4,10 @@ When a lease expires, the lessor proposes to revoke it. From then on the lease c
 and the proposal is repeated until it is applied. A revocation is valid only in the term in which it
 was proposed.
 
+The renewal of an expired lease fails once the keys are deleted, or after one poll interval. It must
+not wait longer for a stalled log: responses keep their order on a stream, so the renewals behind it
+would wait too, and their holders would give up.
+
 Time in which renewals cannot be served does not count; see `LeaseClock`. A lease must not expire
 while its renewal waits for the confirmation of leadership either, so expiry is checked at the
 arrival time of the oldest renewal that still waits.
@@ -23,6 +27,7 @@ Source: spec/v3/lease.md sections 1 and 3, spec/v3/lessons.md, "Leases and locks
 from collections import OrderedDict
 from collections.abc import Callable, Collection
 from contextlib import suppress
+from functools import partial
 from heapq import heappop, heappush
 from math import ceil, inf
 from typing import Final, NamedTuple
@@ -88,7 +93,7 @@ class Lessor:
         self._former: list[tuple[float, int, int, Lease]] = []  # a queue of mostly revoked leases
         self._backlog = Backlog()
         self._revoking: dict[Lease, float] = {}  # when to propose it again, in loop time
-        self._waiting: dict[Lease, list[Reply]] = {}  # renewals of leases that are being revoked
+        self._waiting: dict[Lease, list[Reply]] = {}  # renewals of expired leases
         self._checkpointed: dict[Lease, float] = {}  # when a checkpoint was last proposed
         #: When each query that awaits confirmation arrived, oldest first; see `LeaderQueries`.
         self.arrivals: OrderedDict[object, float] = OrderedDict()
@@ -112,7 +117,7 @@ class Lessor:
         return term != 0
 
     def renew(self, id_: int, reply: Reply) -> None:
-        """Renew a lease. If it has already expired, reply once it has been revoked."""
+        """Renew a lease. If it has expired, reply once it is revoked, or after `POLL_S`."""
         if not self.sync_term():
             reply(None)
             return
@@ -122,7 +127,7 @@ class Lessor:
         if left is not None or lease is None:
             reply(left)
         elif self._has_expired(lease, self.clock.read(now_s)):
-            self._waiting.setdefault(lease, []).append(reply)
+            self._await_revocation(lease, reply)
         else:
             self._reset(lease, reply)
 
@@ -154,6 +159,10 @@ class Lessor:
             return
         left_s = int(self._end_of(lease) - self._now_s())
         reply(TimeLeft(max(0, left_s), lease.ttl_s))
+
+    def is_revoking(self, id_: int) -> bool:
+        """Return whether a lease has expired and its revocation has been proposed."""
+        return self._kv_machine.store.leases.find(id_) in self._revoking
 
     def order(self, lease: Lease) -> float:
         """Return the sort key for listing leases: expiry time on the leader, TTL elsewhere."""
@@ -201,6 +210,22 @@ class Lessor:
     def _has_expired(self, lease: Lease, now_s: float) -> bool:
         end_s = self._end_of(lease)
         return lease in self._revoking or (end_s <= now_s and end_s <= self._cutoff_s(now_s))
+
+    def _await_revocation(self, lease: Lease, reply: Reply) -> None:
+        if lease not in self._waiting:
+            self._waiting[lease] = []
+            self._loop.call_later(POLL_S, partial(self._end_wait, lease))
+            self._poll_soon()  # so that a working log deletes the keys before the reply
+        self._waiting[lease].append(reply)
+
+    def _end_wait(self, lease: Lease) -> None:
+        """Reply to the renewals that still wait for the revocation of a lease."""
+        self.sync_term()
+        for reply in self._waiting.pop(lease, ()):
+            if self._has_expired(lease, self._now_s()):
+                reply(TimeLeft(0, lease.ttl_s))
+            else:  # the clock has discounted a gap since
+                self.renew(lease.id, reply)
 
     def _tick(self) -> None:
         if self.sync_term() and self._kv_machine.store.leases:

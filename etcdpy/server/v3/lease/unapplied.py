@@ -1,7 +1,7 @@
 """Finds the leases that committed but unapplied entries will grant or revoke.
 
 Another member may have applied such an entry already, and acknowledged it to a client. A renewal of
-that lease must therefore wait for apply. All other renewals need not.
+that lease must therefore wait for apply, unless it fails either way. Other renewals need not.
 """
 
 from collections import OrderedDict
@@ -25,6 +25,7 @@ class UnappliedLeases:
         self._raft = raft
         self._scanned_to = 0
         self._indexes: OrderedDict[int, int] = OrderedDict()  # by lease ID, ascending
+        self._grant_indexes: dict[int, int] = {}  # the last grant of each, which may be applied
 
     def find(self) -> OrderedDict[int, int]:
         """Return the index of the last such entry by lease ID.
@@ -34,7 +35,7 @@ class UnappliedLeases:
         raft, indexes = self._raft, self._indexes
         applied = raft.applied
         while indexes and next(iter(indexes.values())) <= applied:
-            indexes.popitem(last=False)
+            self._grant_indexes.pop(indexes.popitem(last=False)[0], None)
         self._scanned_to = max(self._scanned_to, applied)
         while self._scanned_to < raft.commit:
             for _, index, kind, data in raft.committed_entries(self._scanned_to + 1):
@@ -44,4 +45,10 @@ class UnappliedLeases:
                     assert isinstance(request, (LeaseGrant, LeaseRevoke))
                     indexes[request.id] = index
                     indexes.move_to_end(request.id)
+                    if isinstance(request, LeaseGrant):
+                        self._grant_indexes[request.id] = index
         return indexes
+
+    def has_grant(self, lease_id: int) -> bool:
+        """Return whether one of the entries that `find` has just seen grants this lease."""
+        return self._grant_indexes.get(lease_id, 0) > self._raft.applied

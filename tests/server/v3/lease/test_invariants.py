@@ -111,6 +111,7 @@ class Leader(SmallBackend):
         self.promised = {}  # until when each holder relies on its lease, in loop time
         self.revoking = {}  # when the revocation was last proposed
         self.unanswered = set()
+        self.late = set()  # those among them that were sent for an expired lease
         self.counts = Counter()
 
     def confirm_leader(self, waiter):
@@ -171,15 +172,21 @@ class Leader(SmallBackend):
     def renew(self):
         id_, token = self.random.randrange(1, 30), object()
         self.unanswered.add(token)
+        if self.leases.find(id_) in self.revoking:
+            self.late.add(token)
         self.lessor.renew(id_, partial(self.on_renewal, id_, token, self.raft.term))
 
     def on_renewal(self, id_, token, term, left):
         self.unanswered.remove(token)
+        self.late.discard(token)
         lease = self.leases.find(id_)
         if left is None:
             assert not self.is_leader or term != self.raft.term
         elif lease is None:
             assert left == NO_LEASE
+        elif not left.left_s:
+            assert self.is_leader
+            assert lease in self.revoking or self.ends[lease] <= self.served.read()
         else:
             assert left == TimeLeft(lease.ttl_s, lease.ttl_s)
             assert self.is_leader
@@ -207,6 +214,9 @@ class Leader(SmallBackend):
         ((_, poll),) = self.repeated
         poll()
         self.run()
+        self.loop.pass_time(0)
+        self.run()
+        assert not self.late
         for _ in range(30):
             if self.loop.later:
                 self.loop.pass_time(PAUSE_S)

@@ -32,7 +32,7 @@ def entry_of(index, command, kind=EntryKind.NORMAL, machine=NUMBER):
 
 def test_the_unapplied_leases_are_exact_and_no_entry_is_read_twice() -> None:
     random, raft = Random(0), SmallBackend().raft
-    entries, ids, read = {}, {}, set()
+    entries, ids, grants, read = {}, {}, set(), set()
 
     def committed_entries(low):
         indexes = range(low, min(low + 3, raft.commit + 1))
@@ -48,12 +48,17 @@ def test_the_unapplied_leases_are_exact_and_no_entry_is_read_twice() -> None:
             raft.commit += 1
             id_, other_kind = random.randrange(1, 8), list(EntryKind)[-1]
             other = random.choice([{}, {}, {"machine": NUMBER + 1}, {"kind": other_kind}])
-            entries[raft.commit] = entry_of(raft.commit, draw_command(random, id_), **other)
+            command = draw_command(random, id_)
+            entries[raft.commit] = entry_of(raft.commit, command, **other)
+            if isinstance(command.request, LeaseGrant) and not other:
+                grants.add(raft.commit)
             ids[raft.commit] = None if other else id_
         raft.applied = min(raft.commit, raft.applied + random.choice([0, 0, 1, 2, 6]))
         if random.random() < 0.6:
             indexes = range(raft.applied + 1, raft.commit + 1)
             assert unapplied.find() == {ids[index]: index for index in indexes if ids[index]}
+            granted = {ids[index] for index in indexes if index in grants}
+            assert set(filter(unapplied.has_grant, range(1, 8))) == granted
 
 
 class Query:

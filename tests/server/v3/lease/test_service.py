@@ -146,8 +146,9 @@ def test_a_lease_and_its_keys_expire_promptly_but_never_early() -> None:
     assert caller.ids() == []
 
 
-def test_an_expired_lease_is_not_renewed() -> None:
-    """The client gets the response only once the delayed revocation has deleted the keys."""
+@pytest.mark.parametrize("is_stalled", [False, True])
+def test_an_expired_lease_is_not_renewed(is_stalled: bool) -> None:
+    """The response waits for the deletion of the keys, but for no longer than one poll."""
     backend = SmallBackend()
     caller = LeaseClient(backend)
     caller.grant(1, 2)
@@ -159,10 +160,13 @@ def test_an_expired_lease_is_not_renewed() -> None:
     stream.renew(1, 2)
     backend.complete_reads()
     backend.complete_reads()  # a renewal that must wait for the log is retried separately
-    caller.pass_time(1.0)
+    caller.pass_time(0.4)
     assert stream.renewed() == []
     assert len(backend.proposed) == 1
-    backend.apply()
+    if is_stalled:
+        caller.pass_time(0.2)
+    else:
+        backend.apply()
     assert stream.renewed() == [(1, 0), (2, 50)]
 
 
