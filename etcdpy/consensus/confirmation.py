@@ -117,6 +117,8 @@ class Confirmer:
             _fail(waiters.popleft()[2], EtcdError(RAFT_INTERNAL, TIMED_OUT))
         if self._ticks >= self._probed_until:
             self._state.sightings.confirmed_leader = (0, 0)
+        if self._keepalive.is_stalled:
+            self._state.sightings.slow_write_tick = self._state.ticks
         is_stall = self._keepalive.is_stalled or self._ticks < self._stall_until
         if is_stall and self._is_leading():
             self._sync_term()

@@ -25,7 +25,7 @@ HINT_TRANSFER = 1
 # A member whose apply is stuck waits this many more election timeouts, so that another one wins.
 # It must still campaign in the end, because it may be the only one whose log is long enough.
 _STUCK_TIMEOUTS = 3
-_DISK_TEST_TIMEOUTS = 4  # election timeouts between two tests of the disk
+_SLOW_WRITE_TIMEOUTS = 4  # election timeouts for which a slow write counts as a test of the disk
 
 
 def timeout_ticks(state: State) -> int:
@@ -43,6 +43,7 @@ def tick(state: State) -> None:
         _tick_leader(state)
         return
     state.election_elapsed += 1
+    _test_disk_early(state)
     if state.election_elapsed >= timeout_ticks(state):
         state.election_elapsed = 0
         state.draw_jitter()
@@ -69,13 +70,15 @@ def _tick_leader(state: State) -> None:
 def _check_quorum(state: State) -> None:
     """Step down unless a quorum of voters has been active since the last check."""
     active: set[int] = set()
+    stalled = state.sightings.stalled_peers.intersection(state.voters)
+    state.sightings.stalled_peers.clear()
     for member_id, progress in state.progress.items():
         if member_id in state.voters and (member_id == state.id or progress.is_recent_active):
             active.add(member_id)
+        if progress.match > progress.checked_match:
+            stalled.discard(member_id)  # its disk is only slow, so it can store a vote
         retention.on_quorum_check(progress)
-        progress.is_recent_active = False
-    stalled = state.sightings.stalled_peers.intersection(state.voters)
-    state.sightings.stalled_peers.clear()
+        progress.is_recent_active, progress.checked_match = False, progress.match
     # A successor needs a majority of the other voters, or this member's vote and thus a link to it.
     is_reached = len(active - stalled) > 1
     if len(state.voters) - len(stalled) - (not is_reached) < majority(len(state.voters)):
@@ -83,6 +86,9 @@ def _check_quorum(state: State) -> None:
     # A leader that is no longer a voter steps down too. It stayed on only to tell the others that
     # this configuration change is committed.
     if len(active) < majority(len(state.voters)) or not state.is_voter:
+        # With entries that no other member has, it would refuse the vote that a successor may need.
+        if state.is_append_due:
+            replication.flush(state)
         state.become_follower(state.term, 0)
 
 
@@ -127,12 +133,38 @@ def _test_disk(state: State) -> None:
     """Make a pre-vote against a stalled leader wait for a write, as the vote itself would.
 
     The leader's stall leaves the other disks idle, so a member does not know if its own works. A
-    test counts for a while, or slow disks would make each attempt miss its election timeout.
+    recent slow write counts instead. Waiting for another would delay the election, and split the
+    vote, because the members that wait together then campaign together.
     """
-    is_leader_stalled = state.sightings.is_leader_stalled and state.sightings.confirmed_leader[1]
-    if is_leader_stalled and state.ticks >= state.disk_test_tick:
+    if _is_leader_stalled(state) and not _has_slow_write(state, _SLOW_WRITE_TIMEOUTS):
         state.is_sync_due = True
-        state.disk_test_tick = state.ticks + _DISK_TEST_TIMEOUTS * state.config.election_ticks
+
+
+def _test_disk_early(state: State) -> None:
+    """Write once per election timeout while a stalled leader still sends heartbeats.
+
+    A slow disk thus has a recent write for `_test_disk`. No write starts once the heartbeats have
+    stopped, because it would hold up the election timer.
+    """
+    config = state.config
+    is_following = state.leader_id != 0 and state.election_elapsed <= config.heartbeat_ticks
+    if not _is_leader_stalled(state):
+        state.disk_test_tick = state.ticks + config.election_ticks
+    elif is_following and state.is_voter and state.ticks >= state.disk_test_tick:
+        state.is_sync_due |= not _has_slow_write(state, 1)
+        state.disk_test_tick = state.ticks + config.election_ticks
+
+
+def _is_leader_stalled(state: State) -> bool:
+    return state.sightings.is_leader_stalled and state.sightings.confirmed_leader[1] != 0
+
+
+def _has_slow_write(state: State, timeouts: int) -> bool:
+    """Return whether a slow write has ended within this many election timeouts."""
+    slow_tick = state.sightings.slow_write_tick
+    return (
+        slow_tick is not None and state.ticks - slow_tick < timeouts * state.config.election_ticks
+    )
 
 
 def _become_candidate(state: State, *, is_transfer: bool = False) -> None:

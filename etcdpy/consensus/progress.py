@@ -105,6 +105,7 @@ class Progress:
     # Set when a snapshot is sent, and cleared when the member catches up.
     reservation: Reservation | None = None
     is_recent_active: bool = False  # has responded since the last quorum check
+    checked_match: int = 0  # `match` at the last quorum check
     is_probe_sent: bool = False  # in PROBE: an append is in flight, so wait
     probe_bytes: int = 0  # in PROBE: the size of the entries in the last probe
     reading: int = 0  # the first index being read from disk for this member, 0 for none

@@ -120,7 +120,7 @@ class Counters:
 
 @dataclass(slots=True, eq=False, repr=False)
 class Sightings:
-    """What `confirmation` has seen of peer messages on arrival, even while the core is blocked.
+    """What `confirmation` has seen of the peers and the disk, even while the core is blocked.
 
     Raft's safety depends on none of this. A leader is given as its term and ID, or as (0, 0).
     """
@@ -131,6 +131,8 @@ class Sightings:
     is_leader_stalled: bool = False  # as `confirmed_leader` has reported
     # The peers that have reported a stalled disk since the last quorum check.
     stalled_peers: set[int] = field(default_factory=set)
+    # `State.ticks`, which stands still during a write, at this member's last slow or stalled one.
+    slow_write_tick: int | None = None
 
 
 class State:
@@ -179,7 +181,7 @@ class State:
         self.log_room = LogRoom()
         self.sightings = Sightings()
         self.is_sync_due = False  # the next Ready must write the hard state, even if unchanged
-        self.disk_test_tick = 0  # from when a pre-vote may wait for such a write again
+        self.disk_test_tick = 0  # when a stalled leader's follower makes the next such write
 
     def _init_term(self, hard_state: HardState) -> None:
         """Initialize the fields that belong to the current term and role."""

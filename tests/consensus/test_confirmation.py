@@ -153,8 +153,37 @@ def test_only_a_pre_vote_against_a_stalled_leader_waits_for_the_disk(is_stalled:
         voter.pump.begin(Batch(messages=[request]))
         assert candidate.pump.is_persisting is voter.pump.is_persisting is is_stalled
         if is_stalled:  # a slow disk must not delay the next attempt too
+            probing.members[2].tick()  # during the write
             candidate.pump.persisted()
             candidate.pump.begin(Batch(must_campaign=True))
             assert not candidate.pump.is_persisting
+            voter.pump.persisted()  # a fast one is tested each time
+            voter.pump.begin(Batch(messages=[request]))
+            assert voter.pump.is_persisting
 
     run(main)
+
+
+def test_a_follower_writes_once_per_timeout_while_a_stalled_leader_sends_heartbeats() -> None:
+    follower = elected()[2]
+    state = follower.state
+    heartbeat = Message(MessageKind.HEARTBEAT, 2, 1, state.term)
+
+    def count_writes(ticks: int, *messages: Message) -> int:
+        count = 0
+        for _ in range(ticks):
+            follower.pump.begin(Batch(messages=messages, tick_count=1))
+            if follower.pump.is_persisting:
+                follower.pump.persisted()
+                count += 1
+        return count
+
+    timeout = CONFIG.election_ticks
+    state.sightings.confirmed_leader = (state.term, 1)
+    for _ in range(3):  # a leader that is only slow
+        state.sightings.is_leader_stalled = False
+        assert count_writes(1, heartbeat) == 0
+        state.sightings.is_leader_stalled = True
+        assert count_writes(timeout - 1, heartbeat) == 0
+    assert count_writes(3 * timeout - 2, heartbeat) == 3
+    assert count_writes(timeout - 2) == 0

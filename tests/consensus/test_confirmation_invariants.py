@@ -298,6 +298,10 @@ def test_a_leader_without_an_active_quorum_stays_only_if_healthy_voters_cannot_r
         for one in active:
             state.progress[one].is_recent_active = True
         state.sightings.stalled_peers |= stalled
+        slow = {one for one in sorted(active) if chance.random() < 0.3}
+        for one in slow:
+            state.progress[one].match += 1
+        stalled -= slow
         for _ in range(ELECTION_TICKS):
             assert state.is_leader
             election.tick(state)
