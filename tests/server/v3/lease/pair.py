@@ -1,14 +1,21 @@
 """Two members that exchange lease queries."""
 
 from etcdpy.base.errors import EtcdError
+from etcdpy.cluster.apply.entries import HEADER_BYTES
+from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.mvcc.command import LEASE_GRANT, Command
 from etcdpy.mvcc.lease.requests import LeaseGrant
+from etcdpy.mvcc.machine import NUMBER
 from etcdpy.server.v3.lease.leader_queries import LeaderQueries
 from etcdpy.server.v3.lease.lessor import Lessor, TimeLeft
 from tests.http.grpc.client import Loop
 from tests.server.v3.backend import IgnoringWaiter, SmallBackend
 
 OVERLOAD = EtcdError(300, b"etcdserver: too many requests")
+
+
+def entry_of(index, command, kind=EntryKind.NORMAL, machine=NUMBER):
+    return Entry(2, index, kind, bytes(HEADER_BYTES - 1) + bytes([machine]) + command.encode())
 
 
 class Reply:

@@ -7,8 +7,7 @@ from etcdpy.mvcc.lease.requests import LeaseGrant
 from etcdpy.server.v3.lease.clock import POLL_S
 from etcdpy.server.v3.lease.lessor import REVOKING_MAX, TimeLeft
 from tests.server.v3.backend import IgnoringWaiter
-from tests.server.v3.lease.pair import Pair, Reply
-from tests.server.v3.lease.test_query_invariants import entry_of
+from tests.server.v3.lease.pair import Pair, Reply, entry_of
 
 
 def expire_during_a_gap() -> Pair:

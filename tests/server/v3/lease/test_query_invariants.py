@@ -5,8 +5,7 @@ from random import Random
 
 import pytest
 
-from etcdpy.cluster.apply.entries import HEADER_BYTES
-from etcdpy.consensus.messages import Entry, EntryKind
+from etcdpy.consensus.messages import EntryKind
 from etcdpy.mvcc.command import LEASE_GRANT, LEASE_REVOKE, Command
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke
 from etcdpy.mvcc.machine import NUMBER
@@ -14,7 +13,7 @@ from etcdpy.server.v3.lease.leader_queries import POLL_S, QUERY_TIMEOUT_S
 from etcdpy.server.v3.lease.lessor import NO_LEASE, TimeLeft
 from etcdpy.server.v3.lease.unapplied import UnappliedLeases
 from tests.server.v3.backend import IgnoringWaiter, SmallBackend
-from tests.server.v3.lease.pair import OVERLOAD, Pair
+from tests.server.v3.lease.pair import OVERLOAD, Pair, entry_of
 
 TTL_S = 100_000  # no lease expires
 LEARNER_IDS = [3, 4, 2**63 + 3, 2**64 - 1]
@@ -24,10 +23,6 @@ def draw_command(random, id_):
     if random.random() < 0.5:
         return Command(LEASE_GRANT, LeaseGrant(id_, TTL_S + id_))
     return Command(LEASE_REVOKE, LeaseRevoke(id_))
-
-
-def entry_of(index, command, kind=EntryKind.NORMAL, machine=NUMBER):
-    return Entry(2, index, kind, bytes(HEADER_BYTES - 1) + bytes([machine]) + command.encode())
 
 
 def test_the_unapplied_leases_are_exact_and_no_entry_is_read_twice() -> None:
