@@ -52,7 +52,8 @@ class Watcher:
     """One client's watch. `since` is the first revision that it has not received yet.
 
     `shared` is None while the watcher is blocked by backpressure and after it has ended. In the
-    latter case `since` is 0.
+    latter case `since` is 0. The client knows of no revision after `sent_revision`, and would
+    receive events twice if it resumed after a progress notification with an earlier one.
     """
 
     __slots__ = (
@@ -62,6 +63,7 @@ class Watcher:
         "keys",
         "memory",
         "options",
+        "sent_revision",
         "shared",
         "since",
         "start_revision",
@@ -76,6 +78,7 @@ class Watcher:
         self.id_field = number_field(tags.WATCH_RESPONSE_WATCH_ID, id_)
         self.keys: KeyRange = (request.key or b"\0", request.range_end)
         self.since = self.start_revision = request.start_revision
+        self.sent_revision = 0
         self.options = options_of(request)
         self.wants_progress = request.progress_notify
         self.is_fragmented = request.fragment
@@ -106,6 +109,7 @@ class Watcher:
             return False
         if not events:
             return True
+        self.sent_revision = response.last
         if size_bytes <= PIECE_BYTES:
             self.memory.send(response.header + self.id_field, events)
             return True
@@ -272,6 +276,9 @@ class SharedWatch:
             self._cursor.advance(response.revision)
             self._send_progress(response)
             self._owner.merge(self.keys)
+            if response.id < 0:
+                # The stream's other watches must handle their responses before any later event.
+                await asyncio.sleep(0)
 
     async def _deliver(self, response: ParsedWatchResponse) -> None:
         self._owner.events_count += len(response.events)
@@ -298,7 +305,7 @@ class SharedWatch:
             if (
                 watcher.wants_progress
                 and is_reading
-                and response.revision >= watcher.start_revision
+                and response.revision >= max(watcher.start_revision, watcher.sent_revision)
             ):
                 watcher.send(response.header)
 

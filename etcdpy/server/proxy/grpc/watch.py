@@ -31,6 +31,9 @@ REQUESTS_MAX: Final = 10_000
 #: Timeout for confirming the cluster's revision. It is short because a watch must work without a
 #: leader.
 CONFIRM_TIMEOUT_S: Final = 1.0
+#: How often the members are asked for one progress response. Later events can overtake each
+#: attempt. After the last one, the request gets no response, as on a member with an unsynced watch.
+PROGRESS_ATTEMPTS_MAX: Final = 20
 #: The status codes that a member returns when it denies a client access to the keys.
 _FORBIDDEN: Final = (Code.INVALID_ARGUMENT, Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
 
@@ -128,7 +131,9 @@ class WatchStream:
                 elif request.HasField("cancel_request"):
                     self._cancel(request.cancel_request.watch_id)
                 elif request.HasField("progress_request"):
-                    self._request_progress()
+                    # A stream without watches gets no response.
+                    self._progress_count += bool(self._shared_watches())
+                    self._request_progress(PROGRESS_ATTEMPTS_MAX)
         except Exception as error:
             self._call.fail_with_error(error)
             self.close()
@@ -183,7 +188,8 @@ class WatchStream:
         revision = self._watches.revision
         id_ = request.watch_id or self._take_id()
         watcher = Watcher(self._call, self._memory, id_, request)
-        watcher.since = watcher.since or revision + 1
+        if not watcher.since:
+            watcher.since, watcher.sent_revision = revision + 1, revision
         self._watchers[id_] = watcher
         watcher.send(self._watches.header_at(revision), CREATED)
         self._watches.join(watcher)
@@ -218,29 +224,31 @@ class WatchStream:
 
     # Progress
 
-    def _request_progress(self) -> None:
+    def _request_progress(self, attempt_count: int) -> None:
         """Send a progress notification once the members have reported progress for every watch."""
         awaited = self._shared_watches()
-        self._progress_count += bool(awaited)  # a stream without watches gets no response
 
         def on_progress(shared: SharedWatch) -> None:
             awaited.discard(shared)
             if not awaited:
-                self._send_progress()
+                self._send_progress(attempt_count - 1)
 
         for shared in list(awaited):
             shared.request_progress(self._call, lambda shared=shared: on_progress(shared))  # type: ignore[misc]
 
-    def _send_progress(self) -> None:
-        found = self._shared_watches()
-        count, self._progress_count = self._progress_count, 0
-        if not found:
-            return
-        revision = min(shared.delivered_revision for shared in found)
+    def _send_progress(self, attempt_count: int) -> None:
+        """Respond with a revision that all watches have reached, and that no event has passed."""
+        revision = min((shared.delivered_revision for shared in self._shared_watches()), default=0)
         watchers = self._watchers.values()
-        if all(not one.is_blocked and revision >= one.start_revision for one in watchers):
+        count, self._progress_count = self._progress_count, 0
+        if not revision or any(one.is_blocked or revision < one.start_revision for one in watchers):
+            return
+        if all(revision >= one.sent_revision for one in watchers):
             for _ in range(count):
                 self._respond(revision)
+        elif attempt_count:
+            self._progress_count = count
+            self._request_progress(attempt_count)
 
     def _shared_watches(self) -> set[SharedWatch]:
         return {one.shared for one in self._watchers.values() if one.shared is not None}

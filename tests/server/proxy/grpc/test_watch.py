@@ -200,6 +200,33 @@ def test_progress_is_sent_once_even_if_a_watch_ends_meanwhile() -> None:
     run(test)
 
 
+@pytest.mark.parametrize("watch_count", [2, 8])
+def test_progress_is_not_older_than_an_event_that_was_sent(watch_count: int) -> None:
+    async def test() -> None:
+        proxied = Proxied()
+        watching, keys = Watching(proxied.client), [b"%d" % n for n in range(watch_count)]
+        for key in keys:
+            await watching.begin(key)
+        await until(lambda: proxied.shared.watches.opened_count >= watch_count)
+
+        async def write(key: bytes) -> None:
+            while True:
+                await proxied.put_directly(key)
+
+        writers, sent, reported = [asyncio.create_task(write(key)) for key in keys * 2], 0, 0
+        for _ in range(50):
+            watching.send(progress_request=PROGRESS)
+            while (received := await watching.receive()).events:
+                assert received.events[0].kv.mod_revision > reported
+                sent = max(sent, received.events[-1].kv.mod_revision)
+            reported = received.header.revision
+            assert reported >= sent
+        for writer in writers:
+            writer.cancel()
+
+    run(test)
+
+
 def test_ids_cancellation_and_rejections_match_a_members() -> None:
     async def test() -> None:
         proxied = Proxied()
