@@ -148,7 +148,8 @@ def complete_services(
     """Add the health, lock and election services; also return a port for in-process calls."""
     methods = health_methods() | services
     port = InProcessServer(methods, limits, running_loop())
-    port.server.add_methods(lock_methods(port, is_proxy=is_proxy) | election_methods(port))
+    for methods_of in (lock_methods, election_methods):
+        port.server.add_methods(methods_of(port, is_proxy=is_proxy))
     return GrpcConfig(port.server.methods, limits), port
 
 

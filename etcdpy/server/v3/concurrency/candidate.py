@@ -1,13 +1,14 @@
 """One call's way through the queue of a lock or an election.
 
 Calls with the same lease share one key: one call creates it, and the others adopt it. A client that
-retries makes such calls, and their requests can be applied in any order and arbitrarily late. The
-clean-up of a failed call must never delete a key for which another call reports success:
+retries makes such calls, and their requests can be applied in any order and arbitrarily late. No
+earlier call may delete a key for which a later one reports success. Every call therefore writes the
+key, which protects it from a late release (see `release.py`) and from a failed call's clean-up:
 
-    The key                            A clean-up deletes it           An adopter
-    waits behind an older key          always                          rewrites it
-    has become the oldest              of its creator, at version 1    rewrites it at version 1
-    was the oldest from its creation   never                           writes nothing
+    The key                            A clean-up deletes it
+    waits behind an older key          always, and an adopter then queues again
+    has become the oldest              of its creator, at version 1
+    was the oldest from its creation   never, because an adopter at 0.4.0 does not write it
 
 A key that is the oldest stays so, and a clean-up checks its row in the transaction that deletes.
 Mod revisions alone would not do, because a first attempt can adopt the key of its own retry.
@@ -20,7 +21,7 @@ from __future__ import annotations
 
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.methods import RpcError
-from etcdpy.pb.errors import COMPACTED
+from etcdpy.pb.errors import LEASE_NOT_FOUND
 from etcdpy.pb.generated import kv_pb2, rpc_pb2
 from etcdpy.server.v3.concurrency.recipes import (
     BEGIN,
@@ -35,23 +36,24 @@ from etcdpy.server.v3.concurrency.recipes import (
 
 
 class Candidate:
-    """A call whose key is in the queue. `header` is that of its latest step."""
+    """A call whose key is in the queue.
+
+    `queued_header` is the header of its first step, and `header` that of its latest one.
+    """
 
     def __init__(
         self, caller: InternalClient, name: bytes, key: bytes, queued: rpc_pb2.TxnResponse
     ) -> None:
-        own, oldest = (each.response_range.kvs for each in queued.responses)
+        own, oldest = queued.responses[0], queued.responses[1].response_range.kvs
         self.key = key
-        self.header = queued.header
+        self.header = self.queued_header = queued.header
         #: The key as this call found it, or None if this call has created it.
-        self.adopted: kv_pb2.KeyValue | None = None if queued.succeeded else own[0]
+        self.adopted: kv_pb2.KeyValue | None = None if queued.succeeded else _key_value_in(own)
         #: The create revision of the key.
-        self.revision = queued.header.revision if queued.succeeded else own[0].create_revision
+        self.revision = self.adopted.create_revision if self.adopted else queued.header.revision
         self._caller = caller
         self._name = name
         self._must_wait = bool(oldest) and oldest[0].create_revision != self.revision
-        self._is_written = self.adopted is None
-        # Until its rewrite is confirmed, an adopter allows for one more version.
         version = 1 if self.adopted is None else self.adopted.version + 1
         self._plan_clean_up(rpc_pb2.Compare(target=rpc_pb2.Compare.VERSION, version=version))
 
@@ -60,24 +62,11 @@ class Candidate:
         response = await self._caller.txn(
             guarded(self.key, self.revision, rpc_pb2.RequestOp(request_put=put))
         )
-        self.header, self._is_written = response.header, True
+        self.header = response.header
         self._plan_clean_up(
             rpc_pb2.Compare(target=rpc_pb2.Compare.MOD, mod_revision=self.header.revision)
         )
         return response.succeeded
-
-    async def acquire(self, expired: str) -> None:
-        """Wait until the key is the oldest, and safe from clean-ups.
-
-        Raises: RpcError, with the text `expired` if the key is gone.
-        """
-        is_queued = True
-        if not self._is_written and (self._must_wait or await self._may_be_cleaned_up()):
-            rewrite = rpc_pb2.PutRequest(key=self.key, ignore_value=True, ignore_lease=True)
-            is_queued = await self.write(rewrite)
-        if not is_queued or (self._must_wait and not await self._wait_for_turn()):
-            self._caller.clean_up = None
-            raise RpcError(Code.UNKNOWN, expired)
 
     def _plan_clean_up(self, own_write: rpc_pb2.Compare) -> None:
         """Set the transactions that undo this call. They may be applied at any time, or twice.
@@ -100,11 +89,13 @@ class Candidate:
             guarded(self.key, self.revision, first), guarded(self.key, self.revision, later)
         )
 
-    async def _wait_for_turn(self) -> bool:
+    async def wait_for_turn(self) -> bool:
         """Wait until the key is the oldest, and return true, unless it is gone.
 
         Only the newest of the older keys is watched, so each departure wakes a single waiter.
         """
+        if not self._must_wait:
+            return True
         while True:
             older = await self._read_predecessor()
             # Read this last: a candidate whose lease has just ended must not win.
@@ -121,37 +112,70 @@ class Candidate:
             if any(event.type == kv_pb2.Event.DELETE for event in response.events):
                 return
 
-    async def _may_be_cleaned_up(self) -> bool:
-        """Return false if the oldest key is rewritten, or known never to have waited."""
-        if self.adopted is None or self.adopted.version > 1:
-            return False
-        try:
-            return bool((await self._read_predecessor(self.revision)).kvs)
-        except RpcError as error:
-            if error.text != COMPACTED.text:
-                raise
-            return True
-
-    async def _read_predecessor(self, revision: int = 0) -> rpc_pb2.RangeResponse:
+    async def _read_predecessor(self) -> rpc_pb2.RangeResponse:
         request = oldest_of(self._name)
         request.sort_order = rpc_pb2.RangeRequest.DESCEND
-        request.max_create_revision, request.revision = self.revision - 1, revision
+        request.max_create_revision = self.revision - 1
         return await self._caller.read(request)
 
 
+async def acquire(
+    caller: InternalClient, name: bytes, lease: int, value: bytes | None, expired: str
+) -> Candidate:
+    """Queue up, and wait until the key is the oldest. With `value` None, a key keeps its value.
+
+    Raises: RpcError, with the text `expired` if the lease ends or a key that this call has created
+        is deleted.
+    """
+    candidate = await queue_up(caller, name, lease, value)
+    while True:
+        adopted, is_queued = candidate.adopted, True
+        if adopted is not None and value is not None and value != adopted.value:
+            put = rpc_pb2.PutRequest(key=candidate.key, value=value, lease=lease)
+            is_queued = await candidate.write(put)
+        if is_queued and await candidate.wait_for_turn():
+            return candidate
+        caller.clean_up = None
+        if adopted is None:
+            raise RpcError(Code.UNKNOWN, expired)
+        try:  # this call may have overtaken the clean-up or the release of an earlier one
+            candidate = await queue_up(caller, name, lease, value)
+        except RpcError as error:
+            if error.text == LEASE_NOT_FOUND.text:
+                raise RpcError(Code.UNKNOWN, expired) from None
+            raise
+
+
 async def queue_up(
-    caller: InternalClient, name: bytes, lease: int, value: bytes = b""
+    caller: InternalClient, name: bytes, lease: int, value: bytes | None = None
 ) -> Candidate:
     """Create or adopt the key of `lease`, and arrange for a clean-up in case the call fails.
 
     A call that gets no response to this first transaction cannot clean up. It does not know whether
     it has created the key, and the transaction may still be applied after any clean-up.
+    It could also undo a later Proclaim, so it leaves the change of a value to a second one.
     """
     key = b"%b%b%x" % (name, BEGIN, lease)
     put = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=key, value=value, lease=lease))
     get = rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=key))
     oldest = rpc_pb2.RequestOp(request_range=oldest_of(name))
+    rewrite = rpc_pb2.RequestOp(
+        request_put=rpc_pb2.PutRequest(key=key, ignore_value=True, ignore_lease=True, prev_kv=True)
+    )
+    if value is not None:
+        is_same = rpc_pb2.Compare(target=rpc_pb2.Compare.VALUE, key=key, value=value)
+        rewrite = rpc_pb2.RequestOp(
+            request_txn=rpc_pb2.TxnRequest(compare=[is_same], success=[rewrite], failure=[get])
+        )
     attempt = rpc_pb2.TxnRequest(
-        compare=[if_created_at(key, 0)], success=[put, oldest], failure=[get, oldest]
+        compare=[if_created_at(key, 0)], success=[put, oldest], failure=[rewrite, oldest]
     )
     return Candidate(caller, name, key, await caller.txn(attempt))
+
+
+def _key_value_in(response: rpc_pb2.ResponseOp) -> kv_pb2.KeyValue:
+    """Return an adopted key as the first transaction has found it."""
+    if response.HasField("response_txn"):
+        response = response.response_txn.responses[0]
+    is_put = response.HasField("response_put")
+    return response.response_put.prev_kv if is_put else response.response_range.kvs[0]

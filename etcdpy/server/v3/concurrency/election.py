@@ -5,6 +5,7 @@ Source: spec/v3/lease.md section 5.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final, TypeVar
 
 from etcdpy.base.go.grpc_codes import Code
@@ -13,17 +14,17 @@ from etcdpy.http.grpc.local import InProcessServer
 from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.pb.generated import election_pb2, kv_pb2, rpc_pb2
 from etcdpy.server.v3.async_methods import send
-from etcdpy.server.v3.concurrency.candidate import queue_up
+from etcdpy.server.v3.concurrency.candidate import acquire
 from etcdpy.server.v3.concurrency.recipes import (
     BEGIN,
     END,
     EndlessRecipe,
     InternalClient,
     Recipe,
-    deletion_of,
     guarded,
     oldest_of,
 )
+from etcdpy.server.v3.concurrency.release import Releases
 from etcdpy.server.v3.messages import parse
 
 _NO_LEADER: Final = "election: no leader"
@@ -34,33 +35,30 @@ _NO_KEY: Final = '"leader" field must be provided'
 Q = TypeVar("Q", "election_pb2.ProclaimRequest", "election_pb2.ResignRequest")
 
 
-def election_methods(port: InProcessServer) -> dict[bytes, Method]:
+def election_methods(port: InProcessServer, *, is_proxy: bool = False) -> dict[bytes, Method]:
     """Return the service's methods by gRPC path."""
+    releases = Releases(is_proxy=is_proxy)
     return {
-        b"/v3electionpb.Election/Campaign": Recipe(port, _campaign),
-        b"/v3electionpb.Election/Proclaim": Recipe(port, _proclaim),
+        b"/v3electionpb.Election/Campaign": Recipe(port, partial(_campaign, releases)),
+        b"/v3electionpb.Election/Proclaim": Recipe(port, partial(_proclaim, releases)),
         b"/v3electionpb.Election/Leader": Recipe(port, _get_leader),
         b"/v3electionpb.Election/Observe": EndlessRecipe(port, _observe),
-        b"/v3electionpb.Election/Resign": Recipe(port, _resign),
+        b"/v3electionpb.Election/Resign": Recipe(port, partial(_resign, releases)),
     }
 
 
-async def _campaign(caller: InternalClient, call: Call, message: bytes) -> None:
+async def _campaign(releases: Releases, caller: InternalClient, call: Call, message: bytes) -> None:
     """Enter an election, and respond once the caller is the leader."""
     request = parse(election_pb2.CampaignRequest, message)
     lease = await caller.ensure_lease(request.lease)
-    candidate = await queue_up(caller, request.name, lease, request.value)
-    key, header, adopted = candidate.key, candidate.header, candidate.adopted
-    if adopted is not None and adopted.value != request.value:
-        put = rpc_pb2.PutRequest(key=key, value=request.value, lease=lease)
-        if not await candidate.write(put):
-            raise RpcError(Code.UNKNOWN, _NOT_LEADER)
-    await candidate.acquire(_EXPIRED)
+    candidate = await acquire(caller, request.name, lease, request.value, _EXPIRED)
+    releases.observe(candidate.header)
+    key, header = candidate.key, candidate.queued_header
     leader = election_pb2.LeaderKey(name=request.name, key=key, rev=candidate.revision, lease=lease)
     call.reply(election_pb2.CampaignResponse(header=header, leader=leader).SerializeToString())
 
 
-async def _proclaim(caller: InternalClient, call: Call, message: bytes) -> None:
+async def _proclaim(releases: Releases, caller: InternalClient, call: Call, message: bytes) -> None:
     """Change the leader's value."""
     request = _with_leader(parse(election_pb2.ProclaimRequest, message))
     key, lease = request.leader.key, await caller.ensure_lease(request.leader.lease)
@@ -70,14 +68,15 @@ async def _proclaim(caller: InternalClient, call: Call, message: bytes) -> None:
     response = await caller.txn(guarded(key, request.leader.rev, put))
     if not response.succeeded:
         raise RpcError(Code.UNKNOWN, _NOT_LEADER)
+    releases.observe(response.header)
     call.reply(election_pb2.ProclaimResponse(header=response.header).SerializeToString())
 
 
-async def _resign(caller: InternalClient, call: Call, message: bytes) -> None:
+async def _resign(releases: Releases, caller: InternalClient, call: Call, message: bytes) -> None:
     """Resign the leadership. The call succeeds even if the caller is not the leader."""
     leader = _with_leader(parse(election_pb2.ResignRequest, message)).leader
-    response = await caller.txn(guarded(leader.key, leader.rev, deletion_of(leader.key)))
-    call.reply(election_pb2.ResignResponse(header=response.header).SerializeToString())
+    header = await releases.release(caller, leader.key, leader.rev)
+    call.reply(election_pb2.ResignResponse(header=header).SerializeToString())
 
 
 async def _get_leader(caller: InternalClient, call: Call, message: bytes) -> None:

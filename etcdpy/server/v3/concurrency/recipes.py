@@ -9,8 +9,8 @@ Source: spec/v3/lease.md sections 4 and 5.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import closing
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import closing, suppress
 from typing import Final, NamedTuple, TypeVar
 
 from etcdpy.base.go.grpc_codes import Code
@@ -18,7 +18,7 @@ from etcdpy.base.loops import sleep
 from etcdpy.base.tasks import spawn
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.local import InProcessServer, LocalClient
-from etcdpy.http.grpc.methods import RpcError
+from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.http.http2.hpack import Field
 from etcdpy.pb.errors import COMPACTED
 from etcdpy.pb.generated import protobuf, rpc_pb2
@@ -38,6 +38,8 @@ _CLEANUP_TIMEOUT_S: Final = 5.0
 CLEANUP_PAUSE_S: Final = 1.0
 #: A clean-up is repeated after these. Other errors, such as an expired token, would only recur.
 _TRANSIENT: Final = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.RESOURCE_EXHAUSTED)
+#: How often a shutdown checks whether the clean-ups have ended.
+_POLL_S: Final = 0.01
 _TXN: Final = "/etcdserverpb.KV/Txn"
 
 A = TypeVar("A", bound="protobuf.Message")
@@ -62,11 +64,13 @@ class Recipe(AsyncMethod):
     ) -> None:
         self._port = port
         self._handler = handler
+        self._callers: set[InternalClient] = set()  # of the calls in progress
         self._clean_ups: set[asyncio.Task[None]] = set()  # at most one for each former waiter
 
     async def run(self, call: Call, message: bytes) -> None:
         """Run the handler with an `InternalClient` for this call, and clean up if it fails."""
         with closing(InternalClient(self._connect(call), call, self.is_endless)) as caller:
+            self._callers.add(caller)
             try:
                 await self._handler(caller, call, message)
             except BaseException as error:
@@ -78,6 +82,13 @@ class Recipe(AsyncMethod):
                     if isinstance(error, RpcError):
                         await asyncio.wait([task], timeout=_CLEANUP_TIMEOUT_S)
                 raise
+            finally:
+                self._callers.remove(caller)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no call and no clean-up is in progress."""
+        return not self._callers and not self._clean_ups
 
     def _connect(self, call: Call) -> LocalClient:
         return self._port.connect(call.certificate_names, call.sender.origin.as_internal())
@@ -100,6 +111,15 @@ class EndlessRecipe(Recipe):
     """A recipe that streams responses until the caller cancels."""
 
     is_endless = True
+
+
+async def finish_clean_ups(methods: Iterable[Method]) -> None:
+    """Give the calls that a shutdown has cancelled some time to delete their keys."""
+    recipes = [method for method in methods if isinstance(method, Recipe)]
+    with suppress(TimeoutError):
+        async with asyncio.timeout(_CLEANUP_TIMEOUT_S):
+            while not all(recipe.is_idle for recipe in recipes):
+                await sleep(_POLL_S)
 
 
 class InternalClient:

@@ -142,14 +142,14 @@ def test_no_clean_up_deletes_the_key_of_a_holder(path, count, monkeypatch):
 
 
 @each_service
-def test_calls_that_share_no_waiting_key_write_it_once(path):
+def test_each_call_writes_its_key_once(path):
     async def test():
         queue = await Queue(path).start()
         await queue.acquire(1)
         await queue.acquire(1)
         waiter = queue.begin(2)
         await settle()
-        assert (await queue.find(1)).version == 1
+        assert (await queue.find(1)).version == 2
         await queue.release(1)
         assert (await waiter.read_response()).status.is_ok
         assert (await queue.find(2)).version == 1
@@ -181,13 +181,61 @@ def test_a_late_clean_up_deletes_the_oldest_key_unless_a_retry_holds_it(
             await queue.acquire(2)
         await clean_up()
         key = await queue.find(2)
-        assert (key and key.version) == (None if is_clean_up_first else 2)
+        assert (key and key.version) == (None if is_clean_up_first else 3)
+
+    run(test)
+
+
+@each_service
+@pytest.mark.parametrize("step_count", range(1, 8))
+@pytest.mark.parametrize("is_revoked", [False, True])
+def test_a_retry_that_overtakes_a_clean_up_waits_while_its_lease_lives(
+    path, step_count, is_revoked
+):
+    async def test():
+        queue = await Queue(path).start()
+        await queue.acquire(1)
+        first = queue.begin(2)
+        await settle()
+        await settle()
+        queue.chance = random.Random(0)
+        queue.chance.random = lambda: 1.0  # nothing is lost
+        first.cancel()
+        await settle()
+        clean_up, retry = queue.steps.pop(), queue.begin(2)
+        for _ in range(step_count):
+            await settle()
+            if queue.steps:
+                await queue.steps.pop()()
+        await clean_up()
+        if is_revoked:
+            await queue.directly("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=2))
+        queue.chance = None
+        for step in queue.steps:
+            await step()
+        await queue.release(1)
+        status = (await retry.read_response()).status
+        assert status.text.partition(": ")[2] == "session is expired" * is_revoked
+        assert (await queue.find(2) is None) == is_revoked
+
+    run(test)
+
+
+@each_service
+def test_a_waiter_whose_key_is_deleted_does_not_queue_again(path):
+    async def test():
+        queue = await Queue(path).start()
+        await queue.acquire(1)
+        waiter = queue.begin(2)
+        await settle()
+        await queue.release(2)
+        assert (await waiter.read_response()).status.text.endswith("session is expired")
 
     run(test)
 
 
 def test_a_key_that_never_waited_is_not_cleaned_up():
-    """A second call reports success without a write, so the first must not delete the key."""
+    """A second call at 0.4.0 succeeds without a write, so the first must not delete the key."""
 
     async def test():
         queue = await Queue("").start()
@@ -240,7 +288,7 @@ def test_cancelled_calls_leave_the_queue_whoever_has_written_their_key(path, ret
         queue.chance = random.Random(0)
         queue.chance.random = lambda: 1.0  # nothing is lost
         calls += [queue.begin(2) for _ in range(retry_count)]
-        for _ in range(3):  # up to the rewrites, whose responses come too late
+        for _ in range(3):  # the rewrites, their responses and a read
             await settle()
             steps, queue.steps = queue.steps, []
             for step in steps:

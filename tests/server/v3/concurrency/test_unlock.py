@@ -1,10 +1,12 @@
-"""A proxy's Unlock needs no read for a lock that the same proxy has granted."""
+"""Unlock and Resign spare a later acquisition, and in a proxy they need no read."""
 
 import asyncio
 
-from etcdpy.pb import lock_pb2
+import pytest
+
+from etcdpy.pb import election_pb2, lock_pb2
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.server.v3.concurrency import lock
+from etcdpy.server.v3.concurrency import election, lock, release
 from tests.server.proxy.grpc.proxied import Proxied, run
 
 KEY = b"m/1"
@@ -16,6 +18,7 @@ class Locks(Proxied):
     def __init__(self):
         super().__init__()
         self.methods |= lock.lock_methods(self.port, is_proxy=True)
+        self.methods |= election.election_methods(self.port, is_proxy=True)
         self.sent, self.delayed = [], None
         self.directly, self.member.call = self.member.call, self._record
 
@@ -36,7 +39,8 @@ class Locks(Proxied):
     async def count(self, method, request, *metadata):
         """Make a call that must succeed, and return the calls to the member that it has caused."""
         self.sent = []
-        path, message = f"/v3lockpb.Lock/{method}", request.SerializeToString()
+        service = "v3lockpb.Lock" if method.endswith("ock") else "v3electionpb.Election"
+        path, message = f"/{service}/{method}", request.SerializeToString()
         assert (await self.client.call(path, message, metadata=metadata)).status.is_ok
         return self.sent
 
@@ -66,7 +70,8 @@ def test_lock_and_unlock_take_one_round_trip_each():
     run(test)
 
 
-def test_a_late_unlock_spares_the_next_acquisition():
+@pytest.mark.parametrize("is_adopted", [False, True])
+def test_a_late_unlock_spares_the_next_acquisition(is_adopted):
     async def test():
         locks = await Locks().start()
         await locks.lock()
@@ -75,8 +80,9 @@ def test_a_late_unlock_spares_the_next_acquisition():
         first.send(lock_pb2.UnlockRequest(key=KEY).SerializeToString(), is_last=True)
         path, message = await delayed
         first.cancel()
-        await locks.unlock()
-        assert not await locks.is_held()
+        if not is_adopted:
+            await locks.unlock()
+            assert not await locks.is_held()
         await locks.lock()
         assert path.endswith("Txn")
         assert (await locks.directly(path, message)).status.is_ok
@@ -85,18 +91,13 @@ def test_a_late_unlock_spares_the_next_acquisition():
     run(test)
 
 
-def test_a_lock_that_was_acquired_again_elsewhere_is_released(monkeypatch):
-    monkeypatch.setattr(lock, "SKIPPED_COUNT", 2)
-
+def test_a_lock_that_was_acquired_elsewhere_is_released():
     async def test():
-        locks, sent = await Locks().start(), []
-        for _ in range(4):
-            await locks.lock()
-            await locks.elsewhere("DeleteRange")
+        locks = await Locks().start()
+        for _ in range(3):
             await locks.elsewhere("Put", lease=1)
-            sent.append(await locks.unlock())
+            assert await locks.unlock() == ["Txn", "Txn"]
             assert not await locks.is_held()
-        assert sent == [["Txn", "Txn"], ["Range", "Txn"], ["Range", "Txn"], ["Txn", "Txn"]]
 
     run(test)
 
@@ -113,14 +114,24 @@ def test_an_expired_lock_does_not_slow_down_the_next_one():
     run(test)
 
 
-def test_a_forgotten_lock_is_released(monkeypatch):
-    monkeypatch.setattr(lock, "REMEMBERED_MAX", 2)
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_a_leader_resigns_after_it_has_proclaimed(is_busy):
+    """If `is_busy`, another value overtakes each attempt to resign."""
 
     async def test():
         locks = await Locks().start()
-        for name in (b"m", b"n", b"o"):
-            await locks.lock(name)
-        assert await locks.unlock() == ["Range", "Txn"]
+        await locks.count("Campaign", election_pb2.CampaignRequest(name=b"m", lease=1))
+        leader = {"key": KEY, "rev": 2, "lease": 1}
+        await locks.count("Proclaim", election_pb2.ProclaimRequest(leader=leader, value=b"new"))
+
+        async def overtake(path, message, record=locks.member.call, **options):
+            await locks.elsewhere("Put", lease=1)
+            return await record(path, message, **options)
+
+        if is_busy:
+            locks.member.call = overtake
+        sent = await locks.count("Resign", election_pb2.ResignRequest(leader=leader))
+        assert sent == ["Txn"] * (1 + is_busy * release.GUARDED_ATTEMPTS_MAX)
         assert not await locks.is_held()
 
     run(test)

@@ -1,0 +1,62 @@
+"""The deletion of a holder's key by Unlock and Resign.
+
+A client that gets no response may acquire the lock again with the same lease, while its deletion is
+still on its way. Every acquisition writes the key, so a deletion is safe if it spares a key that
+was written after some revision that the cluster had reached before the call ended.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from etcdpy.pb.generated import rpc_pb2
+from etcdpy.server.v3.concurrency.recipes import InternalClient, deletion_of, if_created_at
+
+#: After this many attempts, the key is deleted whenever it was written. Otherwise a stream of
+#: Proclaim calls could hold up a Resign forever.
+GUARDED_ATTEMPTS_MAX: Final = 4
+
+
+class Releases:
+    """The releases of one service. Only in a proxy does reading the revision cost a round trip."""
+
+    def __init__(self, *, is_proxy: bool) -> None:
+        self._is_proxy = is_proxy
+        self._revision = 0  # the latest one seen: the highest would outlast a restore
+
+    def observe(self, header: rpc_pb2.ResponseHeader) -> None:
+        """Record the revision of a response, which covers the keys that were written before it."""
+        self._revision = header.revision
+
+    async def release(
+        self, caller: InternalClient, key: bytes, created: int | None = None
+    ) -> rpc_pb2.ResponseHeader:
+        """Delete the key, if it has the create revision `created` or that is None.
+
+        Raises: RpcError.
+        """
+        get, revision = rpc_pb2.RangeRequest(key=key), self._revision
+        if not self._is_proxy:
+            # Serializable, so that the deletion is proposed even if the client leaves in a stall.
+            found = await caller.read(rpc_pb2.RangeRequest(key=key, serializable=True))
+            revision = found.header.revision
+        attempt_count = 0
+        while True:
+            request = rpc_pb2.TxnRequest(success=[deletion_of(key)])
+            request.failure.add(request_range=get)
+            if created is not None:
+                request.compare.append(if_created_at(key, created))
+            if attempt_count < GUARDED_ATTEMPTS_MAX:
+                request.compare.append(_if_unchanged_since(key, revision))
+            response = await caller.txn(request)
+            self.observe(response.header)
+            kvs = () if response.succeeded else response.responses[0].response_range.kvs
+            if not kvs or created not in (None, kvs[0].create_revision):
+                return response.header
+            created, revision = kvs[0].create_revision, response.header.revision
+            attempt_count += 1
+
+
+def _if_unchanged_since(key: bytes, revision: int) -> rpc_pb2.Compare:
+    compare = rpc_pb2.Compare
+    return compare(result=compare.LESS, target=compare.MOD, key=key, mod_revision=revision + 1)
