@@ -52,11 +52,15 @@ from etcdpy.server.proxy.grpc.ordering import OrderedCluster
 from etcdpy.server.proxy.grpc.server import GrpcProxy
 from etcdpy.server.proxy.grpc.services import ProxyState, methods_of
 from etcdpy.server.proxy.grpc.settings import Settings
+from etcdpy.server.v3.concurrency.recipes import finish_clean_ups
 
 log = logging.getLogger("etcdpy.grpcproxy")
 
 #: Maximum size of a message from a client, which is grpc-go's default for servers.
 MESSAGE_BYTES_MAX: Final = 4 * 1024 * 1024
+#: How long pending calls may take after a signal. With the clean-ups of waiting locks, the stop
+#: stays within the 10 s that Docker allows.
+DRAIN_S: Final = 3.0
 #: The limit for `--max-send-bytes 0`, which is the default of etcd's client.
 _SENT_BYTES_DEFAULT: Final = 2 * 1024 * 1024
 
@@ -149,7 +153,8 @@ async def _serve_until_signal(
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
         for server in servers:
-            await server.stop()
+            await server.stop(DRAIN_S)
+        await finish_clean_ups(port.server.methods.values())
         caller.close()
         await members.close()
 
