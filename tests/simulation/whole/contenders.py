@@ -4,9 +4,11 @@
    release it, but only while its lease is certain to exist (rule 2 of `holders`).
 2. The holder's key stays the oldest one, until the holder releases it or its lease ends.
 3. After the faults have ended, every client gets its turn.
+4. No call fails with `session is expired` while its lease exists.
 
-After an error or its own timeout, a client calls the next member with the same lease. If it gives
-up, or does not know whether its release was executed, it revokes the lease.
+After an error or its own timeout, a client calls the next member with the same lease, often at
+once. If it gives up, it revokes the lease. If it does not know whether its release was executed, it
+either revokes the lease or acquires the lock again with it.
 """
 
 import asyncio
@@ -25,7 +27,8 @@ from tests.simulation.whole.world import World
 
 TTL_S = 10
 #: How long a client waits for one call. Without a limit, nothing hides a missed wake-up.
-TIMEOUTS_S = (None, None, 3.0, 8.0)
+TIMEOUTS_S = (None, None, 0.3, 3.0, 8.0)
+RELEASE_TIMEOUTS_S = (0.3, 0.3, REQUEST_S)
 HOLD_S = (0.5, 3.0, 8.0, 15.0)
 GIVE_UP_SHARE = 0.1
 #: The time for all turns after the faults. It lets a lease expire whose revocation has failed.
@@ -105,11 +108,11 @@ class Contenders:
         while not is_done:
             nodes = chance.sample(self._world.nodes, len(self._world.nodes))
             lease = lease or await self._holders.hold(nodes, ttl_s=TTL_S)
-            is_released = False
+            keeping_share = 0.0
             if acquired := await self._acquire(recipe, lease, nodes):
                 is_done = self._is_ending
-                is_released = await self._hold(recipe, lease, *acquired)
-            if is_done or not is_released or chance.random() < 0.5:
+                keeping_share = 0.5 if await self._hold(recipe, lease, *acquired) else 0.8
+            if is_done or chance.random() >= keeping_share:
                 await self._revoke(lease, nodes)
                 lease = None
 
@@ -126,9 +129,11 @@ class Contenders:
             if result.status.is_ok:
                 return node, result.message
             self._world.log(lease, "gets", result.status, "from", node)
+            if "session is expired" in result.status.text:
+                await self._check_expiry(recipe, lease, node)
             if lease.has_ended or self._chance.random() < GIVE_UP_SHARE:
                 break
-            await asyncio.sleep(self._chance.choice((0.01, RETRY_S)))
+            await asyncio.sleep(self._chance.choice((0.0, 0.0, 0.01, RETRY_S)))
         return None
 
     async def _hold(
@@ -142,9 +147,21 @@ class Contenders:
         await asyncio.sleep(0.2)
         await self._check_key(turn, key, node)
         turn.end()
-        self._world.log(lease, "releases", key.decode())
-        client, request = self._clients[node], release.SerializeToString()
-        return (await client.call(recipe.release_path, request, timeout_s=REQUEST_S)).status.is_ok
+        node = self._chance.choice((node, *self._world.nodes))
+        self._world.log(lease, "releases", key.decode(), "at", node)
+        result = await self._clients[node].call(
+            recipe.release_path,
+            release.SerializeToString(),
+            timeout_s=self._chance.choice(RELEASE_TIMEOUTS_S),
+        )
+        if not result.status.is_ok:
+            self._world.note("a client gives up on a release", lease)
+        return result.status.is_ok
+
+    async def _check_expiry(self, recipe: Lock | Election, lease: Holder, node: Node) -> None:
+        response = await call(self._clients[node], "KV/Range", rpc.RangeRequest(key=lease.key))
+        if response and response.kvs:
+            self._violations.append(f"{recipe.name.decode()} reports that the live {lease} expired")
 
     async def _check_key(self, turn: Turn, key: bytes, node: Node) -> None:
         """Read the candidates at one revision with the key that shows that the lease exists."""

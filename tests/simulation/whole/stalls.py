@@ -89,6 +89,7 @@ async def _hit(world: World, holders: Holders) -> list[str]:
     """Inject one combination of faults, wait for the recovery, and return the lost leases."""
     chance = world.random
     kinds = [_stall] * 3 + [_stall_at_vote, _stall_at_vote, _cut_follower, _cut_minority, _outage]
+    kinds += [_flap_followers] * 2
     kind = chance.choice(kinds if world.size > 1 else [_stall, _stall, _stall, _outage])
     pinned = {one: await holders.hold([one], ttl_s=TTL_S) for one in world.nodes if kind is _stall}
     await asyncio.sleep(chance.uniform(1, 4))
@@ -170,6 +171,22 @@ async def _cut_follower(world: World, stack: AsyncExitStack, voters: list[Node])
     await stack.enter_async_context(faults.split([follower], voters[:1]))
     # If the leader is replaced, the follower may win, and the old leader is then the one cut off.
     return [follower, voters[0]] if world.size > 3 else [follower]
+
+
+async def _flap_followers(world: World, stack: AsyncExitStack, voters: list[Node]) -> list[Node]:
+    """One follower after another loses its link to the leader, so its proposals arrive late."""
+
+    async def flap() -> None:
+        while not is_over.is_set():
+            async with faults.split([world.random.choice(voters[1:])], voters[:1]):
+                await asyncio.sleep(world.random.uniform(0.5, 2.0))
+            await asyncio.sleep(0.3)
+
+    world.note("fault: flapping links to the leader", voters[0])
+    is_over = asyncio.Event()
+    stack.push_async_callback(asyncio.wait, [world.spawn(flap())])
+    stack.callback(is_over.set)
+    return [*voters]
 
 
 async def _cut_minority(world: World, stack: AsyncExitStack, voters: list[Node]) -> list[Node]:

@@ -192,6 +192,33 @@ async def a_late_unlock_spares_the_next_acquisition(seed: int) -> World:
     return await _expect_one_holder(world, leader, calls)
 
 
+async def _acquire_again_before_a_late_release(seed: int, service: Service) -> World:
+    """B's release times out while its follower's link drops. B acquires again, and C waits."""
+    world, (leader, follower, other) = await _start(seed)
+    if service is LOCK:
+        await _acquire(LOCK, B, follower)
+        path, fields = "lock/unlock", {"key": _key(B)}
+    else:
+        won = await follower.call("election/campaign", name="bQ==", lease=B)
+        await follower.call("election/proclaim", leader=won["leader"], value="")
+        path, fields = "election/resign", {"leader": won["leader"]}
+    calls = {C: world.spawn(_acquire(service, C, leader))}
+    await asyncio.sleep(0.5)
+    async with _cut(world, follower, leader):
+        await follower.call(path, 0.4, **fields)
+        calls[B] = world.spawn(_acquire(service, B, other))
+        await asyncio.sleep(0.4)
+    return await _expect_one_holder(world, leader, calls)
+
+
+async def a_late_unlock_spares_an_adopted_key(seed: int) -> World:
+    return await _acquire_again_before_a_late_release(seed, LOCK)
+
+
+async def a_late_resign_spares_an_adopted_key(seed: int) -> World:
+    return await _acquire_again_before_a_late_release(seed, CAMPAIGN)
+
+
 async def only_clients_that_resume_lose_their_watches(seed: int) -> World:
     """The others wait, as on etcd. All keep-alive streams end, because renewals would fail."""
     world, (leader, follower, _) = await _start(seed)
