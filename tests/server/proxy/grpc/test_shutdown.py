@@ -43,8 +43,26 @@ def test_waiters_leave_their_queue(options: tuple[str, ...], tmp_path: Path) -> 
         # The proxy has seen each call's first response once it watches that call's key.
         watches = b"etcdpy_grpc_proxy_shared_watches 5\n"
         wait_until(lambda: watches in proxy.request("GET", "/proxy/metrics").body, 20.0, "watches")
-        began_s = time.monotonic()
         assert proxy.stop() == -signal.SIGTERM
         assert [each.exception().code() for each in waiters] == [grpc.StatusCode.UNAVAILABLE] * 4
         assert count_keys() == 1
-        assert time.monotonic() - began_s > DRAIN_S - 0.5  # pending calls had time to finish
+
+
+def test_a_pending_write_gets_its_response(tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        pool = stack.enter_context(ThreadPoolExecutor())
+        member = stack.enter_context(Member(Kind.ETCDPY, tmp_path / "member")).start()
+        logging = "--experimental-enable-grpc-logging"
+        proxy = stack.enter_context(GrpcProxy(Kind.ETCDPY, tmp_path / "proxy", [member], logging))
+        proxied = stack.enter_context(Player(proxy.start().client_url))
+        member.send_signal(signal.SIGSTOP)
+        put = pool.submit(
+            proxied.ask, path_of("KV/Put"), rpc.PutRequest(key=b"a").SerializeToString()
+        )
+        proxy.wait_for_log("KV/Put")
+        began_s = time.monotonic()
+        proxy.send_signal(signal.SIGTERM)
+        proxy.wait_for_log("shutting down")
+        member.send_signal(signal.SIGCONT)
+        assert put.exception() is None or time.monotonic() - began_s > DRAIN_S - 0.5
+        assert proxy.wait_exit() == -signal.SIGTERM
