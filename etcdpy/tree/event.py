@@ -29,8 +29,7 @@ ACTIONS = {
 class NodeView(NamedTuple):
     """A node as it appears in a response.
 
-    `value` is None for a directory and for a removed node. `nodes` is None if the response lists no
-    children: for a file, a directory that was not descended into, or one with no visible children.
+    `value` is None for a directory and for a removed node.
     `expiration_ns` is Unix time in nanoseconds, or None for a permanent node.
     """
 
@@ -39,7 +38,6 @@ class NodeView(NamedTuple):
     is_dir: bool
     expiration_ns: int | None
     ttl_s: int
-    nodes: "list[NodeView] | None"
     modified_index: int
     created_index: int
 
@@ -58,9 +56,7 @@ class Event(NamedTuple):
     is_refresh: bool = False
 
 
-_ViewFields = tuple[
-    bytes, bytes | None, bool, int | None, int, list[NodeView] | None, int, int
-]  # as NodeView declares them
+_ViewFields = tuple[bytes, bytes | None, bool, int | None, int, int, int]  # as in NodeView
 
 # These build a value from a tuple of all its fields in about half the time of the normal
 # constructor (tests/tree/measure.py: 0.15 against 0.24 us). Each write builds three.

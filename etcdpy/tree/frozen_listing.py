@@ -1,8 +1,8 @@
 """A point-in-time listing of a directory, produced incrementally while the tree keeps changing.
 
-Listing a million nodes takes seconds and must not block other requests, so the listing walks the
-live tree. It recognizes a node that has changed since the listing began by its index or its
-absence, and takes the previous state from `old_values`.
+Every listing is produced here, whatever its size. Listing a million nodes takes seconds and must
+not block other requests, so the listing walks the live tree. It recognizes a node that has changed
+since the listing began by its index or its absence, and takes the previous state from `old_values`.
 """
 
 from collections.abc import Iterator
@@ -43,14 +43,13 @@ class FrozenListing:
     ) -> None:
         """Start listing the directory at `path`, which must exist.
 
-        An internal listing includes hidden nodes, and does not count as a read.
+        An internal listing includes hidden nodes.
         """
         top = tree.find_node(path)
         assert top is not None
         assert top.children is not None
-        if not is_internal:
-            tree.stats.gets_success += 1
         self._is_internal = is_internal
+        self._tree = tree
         self.index = tree.index
         self._children = top.children
         self._shown = view(top, path, now_ns)
@@ -69,6 +68,25 @@ class FrozenListing:
     def child_count(self) -> int:
         """The number of nodes directly in the directory."""
         return len(self._children)
+
+    def find_size(self, nodes_max: int) -> int | None:
+        """Return the bytes of all paths and values, or None if there are over `nodes_max` nodes.
+
+        Call it before the tree changes. Hidden nodes count too.
+        """
+        count = size = 0
+        todo = [(self._children, len(self._shown.key))]
+        while todo:
+            children, above_bytes = todo.pop()
+            count += len(children)
+            if count > nodes_max:
+                return None
+            size += above_bytes * len(children)
+            for name, child in children.items():
+                size += len(name) + len(child.value)
+                if child.children and self._is_recursive:
+                    todo.append((child.children, above_bytes + len(name) + 1))
+        return size
 
     def close(self) -> None:
         """Release the old values that the tree keeps for this listing."""
@@ -108,18 +126,16 @@ class FrozenListing:
         return self._names(children, above), children, above
 
     def _names(self, children: _Children, above: bytes) -> Iterator[bytes]:
-        """Yield the current and former names in a directory. An empty name is a pause."""
+        """Return the current and former names in a directory. An empty name is a pause."""
         names = list(children)
-        noted = [name for layer in self._layers() for name in layer.directories.get(above, ())]
-        names.extend({name: None for name in noted if name not in children})
-        if not self._is_sorted or len(names) < 2:
-            yield from names
-            return
-        runs = []
-        for start in range(0, len(names), _RUN_MAX):
-            runs.append(sorted(names[start : start + _RUN_MAX]))
-            yield b""
-        yield from merge(*runs)
+        if self._tree.index != self.index:
+            noted = [name for layer in self._layers() for name in layer.directories.get(above, ())]
+            names.extend({name: None for name in noted if name not in children})
+        if self._is_sorted:
+            if len(names) > _RUN_MAX:
+                return _sort_in_runs(names)
+            names.sort()
+        return iter(names)
 
     def _resolve(
         self, node: Node | None, above: bytes, name: bytes
@@ -129,7 +145,7 @@ class FrozenListing:
         `node` is the current node, which is a directory or has changed since. For a file, only the
         view is meaningful.
         """
-        old = self._find(above, name)
+        old = None if self._tree.index == self.index else self._find(above, name)
         if old is None:
             if node is None or node.modified_index > self.index:
                 return None, None  # the node did not exist yet
@@ -162,3 +178,12 @@ class FrozenListing:
         while layer is not None:
             yield layer
             layer = layer.next
+
+
+def _sort_in_runs(names: list[bytes]) -> Iterator[bytes]:
+    """Yield an empty name after each step of sorting, and then the sorted names."""
+    runs = []
+    for start in range(0, len(names), _RUN_MAX):
+        runs.append(sorted(names[start : start + _RUN_MAX]))
+        yield b""
+    yield from merge(*runs)

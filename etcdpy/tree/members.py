@@ -372,7 +372,7 @@ def _member_or_failure(tree: Tree, member_id: int) -> Member | MembershipFailure
     """
     with suppress(EtcdError):
         for path in (MEMBERS, REMOVED_MEMBERS):
-            tree.get(path, is_recursive=True, is_sorted=True, now_ns=0)
+            tree.get(path, 0)
     members = {member.id: member for member in list_members(tree)}
     if member_id in removed_ids(tree):
         return MembershipFailure.ID_REMOVED

@@ -6,7 +6,6 @@ be a million nodes, and each slot costs 8 bytes per node.
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from operator import itemgetter
 from typing import Final
 
 from etcdpy.base.error_texts import KEY_NOT_FOUND, NOT_A_DIRECTORY
@@ -17,17 +16,6 @@ from etcdpy.tree.paths import ROOT, below
 
 TTL_S_MIN: Final = -9_223_372_036  # a duration is a signed 64-bit count of nanoseconds
 TTL_S_MAX: Final = 9_223_372_037
-
-
-#: A larger listing is sent in steps from a copy-on-write view (`frozen_listing`). Listing this many
-#: nodes takes a millisecond.
-INLINE_LISTING_NODES_MAX = 500
-#: A listing is also frozen if its names and values exceed this size.
-INLINE_LISTING_BYTES_MAX = 256 * 1024
-
-
-class LargeListingError(Exception):
-    """The listing is too large to build in one step. Use a `FrozenListing` instead."""
 
 
 class Node:
@@ -78,8 +66,8 @@ def ttl_s(expiration_ns: int | None, now_ns: int) -> int:
     return TTL_S_MIN if seconds < 0 else TTL_S_MAX
 
 
-def view(node: Node, path: bytes, now_ns: int, nodes: list[NodeView] | None = None) -> NodeView:
-    """Return the view of `node` at `path` for a response, with `nodes` as its children."""
+def view(node: Node, path: bytes, now_ns: int) -> NodeView:
+    """Return the view of `node` at `path` for a response."""
     expiration_ns = node.expiration_ns
     is_dir = node.children is not None
     ttl = 0 if expiration_ns is None else ttl_s(expiration_ns, now_ns)
@@ -92,67 +80,10 @@ def view(node: Node, path: bytes, now_ns: int, nodes: list[NodeView] | None = No
             is_dir,
             expiration_ns,
             ttl,
-            nodes,
             node.modified_index,
             node.created_index,
         )
     )
-
-
-def listing(
-    node: Node, path: bytes, now_ns: int, *, is_recursive: bool, is_sorted: bool
-) -> NodeView:
-    """Return the view of `node` with its visible children, or all visible descendants if recursive.
-
-    To avoid recursion, each view is created with an empty list that is filled in later.
-    """
-    work: list[_PendingDirectory] = []
-    top = _directory_view(node, path, now_ns, work)
-    while work:
-        visible, nodes, prefix = work.pop()
-        if is_sorted:
-            visible.sort(key=itemgetter(0))
-        for name, child in visible:
-            if is_recursive and child.children:
-                nodes.append(_directory_view(child, prefix + name, now_ns, work))
-            else:
-                nodes.append(view(child, prefix + name, now_ns))
-    return top
-
-
-def check_listing_size(directory: Node, nodes_max: int, *, is_recursive: bool) -> None:
-    """Check that a directory can be listed in one step, visiting at most `nodes_max` nodes.
-
-    Raises: LargeListingError if it has more nodes, or more than `INLINE_LISTING_BYTES_MAX` bytes.
-    """
-    count = size = 0
-    todo = [directory.children or {}]
-    while todo:
-        children = todo.pop()
-        count += len(children)
-        if count > nodes_max:
-            raise LargeListingError
-        for name, child in children.items():
-            size += len(name) + len(child.value)
-            if is_recursive and child.children:
-                todo.append(child.children)
-        if size > INLINE_LISTING_BYTES_MAX:
-            raise LargeListingError
-
-
-# The children still to be listed, the list to append their views to, and their path prefix.
-_PendingDirectory = tuple[list[tuple[bytes, Node]], list[NodeView], bytes]
-
-
-def _directory_view(
-    node: Node, path: bytes, now_ns: int, work: list[_PendingDirectory]
-) -> NodeView:
-    visible = [item for item in (node.children or {}).items() if item[0][:1] != b"_"]
-    if not visible:
-        return view(node, path, now_ns)
-    nodes: list[NodeView] = []
-    work.append((visible, nodes, below(path)))
-    return view(node, path, now_ns, nodes)
 
 
 def walk(

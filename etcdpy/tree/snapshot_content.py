@@ -197,7 +197,6 @@ def _with_ancestors(paths: set[bytes]) -> set[bytes]:
 
 
 def _flat(view: NodeView) -> SnapshotRow:
-    """Return an event's node as a row field. The node must have no listed children."""
-    assert view.nodes is None
-    key, value, is_dir, expiration_ns, ttl_s, _, modified, created = view
+    """Return an event's node as a row field."""
+    key, value, is_dir, expiration_ns, ttl_s, modified, created = view
     return (key, value, is_dir, expiration_ns, ttl_s, modified, created)

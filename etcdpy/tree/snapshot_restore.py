@@ -278,4 +278,4 @@ def _unflat(fields: Sequence[Any]) -> NodeView:
     _check_ints(ttl_s, modified, created)
     if expiration_ns is not None:
         _check_ints(expiration_ns)
-    return NodeView(key, value, bool(is_dir), expiration_ns, ttl_s, None, modified, created)
+    return NodeView(key, value, bool(is_dir), expiration_ns, ttl_s, modified, created)

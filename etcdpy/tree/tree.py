@@ -26,7 +26,6 @@ from etcdpy.tree.event import (
     CREATE,
     DELETE,
     EXPIRE,
-    GET,
     SET,
     UPDATE,
     Event,
@@ -38,12 +37,10 @@ from etcdpy.tree.expiry import Expiry
 from etcdpy.tree.history import History
 from etcdpy.tree.node import (
     Node,
-    check_listing_size,
     create_with_parents,
     descend,
     detach,
     find_difference,
-    listing,
     new_directory,
     ttl_s,
     unreachable,
@@ -97,32 +94,17 @@ class Tree:
 
     # Reading
 
-    def get(
-        self,
-        path: bytes,
-        *,
-        is_recursive: bool,
-        is_sorted: bool,
-        now_ns: int,
-        nodes_max: int | None = None,
-    ) -> Event:
-        """Return the node at `path`, with its visible children if it is a directory.
+    def get(self, path: bytes, now_ns: int) -> NodeView:
+        """Return the node at `path`, and count the read. `FrozenListing` lists a directory.
 
-        Raises: EtcdError NOT_A_DIRECTORY or KEY_NOT_FOUND; LargeListingError if the listing has
-            more than `nodes_max` nodes, in which case the read is not counted in the statistics.
+        Raises: EtcdError NOT_A_DIRECTORY or KEY_NOT_FOUND.
         """
         node, depth, names = descend(self.root, path)
         if depth != len(names):
             self.stats.gets_fail += 1
             raise unreachable(node, depth, names, self.index)
-        if node.children is None:
-            shown = view(node, path, now_ns)
-        else:
-            if nodes_max is not None:
-                check_listing_size(node, nodes_max, is_recursive=is_recursive)
-            shown = listing(node, path, now_ns, is_recursive=is_recursive, is_sorted=is_sorted)
         self.stats.gets_success += 1
-        return new_event((GET, shown, None, self.index, False))
+        return view(node, path, now_ns)
 
     def find_node(self, path: bytes) -> Node | None:
         """Return the node at `path`, or None, without counting a read. For internal use."""
@@ -359,7 +341,7 @@ class Tree:
             self.usage.size_bytes += grown
         node.value = value
         ttl = 0 if expiration_ns is None else ttl_s(expiration_ns, command.now_ns)
-        return new_view((path, shown_value, is_dir, expiration_ns, ttl, None, index, index))
+        return new_view((path, shown_value, is_dir, expiration_ns, ttl, index, index))
 
     def _rewrite(self, action: str, node: Node, command: Command) -> Event:
         """Update an existing node: the value and TTL of a file, or the TTL of a directory.
@@ -390,7 +372,7 @@ class Tree:
         """Remove `node` and its descendants, and notify their watchers."""
         prev = view(node, path, now_ns)
         index = self.index = self.index + 1
-        shown = new_view((path, None, prev.is_dir, None, 0, None, index, node.created_index))
+        shown = new_view((path, None, prev.is_dir, None, 0, index, node.created_index))
         event = new_event((action, shown, prev, index, False))
         detach(self.root, names)
         if node.expiration_ns is not None:

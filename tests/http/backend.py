@@ -25,7 +25,6 @@ from etcdpy.tree import members as tree_members
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event
 from etcdpy.tree.members import Member, MembershipFailure, publish, set_cluster_version
-from etcdpy.tree.node import INLINE_LISTING_NODES_MAX
 from etcdpy.tree.tree import Tree, apply
 from etcdpy.tree.watch import Watcher
 from tests.cluster.apply.open_queue import open_queue
@@ -165,15 +164,6 @@ class TreeBackend:
             sync = Command(CommandKind.SYNC, self.now_ns(), limit=1000)
             apply(self.tree, sync)
             self._notify_watchers()
-
-    def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
-        return self.tree.get(
-            path,
-            is_recursive=is_recursive,
-            is_sorted=is_sorted,
-            now_ns=self.now_ns(),
-            nodes_max=INLINE_LISTING_NODES_MAX,
-        )
 
     def linearized(self) -> "asyncio.Future[int]":
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()

@@ -12,8 +12,8 @@ from etcdpy.http.connection import Connection
 from etcdpy.http.limit_tracking import Limit, Limits
 from etcdpy.http.write_batch import BUFFERED_BYTES_MAX
 from etcdpy.server.v2.keys import KeysRenderer
+from etcdpy.server.v2.listing import INLINE_LISTING_NODES_MAX
 from etcdpy.tree.command import Command, CommandKind
-from etcdpy.tree.node import INLINE_LISTING_NODES_MAX
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.virtual_time import run_virtual

@@ -121,14 +121,12 @@ class Clients:
                     f"{member.id} serves a read at {member.tree.index}, {floor} was acknowledged",
                 )
             try:
-                event = member.tree.get(
-                    key, is_recursive=False, is_sorted=False, now_ns=member.now_ns
-                )
+                node = member.tree.get(key, member.now_ns)
             except EtcdError as refusal:
                 self._record_response(operation, Response(refusal.code, refusal.index))
             else:
                 self._record_response(
-                    operation, Response(0, event.index, node=_seen_of(event.node))
+                    operation, Response(0, member.tree.index, node=_seen_of(node))
                 )
 
         member.read(ready)

@@ -47,7 +47,7 @@ def operations() -> None:
     microseconds("NodeView(*fields)", lambda: NodeView(*view))
     microseconds("new_view(fields)", lambda: new_view(view))
     microseconds("set, existing key", lambda: writes.set_(tree, key, value=VALUE, now_ns=NOW_NS))
-    microseconds("get", lambda: tree.get(key, is_recursive=False, is_sorted=False, now_ns=NOW_NS))
+    microseconds("get", lambda: tree.get(key, NOW_NS))
     microseconds(
         "set with ttl, existing key",
         lambda: writes.set_(

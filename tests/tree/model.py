@@ -83,7 +83,7 @@ class Model:
     def children(self, path: Path) -> list[Path]:
         return sorted(p for p in self.records if p[:-1] == path and p)
 
-    def view(self, path: Path, now_ns: int, nodes: list[NodeView] | None = None) -> NodeView:
+    def view(self, path: Path, now_ns: int) -> NodeView:
         record = self.records[path]
         ttl_s = 0
         if record.expiration_ns is not None:
@@ -94,17 +94,17 @@ class Model:
             is_dir=record.value is None,
             expiration_ns=record.expiration_ns,
             ttl_s=ttl_s,
-            nodes=nodes,
             modified_index=record.modified,
             created_index=record.created,
         )
 
-    def listing(self, path: Path, now_ns: int, levels: int) -> NodeView:
-        visible = [p for p in self.children(path) if not p[-1].startswith(b"_")]
-        if levels == 0 or not visible:
-            return self.view(path, now_ns)
-        nodes = [self.listing(p, now_ns, levels - 1) for p in visible]
-        return self.view(path, now_ns, nodes)
+    def listing(self, path: Path, now_ns: int, levels: int) -> list[NodeView]:
+        """Return the node and its visible descendants, parents first."""
+        views = [self.view(path, now_ns)]
+        for child in self.children(path) if levels else ():
+            if not child[-1].startswith(b"_"):
+                views += self.listing(child, now_ns, levels - 1)
+        return views
 
     def check_as_expected(self, record: Record, command: Command) -> None:
         failed = []
@@ -128,7 +128,7 @@ class Model:
 
     # The operations
 
-    def get(self, path: bytes, *, is_recursive: bool, now_ns: int) -> Event:
+    def get(self, path: bytes, *, is_recursive: bool, now_ns: int) -> list[NodeView]:
         where = parts(path)
         try:
             self.check_reachable(where)
@@ -137,7 +137,7 @@ class Model:
             raise
         self.count("getsSuccess")
         levels = 1_000 if is_recursive else 1
-        return Event("get", self.listing(where, now_ns, levels), None, self.index)
+        return self.listing(where, now_ns, levels)
 
     def apply(self, command: Command) -> Event | list[Event]:
         if command.kind == CommandKind.SYNC:

@@ -58,7 +58,7 @@ def test_insertion_order_and_counters_are_not_covered() -> None:
         node = tree.find_node(path)
         assert node is not None
         node.created_index = node.modified_index = 1
-    two.get(b"/1/a", is_recursive=False, is_sorted=False, now_ns=0)
+    two.get(b"/1/a", 0)
     assert one.digest() == two.digest()
 
 

@@ -8,28 +8,20 @@ import pytest
 from etcdpy.tree import old_values
 from etcdpy.tree.event import NodeView
 from etcdpy.tree.frozen_listing import END, PAUSE, FrozenListing
-from etcdpy.tree.node import INLINE_LISTING_BYTES_MAX, LargeListingError
 from etcdpy.tree.tree import Tree
 from tests.harness.batching import parametrize_batched
 from tests.tree import writes
 from tests.tree.random_changes import NOW_NS, change
+from tests.tree.reads import list_below
 
 SEEDS = 200 * int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "1"))
 LATER_NS = NOW_NS + 7 * 10**9
 
 
-def flatten(node: NodeView, shown: list[tuple[object, ...]]) -> None:
-    """Add a listing's nodes to `shown`, ignoring the order of siblings."""
-    shown.append(node._replace(nodes=None))
-    for child in node.nodes or []:
-        flatten(child, shown)
-
-
-def listed(tree: Tree, path: bytes, *, is_recursive: bool) -> list[tuple[object, ...]]:
-    event = tree.get(path, is_recursive=is_recursive, is_sorted=False, now_ns=LATER_NS)
-    shown: list[tuple[object, ...]] = []
-    flatten(event.node, shown)
-    return sorted(shown, key=str)
+def listed(tree: Tree, path: bytes, *, is_recursive: bool) -> list[NodeView]:
+    """Return the listing of the unchanged tree, which `test_state_machine` checks."""
+    below = list_below(tree, path, is_recursive=is_recursive, now_ns=LATER_NS)
+    return sorted([tree.get(path, LATER_NS), *below], key=str)
 
 
 class ListingReader:
@@ -157,28 +149,19 @@ def test_large_values_and_wide_directories_count_at_their_full_size(
     assert second.is_invalidated
 
 
-@pytest.mark.parametrize(("nodes_max", "is_recursive"), [(3, True), (1, False)])
-def test_a_listing_that_is_too_large_is_rejected_and_not_counted(
-    nodes_max: int, is_recursive: bool
+@pytest.mark.parametrize(("is_recursive", "count", "size"), [(True, 4, 21), (False, 2, 7)])
+def test_the_size_counts_the_listed_paths_and_values(
+    is_recursive: bool, count: int, size: int
 ) -> None:
     tree = Tree()
     for path in (b"/1/a/x", b"/1/a/y", b"/1/b"):
-        writes.set_(tree, path, value=b"v", now_ns=0)
-
-    def get(nodes: int) -> None:
-        tree.get(b"/1", is_recursive=is_recursive, is_sorted=False, now_ns=0, nodes_max=nodes)
-
-    with pytest.raises(LargeListingError):
-        get(nodes_max)
-    assert tree.stats.gets_success == 0
-    get(nodes_max + 1)
-    assert tree.stats.gets_success == 1
+        writes.set_(tree, path, value=b"v" if path == b"/1/b" else b"vv", now_ns=0)
+    listing = FrozenListing(tree, b"/1", is_recursive=is_recursive, is_sorted=False, now_ns=0)
+    assert (listing.find_size(count - 1), listing.find_size(count)) == (None, size)
 
 
-def test_a_listing_of_a_few_large_values_is_not_built_at_once() -> None:
-    tree = Tree()
-    for path in (b"/1/a/x", b"/1/b"):
-        writes.set_(tree, path, value=bytes(INLINE_LISTING_BYTES_MAX // 2), now_ns=0)
-    tree.get(b"/1", is_recursive=False, is_sorted=False, now_ns=0, nodes_max=500)
-    with pytest.raises(LargeListingError):
-        tree.get(b"/1", is_recursive=True, is_sorted=False, now_ns=0, nodes_max=500)
+def test_names_are_sorted_by_their_bytes() -> None:
+    names, tree = ["é", "~", "b", "aa", "a-b", "a b", "a", "Z", "B", "A", "9", "10"], Tree()
+    for name in names:
+        writes.set_(tree, b"/1/" + name.encode(), value=b"", now_ns=0)
+    assert [node.key[3:].decode() for node in list_below(tree, b"/1")] == names[::-1]

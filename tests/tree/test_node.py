@@ -9,7 +9,6 @@ from etcdpy.tree.node import (
     create_with_parents,
     find_below,
     find_difference,
-    listing,
     new_directory,
     ttl_s,
     walk,
@@ -72,42 +71,6 @@ def test_find_below_follows_names() -> None:
     assert found.value == b"x"
     assert find_below(top, [b"b", b"x"]) is None
     assert find_below(top, [b"none", b"x", b"y"]) is None
-
-
-def test_listing_shows_one_level_or_all() -> None:
-    flat = listing(sample(), b"/", 0, is_recursive=False, is_sorted=True)
-    assert flat.nodes is not None
-    assert [(view.key, view.nodes) for view in flat.nodes] == [
-        (b"/a", None),
-        (b"/b", None),
-        (b"/e", None),
-    ]
-    deep = listing(sample(), b"/t", 0, is_recursive=True, is_sorted=True)
-    assert deep.nodes is not None
-    inner = deep.nodes[0].nodes
-    assert inner is not None
-    assert [view.key for view in inner] == [b"/t/a/x", b"/t/a/y"]
-    assert deep.nodes[2].nodes is None
-
-
-def test_listing_of_hidden_children_only_is_none() -> None:
-    top = new_directory(1)
-    inner = new_directory(1)
-    inner.children = {b"_a": Node(b"", None, 1)}
-    top.children = {b"d": inner}
-    assert listing(inner, b"/d", 0, is_recursive=True, is_sorted=False).nodes is None
-    nodes = listing(top, b"/", 0, is_recursive=True, is_sorted=False).nodes
-    assert nodes is not None
-    assert [view.nodes for view in nodes] == [None]
-
-
-def test_listing_sorts_by_bytes() -> None:
-    names = ["é", "~", "b", "aa", "a-b", "a b", "a", "Z", "B", "A", "9", "10"]
-    top = new_directory(1)
-    top.children = {name.encode(): Node(b"", None, 1) for name in names}
-    nodes = listing(top, b"/", 0, is_recursive=False, is_sorted=True).nodes
-    assert nodes is not None
-    assert [view.key.decode()[1:] for view in nodes] == names[::-1]
 
 
 def test_a_dropped_subtree_is_freed_without_the_cyclic_collector() -> None:

@@ -71,12 +71,7 @@ def test_only_a_write_that_keeps_the_value_is_a_renewal():
     clocked.write(b"changed again", 10, value=b"w")
     clocked.work(2)
     clocked.pause(15)
-    assert (
-        clocked.tree.get(
-            b"/1/set", is_recursive=False, is_sorted=False, now_ns=clocked.now_ns
-        ).node.ttl_s
-        == 1
-    )
+    assert clocked.tree.get(b"/1/set", clocked.now_ns).ttl_s == 1
     clocked.renewed(b"later", 2)
     clocked.work(20)
     early = dict.fromkeys([*changes, b"once", b"permanent", b"changed again"], 17)
@@ -177,8 +172,8 @@ def test_a_spared_key_shows_a_ttl_from_its_first_overdue_moment():
     clocked = Clocked()
     clocked.renewed(b"key", 10)
     clocked.pause(10.5)
-    found = clocked.tree.get(b"/1/key", is_recursive=False, is_sorted=False, now_ns=clocked.now_ns)
-    assert found.node.ttl_s == 1
+    found = clocked.tree.get(b"/1/key", clocked.now_ns)
+    assert found.ttl_s == 1
 
 
 def test_a_lower_level_stores_no_renewals():

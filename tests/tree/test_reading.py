@@ -24,7 +24,7 @@ def test_a_permanent_file_is_read_as_by_get_and_counted(tree: Tree, path: bytes)
     before = tree.stats.gets_success
     found = find_value(tree, path)
     assert tree.stats.gets_success == before + 1
-    shown = tree.get(path, is_recursive=False, is_sorted=False, now_ns=NOW_NS).node
+    shown = tree.get(path, NOW_NS)
     assert found is not None
     assert (found.value, found.modified_index, found.created_index) == (
         shown.value,
@@ -41,7 +41,7 @@ def test_other_reads_fall_back_to_get_and_are_not_counted(tree: Tree, path: byte
     assert find_value(tree, path) is None
     assert (tree.stats.gets_success, tree.stats.gets_fail) == before
     try:
-        node = tree.get(path, is_recursive=False, is_sorted=False, now_ns=NOW_NS).node
+        node = tree.get(path, NOW_NS)
         assert node.is_dir or node.expiration_ns is not None
     except EtcdError:
         pass

@@ -7,6 +7,7 @@ import pytest
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.tree import Tree
 from tests.tree import writes
+from tests.tree.reads import list_below, render_listing
 from tests.tree.rows import restore, rows
 
 NOW_NS = 1_790_000_000 * 10**9
@@ -26,14 +27,12 @@ def test_the_depth_exceeds_the_recursion_limit() -> None:
 
 
 def test_deep_get_and_recursive_get(deep: Tree) -> None:
-    node = deep.get(DEEP, is_recursive=False, is_sorted=False, now_ns=NOW_NS).node
+    node = deep.get(DEEP, NOW_NS)
     assert node.value == b"bottom"
-    node = deep.get(b"/1", is_recursive=True, is_sorted=True, now_ns=NOW_NS).node
-    depth = 0
-    while node.nodes is not None:
-        (node,) = node.nodes
-        depth += 1
-    assert (depth, node.key, node.value) == (LEVELS, DEEP, b"bottom")
+    nodes = list_below(deep, b"/1")
+    assert (len(nodes), nodes[-1].key, nodes[-1].value) == (LEVELS, DEEP, b"bottom")
+    text = render_listing(deep, b"/1")
+    assert text.count(b"[") == text.count(b"]") == LEVELS
 
 
 def test_deep_delete_notifies_the_watcher_at_the_bottom(deep: Tree) -> None:
@@ -44,7 +43,7 @@ def test_deep_delete_notifies_the_watcher_at_the_bottom(deep: Tree) -> None:
     assert [event.node.key for event in above.take()] == [b"/1/d"]
     assert not deep.has_expiring
     with pytest.raises(EtcdError):
-        deep.get(DEEP, is_recursive=False, is_sorted=False, now_ns=NOW_NS)
+        deep.get(DEEP, NOW_NS)
 
 
 def test_deep_write_and_expiry_notify_the_watcher_at_the_top(deep: Tree) -> None:

@@ -34,7 +34,7 @@ def tree() -> Tree:
     writes.delete(tree, b"/1/q", is_dir=True, is_recursive=True, now_ns=NOW_NS)
     writes.set_(tree, b"/2/x", value=b"", now_ns=NOW_NS)
     tree.expire(NOW_NS + 5, 9)
-    tree.get(b"/1", is_recursive=True, is_sorted=False, now_ns=NOW_NS)
+    tree.get(b"/1", NOW_NS)
     return tree
 
 

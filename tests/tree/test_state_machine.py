@@ -28,6 +28,7 @@ from etcdpy.tree.watch import Watcher
 from tests.sizes.draws import draw_bytes, draw_count, filled
 from tests.sizes.round_trips import restarted
 from tests.tree.model import Model, ModelWatcher, Record, parts, text
+from tests.tree.reads import list_below
 from tests.tree.rows import restore, rows
 
 SOAK_FACTOR = int(os.environ.get("ETCDPY_SOAK_EXAMPLES", "1"))
@@ -248,15 +249,17 @@ class TreeMachine(RuleBasedStateMachine):
         self.get_at(self.path(where), is_recursive, is_sorted)
 
     def get_at(self, path: bytes, is_recursive: bool, is_sorted: bool) -> None:
-        event, expected = self.run_both(
-            lambda: self.tree.get(
-                path, is_recursive=is_recursive, is_sorted=is_sorted, now_ns=self.now_ns
-            ),
-            lambda: self.model.get(path, is_recursive=is_recursive, now_ns=self.now_ns),
+        def read() -> list[NodeView]:
+            node = self.tree.get(path, self.now_ns)
+            options = {"is_recursive": is_recursive, "is_sorted": is_sorted, "now_ns": self.now_ns}
+            return [node, *(list_below(self.tree, path, **options) if node.is_dir else ())]
+
+        nodes, expected = self.run_both(
+            read, lambda: self.model.get(path, is_recursive=is_recursive, now_ns=self.now_ns)
         )
-        if event is not None and not is_sorted:
-            event = event._replace(node=in_order(event.node))
-        assert event == expected
+        if nodes is not None and not is_sorted:
+            nodes.sort(key=lambda node: node.key.split(b"/"))
+        assert nodes == expected
 
     @rule(
         where=WHERE,
@@ -372,13 +375,6 @@ def outcome_of(run: Callable[[], Any]) -> tuple[Any, EtcdError | None]:
         return run(), None
     except EtcdError as rejection:
         return None, rejection
-
-
-def in_order(view: NodeView) -> NodeView:
-    if view.nodes is None:
-        return view
-    nodes = sorted((in_order(node) for node in view.nodes), key=lambda node: node.key)
-    return view._replace(nodes=nodes)
 
 
 @pytest.mark.timeout(600 * SOAK_FACTOR)

@@ -9,6 +9,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.tree.event import Event, NodeView
 from etcdpy.tree.tree import EXPIRATION_NS_MIN, Tree
 from tests.tree import writes
+from tests.tree.reads import list_below
 
 S = 10**9
 NOW_NS = 1_790_000_000 * S
@@ -54,16 +55,16 @@ def compare_and_delete(tree: Tree, path: bytes, **fields: Any) -> Event:
     return writes.compare_and_delete(tree, path, now_ns=NOW_NS, **fields)
 
 
-def get(tree: Tree, path: bytes, *, is_recursive: bool = False, now_ns: int = NOW_NS) -> Event:
-    return tree.get(path, is_recursive=is_recursive, is_sorted=True, now_ns=now_ns)
+def get(tree: Tree, path: bytes, *, now_ns: int = NOW_NS) -> NodeView:
+    return tree.get(path, now_ns)
 
 
 def file(path: bytes, value: bytes | None, modified: int, created: int) -> NodeView:
-    return NodeView(path, value, False, None, 0, None, modified, created)
+    return NodeView(path, value, False, None, 0, modified, created)
 
 
 def directory(path: bytes, modified: int, created: int) -> NodeView:
-    return NodeView(path, None, True, None, 0, None, modified, created)
+    return NodeView(path, None, True, None, 0, modified, created)
 
 
 # Errors in order of precedence: operation, counter, path, code, cause
@@ -148,9 +149,9 @@ def test_an_error_has_its_cause_is_counted_and_changes_nothing(
 def test_set_makes_a_file_and_its_parents(tree: Tree) -> None:
     event = set_(tree, b"/1/x/y/z", value=b"v")
     assert event == Event("set", file(b"/1/x/y/z", b"v", 4, 4), None, 4)
-    assert get(tree, b"/1/x/y/z").node == event.node
+    assert get(tree, b"/1/x/y/z") == event.node
     for parent in (b"/1/x", b"/1/x/y"):
-        node = get(tree, parent).node
+        node = get(tree, parent)
         assert (node.created_index, node.modified_index, node.expiration_ns) == (4, 4, None)
 
 
@@ -188,15 +189,15 @@ def test_update_keeps_the_created_index(tree: Tree) -> None:
     event = update(tree, b"/1/f", value=b"v")
     expected = file(b"/1/f", b"v", 4, 1)
     assert event == Event("update", expected, file(b"/1/f", b"one", 1, 1), 4)
-    assert get(tree, b"/1/f").node == expected
+    assert get(tree, b"/1/f") == expected
     assert update(tree, b"/1/f").node == file(b"/1/f", b"", 5, 1)
 
 
 def test_update_of_a_directory_changes_its_ttl_and_shows_the_index_once(tree: Tree) -> None:
     event = update(tree, b"/1/e", expiration_ns=NOW_NS + S)
-    assert event.node == NodeView(b"/1/e", None, True, NOW_NS + S, 1, None, 4, 3)
+    assert event.node == NodeView(b"/1/e", None, True, NOW_NS + S, 1, 4, 3)
     assert event.prev_node == directory(b"/1/e", 3, 3)
-    assert get(tree, b"/1/e").node.modified_index == 3
+    assert get(tree, b"/1/e").modified_index == 3
     again = update(tree, b"/1/e")
     assert again.prev_node is not None
     assert (again.prev_node.modified_index, again.node.modified_index) == (3, 5)
@@ -247,7 +248,7 @@ def test_comparison_is_with_the_modified_index(tree: Tree) -> None:
 def test_delete_of_a_file_leaves_its_parents(tree: Tree) -> None:
     event = delete(tree, b"/1/d/k")
     assert event == Event("delete", file(b"/1/d/k", None, 4, 2), file(b"/1/d/k", b"two", 2, 2), 4)
-    assert get(tree, b"/1/d").node == directory(b"/1/d", 2, 2)
+    assert get(tree, b"/1/d") == directory(b"/1/d", 2, 2)
 
 
 def test_delete_of_directories(tree: Tree) -> None:
@@ -271,7 +272,7 @@ def test_delete_shows_the_ttl_only_of_the_previous_node(tree: Tree) -> None:
 
 def test_hidden_children_count_for_delete(tree: Tree) -> None:
     set_(tree, b"/1/h/_x")
-    assert get(tree, b"/1/h").node.nodes is None
+    assert not list_below(tree, b"/1/h")
     with pytest.raises(EtcdError) as caught:
         delete(tree, b"/1/h", is_dir=True)
     assert caught.value.code == 108
@@ -286,22 +287,19 @@ def test_compare_and_delete_removes_a_file(tree: Tree) -> None:
 
 def test_get_lists_children_and_all_below_if_recursive(tree: Tree) -> None:
     set_(tree, b"/1/_h/k")
-    flat = get(tree, b"/1").node
-    assert flat.nodes == [
+    assert list_below(tree, b"/1", is_recursive=False) == [
         directory(b"/1/d", 2, 2),
         directory(b"/1/e", 3, 3),
         file(b"/1/f", b"one", 1, 1),
     ]
-    deep = get(tree, b"/1", is_recursive=True).node.nodes
-    assert deep is not None
-    assert deep[0].nodes == [file(b"/1/d/k", b"two", 2, 2)]
-    assert get(tree, b"/1/_h").node.nodes == [file(b"/1/_h/k", b"", 4, 4)]
+    assert list_below(tree, b"/1")[:2] == [directory(b"/1/d", 2, 2), file(b"/1/d/k", b"two", 2, 2)]
+    assert list_below(tree, b"/1/_h") == [file(b"/1/_h/k", b"", 4, 4)]
 
 
 def test_the_top_level_directories_exist_from_the_start() -> None:
     tree = Tree()
     for part in (b"/0", b"/1"):
-        assert get(tree, part).node == directory(part, 0, 0)
+        assert get(tree, part) == directory(part, 0, 0)
     assert tree.index == 0
 
 
@@ -313,9 +311,7 @@ def test_a_unique_child_is_named_by_the_new_index(tree: Tree) -> None:
     assert post(tree, b"/1").node.key == b"/1/00000000000000000005"
     event = post(tree, b"/1/q", is_dir=True, expiration_ns=NOW_NS + S)
     assert event.action == "create"
-    assert event.node == NodeView(
-        b"/1/q/00000000000000000006", None, True, NOW_NS + S, 1, None, 6, 6
-    )
+    assert event.node == NodeView(b"/1/q/00000000000000000006", None, True, NOW_NS + S, 1, 6, 6)
 
 
 def test_a_taken_unique_name_is_rejected_until_the_index_advances(tree: Tree) -> None:
@@ -359,7 +355,7 @@ def test_an_expiration_of_zero_means_permanent(tree: Tree, write: Callable[..., 
 def test_ttl_is_computed_from_the_clock_that_is_given(tree: Tree) -> None:
     set_(tree, b"/1/f", expiration_ns=NOW_NS + 10 * S)
     for passed_ns, ttl_s in ((0, 10), (S + S // 2, 9), (10 * S, 0), (12 * S, -2)):
-        assert get(tree, b"/1/f", now_ns=NOW_NS + passed_ns).node.ttl_s == ttl_s
+        assert get(tree, b"/1/f", now_ns=NOW_NS + passed_ns).ttl_s == ttl_s
 
 
 def test_expire_removes_in_order_each_with_its_index(tree: Tree) -> None:
@@ -376,7 +372,7 @@ def test_expire_removes_in_order_each_with_its_index(tree: Tree) -> None:
     ]
     assert events[2].action == "expire"
     assert events[2].node == file(b"/1/c", None, 10, 4)
-    assert events[2].prev_node == NodeView(b"/1/c", b"c", False, NOW_NS + 3 * S, 0, None, 4, 4)
+    assert events[2].prev_node == NodeView(b"/1/c", b"c", False, NOW_NS + 3 * S, 0, 4, 4)
     assert tree.stats.expire_count == 3
     assert tree.expiry.next_ns == NOW_NS + 60 * S
 
@@ -420,7 +416,7 @@ def test_refresh_keeps_the_value_and_replaces_the_ttl(
 def test_refresh_of_a_directory(tree: Tree) -> None:
     event = update(tree, b"/1/d", is_refresh=True, expiration_ns=NOW_NS + S)
     assert (event.node.is_dir, event.node.value, event.node.modified_index) == (True, None, 4)
-    assert get(tree, b"/1/d/k").node.value == b"two"
+    assert get(tree, b"/1/d/k").value == b"two"
 
 
 def test_refresh_with_dir_makes_a_file_a_directory(tree: Tree) -> None:

@@ -11,7 +11,6 @@ from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v2.auth.store import Storage
 from etcdpy.server.v2.traffic import Traffic
 from etcdpy.tree.command import Command
-from etcdpy.tree.event import Event
 from etcdpy.tree.members import Member
 from etcdpy.tree.watch import Watcher
 
@@ -107,9 +106,6 @@ class Backend(Storage, Protocol):
         Raises: EtcdError TOO_MANY_REQUESTS if too many requests are pending, QUOTA_EXCEEDED if the
             quota is exceeded.
         """
-
-    def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
-        """Read the tree. Raises: EtcdError; LargeListingError if a `FrozenListing` is needed."""
 
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
         """Register a watch. Raises: EtcdError EVENT_INDEX_CLEARED, TOO_MANY_REQUESTS if the

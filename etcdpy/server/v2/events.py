@@ -40,8 +40,13 @@ def render_event(event: Event) -> bytes:
     return b'%b%b,"prevNode":%b}\n' % (head, render_node(event.node), render_node(prev_node))
 
 
+def render_read(file: NodeView) -> bytes:
+    """Return the response body for the read of a file."""
+    return b"%b%b}\n" % (_EVENT_HEADS[GET], render_node(file))
+
+
 def render_value(key: bytes, value: bytes, modified_index: int, created_index: int) -> bytes:
-    """Render the read of a permanent file. This is a faster equivalent of `render_event`.
+    """Render the read of a permanent file. This is a faster equivalent of `render_read`.
 
     `key` is the client's path, and must need no JSON escaping.
     """
@@ -63,8 +68,8 @@ def render_error(error: EtcdError) -> bytes:
 
 
 def render_node(node: NodeView) -> bytes:
-    """Return the node's JSON object, including its listed descendants."""
-    key, value, _, expiration_ns, ttl_s, _, modified_index, created_index = node
+    """Return the node's JSON object."""
+    key, value, _, expiration_ns, ttl_s, modified_index, created_index = node
     if value is not None:  # a file, rendered in one step unless it omits a `ttl` of 0
         name = quote(key[_KEYS_ROOT_SIZE:])
         if expiration_ns is None:
@@ -72,28 +77,11 @@ def render_node(node: NodeView) -> bytes:
         if ttl_s:
             ends = encode_time(expiration_ns)
             return _EXPIRING_FILE % (name, quote(value), ends, ttl_s, modified_index, created_index)
-    if not node.nodes:
-        return b"{%b%b}" % (_head_of(node), _tail_of(node))
-    parts = [b'{%b,"nodes":[' % _head_of(node)]
-    open_nodes = [(iter(node.nodes), node)]
-    while open_nodes:
-        children, parent = open_nodes[-1]
-        for child in children:
-            if child.nodes:
-                parts.append(b'{%b,"nodes":[' % _head_of(child))
-                open_nodes.append((iter(child.nodes), child))
-                break
-            parts.append(render_node(child))
-            parts.append(b",")
-        else:
-            open_nodes.pop()
-            parts[-1] = b"]%b}" % _tail_of(parent)  # replaces the trailing comma
-            parts.append(b",")
-    return b"".join(parts[:-1])
+    return b"{%b%b}" % (_head_of(node), _tail_of(node))
 
 
 def render_rows(rows: Iterable[Row]) -> Iterator[bytes]:
-    """Render a frozen listing piece by piece, with the same output as `render_event`.
+    """Render the response to the read of a directory, piece by piece.
 
     An empty piece means that work was done without producing output.
     """

@@ -27,15 +27,13 @@ from etcdpy.server.v2 import keys
 from etcdpy.server.v2.auth.access import PendingCheck
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.deletions import RecordedDeletion
-from etcdpy.server.v2.events import render_value
+from etcdpy.server.v2.events import render_read, render_value
 from etcdpy.server.v2.keys import KeysRenderer, Plan, Read, Watch, Write
 from etcdpy.server.v2.listing import ListingSender
 from etcdpy.server.v2.metering import Metering
 from etcdpy.server.v2.traffic import QUORUM_GET
 from etcdpy.server.v2.watch import EventRenderer, ReplayQueue, WatchFeed, turn_away
 from etcdpy.tree.event import Event
-from etcdpy.tree.frozen_listing import FrozenListing
-from etcdpy.tree.node import LargeListingError
 from etcdpy.tree.paths import KEYS_ROOT
 from etcdpy.tree.reading import find_value
 
@@ -73,7 +71,7 @@ class KeysApi:
         self._renderer = KeysRenderer(backend.cluster_id)
         self._render_event = EventRenderer()
         self._replays = ReplayQueue(backend.tree, lambda work: running_loop().call_soon(work))
-        self._listings = ListingSender(backend, self._renderer, metering)
+        self._listings = ListingSender(backend, self._renderer, metering, spawn)
         self._metering = metering
         self._audit = audit
         self._spawn = spawn
@@ -242,23 +240,20 @@ class KeysApi:
 
     def _read(self, plan: Read, exchange: Exchange, method: str) -> None:
         """Serve a read from the current state of the tree."""
-        backend = self._backend
-        path, is_recursive, is_sorted, _ = plan
-        if is_recursive:
+        if plan.is_recursive:
             self._traffic.recursive_reads_count += 1
         try:
-            event = backend.get(path, is_recursive=is_recursive, is_sorted=is_sorted)
-        except LargeListingError:
-            # Freeze the listing now, because the directory may be gone when the task starts.
-            now_ns = backend.now_ns()
-            listing = FrozenListing(
-                self._tree, path, is_recursive=is_recursive, is_sorted=is_sorted, now_ns=now_ns
-            )
-            self._spawn(exchange, self._listings.serve(listing, exchange, method))
+            node = self._tree.get(plan.path, self._backend.now_ns())
         except EtcdError as error:
             self.fail(error, exchange, method)
+            return
+        if node.is_dir:
+            body = self._listings.render_or_send(plan, exchange, method)
         else:
-            self.succeed(event, exchange, method)
+            body = render_read(node)
+        if body is not None:
+            self._count(exchange, method, body)
+            self._respond(200, self._tree.index, body, exchange)
 
     def _read_linearized(
         self, plan: Read, exchange: Exchange, linearized: "asyncio.Future[int]"
@@ -295,12 +290,15 @@ class KeysApi:
         self, event: Event, exchange: Exchange, method: str, is_value_hidden: bool = False
     ) -> None:
         """Respond with an event, and count the success under `method`."""
+        body = keys.body_of(event, is_value_hidden)
+        self._count(exchange, method, body)
+        self._respond(keys.status_of(event), event.index, body, exchange)
+
+    def _count(self, exchange: Exchange, method: str, body: bytes) -> None:
         took_ns = exchange.took_ns()
         self._traffic.succeeded(method, exchange.path, took_ns)
-        status, body = keys.status_of(event), keys.body_of(event, is_value_hidden)
         if self._metering is not None:
             self._metering.count(exchange, len(body), took_ns)
-        self._respond(status, event.index, body, exchange)
 
     def _respond(self, status: int, index: int, body: bytes, exchange: Exchange) -> None:
         """Send a success response at a store index."""

@@ -1,4 +1,4 @@
-"""Send large directory listings in time slices of a millisecond, yielding in between.
+"""Render directory listings: a short one at once, a long one in time slices of a millisecond.
 
 Rendering a million nodes takes seconds of event loop time. All concurrent listings together use at
 most one time slice per loop iteration. A slow client costs only the connection's usual buffer,
@@ -10,7 +10,8 @@ Source: spec/v2/keys.md section 8.
 import asyncio
 import logging
 import time
-from collections.abc import Hashable, Iterator
+from collections.abc import Callable, Coroutine, Hashable, Iterator
+from typing import Any
 
 from etcdpy.base.loops import sleep
 from etcdpy.http.exchange import Exchange
@@ -19,12 +20,16 @@ from etcdpy.http.response_memory import ResponseMemory, TaskHolder
 from etcdpy.http.wire import Response
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.events import render_rows
-from etcdpy.server.v2.keys import KeysRenderer
+from etcdpy.server.v2.keys import KeysRenderer, Read
 from etcdpy.server.v2.metering import Metering
 from etcdpy.tree.frozen_listing import FrozenListing
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
+#: A listing is short up to this many nodes, which take a millisecond, and this size of its paths
+#: and values.
+INLINE_LISTING_NODES_MAX = 500
+INLINE_LISTING_BYTES_MAX = 256 * 1024
 #: The time and size limits of one slice, and how many pieces are rendered between clock checks.
 SLICE_S = 0.001
 SLICE_BYTES = 64 * 1024
@@ -56,15 +61,40 @@ class _Reader(TaskHolder):
 
 
 class ListingSender:
-    """Sends the large listings of one server, each in a task of its own."""
+    """Renders the listings of one server, and sends each long one in a task of its own."""
 
-    def __init__(self, backend: Backend, renderer: KeysRenderer, metering: Metering | None) -> None:
+    def __init__(
+        self,
+        backend: Backend,
+        renderer: KeysRenderer,
+        metering: Metering | None,
+        spawn: Callable[[Exchange, Coroutine[Any, Any, None]], None],
+    ) -> None:
         self._metering = metering
         self._backend = backend
         self._renderer = renderer
+        self._spawn = spawn
         self._slice_lock = asyncio.Lock()  # held for each slice; first come, first served
 
-    async def serve(self, listing: FrozenListing, exchange: Exchange, method: str) -> None:
+    def render_or_send(self, plan: Read, exchange: Exchange, method: str) -> bytes | None:
+        """Return the body of an existing directory's listing if it is short, or else send it."""
+        backend = self._backend
+        listing = FrozenListing(
+            backend.tree,
+            plan.path,
+            is_recursive=plan.is_recursive,
+            is_sorted=plan.is_sorted,
+            now_ns=backend.now_ns(),
+        )
+        size = listing.find_size(INLINE_LISTING_NODES_MAX)
+        if size is None or size > INLINE_LISTING_BYTES_MAX:
+            self._spawn(exchange, self._send(listing, exchange, method))
+            return None
+        body = b"".join(render_rows(listing.rows()))
+        listing.close()
+        return body
+
+    async def _send(self, listing: FrozenListing, exchange: Exchange, method: str) -> None:
         """Respond with `listing` and close it. The request is counted under `method`."""
         headers = self._renderer.head_lines(listing.index, self._backend.raft_status())
         reader = _Reader(self._backend.response_memory, exchange)

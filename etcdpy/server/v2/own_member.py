@@ -29,7 +29,6 @@ from etcdpy.tree.command import Command, encode
 from etcdpy.tree.event import Event
 from etcdpy.tree.machine import NUMBER
 from etcdpy.tree.members import Member
-from etcdpy.tree.node import INLINE_LISTING_NODES_MAX
 from etcdpy.tree.watch import Watcher
 
 
@@ -108,12 +107,6 @@ class OwnMember:
     async def set_cluster_version(self, version: str) -> None:
         """Replicate a new cluster version to all members. Raises: EtcdError."""
         await self.propose(members.set_cluster_version(version, self.now_ns()))
-
-    def get(self, path: bytes, *, is_recursive: bool, is_sorted: bool) -> Event:
-        now_ns, at_once = self.now_ns(), INLINE_LISTING_NODES_MAX
-        return self.tree.get(
-            path, is_recursive=is_recursive, is_sorted=is_sorted, now_ns=now_ns, nodes_max=at_once
-        )
 
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
         if self._watch_refusal:

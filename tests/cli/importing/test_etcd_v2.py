@@ -25,6 +25,7 @@ from tests.harness.originals import preferring
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until
 from tests.harness.reference import version
+from tests.tree.reads import render_listing
 
 LISTINGS = ("/", "/_hidden")
 PATHS = ("a", "b", "d", "d/a", "d/e", "d/e/f", "_hidden/a", "d/_b", "%C3%A9%22%3C")
@@ -154,8 +155,7 @@ def test_the_rebuilt_store_is_what_etcd_served(source: Source, has_snapshot: boo
     assert tree.index == source.index
     for path, listing in zip(LISTINGS, source.listings, strict=True):
         inside = f"/1{path}".rstrip("/").encode()
-        event = tree.get(inside, is_recursive=True, is_sorted=True, now_ns=0)
-        assert without_ttls(render_event(event)) == listing
+        assert without_ttls(render_listing(tree, inside)) == listing
     users = AuthStore(SimpleNamespace(tree=tree))
     assert users.is_enabled()
     assert _matches(b"secret", users.get_user("root").password)

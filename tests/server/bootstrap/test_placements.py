@@ -55,8 +55,8 @@ def write_and_restart(data: str, wal: str) -> None:
             await member.v2.propose(put(member, "a"))
         assert not should_run_as_proxy(config)
         async with running(Path(data), wal_dir=wal) as member:
-            found = member.v2.get(b"/1/a", is_recursive=False, is_sorted=False)
-            assert found.node.value == b"v"
+            found = member.v2.tree.get(b"/1/a", 0)
+            assert found.value == b"v"
 
     run(test)
 

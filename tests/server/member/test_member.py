@@ -13,6 +13,7 @@ from etcdpy.server.member.member import Member
 from etcdpy.server.replica.expirer import SYNC_LIMIT
 from etcdpy.tree.watch import Watcher
 from tests.harness.local_member import DEADLINE_S, put, run, running, until
+from tests.tree.reads import list_below
 
 
 def names_in(path: Path, suffix: str) -> list[str]:
@@ -20,7 +21,7 @@ def names_in(path: Path, suffix: str) -> list[str]:
 
 
 def index_of(member: Member) -> int:
-    return member.v2.get(b"/1", is_recursive=False, is_sorted=False).index
+    return member.v2.tree.index
 
 
 def test_a_first_write_has_index_4_and_a_restart_adds_1(tmp_path: Path) -> None:
@@ -68,8 +69,7 @@ def test_snapshots_follow_the_count_and_retention(tmp_path: Path) -> None:
         assert 80 < newest() <= writes + 5
         async with running(tmp_path / "d", **settings) as member:
             assert index_of(member) == writes + 4
-            listed = member.v2.get(b"/1", is_recursive=False, is_sorted=True).node.nodes
-            assert listed is not None
+            listed = list_below(member.v2.tree, b"/1", is_recursive=False)
             assert len(listed) == 100
 
     run(test)

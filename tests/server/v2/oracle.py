@@ -6,6 +6,7 @@ from urllib.parse import unquote_to_bytes
 
 from etcdpy.base.go.gotext import go_quote_bytes
 from etcdpy.tree.command import Command, CommandKind
+from etcdpy.tree.node import view
 
 _ESCAPES = {
     **{code: f"\\u{code:04x}" for code in (*range(0x20), *b"<>&", 0x2028, 0x2029)},
@@ -73,7 +74,8 @@ def format_time(unix_ns):
     return text + "Z"
 
 
-def render_node(node):
+def render_node(node, children=()):
+    """`children` are rendered nodes."""
     fields = []
     if node.key != b"/1":
         fields.append(b'"key":' + quote(node.key[2:]))
@@ -85,8 +87,8 @@ def render_node(node):
         fields.append(b'"expiration":"%b"' % format_time(node.expiration_ns).encode())
         if node.ttl_s:
             fields.append(b'"ttl":%d' % node.ttl_s)
-    if node.nodes:
-        fields.append(b'"nodes":[%b]' % b",".join(map(render_node, node.nodes)))
+    if children:
+        fields.append(b'"nodes":[%b]' % b",".join(children))
     if node.modified_index:
         fields.append(b'"modifiedIndex":%d' % node.modified_index)
         fields.append(b'"createdIndex":%d' % node.created_index)
@@ -97,3 +99,14 @@ def render_event(event):
     previous = b"" if event.prev_node is None else b',"prevNode":' + render_node(event.prev_node)
     node = render_node(event.node)
     return b'{"action":"%b","node":%b%b}\n' % (event.action.encode(), node, previous)
+
+
+def render_listing(tree, path, is_recursive, is_sorted, now_ns):
+    def render(path, is_open):
+        node = tree.find_node(path)
+        names = [name for name in node.children or () if is_open and not name.startswith(b"_")]
+        names = sorted(names) if is_sorted else names
+        children = [render(path + b"/" + name, is_recursive) for name in names]
+        return render_node(view(node, path, now_ns), children)
+
+    return b'{"action":"get","node":%b}\n' % render(path, True)

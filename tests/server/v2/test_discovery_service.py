@@ -55,9 +55,9 @@ def test_a_discovery_token_expires() -> None:
     backend = TreeBackend()
     now_ns = backend.now_ns()
     key = b"/1" + ask(backend).body.removeprefix(b"https://h:1/v2/keys")
-    event = backend.get(key, is_recursive=False, is_sorted=False)
-    assert event.node.expiration_ns is not None
-    assert 0 <= event.node.expiration_ns - now_ns - TTL_S * 10**9 < 10**10
+    node = backend.tree.get(key, now_ns)
+    assert node.expiration_ns is not None
+    assert 0 <= node.expiration_ns - now_ns - TTL_S * 10**9 < 10**10
 
 
 @pytest.mark.parametrize(

@@ -33,18 +33,14 @@ def draw_time(source):
     return unix_ns - unix_ns % 10 ** source.randrange(11)
 
 
-def draw_node(source, depth):
+def draw_node(source):
     is_dir = source.random() < 0.3
-    nodes = None
-    if is_dir and depth:
-        nodes = [draw_node(source, depth - 1) for _ in range(source.randrange(4))]
     return NodeView(
         b"/1/" + draw(source, TEXT_PIECES),
         None if is_dir or source.random() < 0.1 else draw(source, TEXT_PIECES),
         is_dir,
         source.choice((None, draw_time(source))),
         source.randint(-1, 2),
-        nodes,
         source.randrange(1, 2**64),
         source.randrange(1, 100),
     )
@@ -98,10 +94,10 @@ def test_strings_and_times_are_written_as_by_the_oracle():
         assert format_time(unix_ns) == oracle.format_time(unix_ns), unix_ns
 
 
-def test_events_and_listings_are_rendered_as_by_the_oracle():
+def test_events_are_rendered_as_by_the_oracle():
     source = random.Random(3)
     for _ in range(1000):
-        node = draw_node(source, 3)
-        others = (None, node._replace(nodes=None, modified_index=1), draw_node(source, 0))
+        node = draw_node(source)
+        others = (None, node._replace(modified_index=1), draw_node(source))
         event = Event(source.choice([*ACTIONS]), node, source.choice(others), 1)
         assert render_event(event) == oracle.render_event(event), event

@@ -1,6 +1,7 @@
 """Events and errors as JSON: the fields, their order, and which are omitted."""
 
 import json
+from itertools import product
 
 import pytest
 
@@ -11,12 +12,12 @@ from etcdpy.server.v2.events import (
     render_error,
     render_event,
     render_node,
-    render_rows,
 )
 from etcdpy.tree.event import Event, NodeView
-from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.tree.tree import Tree
+from tests.server.v2 import oracle
 from tests.tree import writes
+from tests.tree.reads import render_listing
 
 EXPIRATION_NS = 1_795_223_807_443_294_856
 
@@ -28,10 +29,9 @@ def node(
     is_dir: bool = False,
     expiration_ns: int | None = None,
     ttl_s: int = 0,
-    nodes: list[NodeView] | None = None,
     index: int = 4,
 ) -> NodeView:
-    return NodeView(key, value, is_dir, expiration_ns, ttl_s, nodes, index, index)
+    return NodeView(key, value, is_dir, expiration_ns, ttl_s, index, index)
 
 
 @pytest.mark.parametrize(
@@ -61,15 +61,6 @@ def node(
         ),
         (node(b"/1", None, is_dir=True, index=0), b'{"dir":true}'),
         (
-            node(b"/1", None, is_dir=True, index=0, nodes=[node(), node(b"/1/b")]),
-            b'{"dir":true,"nodes":[{"key":"/a","value":"1","modifiedIndex":4,"createdIndex":4},'
-            b'{"key":"/b","value":"1","modifiedIndex":4,"createdIndex":4}]}',
-        ),
-        (
-            node(value=None, is_dir=True, nodes=[]),
-            b'{"key":"/a","dir":true,"modifiedIndex":4,"createdIndex":4}',
-        ),
-        (
             node(b"/1/x\xff<", b"\xfe"),
             b'{"key":"/x\\ufffd\\u003c","value":"\\ufffd","modifiedIndex":4,"createdIndex":4}',
         ),
@@ -77,37 +68,6 @@ def node(
 )
 def test_a_node_shows_its_fields_in_order(shown: NodeView, text: bytes) -> None:
     assert render_node(shown) == text
-
-
-def test_nested_nodes_follow_their_parents_fields() -> None:
-    inner = node(b"/1/d/e", None, is_dir=True, nodes=[node(b"/1/d/e/f")], index=6)
-    empty = node(b"/1/d/g", None, is_dir=True)
-    top = node(
-        b"/1/d", None, is_dir=True, expiration_ns=0, ttl_s=9, nodes=[inner, empty, inner], index=5
-    )
-    parsed = json.loads(render_node(top))
-    assert list(parsed) == [
-        "key",
-        "dir",
-        "expiration",
-        "ttl",
-        "nodes",
-        "modifiedIndex",
-        "createdIndex",
-    ]
-    assert [child["key"] for child in parsed["nodes"]] == ["/d/e", "/d/g", "/d/e"]
-    assert parsed["nodes"][0]["nodes"][0]["key"] == "/d/e/f"
-    assert "nodes" not in parsed["nodes"][1]
-    assert parsed["modifiedIndex"] == 5
-
-
-def test_10000_levels_are_rendered() -> None:
-    view = node(b"/1/leaf")
-    for _ in range(10_000):
-        view = node(b"/1/d", None, is_dir=True, nodes=[view])
-    text = render_node(view)
-    assert text.count(b"[") == text.count(b"]") == 10_000
-    assert text.endswith(b'],"modifiedIndex":4,"createdIndex":4}')
 
 
 def test_an_event_has_a_previous_node_or_none() -> None:
@@ -154,7 +114,7 @@ def test_every_code_is_rendered(code: int) -> None:
     assert parsed["message"] == error_texts.ERROR_TEXTS[code].message
 
 
-def test_an_incremental_listing_equals_one_rendered_at_once() -> None:
+def test_a_listing_is_rendered_as_by_the_oracle() -> None:
     tree = Tree()
     expiration_ns = 1_900_000_000 * 10**9
     writes.set_(tree, b"/1/z", value=b"<v>", expiration_ns=expiration_ns, now_ns=0)
@@ -163,15 +123,6 @@ def test_an_incremental_listing_equals_one_rendered_at_once() -> None:
     writes.set_(tree, b"/1/only/_hidden", value=b"1", now_ns=0)
     writes.set_(tree, b"/1/empty", is_dir=True, expiration_ns=expiration_ns, now_ns=0)
     for path in (b"/1", b"/1/d", b"/1/only", b"/1/empty"):
-        for is_recursive in (False, True):
-            event = tree.get(path, is_recursive=is_recursive, is_sorted=False, now_ns=0)
-            listing = FrozenListing(
-                tree, path, is_recursive=is_recursive, is_sorted=False, now_ns=0
-            )
-            pieces = list(render_rows(listing.rows()))
-            listing.close()
-            assert json.loads(b"".join(pieces)) == json.loads(render_event(event))
-            event = tree.get(path, is_recursive=is_recursive, is_sorted=True, now_ns=0)
-            listing = FrozenListing(tree, path, is_recursive=is_recursive, is_sorted=True, now_ns=0)
-            assert b"".join(render_rows(listing.rows())) == render_event(event)
-            listing.close()
+        for is_recursive, is_sorted in product((False, True), repeat=2):
+            text = render_listing(tree, path, is_recursive=is_recursive, is_sorted=is_sorted)
+            assert text == oracle.render_listing(tree, path, is_recursive, is_sorted, 0)

@@ -128,7 +128,7 @@ def test_an_expiration_always_fits_64_bits(ttl_s: int) -> None:
 
 
 def event(action: str, *, is_new: bool = False) -> Event:
-    node = NodeView(b"/1/a", b"v", False, None, 0, None, 4, 4)
+    node = NodeView(b"/1/a", b"v", False, None, 0, 4, 4)
     return Event(action, node, None if is_new else node, 9)
 
 

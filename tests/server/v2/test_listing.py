@@ -10,13 +10,13 @@ from functools import partial
 import pytest
 
 from etcdpy.http import response_pool
-from etcdpy.server.v2.events import render_event
+from etcdpy.server.v2.listing import INLINE_LISTING_NODES_MAX
 from etcdpy.tree import old_values
-from etcdpy.tree.node import INLINE_LISTING_NODES_MAX
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.http.rawsocket import connect, exchange, read_all, request
 from tests.http.server import ServerThread
+from tests.server.v2 import oracle
 from tests.tree import writes
 
 DIRECTORIES = 30
@@ -41,10 +41,7 @@ def fill(server: ServerThread) -> None:
 
 
 def expected(server: ServerThread) -> bytes:
-    event = server.call(
-        lambda: server.backend.tree.get(b"/1", is_recursive=True, is_sorted=True, now_ns=0)
-    )
-    return render_event(event)
+    return server.call(lambda: oracle.render_listing(server.backend.tree, b"/1", True, True, 0))
 
 
 def unchunked(data: bytes) -> tuple[bytes, bytes, bytes]:
@@ -187,15 +184,18 @@ def test_stop_ends_a_listing_that_is_being_sent(server: ServerThread) -> None:
 
 def test_a_directory_that_is_removed_immediately_is_listed_as_it_was() -> None:
     with ServerThread() as server:
-        refuse, tree = server.backend.get, server.backend.tree
+        tree = server.backend.tree
 
-        def get_and_remove(path: bytes, **asked: bool) -> object:
+        def now_and_remove() -> int:
             """Remove the directory before the next event loop iteration."""
-            remove = partial(writes.delete, tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
             asyncio.get_running_loop().call_soon(remove)
-            return refuse(path, **asked)
+            return 0
 
-        server.backend.get = get_and_remove  # type: ignore[method-assign,assignment]
+        def remove() -> None:
+            if tree.find_node(b"/1/d"):
+                writes.delete(tree, b"/1/d", is_dir=True, is_recursive=True, now_ns=0)
+
+        server.backend.now_ns = now_and_remove
         for number in range(INLINE_LISTING_NODES_MAX + 1):
             writes.set_(tree, b"/1/d/%d" % number, value=b"", now_ns=0)
         reply = exchange(server.port, request(target=b"/v2/keys/d"))

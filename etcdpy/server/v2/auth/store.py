@@ -7,6 +7,7 @@ Source: spec/v2/auth.md sections 2 and 3.
 
 import asyncio
 from collections.abc import Container
+from contextlib import closing
 from functools import lru_cache
 from typing import NamedTuple, Protocol
 
@@ -17,6 +18,7 @@ from etcdpy.server.v2.auth import rules as auth_rules
 from etcdpy.server.v2.auth.rules import AuthError, Role, RolePermissions, User
 from etcdpy.tree.command import Command
 from etcdpy.tree.event import Event
+from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.tree.node import Node
 from etcdpy.tree.reading import find_file
 from etcdpy.tree.tree import Tree
@@ -156,12 +158,15 @@ class AuthStore:
 
     def _names(self, directory: bytes) -> list[str]:
         try:
-            event = self._tree.get(directory, is_recursive=False, is_sorted=True, now_ns=0)
+            self._tree.get(directory, 0)
         except EtcdError as error:
             if error.code != KEY_NOT_FOUND:
                 raise
             return []
-        names = [node.key[len(directory) + 1 :] for node in event.node.nodes or ()]
+        listing = FrozenListing(self._tree, directory, is_recursive=False, is_sorted=True, now_ns=0)
+        with closing(listing):
+            keys = [shown.key for shown, is_open in listing.rows() if shown and not is_open]
+        names = [key[len(directory) + 1 :] for key in keys]
         return [name.decode("utf-8", "surrogateescape") for name in names]
 
 

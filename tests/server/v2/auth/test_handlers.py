@@ -13,7 +13,7 @@ import pytest
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
 from etcdpy.server.settings.flags.limits import AUTH_BODY_BYTES_MAX
-from etcdpy.tree.node import INLINE_LISTING_NODES_MAX
+from etcdpy.server.v2.listing import INLINE_LISTING_NODES_MAX
 from tests.http.backend import TreeBackend
 from tests.http.rawsocket import Reply, connect, exchange, read_all, request
 from tests.http.server import ServerThread
