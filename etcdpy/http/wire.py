@@ -69,6 +69,7 @@ class Request(NamedTuple):
     content_type: bytes = b""
     body: bytes = b""
     body_error: bytes = b""
+    has_unread_body: bool = False  # the body is not empty, but its content does not matter
 
 
 class Response(NamedTuple):

@@ -7,14 +7,16 @@ since the listing began by its index or its absence, and takes the previous stat
 
 from collections.abc import Iterator
 from heapq import merge
+from typing import Final
 
-from etcdpy.tree.event import NodeView
+from etcdpy.tree.event import NodeView, new_view
 from etcdpy.tree.node import Node, ttl_s, view
 from etcdpy.tree.old_values import Layer, OldValue, valid_since
 from etcdpy.tree.tree import Tree
 
 #: Names are sorted in runs of this size, and the runs are then merged lazily.
 _RUN_MAX = 2_000
+_HIDDEN: Final = ord("_")
 
 _Children = dict[bytes, Node]
 #: One step of a listing: a node, and whether its children follow, terminated by `END`.
@@ -30,6 +32,11 @@ class FrozenListing:
     Consume `rows` at any pace, then call `close`. `is_invalidated` becomes true if too much has
     changed in the meantime. Rows produced before that are correct, but later ones are not.
     """
+
+    __slots__ = (
+        "_children", "_is_internal", "_is_recursive", "_is_sorted", "_layer", "_now_ns",
+        "_old_values", "_shown", "_tree", "index",
+    )  # fmt: skip
 
     def __init__(
         self,
@@ -81,10 +88,11 @@ class FrozenListing:
             count += len(children)
             if count > nodes_max:
                 return None
-            size += above_bytes * len(children)
+            size += above_bytes * len(children) + sum(map(len, children))
             for name, child in children.items():
-                size += len(name) + len(child.value)
-                if child.children and self._is_recursive:
+                if child.children is None:
+                    size += len(child.value)
+                elif self._is_recursive:
                     todo.append((child.children, above_bytes + len(name) + 1))
         return size
 
@@ -99,15 +107,21 @@ class FrozenListing:
         opened = [self._open(self._children, self._shown.key)]
         while opened:
             names, children, above = opened[-1]
+            prefix = above + b"/"
             for name in names:
                 if not name:
                     yield PAUSE
                     continue
-                if name[:1] == b"_" and not self._is_internal:
+                if name[0] == _HIDDEN and not self._is_internal:
                     continue
                 node = children.get(name)
                 if node is not None and node.children is None and node.modified_index <= index:
-                    yield view(node, above + b"/" + name, now_ns), False  # the common case
+                    if node.expiration_ns is not None:
+                        yield view(node, prefix + name, now_ns), False
+                        continue
+                    # The common case inlines `view`, which saves a fifth of a listing's time.
+                    value, modified, created = node.value, node.modified_index, node.created_index
+                    yield new_view((prefix + name, value, False, None, 0, modified, created)), False
                     continue
                 shown, directory = self._resolve(node, above, name)
                 if shown is None:
@@ -122,20 +136,20 @@ class FrozenListing:
                 yield END
 
     def _open(self, children: _Children, path: bytes) -> tuple[Iterator[bytes], _Children, bytes]:
-        above = b"" if path == b"/" else path
-        return self._names(children, above), children, above
+        """Return a directory's current and former names, its children and its path.
 
-    def _names(self, children: _Children, above: bytes) -> Iterator[bytes]:
-        """Return the current and former names in a directory. An empty name is a pause."""
+        An empty name is a pause.
+        """
+        above = b"" if path == b"/" else path
         names = list(children)
         if self._tree.index != self.index:
             noted = [name for layer in self._layers() for name in layer.directories.get(above, ())]
             names.extend({name: None for name in noted if name not in children})
         if self._is_sorted:
             if len(names) > _RUN_MAX:
-                return _sort_in_runs(names)
+                return _sort_in_runs(names), children, above
             names.sort()
-        return iter(names)
+        return iter(names), children, above
 
     def _resolve(
         self, node: Node | None, above: bytes, name: bytes

@@ -1,10 +1,12 @@
-"""Fast paths for reading a single file.
+"""Reads that need no event: of a single file, and of whether a path has changed.
 
-Most requests are such reads, so they skip building an event and a view (tests/http/measure.py).
+Most requests read a file, so they skip building an event and a view (tests/http/measure.py).
 """
 
+from etcdpy.base.errors import EtcdError
 from etcdpy.tree.node import Node, find_below
 from etcdpy.tree.tree import Tree
+from etcdpy.tree.watch import Watcher
 
 
 def find_value(tree: Tree, path: bytes) -> Node | None:
@@ -30,3 +32,15 @@ def find_file(tree: Tree, path: bytes) -> Node | None:
         return None
     tree.stats.gets_success += 1
     return node if node.children is None else None
+
+
+def may_have_changed(tree: Tree, path: bytes, index: int) -> bool:
+    """Return False if a recursive watch on `path` would have had no event after `index`."""
+    if index >= tree.index:
+        return index > tree.index  # a later index is from before a restore
+    watcher = Watcher(path, is_recursive=True, is_stream=True, since=index + 1, start_index=index)
+    try:
+        tree.history.replay(watcher, tree.index, tree.find_node(path))
+    except EtcdError:
+        return True
+    return watcher.pending_count > 0

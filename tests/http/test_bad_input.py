@@ -127,9 +127,9 @@ def test_continue_is_sent_when_the_form_is_read(server: ServerThread) -> None:
 
 def test_continue_is_not_sent_for_an_unused_body(server: ServerThread) -> None:
     headers = b"Content-Type: text/plain\r\nExpect: 100-continue\r\n"
-    reply = exchange(server.port, request(b"PUT", b"/v2/keys/expect2", headers, b"value=1"))
+    reply = exchange(server.port, request(b"PUT", b"/v2/keys/expect2?value=2", headers, b"value=1"))
     assert reply.status == 201
-    assert b'"value":""' in reply.body
+    assert b'"value":"2"' in reply.body
 
 
 @pytest.mark.parametrize("method", [b"get", b"FOO", b"M-SEARCH", b"PROPFIND"])

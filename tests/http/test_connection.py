@@ -12,7 +12,7 @@ from etcdpy.http.connection import Connection
 from etcdpy.http.limit_tracking import Limit, Limits
 from etcdpy.http.write_batch import BUFFERED_BYTES_MAX
 from etcdpy.server.v2.keys import KeysRenderer
-from etcdpy.server.v2.listing import INLINE_LISTING_NODES_MAX
+from etcdpy.server.v2.listing_body import INLINE_LISTING_NODES_MAX
 from etcdpy.tree.command import Command, CommandKind
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until

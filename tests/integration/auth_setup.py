@@ -120,12 +120,12 @@ class AuthSetup:
 
 def http_requests() -> Iterator[tuple[str, str, str, Needs]]:
     """Yield the port, method and path of a request for each declaration, and what it needs."""
-    below = {"/v2/keys": "/a", "/v2/auth/users": "/a", "/v2/auth/roles": "/a", "/raft/stream": "/a"}
+    subtrees = ("/v2/keys", "/v2/raw", "/v2/auth/users", "/v2/auth/roles", "/raft/stream")
     for port, routes in ROUTES.items():
         for path, methods in routes.items():
             for method, needs in methods.items():
                 if needs is not Needs.RPC:
                     for each in ("GET", "PUT", "DELETE") if method == ANY else (method,):
-                        yield port, each, path + below.get(path, ""), needs
-                if method == ANY and path in below:
+                        yield port, each, path + "/a" * (path in subtrees), needs
+                if method == ANY and path in subtrees:
                     yield port, "GET", path, needs

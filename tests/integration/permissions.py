@@ -118,16 +118,17 @@ RPCS = {
 #: Stands for all methods, in a route whose handler checks the method itself.
 ANY = "*"
 _GET = {"GET": Needs.NOTHING}
+_PROBE = {**_GET, "HEAD": Needs.NOTHING}
 _METRICS = {
     "/metrics": {ANY: Needs.NOTHING},
-    "/health": _GET,
-    "/livez": _GET,
-    "/livez/serializable_read": _GET,
-    "/readyz": _GET,
-    "/readyz/data_corruption": _GET,
-    "/readyz/linearizable_read": _GET,
-    "/readyz/non_learner": _GET,
-    "/readyz/serializable_read": _GET,
+    "/health": _PROBE,
+    "/livez": _PROBE,
+    "/livez/serializable_read": _PROBE,
+    "/readyz": _PROBE,
+    "/readyz/data_corruption": _PROBE,
+    "/readyz/linearizable_read": _PROBE,
+    "/readyz/non_learner": _PROBE,
+    "/readyz/serializable_read": _PROBE,
 }
 
 #: By port and path: what each method needs.
@@ -142,6 +143,7 @@ ROUTES = {
         "/v2/keys": dict.fromkeys(("HEAD", "GET", "PUT", "POST", "DELETE"), Needs.V2_KEYS),
         "/v2/machines": {**_GET, "HEAD": Needs.NOTHING},
         "/v2/members": {**_GET, **dict.fromkeys(("POST", "PUT", "DELETE"), Needs.CLUSTER)},
+        "/v2/raw": dict.fromkeys(("HEAD", "GET", "PUT", "POST", "DELETE"), Needs.V2_KEYS),
         "/v2/stats/self": _GET,
         "/v2/stats/leader": _GET,
         "/v2/stats/store": _GET,

@@ -14,9 +14,9 @@ from etcdpy.server.v3.gateway.entry import PREFIXES as GATEWAY_PREFIXES
 from etcdpy.server.v3.maintenance.corruption import HASH_PATH
 
 _FOR_METRICS = {
-    b"/health": Route(ops.get_health, b"GET"),
+    b"/health": Route(ops.get_health, b"GET,HEAD"),
     b"/metrics": Route(ops.get_metrics, b""),
-    **{path: Route(ops.get_checks, b"GET") for path in ops.CHECK_PATHS},
+    **{path: Route(ops.get_checks, b"GET,HEAD") for path in ops.CHECK_PATHS},
 }
 _FOR_CLIENTS = {
     **_FOR_METRICS,
@@ -32,6 +32,7 @@ _FOR_CLIENTS = {
 }
 _CLIENT_SUBTREES = {
     keys.PREFIX: Route(ExchangeRoute.KEYS_API, keys.ALLOWED),
+    keys.RAW_PREFIX: Route(ExchangeRoute.KEYS_API, keys.ALLOWED),
     member_requests.PREFIX: Route(members.serve_members, members.ALLOWED),
     auth.USERS_PATH: Route(auth.serve_users, b""),
     auth.ROLES_PATH: Route(auth.serve_roles, b""),

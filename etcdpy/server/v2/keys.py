@@ -25,9 +25,15 @@ from etcdpy.tree.event import CREATE, SET, Event
 from etcdpy.tree.paths import KEYS_ROOT
 
 PREFIX = b"/v2/keys"
+RAW_PREFIX = b"/v2/raw"
 ALLOWED = b"HEAD,GET,PUT,POST,DELETE"
 METHODS = frozenset(("HEAD", "GET", "PUT", "POST", "DELETE"))
-METHODS_WITH_FORM = frozenset(("PUT", "POST"))
+METHODS_WITH_BODY = frozenset(("PUT", "POST", "DELETE"))
+#: Without it, a browser hides these headers from the pages of other origins.
+EXPOSED: Final = (
+    b"Access-Control-Expose-Headers: X-Etcd-Cluster-Id, X-Etcd-Created-Index, X-Etcd-Index, "
+    b"X-Etcd-Modified-Index, X-Etcd-Ttl, X-Raft-Index, X-Raft-Term\r\n"
+)
 
 FORM_TOO_LARGE = b"http: POST too large"
 
@@ -54,18 +60,27 @@ class Write(NamedTuple):
     command: Command
     is_value_hidden: bool = False
     is_recursive: bool = False  # used only for the permission check
+    is_raw: bool = False
 
 
-_new_write = cast("Callable[[tuple[Command, bool, bool]], Write]", partial(tuple.__new__, Write))
+_new_write = cast("Callable[[tuple[Any, ...]], Write]", partial(tuple.__new__, Write))
 
 
 class Read(NamedTuple):
-    """A read of the local tree. A quorum read first waits for `linearized`."""
+    """A read of the local tree. A quorum read first waits for `linearized`.
+
+    With `after`, it then waits for a change after that index. 0 means that it does not, or no more.
+    """
 
     path: bytes
     is_recursive: bool = False
     is_sorted: bool = False
     is_quorum: bool = False
+    after: int | None = None
+    is_raw: bool = False
+
+
+_new_read = cast("Callable[[tuple[Any, ...]], Read]", partial(tuple.__new__, Read))
 
 
 class Watch(NamedTuple):
@@ -89,25 +104,28 @@ Plan = Write | Read | Watch
 def parse(request: Request, now_ns: int) -> Plan:
     """Return the plan for a request with an allowed method and a clean path under `PREFIX`.
 
-    The content type and body are passed only for PUT and POST, and ignored for other methods.
+    The content type and body are passed only for the `METHODS_WITH_BODY`.
     Raises: EtcdError with index 0 if a parameter is invalid.
     """
     parsed = params.parse(request)
     method = request.method
     path = KEYS_ROOT + request.path[_PREFIX_SIZE:].rstrip(b"/")
+    if parsed.after is not None:
+        return Read(path, parsed.is_recursive, parsed.is_sorted, True, parsed.after)
     if method == "GET":
         if parsed.is_wait and not parsed.is_quorum:
             return Watch(
                 path, parsed.is_recursive, parsed.is_stream, parsed.wait_index, parsed.heartbeat_s
             )
-        return Read(path, parsed.is_recursive, parsed.is_sorted, parsed.is_quorum)
+        is_quorum = parsed.is_quorum
+        return _new_read((path, parsed.is_recursive, parsed.is_sorted, is_quorum, None, False))
     if method == "HEAD":
         return Read(path, parsed.is_recursive, parsed.is_sorted)
-    command = _command(method, path, parsed, now_ns)
-    return _new_write((command, parsed.is_value_hidden, parsed.is_recursive))
+    command = command_of(method, path, parsed, now_ns)
+    return _new_write((command, parsed.is_value_hidden, parsed.is_recursive, False))
 
 
-def _command(method: str, path: bytes, parsed: Params, now_ns: int) -> Command:
+def command_of(method: str, path: bytes, parsed: Params, now_ns: int) -> Command:
     """Return the command for a PUT, POST or DELETE request."""
     if method == "DELETE":
         return _removal(path, parsed, now_ns)
@@ -164,8 +182,20 @@ def expiration(now_ns: int, ttl_s: int) -> int:
     return (now_ns + ttl_s * NS_PER_S + _INT64_OFFSET) % _INT64_RANGE - _INT64_OFFSET
 
 
-def has_form(request: Request) -> bool:
-    """Return whether the request has a valid form content type, in which case its body is read."""
+def is_for_keys(path: bytes) -> bool:
+    """Return whether a request's path is under `PREFIX` or `RAW_PREFIX`."""
+    return (path + b"/").startswith((PREFIX + b"/", RAW_PREFIX + b"/"))
+
+
+def key_of(path: bytes) -> bytes:
+    """Return the key in a path that `is_for_keys`."""
+    return path[_PREFIX_SIZE:] if path.startswith(PREFIX) else path[len(RAW_PREFIX) :]
+
+
+def needs_body(request: Request) -> bool:
+    """Return whether the body of a write is read. Under `PREFIX`, only a form can hold a value."""
+    if request.method == "DELETE" or request.path.startswith(RAW_PREFIX):
+        return True
     try:
         return media_type(request.content_type) == FORM_TYPE
     except FormError:
@@ -176,7 +206,8 @@ class KeysRenderer:
     """Builds the keys API's responses, each of which includes the cluster ID."""
 
     def __init__(self, cluster_id: int) -> None:
-        self._headers = JSON_TYPE + b"X-Etcd-Cluster-Id: %x\r\n" % cluster_id
+        self._cluster_id = b"X-Etcd-Cluster-Id: %x\r\n" % cluster_id
+        self._headers = JSON_TYPE + self._cluster_id
         # Cached parts of the response head, rebuilt when they change.
         self._starts: dict[tuple[int, bytes], bytes] = {}  # by status and CORS lines
         self._tail = b""
@@ -212,10 +243,11 @@ class KeysRenderer:
         headers = b"%bX-Etcd-Index: %d\r\n" % (self._headers, error.index)
         return Response(ERROR_TEXTS[error.code].status, headers, render_error(error))
 
-    def head_lines(self, index: int, raft: RaftStatus) -> bytes:
+    def head_lines(self, index: int, raft: RaftStatus, content: bytes = JSON_TYPE) -> bytes:
         """Return the header lines of a success response or a watch, at a store index."""
-        return b"%bX-Etcd-Index: %d\r\nX-Raft-Index: %d\r\nX-Raft-Term: %d\r\n" % (
-            self._headers,
+        return b"%b%bX-Etcd-Index: %d\r\nX-Raft-Index: %d\r\nX-Raft-Term: %d\r\n" % (
+            content,
+            self._cluster_id,
             index,
             raft.commit,
             raft.term,

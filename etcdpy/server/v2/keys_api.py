@@ -1,7 +1,7 @@
 """The request handler of the keys API. Each listener has its own.
 
 Nearly every request passes through here, so this module puts speed before style;
-tests/http/measure.py measures each step. It only coordinates: `keys` parses the request,
+tests/http/measure.py measures each step. It only coordinates: `keys` or `raw` parses a request,
 `auth.access` authorizes it, and the member executes it. A read gets its response immediately, a
 write or a quorum read gets it from a callback, and a watch lasts until either side ends it. Only
 slow work gets a task: a long form, a password check or a large listing.
@@ -9,47 +9,46 @@ Source: spec/v2/keys.md, spec/v2/watch.md section 5.
 """
 
 import asyncio
-import logging
 from collections.abc import Callable, Coroutine
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
-from etcdpy.base.error_texts import RAFT_INTERNAL
+from etcdpy.base.error_texts import KEY_NOT_FOUND, RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.http_defaults import BODY_BYTES_MAX
 from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.wire import PLAIN, Request, Response
-from etcdpy.http.write_batch import BUFFERED_BYTES_MAX
-from etcdpy.server.v2 import keys
+from etcdpy.http.request_head import CHUNKED
+from etcdpy.http.wire import Request
+from etcdpy.server.v2 import keys, raw
 from etcdpy.server.v2.auth.access import PendingCheck
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.deletions import RecordedDeletion
 from etcdpy.server.v2.events import render_read, render_value
-from etcdpy.server.v2.keys import KeysRenderer, Plan, Read, Watch, Write
+from etcdpy.server.v2.keys import RAW_PREFIX, KeysRenderer, Plan, Read, Watch, Write
 from etcdpy.server.v2.listing import ListingSender
 from etcdpy.server.v2.metering import Metering
+from etcdpy.server.v2.responses import KeysResponses, PendingWrite
 from etcdpy.server.v2.traffic import QUORUM_GET
-from etcdpy.server.v2.watch import EventRenderer, ReplayQueue, WatchFeed, turn_away
-from etcdpy.tree.event import Event
+from etcdpy.server.v2.waiting import ChangeWait
+from etcdpy.server.v2.watch import EventRenderer, ReplayQueue, WatchFeed
 from etcdpy.tree.paths import KEYS_ROOT
-from etcdpy.tree.reading import find_value
+from etcdpy.tree.reading import find_value, may_have_changed
 
 if TYPE_CHECKING:
     from etcdpy.server.v2.audit.keys import KeysAudit
 
-log = logging.getLogger("etcdpy.etcdserver.api.v2http")
-
 # A longer form may hold millions of fields and escapes, so it is parsed in a thread.
 _SHORT_FORM_BYTES_MAX = 256 * 1024
 _PREFIX_SIZE = len(keys.PREFIX)
-_WRITE_FAILED = "failed to write a response"
+# Builds a request from a tuple of all its fields, in half the time of the normal constructor.
+_new_request = cast("Callable[[tuple[Any, ...]], Request]", partial(tuple.__new__, Request))
 
 
 class KeysApi:
-    """Handles each exchange in three steps: parse and authorize, execute, and respond."""
+    """Parses, authorizes and executes each request, and passes its result to `responses`."""
 
     def __init__(
         self,
@@ -69,6 +68,7 @@ class KeysApi:
         self._authorizer = backend.authorizer
         self._traffic = backend.monitor.traffic
         self._renderer = KeysRenderer(backend.cluster_id)
+        self.responses = KeysResponses(backend, self._renderer, metering, audit)
         self._render_event = EventRenderer()
         self._replays = ReplayQueue(backend.tree, lambda work: running_loop().call_soon(work))
         self._listings = ListingSender(backend, self._renderer, metering, spawn)
@@ -81,26 +81,29 @@ class KeysApi:
     def serve(self, exchange: Exchange, *, is_plain: bool = False) -> None:
         """Handle a request, responding immediately or once its result is available.
 
-        `is_plain` is true if the path needs no JSON escaping.
+        `is_plain` is true if the path is under `/v2/keys`, and needs no JSON escaping.
         """
         head, path, query = exchange.head, exchange.path, exchange.query
         method = head.method
+        if head.fields.is_from_browser and exchange.cors and keys.EXPOSED not in exchange.cors:
+            exchange.cors += keys.EXPOSED
         if is_plain and not query and method == "GET":
             # Call `is_enabled` once per request: as in etcd, it counts in `/v2/stats/store`.
             if not self._authorizer.store.is_enabled() or self._authorize(None, exchange):
                 self._read_value(exchange, path[_PREFIX_SIZE:])
             return
         content_type = form = b""
-        if method in keys.METHODS_WITH_FORM:
+        if method in keys.METHODS_WITH_BODY:
             content_type, form = head.fields.content_type, exchange.data
             if exchange.body is not None or len(form) > self._short_bytes_max:
                 self._wait_for_form(exchange)
                 return
         try:
-            request = Request(method, path, query, content_type, form)
-            plan = keys.parse(request, self._backend.now_ns())
+            request = _new_request((method, path, query, content_type, form, b"", False))
+            now_ns = self._backend.now_ns()
+            plan = keys.parse(request, now_ns) if is_plain else _parse(request, exchange, now_ns)
         except EtcdError as error:
-            self._reject(error, exchange)
+            self.responses.reject(error, exchange)
             return
         if not self._authorizer.store.is_enabled() or self._authorize(plan, exchange):
             self._run(plan, exchange)
@@ -131,22 +134,28 @@ class KeysApi:
         """Serve a request whose form is long, of unknown length or truncated."""
         head = exchange.head
         request = Request(head.method, exchange.path, exchange.query, head.fields.content_type)
-        if keys.has_form(request):
-            try:
+        try:
+            if keys.needs_body(request):
                 form = await exchange.read_whole(BODY_BYTES_MAX, keys.FORM_TOO_LARGE)
                 request = request._replace(body=form)
                 exchange.data = form  # for its size, which a chunked request does not declare
-            except BodyError as body_error:  # mypyc allows one type per name in a coroutine
-                request = request._replace(body_error=body_error.cause)
+            else:
+                has_body = head.fields.body_size != CHUNKED or bool(await exchange.read_body(0))
+                request = request._replace(has_unread_body=has_body)
+        except BodyError as body_error:  # mypyc allows one type per name in a coroutine
+            request = request._replace(body_error=body_error.cause, has_unread_body=True)
         now_ns = self._backend.now_ns()
         try:
             if len(request.body) <= _SHORT_FORM_BYTES_MAX:
-                plan = keys.parse(request, now_ns)
+                plan = _parse(request, exchange, now_ns)
             else:
-                plan = await to_thread(keys.parse, request, now_ns)
+                plan = await to_thread(_parse, request, exchange, now_ns)
         except EtcdError as error:
-            self._reject(error, exchange)
+            self.responses.reject(error, exchange)
             return
+        self._run_if_allowed(plan, exchange)
+
+    def _run_if_allowed(self, plan: Plan, exchange: Exchange) -> None:
         if not self._authorizer.store.is_enabled() or self._authorize(plan, exchange):
             self._run(plan, exchange)
 
@@ -156,13 +165,13 @@ class KeysApi:
         Otherwise it has been rejected, or a task will run it after checking the password. `plan` is
         None for a GET without parameters, the most common request.
         """
-        key = exchange.path[_PREFIX_SIZE:]  # as requested, not normalized
+        key = keys.key_of(exchange.path)  # as requested, not normalized
         is_write = isinstance(plan, Write)
         is_recursive = plan is not None and plan.is_recursive
         try:
             pending = self._authorizer.authorize_key(exchange.caller, key, is_write, is_recursive)
         except EtcdError as error:
-            self._reject(error, exchange)
+            self.responses.reject(error, exchange)
             return False
         if pending is not None:
             plan = Read(KEYS_ROOT + key) if plan is None else plan
@@ -174,7 +183,7 @@ class KeysApi:
         try:
             await pending()
         except EtcdError as error:
-            self._reject(error, exchange)
+            self.responses.reject(error, exchange)
         else:
             self._run(plan, exchange)
 
@@ -190,7 +199,8 @@ class KeysApi:
                     self._read(plan, exchange, method)
                     return
                 method = QUORUM_GET
-                self._traffic.received[method] += 1
+                if plan.after is None:  # otherwise the read after the wait is counted
+                    self._traffic.received[method] += 1
                 backend.linearized().add_done_callback(
                     partial(self._read_linearized, plan, exchange)
                 )
@@ -204,12 +214,12 @@ class KeysApi:
                 self._watch(plan, exchange)
         except EtcdError as error:
             is_left_behind = isinstance(plan, Watch) and error.code == RAFT_INTERNAL
-            self.fail(error, exchange, method, is_left_behind=is_left_behind)
+            self.responses.fail(error, exchange, method, is_left_behind=is_left_behind)
 
     def submit(self, plan: Write, exchange: Exchange) -> None:
         """Propose a write, and respond once it is applied. Raises: EtcdError."""
-        command, is_value_hidden, _ = plan
-        pending: Outcome = _Pending(self, exchange, is_value_hidden)
+        command = plan.command
+        pending: Outcome = PendingWrite(self.responses, plan, exchange)
         if exchange.head.method == "DELETE" and self._metering is not None:
             deletions = self._metering.deletions
             pending = RecordedDeletion(deletions, self._backend, exchange, command, pending)
@@ -225,35 +235,37 @@ class KeysApi:
 
     def _read_value(self, exchange: Exchange, key: bytes) -> None:
         """Serve an authorized GET without parameters."""
-        traffic = self._traffic
-        traffic.received["GET"] += 1
+        self._traffic.received["GET"] += 1
         found = find_value(self._tree, KEYS_ROOT + key)
         if found is None:
             self._read(Read(KEYS_ROOT + key), exchange, "GET")
             return
         body = render_value(key, found.value, found.modified_index, found.created_index)
-        took_ns = exchange.took_ns()
-        traffic.succeeded("GET", exchange.path, took_ns)
-        if self._metering is not None:
-            self._metering.count(exchange, len(body), took_ns)
-        self._respond(200, self._tree.index, body, exchange)
+        self.responses.respond(200, self._tree.index, body, exchange, "GET")
 
     def _read(self, plan: Read, exchange: Exchange, method: str) -> None:
         """Serve a read from the current state of the tree."""
         if plan.is_recursive:
             self._traffic.recursive_reads_count += 1
+        tree, now_ns = self._tree, self._backend.now_ns()
         try:
-            node = self._tree.get(plan.path, self._backend.now_ns())
+            node = tree.get(plan.path, now_ns)
+            if plan.is_raw:
+                raw.check_kind(plan, node, tree.index)
         except EtcdError as error:
-            self.fail(error, exchange, method)
+            if plan.is_raw and plan.is_recursive and error.code == KEY_NOT_FOUND:
+                self.responses.respond_raw(200, b"", None, exchange, method)  # it has no keys
+            else:
+                self.responses.fail(error, exchange, method)
             return
         if node.is_dir:
-            body = self._listings.render_or_send(plan, exchange, method)
+            body = self._listings.render_or_send(plan, exchange, method, now_ns)
         else:
-            body = render_read(node)
-        if body is not None:
-            self._count(exchange, method, body)
-            self._respond(200, self._tree.index, body, exchange)
+            body = node.value if plan.is_raw else render_read(node)
+        if body is not None and plan.is_raw:
+            self.responses.respond_raw(200, body, None if node.is_dir else node, exchange, method)
+        elif body is not None:
+            self.responses.respond(200, tree.index, body, exchange, method)
 
     def _read_linearized(
         self, plan: Read, exchange: Exchange, linearized: "asyncio.Future[int]"
@@ -264,10 +276,29 @@ class KeysApi:
             return
         error = linearized.exception()
         if isinstance(error, EtcdError):
-            self.fail(error, exchange, QUORUM_GET)
-        else:
+            self.responses.fail(error, exchange, QUORUM_GET)
+        elif plan.after is None:
             assert error is None
             self._read(plan, exchange, QUORUM_GET)
+        elif not exchange.is_done:
+            self._wait_for_change(plan, plan.after, exchange)
+
+    def _wait_for_change(self, plan: Read, after: int, exchange: Exchange) -> None:
+        """Serve a read once its path has changed. The client is then authorized again."""
+        backend = self._backend
+        is_due = not after or exchange.connection.is_half_closed
+        if is_due or may_have_changed(self._tree, plan.path, after):
+            self._run_if_allowed(plan._replace(is_quorum=False, after=0), exchange)
+            return
+        self._traffic.watches_count += 1
+        try:
+            watcher = backend.watch(plan.path, is_recursive=True, is_stream=False, since=0)
+        except EtcdError as error:
+            self.responses.fail(error, exchange, QUORUM_GET)
+            return
+        usage = None if self._metering is None else self._metering.open_watch(exchange)
+        resume, unwatch = self._run_if_allowed, backend.unwatch
+        ChangeWait(plan, watcher, exchange, resume=resume, unwatch=unwatch, usage=usage)
 
     def _watch(self, plan: Watch, exchange: Exchange) -> None:
         """Begin a watch. Raises: EtcdError EVENT_INDEX_CLEARED."""
@@ -278,63 +309,20 @@ class KeysApi:
         watcher = backend.watch(
             plan.path, is_recursive=plan.is_recursive, is_stream=plan.is_stream, since=plan.since
         )
-        usage = None if self._metering is None else self._metering.open_watch(exchange)
+        usage = None
+        if self._metering is not None:
+            self._metering.count(exchange, 0, 0)
+            usage = self._metering.open_watch(exchange)
         render = self._render_event
         feed = WatchFeed(watcher, exchange, render, backend.unwatch, self._replays, usage=usage)
         headers = self._renderer.head_lines(watcher.start_index, backend.raft_status())
         feed.start(headers, is_plain=plan.is_plain, heartbeat_s=plan.heartbeat_s)
 
-    # Responses
 
-    def succeed(
-        self, event: Event, exchange: Exchange, method: str, is_value_hidden: bool = False
-    ) -> None:
-        """Respond with an event, and count the success under `method`."""
-        body = keys.body_of(event, is_value_hidden)
-        self._count(exchange, method, body)
-        self._respond(keys.status_of(event), event.index, body, exchange)
-
-    def _count(self, exchange: Exchange, method: str, body: bytes) -> None:
-        took_ns = exchange.took_ns()
-        self._traffic.succeeded(method, exchange.path, took_ns)
-        if self._metering is not None:
-            self._metering.count(exchange, len(body), took_ns)
-
-    def _respond(self, status: int, index: int, body: bytes, exchange: Exchange) -> None:
-        """Send a success response at a store index."""
-        renderer, raft = self._renderer, self._backend.raft_status()
-        is_short = len(body) <= BUFFERED_BYTES_MAX
-        if is_short and exchange.framing is PLAIN and exchange.body is None:
-            connection = exchange.connection
-            date = connection.server.date()
-            data = renderer.encode_plain(status, index, raft, body, date=date, cors=exchange.cors)
-            connection.respond_soon(exchange, data)
-        else:
-            exchange.respond(Response(status, renderer.head_lines(index, raft), body))
-
-    def fail(
-        self, error: EtcdError, exchange: Exchange, method: str, *, is_left_behind: bool = False
-    ) -> None:
-        """Respond with an error, and count the failure under `method`."""
-        response = self._renderer.respond_error(error)
-        self._traffic.failed[response.status, method] += 1
-        self._record_error(error, response, exchange)
-        if is_left_behind:
-            turn_away(exchange, response)
-        else:
-            exchange.respond(response)
-
-    def _reject(self, error: EtcdError, exchange: Exchange) -> None:
-        """Reject an invalid or unauthorized request. It is not counted in the request metrics."""
-        response = self._renderer.respond_error(error)
-        self._record_error(error, response, exchange)
-        exchange.respond(response)
-
-    def _record_error(self, error: EtcdError, response: Response, exchange: Exchange) -> None:
-        if self._audit is not None:
-            self._audit.record_error(exchange, error)
-        if self._metering is not None:
-            self._metering.count_response(exchange, response.status, len(response.body))
+def _parse(request: Request, exchange: Exchange, now_ns: int) -> Plan:
+    if request.path.startswith(RAW_PREFIX):
+        return raw.parse(request, exchange.head.fields.headers, now_ns)
+    return keys.parse(request, now_ns)
 
 
 class _QueuedWrite:
@@ -360,37 +348,4 @@ class _QueuedWrite:
 
     def reject(self, error: EtcdError) -> None:
         """Respond with the error."""
-        _Pending(self._api, self._exchange, False).set_exception(error)
-
-
-class _Pending:
-    """A write in flight, which receives its result from `Backend.submit` and sends the response."""
-
-    __slots__ = ("_api", "_exchange", "_is_value_hidden")
-
-    def __init__(self, api: KeysApi, exchange: Exchange, is_value_hidden: bool) -> None:
-        self._api = api
-        self._exchange = exchange
-        self._is_value_hidden = is_value_hidden
-
-    def done(self) -> bool:
-        """Return False, because the result is always wanted."""
-        return False
-
-    def set_result(self, event: Event) -> None:
-        """Respond with the write's event."""
-        exchange = self._exchange
-        try:
-            self._api.succeed(event, exchange, exchange.head.method, self._is_value_hidden)
-        except Exception:  # one failed response must not stop the apply loop
-            log.exception(_WRITE_FAILED)
-            exchange.abort()
-
-    def set_exception(self, error: EtcdError) -> None:
-        """Respond with the write's error."""
-        exchange = self._exchange
-        try:
-            self._api.fail(error, exchange, exchange.head.method)
-        except Exception:  # one failed response must not stop the apply loop
-            log.exception(_WRITE_FAILED)
-            exchange.abort()
+        PendingWrite(self._api.responses, self._plan, self._exchange).set_exception(error)

@@ -1,4 +1,4 @@
-"""Render directory listings: a short one at once, a long one in time slices of a millisecond.
+"""Send long directory listings in time slices of a millisecond, yielding in between.
 
 Rendering a million nodes takes seconds of event loop time. All concurrent listings together use at
 most one time slice per loop iteration. A slow client costs only the connection's usual buffer,
@@ -9,31 +9,22 @@ Source: spec/v2/keys.md section 8.
 
 import asyncio
 import logging
-import time
-from collections.abc import Callable, Coroutine, Hashable, Iterator
+from collections.abc import Callable, Coroutine, Hashable
 from typing import Any
 
 from etcdpy.base.loops import sleep
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.flow_control import FlowControl
 from etcdpy.http.response_memory import ResponseMemory, TaskHolder
-from etcdpy.http.wire import Response
+from etcdpy.http.wire import JSON_TYPE, Response
 from etcdpy.server.v2.backend import Backend
-from etcdpy.server.v2.events import render_rows
 from etcdpy.server.v2.keys import KeysRenderer, Read
+from etcdpy.server.v2.listing_body import SHARED_BYTES_MAX, SLICE_BYTES, ListingBody, SharedBodies
 from etcdpy.server.v2.metering import Metering
-from etcdpy.tree.frozen_listing import FrozenListing
+from etcdpy.server.v2.raw import CONTENT_HEADERS
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 
-#: A listing is short up to this many nodes, which take a millisecond, and this size of its paths
-#: and values.
-INLINE_LISTING_NODES_MAX = 500
-INLINE_LISTING_BYTES_MAX = 256 * 1024
-#: The time and size limits of one slice, and how many pieces are rendered between clock checks.
-SLICE_S = 0.001
-SLICE_BYTES = 64 * 1024
-PIECES_PER_CLOCK_CHECK = 32
 #: What a listing claims: its buffers, and two references to each name in its directory.
 _BUFFER_BYTES = 4 * SLICE_BYTES
 _NAME_BYTES = 16
@@ -74,29 +65,29 @@ class ListingSender:
         self._backend = backend
         self._renderer = renderer
         self._spawn = spawn
+        self._shared = SharedBodies(backend.tree)
         self._slice_lock = asyncio.Lock()  # held for each slice; first come, first served
 
-    def render_or_send(self, plan: Read, exchange: Exchange, method: str) -> bytes | None:
+    def render_or_send(
+        self, plan: Read, exchange: Exchange, method: str, now_ns: int
+    ) -> bytes | None:
         """Return the body of an existing directory's listing if it is short, or else send it."""
         backend = self._backend
-        listing = FrozenListing(
-            backend.tree,
-            plan.path,
-            is_recursive=plan.is_recursive,
-            is_sorted=plan.is_sorted,
-            now_ns=backend.now_ns(),
-        )
-        size = listing.find_size(INLINE_LISTING_NODES_MAX)
-        if size is None or size > INLINE_LISTING_BYTES_MAX:
-            self._spawn(exchange, self._send(listing, exchange, method))
-            return None
-        body = b"".join(render_rows(listing.rows()))
-        listing.close()
-        return body
+        if plan.after is None:
+            body = ListingBody(backend.tree, plan, now_ns)
+        else:
+            body = self._shared.open(plan, now_ns)
+        if body.whole is not None:
+            return body.whole
+        content = CONTENT_HEADERS if plan.is_raw else JSON_TYPE
+        headers = self._renderer.head_lines(backend.tree.index, backend.raft_status(), content)
+        self._spawn(exchange, self._send(body, headers, exchange, method))
+        return None
 
-    async def _send(self, listing: FrozenListing, exchange: Exchange, method: str) -> None:
-        """Respond with `listing` and close it. The request is counted under `method`."""
-        headers = self._renderer.head_lines(listing.index, self._backend.raft_status())
+    async def _send(
+        self, body: ListingBody, headers: bytes, exchange: Exchange, method: str
+    ) -> None:
+        """Respond with `body` and release it. The request is counted under `method`."""
         reader = _Reader(self._backend.response_memory, exchange)
         try:
             if exchange.framing.is_head:
@@ -106,27 +97,27 @@ class ListingSender:
                 )
             else:
                 exchange.begin(headers)
-                reader.grant.claim(_BUFFER_BYTES + listing.child_count * _NAME_BYTES, is_large=True)
+                size = _BUFFER_BYTES + body.listing.child_count * _NAME_BYTES
+                reader.grant.claim(size + body.is_shared * SHARED_BYTES_MAX, is_large=True)
                 await reader.wait()
-                await self._send_body(listing, exchange, reader)
+                await self._send_body(body, exchange, reader)
         finally:
             reader.grant.release()
-            listing.close()
+            body.release()
         self._backend.monitor.traffic.succeeded(method, exchange.path, exchange.took_ns())
         if self._metering is not None:
             self._metering.count_response(exchange, 200, 0)
 
-    async def _send_body(self, listing: FrozenListing, exchange: Exchange, reader: _Reader) -> None:
+    async def _send_body(self, body: ListingBody, exchange: Exchange, reader: _Reader) -> None:
         """Send the body as fast as the client reads it."""
-        pieces = render_rows(listing.rows())
         flow = FlowControl(exchange)
         is_last = False
         while not is_last and not exchange.is_done:
             reader.grant.take_turn()
             await reader.wait()
             async with self._slice_lock:
-                data, is_last = _take_slice(pieces)
-                if listing.is_invalidated:
+                data, is_last = body.take(reader.sent_bytes)
+                if body.listing.is_invalidated:
                     log.warning("aborted a listing: too many keys changed while the client read it")
                     exchange.abort()
                     return
@@ -137,18 +128,3 @@ class ListingSender:
             reader.sent_bytes += len(data)
             await flow.drain()
         exchange.end()
-
-
-def _take_slice(pieces: Iterator[bytes]) -> tuple[bytes, bool]:
-    """Render one slice, and return its bytes and whether it is the last one."""
-    due_s = time.perf_counter() + SLICE_S
-    parts: list[bytes] = []
-    size = 0
-    for count, piece in enumerate(pieces, 1):
-        parts.append(piece)
-        size += len(piece)
-        if size >= SLICE_BYTES:
-            return b"".join(parts), False
-        if (not piece or count % PIECES_PER_CLOCK_CHECK == 0) and time.perf_counter() >= due_s:
-            return b"".join(parts), False
-    return b"".join(parts), True

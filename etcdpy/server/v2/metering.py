@@ -15,7 +15,7 @@ from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.http.usage.prefixes import V2, Prefix, prefix_of
 from etcdpy.http.usage.usage import LARGE_BYTES, Usage, WatchUsage
 from etcdpy.http.wire import RETRY_AFTER
-from etcdpy.server.v2.keys import PREFIX, KeysRenderer
+from etcdpy.server.v2.keys import RAW_PREFIX, KeysRenderer, is_for_keys, key_of
 
 #: The start of the paths that are counted and limited.
 API_PREFIX: Final = b"/v2/"
@@ -71,8 +71,7 @@ class Metering:
         self._usage.add_sent(_client_of(exchange), _find_prefix(exchange), size_bytes)
 
     def open_watch(self, exchange: Exchange) -> WatchUsage:
-        """Count a watch request, and count its watcher until the result is closed."""
-        self.count(exchange, 0, 0)
+        """Count a request's watcher until the result is closed."""
         prefix = _find_prefix(exchange)
         assert prefix is not None
         return self._usage.open_watch(_client_of(exchange), prefix)
@@ -102,9 +101,10 @@ def _client_of(exchange: Exchange) -> Client:
 def _find_prefix(exchange: Exchange) -> Prefix | None:
     """Return the prefix of a request for a key. A recursive request is for a directory."""
     path = exchange.path
-    if not path.startswith(PREFIX):
+    if not is_for_keys(path):
         return None
-    key = path[len(PREFIX) :].rstrip(b"/")
-    if not key or b"recursive=true" in exchange.query:
+    key = key_of(path).rstrip(b"/")
+    is_raw_directory = path.endswith(b"/") and path.startswith(RAW_PREFIX)
+    if not key or is_raw_directory or b"recursive=true" in exchange.query:
         return prefix_of(V2, key + b"/", True)
     return prefix_of(V2, key)

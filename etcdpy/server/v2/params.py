@@ -2,7 +2,7 @@
 
 The order of the checks is part of the API. Every parameter is validated for every method, the first
 failure is reported, and nothing has been modified by then. Add a new check at its proper position
-within `parse`, not in a caller.
+within `convert`, not in a caller.
 Source: spec/v2/keys.md sections 3 to 5.
 """
 
@@ -16,6 +16,16 @@ _UINT64_DIGITS_MAX = 20
 _HEARTBEAT_S_MAX = 3600  # no proxy needs less traffic than that
 _INVALID = b'invalid value for "%b"'
 _INVALID_UNQUOTED = b"invalid value for %b"
+_NO_VALUE = (
+    b'the body has no form field "value", so it would empty the key; '
+    b"send value=... as a form, or send the body to /v2/raw/KEY"
+)
+_CONDITIONS = (b"prevValue", b"prevIndex")
+#: The parameters that etcd knows. A form with only these has not lost its value by mistake.
+_KNOWN = frozenset(
+    b"value ttl dir refresh noValueOnSuccess prevExist prevValue prevIndex "
+    b"recursive sorted quorum wait waitIndex stream".split()
+)
 
 _BOOLEANS = {text.encode(): value for text, value in BOOLEANS.items()}
 
@@ -35,6 +45,7 @@ class Params:
     is_stream: bool = False
     wait_index: int = 0
     heartbeat_s: int = 0
+    after: int | None = None
     prev_value: bytes | None = None
     prev_index: int = 0
     prev_exist: bool | None = None
@@ -51,18 +62,48 @@ def parse(request: Request) -> Params:
     """
     values: dict[bytes, bytes] = {}
     error: form.FormError | None = None
-    if request.content_type:
+    if request.content_type and request.method != "DELETE":
         error = _read_form(request, values)
     if request.raw_query:
         query_error = form.parse(request.raw_query, values)
         error = error or query_error
     if error is not None:
         raise EtcdError(error_texts.INVALID_FORM, error.cause)
-    parsed = Params()
-    parsed.value = values.pop(b"value", b"")
-    if values:
-        _convert(request.method, values, parsed)
+    if request.method == "DELETE":
+        read_conditions(request, values)
+        return convert("DELETE", values)
+    if b"value" in values or not (request.body or request.has_unread_body):
+        return convert(request.method, values)
+    parsed = convert(request.method, values)
+    if not (parsed.is_dir or parsed.is_refresh) and _has_stray_body(request):
+        raise EtcdError(error_texts.INVALID_FORM, _NO_VALUE)
     return parsed
+
+
+def _has_stray_body(request: Request) -> bool:
+    """Return whether a body that is not empty has anything but known form fields."""
+    fields: dict[bytes, bytes] = {}
+    _read_form(request, fields)
+    return not fields or not _KNOWN.issuperset(fields)
+
+
+def read_conditions(request: Request, values: dict[bytes, bytes]) -> None:
+    """Add the conditions in the body of a DELETE to those of its query. etcd would ignore them.
+
+    Raises: EtcdError INVALID_FORM if the body may have one that cannot be read.
+    """
+    if request.body_error:
+        raise EtcdError(error_texts.INVALID_FORM, request.body_error)
+    if not request.body:
+        return
+    fields: dict[bytes, bytes] = {}
+    form.parse(request.body, fields)
+    for name in _CONDITIONS:
+        if name in fields:
+            values.setdefault(name, fields[name])
+        elif name in request.body and name not in values:
+            cause = b'the body names "%b", but not as a form field; send it in the query' % name
+            raise EtcdError(error_texts.INVALID_FORM, cause)
 
 
 def _read_form(request: Request, values: dict[bytes, bytes]) -> form.FormError | None:
@@ -78,8 +119,12 @@ def _read_form(request: Request, values: dict[bytes, bytes]) -> form.FormError |
     return form.parse(request.body, values)
 
 
-def _convert(method: str, values: dict[bytes, bytes], parsed: Params) -> None:
-    """Validate the values in the order of the specification, and store them in `parsed`."""
+def convert(method: str, values: dict[bytes, bytes]) -> Params:
+    """Validate the values in the order of the specification. Raises: the errors of `parse`."""
+    parsed = Params()
+    parsed.value = values.pop(b"value", b"")
+    if not values:
+        return parsed
     # A request has few of the parameters, and testing for one costs a fraction of a call.
     if b"prevIndex" in values:
         parsed.prev_index = _number(values, b"prevIndex", error_texts.INDEX_NOT_A_NUMBER)
@@ -106,9 +151,16 @@ def _convert(method: str, values: dict[bytes, bytes], parsed: Params) -> None:
         raise EtcdError(error_texts.REFRESH_WITH_VALUE, b"A value was provided on a refresh")
     if parsed.is_refresh and parsed.ttl_s is None:
         raise EtcdError(error_texts.REFRESH_WITHOUT_TTL, b"No TTL value set")
-    # etcd has no such parameter, so other requests ignore it like any unknown one.
+    # etcd has neither of these parameters, so other requests ignore them like any unknown one.
     if parsed.is_wait and b"heartbeat" in values:
         parsed.heartbeat_s = _heartbeat_s(values[b"heartbeat"])
+    if b"after" in values and method in ("GET", "HEAD"):
+        if parsed.is_wait:
+            raise EtcdError(error_texts.INVALID_FIELD, b'use either "after" or "wait", not both')
+        # A script's index is empty if its last request failed.
+        is_given = bool(values[b"after"])
+        parsed.after = _number(values, b"after", error_texts.INDEX_NOT_A_NUMBER) if is_given else 0
+    return parsed
 
 
 def _heartbeat_s(text: bytes) -> int:

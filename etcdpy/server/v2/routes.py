@@ -9,10 +9,14 @@ from collections.abc import Awaitable, Callable, Mapping
 from enum import Enum
 from typing import NamedTuple
 
+from etcdpy.base.error_texts import INVALID_FIELD
+from etcdpy.base.errors import EtcdError
 from etcdpy.http import target, wire
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.wire import Response
+from etcdpy.server.v2 import keys
 from etcdpy.server.v2.backend import Backend
+from etcdpy.server.v2.events import render_error
 
 #: Returns the response to an exchange. The request body is read only if the handler asks for it.
 Handler = Callable[[Backend, Exchange], Awaitable[Response]]
@@ -20,6 +24,9 @@ Handler = Callable[[Backend, Exchange], Awaitable[Response]]
 _OPTIONS = Response(200)
 _OPTIONS_OF_SERVER = Response(200, is_bare=True)
 _BAD_ASTERISK = Response(400, is_closing=True)
+_RAW = keys.RAW_PREFIX + b"/"
+_UNCLEAN = EtcdError(INVALID_FIELD, b'the path has a doubled slash, or a "." or ".." segment')
+_UNCLEAN_RAW = Response(400, wire.JSON_TYPE, render_error(_UNCLEAN))
 
 
 class ExchangeRoute(Enum):
@@ -85,9 +92,8 @@ class Routes:
             return respond_to_asterisk(method)
         if method == "OPTIONS" and self.has_cors:
             return _OPTIONS
-        cleaned = target.clean(path)
-        if cleaned != path and method != "CONNECT":
-            return redirect(method, cleaned, raw_query)
+        if target.clean(path) != path and method != "CONNECT":
+            return respond_to_unclean(method, path, raw_query)
         return self._match(method, path, raw_query)
 
     def _match(self, method: str, path: bytes, raw_query: bytes) -> Match | Response:
@@ -111,12 +117,20 @@ def respond_to_asterisk(method: str) -> Response:
     return _OPTIONS_OF_SERVER if method == "OPTIONS" else _BAD_ASTERISK
 
 
-def redirect(method: str, path: bytes, raw_query: bytes) -> Response:
-    """Return a 301 to the clean path. GET gets an HTML body, and HEAD only its content type."""
-    url, page = target.redirect_to(path, raw_query)
+def respond_to_unclean(method: str, path: bytes, raw_query: bytes) -> Response:
+    """Return a redirect to the clean path. GET gets an HTML body, and HEAD only its content type.
+
+    Serving that path would let `DELETE /app/$UNSET/?recursive=true` succeed.
+    """
+    cleaned = target.clean(path)
+    if path.startswith(_RAW) or (cleaned + b"/").startswith(_RAW):
+        return _UNCLEAN_RAW  # `curl -f` would take a redirect for a success
+    url, page = target.redirect_to(cleaned, raw_query)
     location = b"Location: %b\r\n" % url
     if method not in ("GET", "HEAD"):
-        return Response(301, location)
+        # After etcd's 301, curl repeats a write without its value and its conditions.
+        is_write = method in keys.METHODS_WITH_BODY and keys.is_for_keys(cleaned)
+        return Response(307 if is_write else 301, location)
     headers = b"Content-Type: text/html; charset=utf-8\r\n" + location
     if method == "HEAD":
         return Response(301, headers, is_length_hidden=True)

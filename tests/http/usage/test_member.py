@@ -21,6 +21,7 @@ from etcdpy.server.embedded.server import slot_of
 from etcdpy.server.member.member import Member
 from tests.harness.http2 import Http2Client
 from tests.harness.ports import free_port
+from tests.harness.process import wait_until
 from tests.harness.secure import Files
 from tests.http.backend import TreeBackend
 from tests.http.measure import enable_auth
@@ -113,6 +114,23 @@ def test_v2_requests_errors_and_watch_events_are_counted(member: Running) -> Non
     ((prefix, counts),) = snapshot.prefixes
     assert (prefix, counts[:2], counts.bytes_out) == (("v2", b"/a/"), (5, 1), bytes_out)
     assert (snapshot.totals[:3], snapshot.watchers) == ((6, 1, 1), 0)
+
+
+def test_raw_requests_and_waits_are_counted_once(member: Running) -> None:
+    member.send("PUT", "/v2/raw/a/b", "1")
+    index = member.send("GET", "/v2/raw/a/").getheader("X-Etcd-Index")
+    with closing(member.connect()) as waiting:
+        waiting.request("GET", f"/v2/raw/a/?after={index}")
+        wait_until(lambda: member.snapshot().watchers == 1, 30, "the wait")
+        member.send("PUT", "/v2/raw/a/b", "2")
+        assert waiting.getresponse().read() == b"b=2\n"
+    snapshot = member.snapshot()
+    ((prefix, counts),) = snapshot.prefixes
+    assert (prefix, counts[:2], snapshot.watchers) == (("v2", b"/a/"), (4, 2), 0)
+
+
+def test_raw_requests_are_limited(limited: Running) -> None:
+    assert 429 in [limited.send("GET", "/v2/raw/a?after=0").status for _ in range(5)]
 
 
 def test_a_v2_user_counts_only_with_its_password_and_without_a_store_read(member: Running) -> None:

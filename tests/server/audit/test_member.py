@@ -114,6 +114,19 @@ def test_v2_lines_have_the_index_and_quote_no_value(audited: Audited) -> None:
     ]
 
 
+def test_raw_requests_have_the_same_lines_as_other_v2_requests(audited: Audited) -> None:
+    audited.send("PUT", "/v2/raw/a/b", SECRET)
+    audited.send("PUT", f"/v2/raw/a/b?{SECRET}=1", SECRET)
+    audited.send("PUT", "/v2/raw/a/b?prevExist=false", SECRET)
+    audited.send("DELETE", "/v2/raw/a/b")
+    assert [(line["operation"], line["keys"], line.get("reason")) for line in audited.take()] == [
+        ("Set", [{"action": "put", "key": "/a/b"}], None),
+        ("Set", [{"action": "put", "key": "/a/b"}], "invalid"),
+        ("Create", [{"action": "put", "key": "/a/b"}], "precondition"),
+        ("Delete", [{"action": "delete", "key": "/a/b"}], None),
+    ]
+
+
 def test_v2_rejections_name_only_users_that_exist(audited: Audited) -> None:
     root = audited.enable_v2_auth()
     audited.send("PUT", "/v2/auth/users/bob", {"user": "bob", "password": SECRET}, root)

@@ -111,7 +111,8 @@ def test_checks_that_cannot_be_excluded_are_logged(caplog: pytest.LogCaptureFixt
 def test_the_checks_have_paths_of_their_own(routes: type(CLIENT_ROUTES)) -> None:
     for path in (b"/livez", b"/livez/serializable_read", b"/readyz/linearizable_read"):
         assert isinstance(routes.resolve("GET", path), Match)
-        rejected = routes.resolve("HEAD", path)
+        assert isinstance(routes.resolve("HEAD", path), Match)
+        rejected = routes.resolve("PUT", path)
         assert isinstance(rejected, Response)
         assert rejected.status == 405
     for path in (b"/livez/data_corruption", b"/livez/", b"/readyz/ping"):

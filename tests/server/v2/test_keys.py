@@ -198,4 +198,4 @@ def test_the_fast_encoder_agrees_with_the_general_one(
 )
 def test_only_form_bodies_are_read(content_type: bytes, is_form: bool) -> None:
     request = Request("PUT", b"/v2/keys/k", content_type=content_type)
-    assert keys.has_form(request) is is_form
+    assert keys.needs_body(request) is is_form

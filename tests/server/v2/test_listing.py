@@ -6,17 +6,19 @@ import json
 import socket
 from collections.abc import Iterator
 from functools import partial
+from itertools import product
 
 import pytest
 
 from etcdpy.http import response_pool
-from etcdpy.server.v2.listing import INLINE_LISTING_NODES_MAX
+from etcdpy.server.v2.listing_body import INLINE_LISTING_NODES_MAX
 from etcdpy.tree import old_values
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.http.rawsocket import connect, exchange, read_all, request
 from tests.http.server import ServerThread
 from tests.server.v2 import oracle
+from tests.server.v2.asking import ask
 from tests.tree import writes
 
 DIRECTORIES = 30
@@ -234,3 +236,28 @@ def test_listings_take_turns_and_stalled_readers_are_aborted(
         )
         wait_until(lambda: not is_any_listing_open(server), DEADLINE_S, "both listings have ended")
         assert not pool.used_bytes
+
+
+@pytest.mark.parametrize("count", [INLINE_LISTING_NODES_MAX, INLINE_LISTING_NODES_MAX + 1, 2_500])
+def test_each_parameter_has_the_same_effect_at_each_size(count: int) -> None:
+    """Add each new parameter of a read here."""
+    with ServerThread() as server:
+        tree, later_ns = server.backend.tree, server.backend.now_ns() + 10**12
+        server.backend.now_ns = lambda: 0
+        for name in (b"z/y/x", b"z/_hidden", b"_private/key"):
+            writes.set_(tree, b"/1/d/" + name, value=b"<\n>", expiration_ns=later_ns, now_ns=0)
+        for number in range(count - 6):
+            writes.set_(tree, b"/1/d/%d" % -number, value=b"v", now_ns=0)
+        files = sorted(b"%d" % -number for number in range(count - 6))
+        lines = b"".join(name + b"=v\n" for name in files) + b"z/y/x=<\\n>\n"
+        for extra in ("", "quorum=true", "after=0"):
+            found = ask(server.port, "GET", f"/v2/raw/d/?{extra}")
+            assert (found.body, found.index) == (lines, tree.index)
+            assert found.headers["content-security-policy"] == "sandbox"
+            assert ask(server.port, "HEAD", f"/v2/raw/d/?{extra}").index == tree.index
+            for is_recursive, is_sorted in product((False, True), repeat=2):
+                target = f"/v2/keys/d?recursive={is_recursive}&sorted={is_sorted}&{extra}"
+                text = oracle.render_listing(tree, b"/1/d", is_recursive, is_sorted, 0)
+                found = ask(server.port, "GET", target)
+                assert (found.body, found.index) == (text, tree.index)
+        assert server.errors == []

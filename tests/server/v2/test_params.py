@@ -153,7 +153,7 @@ def test_the_body_takes_precedence_and_later_values_are_ignored() -> None:
 
 def test_the_content_type_alone_decides_whether_the_body_is_read() -> None:
     for kind in (b"", b"text/plain", b"application/json", b"multipart/form-data; boundary=B"):
-        request = Request("PUT", b"/v2/keys/a", b"", kind, b"value=x&ttl=%zz", b"unexpected EOF")
+        request = Request("PUT", b"/v2/keys/a", b"value=", kind, b"value=x&ttl=%zz", b"cut")
         assert given_in(params.parse(request)) == {}
 
 

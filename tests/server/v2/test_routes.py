@@ -57,7 +57,7 @@ def test_other_paths_are_not_found(method: str, raw: bytes) -> None:
         (b"/v2/members/x/y", b"GET,POST,DELETE,PUT"),
         (b"/v2/machines", b"GET,HEAD"),
         (b"/version", b"GET"),
-        (b"/health", b"GET"),
+        (b"/health", b"GET,HEAD"),
         (b"/v2/stats/self", b"GET"),
         (b"/v2/stats/leader", b"GET"),
         (b"/v2/stats/store", b"GET"),
@@ -107,3 +107,4 @@ def test_without_v2_its_paths_do_not_exist() -> None:
         assert response_to("GET", raw, CLIENT_ROUTES_WITHOUT_V2) is wire.NOT_FOUND
     assert isinstance(CLIENT_ROUTES_WITHOUT_V2.resolve("GET", b"/version"), Match)
     assert isinstance(CLIENT_ROUTES_WITHOUT_V2.resolve("GET", b"/health"), Match)
+    assert CLIENT_ROUTES_WITHOUT_V2.resolve("GET", b"/v2/raw/a").status == 404

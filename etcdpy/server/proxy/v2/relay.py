@@ -18,7 +18,7 @@ from etcdpy.server.proxy.v2 import headers
 from etcdpy.server.proxy.v2.failover import Endpoint, Members, NoResponseError
 from etcdpy.server.proxy.v2.headers import UpstreamRequest
 from etcdpy.server.proxy.v2.response_parser import ResponseHead
-from etcdpy.server.proxy.v2.routing import find_watch, is_watch, may_wait
+from etcdpy.server.proxy.v2.routing import find_watch, is_watch, may_wait, waits_for_change
 from etcdpy.server.proxy.v2.stats import FAILED_SENDING, label_of
 from etcdpy.server.proxy.v2.upstream import UpstreamConnection, UpstreamError
 
@@ -42,6 +42,7 @@ class Relay:
         self._is_body_sent = False  # part of an unbuffered body was sent, so no retry is possible
         self._is_all_sent = False  # the whole request was sent to the member
         self._over: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._has_head = False  # the member has begun to respond
         self._is_chunked = False
         self._is_endless = False  # the response is an open-ended watch that has started
         self._is_mid_event = False  # an event is partly written, so the watch must not end yet
@@ -61,7 +62,12 @@ class Relay:
         self.task.cancel()
 
     def on_half_close(self) -> None:
-        """End a watch once its response has started. Other requests complete normally."""
+        """End a watch once its response has started, and a wait for a change before that.
+
+        Other requests complete normally.
+        """
+        if not self._has_head and waits_for_change(self._exchange.head):
+            self._exchange.abort()
         self._is_ending = self._is_endless
         if self._is_ending and not self._is_mid_event:
             self.end(is_whole=not self._has_heartbeat)
@@ -190,6 +196,7 @@ class Relay:
         """Relay the response to the client, and return when it is complete."""
         exchange, connection = self._exchange, self._connection
         assert connection is not None
+        self._has_head = True
         framing = exchange.frame()
         if framing.is_http10:
             framing = framing._replace(

@@ -17,11 +17,12 @@ from etcdpy.http.request_head import Head
 from etcdpy.http.wire import Request, Response
 from etcdpy.server.monitoring.handlers import show_metrics
 from etcdpy.server.v2 import keys
-from etcdpy.server.v2.routes import redirect, respond_to_asterisk
+from etcdpy.server.v2.routes import respond_to_asterisk, respond_to_unclean
 
 METRICS = b"/metrics"
 CONFIG = b"/v2/config/local/proxy"
 _KEYS = b"/v2/keys/"
+_AFTER = re.compile(rb"[?&]after=[1-9]").search
 _V3_WAIT = re.compile(rb"/v3[^?]*/(?:watch|observe|keepalive|snapshot|lock|campaign)(?:\?|$)").match
 _NOT_IMPLEMENTED = Response(501, is_bare=True)
 _OPTIONS = Response(200)
@@ -56,9 +57,8 @@ class Routing:
     def _find_path_response(self, head: Head, path: bytes, raw_query: bytes) -> Response | None:
         if head.method == "OPTIONS":
             return _OPTIONS
-        cleaned = target.clean(path)
-        if cleaned != path and head.method != "CONNECT":
-            return redirect(head.method, cleaned, raw_query)
+        if target.clean(path) != path and head.method != "CONNECT":
+            return respond_to_unclean(head.method, path, raw_query)
         return self._config_response(head) if path == CONFIG else None
 
     def _config_response(self, head: Head) -> Response:
@@ -76,7 +76,12 @@ def is_watch(head: Head) -> bool:
 
 def may_wait(head: Head) -> bool:
     """Return whether the response to a request can take any length of time."""
-    return find_watch(head) is not None or _V3_WAIT(head.target) is not None
+    return waits_for_change(head) or find_watch(head) is not None or bool(_V3_WAIT(head.target))
+
+
+def waits_for_change(head: Head) -> bool:
+    """Return whether a request is a read with `after=N`, which has no head until it ends."""
+    return head.method in ("GET", "HEAD") and _AFTER(head.target) is not None
 
 
 def find_watch(head: Head) -> keys.Watch | None:

@@ -12,7 +12,7 @@ from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.http.exchange import Exchange
 from etcdpy.server.audit import fields, reasons
 from etcdpy.server.audit.log import AuditLog
-from etcdpy.server.v2.keys import PREFIX
+from etcdpy.server.v2.keys import key_of
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event
 from etcdpy.tree.paths import KEYS_ROOT
@@ -77,7 +77,7 @@ class KeysAudit:
             reason = reasons.UNAUTHENTICATED
         if self.log.admit_rejection(reason):
             start = fields.client(exchange.connection.origin) + fields.optional_text(b"user", user)
-            key = fields.one_key(action, exchange.path[len(PREFIX) :] or b"/")
+            key = fields.one_key(action, key_of(exchange.path) or b"/")
             result = fields.rejected(reason, _message_of(error))
             self.log.add_rejection(reason, start + fields.operation(b"v2", name) + key + result)
 

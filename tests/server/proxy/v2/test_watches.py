@@ -122,7 +122,7 @@ def test_an_index_that_the_member_has_cleared_gets_the_members_error() -> None:
     with serving() as (server, proxy), ExitStack() as stack:
         with Wire(server.port) as direct:
             for number in range(1010):
-                direct.send("PUT", "/v2/keys/a", {}, f"value={number}", is_last=False)
+                direct.send("PUT", f"/v2/keys/a?value={number}", {}, None, is_last=False)
                 head = direct.read_head()
                 direct.read_body("PUT", head)
         responses = []
@@ -282,7 +282,7 @@ def test_the_proxy_can_serve_an_index_that_the_members_have_cleared() -> None:
         begun(watch(stack, proxy.port, "&stream=true"))
         with Wire(server.port) as direct:
             for number in range(1010):
-                direct.send("PUT", "/v2/keys/b", {}, f"value={number}", is_last=False)
+                direct.send("PUT", f"/v2/keys/b?value={number}", {}, None, is_last=False)
                 direct.read_body("PUT", direct.read_head())
         wire = watch(stack, proxy.port, "&waitIndex=4")
         begun(wire)

@@ -13,9 +13,10 @@ import pytest
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
 from etcdpy.server.settings.flags.limits import AUTH_BODY_BYTES_MAX
-from etcdpy.server.v2.listing import INLINE_LISTING_NODES_MAX
+from etcdpy.server.v2.listing_body import INLINE_LISTING_NODES_MAX
+from tests.harness.process import wait_until
 from tests.http.backend import TreeBackend
-from tests.http.rawsocket import Reply, connect, exchange, read_all, request
+from tests.http.rawsocket import DEADLINE_S, Reply, connect, exchange, read_all, request
 from tests.http.server import ServerThread
 from tests.tree import writes
 
@@ -155,6 +156,38 @@ def test_a_watch_stays_open_after_its_user_is_deleted(server: ServerThread) -> N
         wrote = exchange(server.port, request(b"PUT", b"/v2/keys/a", other + form, b"value=1"))
         assert wrote.status == 201
         assert b'"action":"set"' in read_all(watch)
+
+
+def test_a_read_is_authorized_again_after_its_wait(server: ServerThread) -> None:
+    enable(server)
+    tree = server.backend.tree
+    with connect(server.port) as guest:
+        guest.sendall(request(b"GET", b"/v2/raw/a?after=%d" % tree.index))
+        wait_until(lambda: tree.hub.count == 1, DEADLINE_S, "the wait")
+        assert ask(server, b"DELETE", b"/roles/guest", ROOT).status == 200
+        assert exchange(server.port, request(b"PUT", b"/v2/raw/a", ROOT, b"secret")).status == 201
+        assert Reply(read_all(guest)).status == 401
+
+
+@pytest.mark.parametrize(
+    ("permitted", "statuses"), [("/d/*", [200, 200, 401]), ("/d/", [401, 401, 401])]
+)
+def test_a_raw_listing_needs_the_permission_of_a_recursive_read(
+    server: ServerThread, permitted: str, statuses: list[int]
+) -> None:
+    role = {"role": "r", "permissions": {"kv": {"read": [permitted], "write": []}}}
+    user = {"user": "u", "password": "pw", "roles": ["r"]}
+    assert ask(server, b"PUT", b"/roles/r", b"", json.dumps(role).encode()).status == 201
+    assert ask(server, b"PUT", b"/users/u", b"", json.dumps(user).encode()).status == 200
+    exchange(server.port, request(b"PUT", b"/v2/raw/d/k", body=b"1"))
+    enable(server)
+    login = b"Authorization: Basic %b\r\n" % b64encode(b"u:pw")
+    found = [
+        exchange(server.port, request(b"GET", b"/v2/raw" + path, login)).status
+        for path in (b"/d/", b"/d/k?after=0", b"/?after=0")
+    ]
+    assert found == statuses
+    assert exchange(server.port, request(b"PUT", b"/v2/raw/d/k", login, b"2")).status == 401
 
 
 @pytest.mark.parametrize(("kind", "built_in_count"), [(b"user", 0), (b"role", 1)])

@@ -1,0 +1,128 @@
+"""`/v2/raw`: the keys of `/v2/keys`, with the value as the body of a request or response.
+
+It is made for curl and the shell, so it rejects what `/v2/keys` would ignore: a mistake must not
+look like a success. Parameters are only in the query, and a final slash means a directory.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from etcdpy.base.error_texts import INVALID_FIELD, INVALID_FORM, NOT_A_DIRECTORY, NOT_A_FILE
+from etcdpy.base.errors import EtcdError
+from etcdpy.http import form
+from etcdpy.http.wire import NOSNIFF, TEXT_TYPE, Request, Response
+from etcdpy.server.v2 import keys, params
+from etcdpy.server.v2.keys import RAW_PREFIX, Plan, Read, Write
+from etcdpy.tree.event import NodeView
+from etcdpy.tree.frozen_listing import Row
+from etcdpy.tree.paths import KEYS_ROOT
+
+#: Any client can store any bytes, so a browser must neither run nor cache them.
+CONTENT_HEADERS: Final = (
+    TEXT_TYPE + NOSNIFF + b"Content-Security-Policy: sandbox\r\nCache-Control: no-store\r\n"
+)
+
+_READ: Final = (b"quorum", b"after")
+_PARAMETERS: Final[Mapping[str, tuple[bytes, ...]]] = {
+    "GET": _READ,
+    "HEAD": _READ,
+    "PUT": (b"ttl", b"refresh", b"prevExist", b"prevValue", b"prevIndex"),
+    "POST": (b"ttl",),
+    "DELETE": (b"prevValue", b"prevIndex", b"dir", b"recursive"),
+}
+_NAME_SHOWN_BYTES_MAX: Final = 64
+_NO_BODY: Final = b"the request has no body; to store an empty value, send one with curl -d ''"
+_NO_ETAGS: Final = b"If-Match and If-None-Match are not supported; use prevIndex or prevExist"
+_PUT_DIRECTORY: Final = b"PUT needs a key, but the path ends in a slash; POST adds a key there"
+_POST_KEY: Final = b"POST adds a key to a directory, whose path ends in a slash; PUT sets a key"
+#: In the notation of `printf %b`. The backslash must be first.
+_ESCAPES: Final = ((b"\\", b"\\\\"), (b"\n", b"\\n"), (b"\r", b"\\r"), (b"\0", b"\\0000"))
+
+
+def parse(request: Request, headers: Mapping[str, str], now_ns: int) -> Plan:
+    """Return the plan for a request with an allowed method and a clean path under `RAW_PREFIX`.
+
+    Raises: EtcdError with index 0 if the request is invalid.
+    """
+    method, key = request.method, request.path[len(RAW_PREFIX) :]
+    is_directory = not key or key.endswith(b"/")
+    path = KEYS_ROOT + key.rstrip(b"/")
+    values = _read_query(request)
+    if method in ("GET", "HEAD"):
+        parsed = params.convert(method, values)
+        is_quorum = parsed.is_quorum or parsed.after is not None
+        return Read(path, is_directory, is_directory, is_quorum, parsed.after, is_raw=True)
+    if "If-Match" in headers or "If-None-Match" in headers:
+        raise EtcdError(INVALID_FIELD, _NO_ETAGS)
+    if method == "DELETE":
+        params.read_conditions(request, values)
+    elif is_directory != (method == "POST"):
+        raise EtcdError(INVALID_FIELD, _PUT_DIRECTORY if is_directory else _POST_KEY)
+    elif request.body_error:
+        raise EtcdError(INVALID_FORM, request.body_error)
+    else:
+        values[b"value"] = request.body
+    parsed = params.convert(method, values)
+    # A failed pipe sends no body, and neither does a client that has followed a 301.
+    if method != "DELETE" and not (request.body or request.content_type or parsed.is_refresh):
+        raise EtcdError(INVALID_FORM, _NO_BODY)
+    return Write(keys.command_of(method, path, parsed, now_ns), False, parsed.is_recursive, True)
+
+
+def _read_query(request: Request) -> dict[bytes, bytes]:
+    """Return the parameters. Raises: EtcdError if one is malformed, or unknown for the method."""
+    values: dict[bytes, bytes] = {}
+    error = form.parse(request.raw_query, values)
+    if error is not None:
+        raise EtcdError(INVALID_FORM, error.cause)
+    known = _PARAMETERS[request.method]
+    for name in values:
+        if name not in known:
+            shown = (request.method.encode(), name[:_NAME_SHOWN_BYTES_MAX], b", ".join(known))
+            cause = b'%b under /v2/raw has no parameter "%b"; it takes %b' % shown
+            raise EtcdError(INVALID_FIELD, cause)
+    return values
+
+
+def check_kind(plan: Read, node: NodeView, index: int) -> None:
+    """Raise EtcdError unless the node is a directory exactly if its path ended in a slash."""
+    if node.is_dir and not plan.is_recursive:
+        raise EtcdError(NOT_A_FILE, node.key + b": add a final slash to list it", index)
+    if plan.is_recursive and not node.is_dir:
+        raise EtcdError(NOT_A_DIRECTORY, node.key + b": remove the final slash to read it", index)
+
+
+def response_of(status: int, head_lines: bytes, body: bytes, node: NodeView | None) -> Response:
+    """Return a success response, with the indexes and the TTL of `node` if there is one."""
+    if node is not None:
+        indexes = (node.modified_index, node.created_index)
+        head_lines += b"X-Etcd-Modified-Index: %d\r\nX-Etcd-Created-Index: %d\r\n" % indexes
+        if node.expiration_ns is not None:
+            head_lines += b"X-Etcd-Ttl: %d\r\n" % max(1, node.ttl_s)
+    # Unlike under `/v2/keys`, a long body has a length too, so that HEAD shows a value's size.
+    head_lines += b"Content-Length: %d\r\n" % len(body)
+    return Response(status, head_lines, body, is_length_hidden=True)
+
+
+def render_new_key(node: NodeView) -> bytes:
+    """Return the response body of a POST."""
+    return node.key[len(KEYS_ROOT) :] + b"\n"
+
+
+def render_rows(rows: Iterable[Row]) -> Iterator[bytes]:
+    """Render a listing as a `NAME=VALUE` line for each key. Other rows yield an empty piece."""
+    name_at = 0
+    for shown, _ in rows:
+        if shown is None or shown.value is None:
+            if shown is not None and not name_at:  # the listed directory
+                name_at = len(shown.key) + 1
+            yield b""
+        else:
+            name = _escape(shown.key[name_at:]).replace(b"=", b"\\0075")
+            yield b"%b=%b\n" % (name, _escape(shown.value))
+
+
+def _escape(text: bytes) -> bytes:
+    for special, escaped in _ESCAPES:
+        text = text.replace(special, escaped)
+    return text

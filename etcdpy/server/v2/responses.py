@@ -1,0 +1,140 @@
+"""Sends the results of the keys API, and records each in the metrics and the audit log.
+
+Source: spec/v2/keys.md sections 16 and 17.
+"""
+
+import logging
+from typing import TYPE_CHECKING
+
+from etcdpy.base.errors import EtcdError
+from etcdpy.http.exchange import Exchange
+from etcdpy.http.wire import PLAIN, Response
+from etcdpy.http.write_batch import BUFFERED_BYTES_MAX
+from etcdpy.server.v2 import keys, raw
+from etcdpy.server.v2.backend import Backend
+from etcdpy.server.v2.keys import KeysRenderer, Write
+from etcdpy.server.v2.metering import Metering
+from etcdpy.server.v2.watch import turn_away
+from etcdpy.tree.event import Event, NodeView
+
+if TYPE_CHECKING:
+    from etcdpy.server.v2.audit.keys import KeysAudit
+
+log = logging.getLogger("etcdpy.etcdserver.api.v2http")
+
+_WRITE_FAILED = "failed to write a response"
+
+
+class KeysResponses:
+    """Ends the exchanges of one `keys_api.KeysApi`."""
+
+    def __init__(
+        self,
+        backend: Backend,
+        renderer: KeysRenderer,
+        metering: Metering | None,
+        audit: "KeysAudit | None",
+    ) -> None:
+        self._backend = backend
+        self._tree = backend.tree
+        self._traffic = backend.monitor.traffic
+        self._renderer = renderer
+        self._metering = metering
+        self._audit = audit
+
+    def succeed(self, plan: Write, event: Event, exchange: Exchange) -> None:
+        """Respond to a write with its event."""
+        status, method = keys.status_of(event), exchange.head.method
+        if plan.is_raw:
+            body = raw.render_new_key(event.node) if method == "POST" else b""
+            self.respond_raw(status, body, event.node, exchange, method)
+        else:
+            body = keys.body_of(event, plan.is_value_hidden)
+            self.respond(status, event.index, body, exchange, method)
+
+    def respond_raw(
+        self, status: int, body: bytes, node: NodeView | None, exchange: Exchange, method: str
+    ) -> None:
+        """Send a success response under `/v2/raw`, and count it under `method`."""
+        took_ns = exchange.took_ns()
+        self._traffic.succeeded(method, exchange.path, took_ns)
+        if self._metering is not None:
+            self._metering.count(exchange, len(body), took_ns)
+        raft = self._backend.raft_status()
+        lines = self._renderer.head_lines(self._tree.index, raft, raw.CONTENT_HEADERS)
+        exchange.respond(raw.response_of(status, lines, body, node))
+
+    def respond(
+        self, status: int, index: int, body: bytes, exchange: Exchange, method: str
+    ) -> None:
+        """Send a success response at a store index, and count it under `method`."""
+        took_ns = exchange.took_ns()
+        self._traffic.succeeded(method, exchange.path, took_ns)
+        if self._metering is not None:
+            self._metering.count(exchange, len(body), took_ns)
+        renderer, raft = self._renderer, self._backend.raft_status()
+        is_short = len(body) <= BUFFERED_BYTES_MAX
+        if is_short and exchange.framing is PLAIN and exchange.body is None:
+            connection = exchange.connection
+            date = connection.server.date()
+            data = renderer.encode_plain(status, index, raft, body, date=date, cors=exchange.cors)
+            connection.respond_soon(exchange, data)
+        else:
+            exchange.respond(Response(status, renderer.head_lines(index, raft), body))
+
+    def fail(
+        self, error: EtcdError, exchange: Exchange, method: str, *, is_left_behind: bool = False
+    ) -> None:
+        """Respond with an error, and count the failure under `method`."""
+        response = self._renderer.respond_error(error)
+        self._traffic.failed[response.status, method] += 1
+        self._record_error(error, response, exchange)
+        if is_left_behind:
+            turn_away(exchange, response)
+        else:
+            exchange.respond(response)
+
+    def reject(self, error: EtcdError, exchange: Exchange) -> None:
+        """Reject an invalid or unauthorized request. It is not counted in the request metrics."""
+        response = self._renderer.respond_error(error)
+        self._record_error(error, response, exchange)
+        exchange.respond(response)
+
+    def _record_error(self, error: EtcdError, response: Response, exchange: Exchange) -> None:
+        if self._audit is not None:
+            self._audit.record_error(exchange, error)
+        if self._metering is not None:
+            self._metering.count_response(exchange, response.status, len(response.body))
+
+
+class PendingWrite:
+    """A write in flight, which receives its result from `Backend.submit` and sends the response."""
+
+    __slots__ = ("_exchange", "_plan", "_responses")
+
+    def __init__(self, responses: KeysResponses, plan: Write, exchange: Exchange) -> None:
+        self._responses = responses
+        self._plan = plan
+        self._exchange = exchange
+
+    def done(self) -> bool:
+        """Return False, because the result is always wanted."""
+        return False
+
+    def set_result(self, event: Event) -> None:
+        """Respond with the write's event."""
+        exchange = self._exchange
+        try:
+            self._responses.succeed(self._plan, event, exchange)
+        except Exception:  # one failed response must not stop the apply loop
+            log.exception(_WRITE_FAILED)
+            exchange.abort()
+
+    def set_exception(self, error: EtcdError) -> None:
+        """Respond with the write's error."""
+        exchange = self._exchange
+        try:
+            self._responses.fail(error, exchange, exchange.head.method)
+        except Exception:  # one failed response must not stop the apply loop
+            log.exception(_WRITE_FAILED)
+            exchange.abort()

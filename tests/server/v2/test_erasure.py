@@ -1,0 +1,130 @@
+"""No request under `/v2/keys` empties or deletes a key unless it asks to. etcd does both."""
+
+import random
+import subprocess
+from functools import partial
+from urllib.parse import parse_qsl
+
+import pytest
+
+from tests.harness.client import FORM
+from tests.http.server import ServerThread
+from tests.server.v2 import asking
+
+KNOWN = {"ttl", "prevExist", "sorted"}
+
+
+@pytest.fixture
+def server():
+    with ServerThread() as thread:
+        asking.ask(thread.port, "PUT", "/v2/raw/k", "held")
+        yield thread
+        assert thread.errors == []
+
+
+def curl(server, path, *options, text=None):
+    """Return the status, and the value that the key then has."""
+    url = f"http://127.0.0.1:{server.port}/v2/keys{path}"
+    command = ["curl", "-so", "/dev/null", "-w", "%{http_code}", url, *options]
+    status = subprocess.run(command, input=text, capture_output=True, check=True).stdout
+    found = asking.ask(server.port, "GET", "/v2/raw/k")
+    return int(status), found.body if found.status == 200 else None
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        ["-d", "hello"],
+        ["-d", "Value=x"],
+        ["-d", "&"],
+        ["-d", "ttl=5&valeu=x"],
+        ["-T", __file__],
+        ["-T", "-"],
+        ["-H", "Content-Type: application/json", "-d", "{}"],
+        ["-F", "value=x"],
+        ["-H", "Content-Type:", "-d", "value=x"],
+        ["-H", "Content-Type: text/plain", "--data-binary", "@-"],
+    ],
+    ids=lambda options: " ".join(options).replace(__file__, "file"),
+)
+@pytest.mark.parametrize(("method", "path"), [("PUT", "/k"), ("POST", "/queue")])
+def test_a_body_without_a_value_is_rejected(server, method, path, options):
+    assert curl(server, path, "-X", method, *options, text=b"x" * 300_000) == (400, b"held")
+    assert server.backend.tree.index == 4
+
+
+@pytest.mark.parametrize(
+    ("query", "options", "value"),
+    [
+        ("", [], b""),
+        ("", ["-T", "-"], b""),
+        ("", ["-d", "ttl=50"], b""),
+        ("", ["-d", "value="], b""),
+        ("", ["-d", "value=a&b=2"], b"a"),
+        ("", ["-d", "refresh=true&ttl=50&extra=1"], b"held"),
+        ("?value=x", ["-H", "Content-Type: application/json", "-d", "{}"], b"x"),
+    ],
+)
+def test_other_writes_work_as_in_etcd(server, query, options, value):
+    assert curl(server, f"/k{query}", "-XPUT", *options, text=b"") == (200, value)
+
+
+def test_a_redirect_keeps_the_value_and_the_conditions(server):
+    put = ("-L", "-XPUT", "-d", "value=mine")
+    assert curl(server, "//k", *put, "-d", "prevExist=false") == (412, b"held")
+    assert curl(server, "//k", "-L", "-XDELETE", "-d", "prevValue=former") == (412, b"held")
+    assert curl(server, "//k", *put) == (200, b"mine")
+    assert curl(server, "//k?recursive=true", "-XDELETE") == (307, b"mine")
+
+
+@pytest.mark.parametrize(
+    ("query", "options", "status"),
+    [
+        ("", ["-d", "prevValue=former"], 412),
+        ("", ["-d", "prevIndex=3"], 412),
+        ("", ["-d", "prevValue="], 400),
+        ("", ["-d", "prevValue=%zz"], 400),
+        ("", ["-d", '{"prevValue":"former"}'], 400),
+        ("", ["-F", "prevIndex=3"], 400),
+        ("", ["-H", "Transfer-Encoding: chunked", "-d", "prevValue=former"], 412),
+        ("", ["-H", "Content-Type:", "-d", "prevValue=former"], 412),
+        ("?prevValue=former", ["-d", "prevValue=held"], 412),
+        ("?prevValue=held", ["-d", "prevIndex=3"], 412),
+        ("?prevValue=held", ["-d", "prevValue=former"], 200),
+        ("?prevValue=held", ["-d", '{"prevValue":"held"}'], 200),
+        ("", ["-d", "prevValue=held&prevIndex=4"], 200),
+        ("", ["-H", "Content-Type: bad bad", "-d", "other=%zz&recursive=maybe"], 200),
+    ],
+)
+def test_delete_obeys_the_conditions_in_its_body(server, query, options, status):
+    left = None if status == 200 else b"held"
+    assert curl(server, f"/k{query}", "-XDELETE", *options) == (status, left)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_random_body_is_stored_or_rejected(server, seed):
+    source, ask = random.Random(seed), partial(asking.ask, server.port)
+    pieces = ["value", "value=", "=", "&", "x", "%41", "%", "+", ";", "{", '"', "\n", "ttl=99&"]
+    pieces += ["prevExist=true", "sorted=1", "Value=", "\0"]
+    kinds = [None, "", FORM, FORM.upper() + "; a=b", "text/plain", "application/json", "a b"]
+    outcomes = set()
+    for _ in range(400):
+        body = "".join(source.choices(pieces, k=source.randrange(1, 5)))
+        kind, path = source.choice(kinds + [FORM] * 4), source.choice(["keys", "keys", "raw"])
+        headers = {} if kind is None else {"Content-Type": kind}
+        sent = iter([body.encode()]) if source.random() < 0.2 else body
+        ask("PUT", "/v2/raw/k", "held")
+        status = ask("PUT", f"/v2/{path}/k", sent, headers).status
+        stored = ask("GET", "/v2/raw/k").body.decode("latin-1")
+        fields = parse_qsl(body, keep_blank_values=True, encoding="latin-1")
+        values = [value for name, value in fields if name == "value"]
+        if status != 200:
+            assert (path, status, stored) == ("keys", 400, "held"), body
+        elif path == "raw":
+            assert stored == body
+        else:
+            assert kind.lower().startswith(FORM), body
+            assert values or (fields and KNOWN.issuperset(dict(fields))), body
+            assert stored == [*values, ""][0], body
+        outcomes.add((path, status))
+    assert len(outcomes) == 3
