@@ -126,6 +126,7 @@ def http_requests() -> Iterator[tuple[str, str, str, Needs]]:
             for method, needs in methods.items():
                 if needs is not Needs.RPC:
                     for each in ("GET", "PUT", "DELETE") if method == ANY else (method,):
-                        yield port, each, path + "/a" * (path in subtrees), needs
+                        slash = "/" * ((each, path) == ("POST", "/v2/raw"))
+                        yield port, each, path + "/a" * (path in subtrees) + slash, needs
                 if method == ANY and path in subtrees:
                     yield port, "GET", path, needs
