@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from etcdpy.base.levels import LATEST
 from etcdpy.cluster.peers.protocol import PROTOCOL_VERSION
+from tests.conformance import corrections
 from tests.conformance.transcript import Step
 
 END = b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
@@ -27,7 +28,7 @@ def expected(steps: list[Step], first_entries: int = 0) -> list[Step]:
     """
     quorum_reads = 0
     changed = []
-    for step in _with_watch_guarantees(steps):
+    for step in _without_erasure(_with_watch_guarantees(steps)):
         quorum_reads += _is_quorum_read(step)
         changed.append(_with_raft_index(step, first_entries - quorum_reads))
     return changed
@@ -45,6 +46,48 @@ def _with_watch_guarantees(steps: list[Step]) -> list[Step]:
             events = [step["response"]["body"] for step in writes]
             steps[at] = steps[at] | {"response": {"events": events, "ended": False}}
     return steps
+
+
+def _without_erasure(steps: list[Step]) -> list[Step]:
+    """A write's redirect keeps its body, and a write that would erase a key by mistake fails.
+
+    After such a failure, a request that does ask for etcd's result gets the recorded response.
+    """
+    return [corrected for step in steps for corrected in _corrected(step)]
+
+
+def _corrected(step: Step) -> list[Step]:
+    request = step.get("request")
+    if request is None or request["method"] not in corrections.WRITES:
+        return [step]
+    response, method, target = step["response"], request["method"], request["path"].encode()
+    if response["status"] == 301:
+        return [step | {"response": response | {"status": 307}}]
+    if response["status"] >= 400:
+        return [step]
+    body, headers = (request["body"] or "").encode(), request["headers"]
+    if headers.get("Transfer-Encoding") == "chunked":
+        body = corrections.without_chunks(body)
+    if corrections.loses_value(method, target, headers.get("Content-Type", "").encode(), body):
+        explicit = request | {"path": corrections.with_field(target, b"value", b"").decode()}
+        error = corrections.invalid_form(corrections.NO_VALUE)
+        return [_failing(step, 400, error), step | {"request": explicit}]
+    if (method, body) == ("DELETE", b"prevValue=nomatch"):
+        cause = f"[nomatch != {response['body']['prevNode']['value']}]"
+        index = int(response["headers"]["X-Etcd-Index"]) - 1
+        error = {"errorCode": 101, "message": "Compare failed", "cause": cause, "index": index}
+        return [_failing(step, 412, error), step | {"request": request | {"body": None}}]
+    return [step]
+
+
+def _failing(step: Step, status: int, error: dict[str, object]) -> Step:
+    headers = {
+        "Content-Length": str(len(corrections.encode(error))),
+        "Content-Type": "application/json",
+        "X-Etcd-Cluster-Id": "<cluster-id>",
+        "X-Etcd-Index": str(error["index"]),
+    }
+    return step | {"response": {"status": status, "headers": headers, "body": error}}
 
 
 def _is_quorum_read(step: Step) -> bool:
@@ -67,6 +110,13 @@ JOIN_HEADERS = (
     f"X-Etcdpy-Cluster-Level: {LATEST}\r\nX-Etcdpy-Protocol: {PROTOCOL_VERSION}\r\n"
     "X-Etcdpy-V2-Quota: default\r\n"
 )
+
+#: The cases of `connections` in which etcd ignores a write's body, with the cause of our error 210.
+REJECTED_BODIES = {
+    "framing: unread bad chunks": "invalid byte in chunk length",
+    "framing: 5 line feeds after a POST": corrections.NO_VALUE,
+    "expect: unread": corrections.NO_VALUE,
+}
 
 
 @dataclass(frozen=True, slots=True)

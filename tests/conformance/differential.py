@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from tests.conformance import corrections
 from tests.conformance.normalising import of_any_release
 from tests.conformance.random_requests import (
     OTHER_ENDPOINTS,
@@ -283,21 +284,42 @@ class Comparer:
         return b'"dir":true' in found.body
 
     def _send(self, step: Request) -> Reply:
-        data = step.encode()
-        replies = []
-        for number, member in enumerate(self._members):
-            stream = self._main[number]
-            stream.sock.sendall(data)
-            try:
-                reply = stream.read(step.method)
-            except (ConnectionError, TimeoutError) as error:
-                reply = Reply(b"HTTP/1.1 0 " + str(error).encode() + b"\r\nConnection: close", b"")
-            replies.append(reply)
-            if reply.field(b"Connection") == b"close":
-                stream.close()
-                self._main[number] = used_stream(member)
-        self._compare(step, replies)
-        return replies[0]
+        """Compare the responses to a request, or to its counterpart if `corrections` has one."""
+        ours, for_etcd = self._exchange(0, step), step
+        if corrections.loses_value(step.method, step.target, step.content_type, step.content):
+            if ours.body == corrections.encode(corrections.invalid_form(corrections.NO_VALUE)):
+                explicit = corrections.with_field(step.target, b"value", b"")
+                ours = self._exchange(0, step._replace(target=explicit))
+            elif ours.status != 400:
+                raise self._differs("a body without a value", ours, corrections.NO_VALUE)
+        elif step.method == "DELETE" and corrections.is_for_key(step.target):
+            if name := corrections.find_unreadable_condition(step.target, step.content):
+                error = corrections.invalid_form(corrections.NOT_A_FIELD.format(name))
+                if ours.body == corrections.encode(error):
+                    return ours
+                if ours.status != 400:
+                    raise self._differs("an unreadable condition", ours, error)
+            for_etcd = step._replace(target=corrections.with_conditions(step.target, step.content))
+        elif (step.method, step.target) == ("HEAD", b"/health"):
+            for_etcd = step._replace(method="GET")
+            ours = ours._replace(body=self._exchange(0, for_etcd).body)
+        theirs = self._exchange(1, for_etcd)
+        head = corrections.with_redirect_of_write(step.method, theirs.head.decode("latin-1"))
+        head = corrections.with_head_allowed(head) if step.target == b"/health" else head
+        self._compare(step, [ours, theirs._replace(head=head.encode("latin-1"))])
+        return ours
+
+    def _exchange(self, number: int, step: Request) -> Reply:
+        stream = self._main[number]
+        stream.sock.sendall(step.encode())
+        try:
+            reply = stream.read(step.method)
+        except (ConnectionError, TimeoutError) as error:
+            reply = Reply(b"HTTP/1.1 0 " + str(error).encode() + b"\r\nConnection: close", b"")
+        if reply.field(b"Connection") == b"close":
+            stream.close()
+            self._main[number] = used_stream(self._members[number])
+        return reply
 
     def _compare(self, step: Request | Open, replies: list[Reply]) -> None:
         path = step.target.partition(b"?")[0]

@@ -8,6 +8,8 @@ import random
 import time
 from typing import NamedTuple, TypeVar
 
+from tests.conformance.corrections import without_chunks
+
 T = TypeVar("T")
 
 FORM = b"Content-Type: application/x-www-form-urlencoded\r\n"
@@ -21,6 +23,16 @@ class Request(NamedTuple):
     headers: bytes = b""
     body: bytes | None = None
     is_update: bool = False
+
+    @property
+    def content(self) -> bytes:
+        """The body without its framing."""
+        body = self.body or b""
+        return without_chunks(body) if b"Transfer-Encoding" in self.headers else body
+
+    @property
+    def content_type(self) -> bytes:
+        return self.headers.partition(b"Content-Type: ")[2].partition(b"\r")[0]
 
     def encode(self) -> bytes:
         head = b"%b %b HTTP/1.1\r\nHost: x\r\n%b" % (
@@ -273,7 +285,9 @@ class Generator:
     def _placed(self, verb: str, pairs: list[tuple[bytes, bytes]]) -> Request:
         """Put parameters into query and body, mostly where clients put them."""
         path = self._path()
-        has_form = verb in ("PUT", "POST") or self._random.random() < 0.02
+        has_form = verb in ("PUT", "POST") or self._random.random() < (
+            0.2 if verb == "DELETE" else 0.02
+        )
         in_query = [pair for pair in pairs if not has_form or self._random.random() < 0.2]
         in_body = [pair for pair in pairs if pair not in in_query]
         query = self._joined(in_query)

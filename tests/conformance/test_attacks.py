@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conformance import attacks
+from tests.conformance import attacks, corrections
 from tests.conformance.attacks import BOB, HIDDEN, SECRET
 from tests.conformance.auth_sides import ROOT, Request, authorization, compare_responses, put
 from tests.conformance.side_by_side import Pair, normal, running_pair
@@ -37,6 +37,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 def same_response(pair: Pair, data: bytes) -> str:
     """Assert that both send the same response and that it lacks the secret, and return it."""
     ours, theirs = pair.ask(data, half_close=True)
+    theirs = corrections.with_redirect_of_write(data.partition(b" ")[0].decode(), theirs)
     # It is a race whether a watch gets past events before it is closed.
     if "Transfer-Encoding: chunked" in ours:
         assert status(ours) == status(theirs), data
@@ -58,7 +59,7 @@ def test_another_spelling_of_a_path_does_not_bypass_permissions(pair: Pair, meth
     for target in attacks.ALIASES:
         response = same_response(pair, request(method, target))
         if method in (b"PUT", b"POST", b"DELETE"):  # no guest may change anything under these
-            assert status(response) in (301, 400, 401, 404, 405), target
+            assert status(response) in (301, 307, 400, 401, 404, 405), target
         if method == b"GET":
             same_response(pair, request(method, target, authorization(BOB)))
 
@@ -311,8 +312,8 @@ def test_the_peer_port_serves_no_client_requests(pair: Pair) -> None:
         ):
             data = Request(method, path, "", "value=1" if method == "PUT" else None, True).data()
             ours, theirs = pair.ask(data, is_peer=True, half_close=True)
-            assert ours == theirs
-            assert status(ours) in (301, 404)
+            assert ours == corrections.with_redirect_of_write(method, theirs)
+            assert status(ours) in (301, 307, 404)
 
 
 # Changing credentials

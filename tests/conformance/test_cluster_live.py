@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.conformance import corrections
 from tests.conformance.cluster_side_by_side import (
     CLIENT_ENDPOINTS,
     FRESH_INDEX,
@@ -138,6 +139,11 @@ def test_other_http_methods_get_the_same_responses_as_from_etcd(
         ]
 
     ours, theirs = healthy.both(status_responses)
+    at, side = CLIENT_ENDPOINTS.index("/health"), healthy.theirs
+    theirs[at] = corrections.with_head_allowed(theirs[at])
+    if method == "HEAD":  # it has the head of a GET
+        whole = show(side, side[alias], "/health", False, request(b"GET", b"/health"))
+        theirs[at] = whole.partition("\n\n")[0] + "\n\n"
     assert ours == theirs
 
 

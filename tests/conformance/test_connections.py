@@ -2,10 +2,11 @@
 
 import re
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
-from tests.conformance import connections, differences
+from tests.conformance import connections, corrections, differences
 from tests.conformance.side_by_side import Pair, running_pair
 from tests.harness.batching import parametrize_batched
 from tests.harness.reference import Trait, is_at_least, lacks
@@ -18,6 +19,7 @@ if not is_at_least("3.5.30"):  # older builds accept a bare line feed after a ch
     LEFT_OUT += ("line feeds after sizes", "line feed after data")
 else:  # its Go version quotes the line in the error text
     LEFT_OUT += ("folded trailer",)
+SAME = [case for case in connections.ALL if case not in differences.REJECTED_BODIES]
 _RESPONSE = re.compile(r"(?=HTTP/1\.[01] \d{3} )")
 
 
@@ -39,10 +41,25 @@ def ask(
     return ours, theirs
 
 
-@parametrize_batched("case", [case for case in connections.ALL if not case.endswith(LEFT_OUT)])
+@parametrize_batched("case", [case for case in SAME if not case.endswith(LEFT_OUT)])
 def test_raw_connections_get_the_same_responses_as_from_etcd(pair: Pair, case: str) -> None:
     ours, theirs = ask(pair, connections.ALL[case], half_close=False)
     assert ours == theirs
+
+
+def test_a_body_that_etcd_ignores_fails_the_write_and_nothing_else(tmp_path: Path) -> None:
+    with running_pair(tmp_path) as pair:  # its two stores drift apart
+        for case, cause in differences.REJECTED_BODIES.items():
+            pair.ask(put(connections.KEY, b"value=0"))
+            before = pair.etcdpy.request("GET", connections.KEY.decode())
+            (_, ours, *our_rest), (_, theirs, *their_rest) = ask(
+                pair, connections.ALL[case], half_close=False
+            )
+            error = corrections.encode(corrections.invalid_form(cause)).decode()
+            assert {"HTTP/1.1 400 Bad Request", error} <= {*ours.split("\r\n")}, case
+            assert (error not in theirs, our_rest) == (True, their_rest), case
+            after = pair.etcdpy.request("GET", connections.KEY.decode())
+            assert (after.index, after.body) == (before.index, before.body), case
 
 
 @pytest.mark.parametrize("case", connections.TRUNCATED)

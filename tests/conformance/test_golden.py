@@ -70,7 +70,11 @@ def test_scenario(scenario: str, server: str, tmp_path: Path) -> None:
 def test_the_listed_differences_still_exist() -> None:
     changed = [name for name, s in SCENARIOS.items() if differences.expected(s) != s]
     assert sorted(changed) == [
+        "content_types",
         "index_accounting",
+        "key_redirects",
+        "param_query_and_body",
+        "param_unknown_and_case",
         "watch_history_ring",
         "watch_stream_from_history_is_dead",
     ]

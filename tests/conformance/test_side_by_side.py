@@ -9,12 +9,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.conformance import differences
+from tests.conformance import corrections, differences
 from tests.conformance.side_by_side import Pair, normal, running_pair
 from tests.harness.batching import parametrize_batched
 from tests.harness.process import Member
 from tests.harness.reference import Trait, lacks
-from tests.http.rawsocket import FORM_HEAD, put, request
+from tests.http.rawsocket import FORM_HEAD, exchange, put, request
 
 pytestmark = pytest.mark.live
 
@@ -73,9 +73,22 @@ def test_status_endpoints_respond_as_in_etcd(pair: Pair, method: str, path: str)
     data = request(method.encode(), path.encode())
     is_store = path == "/v2/stats/store" and method == "GET"
     ours, theirs = pair.ask(data)
+    if path.partition("?")[0] == "/health":
+        theirs = corrections.with_head_allowed(theirs)
+        if method == "HEAD":  # it has the head of a GET
+            get = request(b"GET", path.encode())
+            head, body = (exchange(pair.etcdpy.client_port, one).data for one in (data, get))
+            ours, theirs = normal(head + body.partition(b"\r\n\r\n")[2]), pair.ask(get)[1]
     if is_store:  # the read count depends on the order of the tests
         ours, theirs = (_without_numbers(text) for text in (ours, theirs))
     assert ours == theirs
+
+
+@pytest.mark.parametrize("path", [b"/v2/keys/none", b"/v2/keys//none", b"/version"])
+def test_only_the_keys_api_exposes_its_headers_to_other_origins(pair: Pair, path: bytes) -> None:
+    ours, theirs = pair.ask(request(b"GET", path, b"Origin: http://page.example\r\n"))
+    assert (corrections.EXPOSED in ours) == (path == b"/v2/keys/none")
+    assert ours.replace(corrections.EXPOSED, "") == theirs
 
 
 def _without_numbers(text: str) -> str:

@@ -1,0 +1,103 @@
+"""Where etcdpy corrects etcd's HTTP responses, above all those that erase a key by mistake.
+
+These rules are written from the manual and share no code with the server. Each corrected request
+has a counterpart that means the same to the other server, so a comparison can continue after it.
+"""
+
+import json
+import posixpath
+import re
+from urllib.parse import unquote_to_bytes
+
+NO_VALUE = (
+    'the body has no form field "value", so it would empty the key; '
+    "send value=... as a form, or send the body to /v2/raw/KEY"
+)
+NOT_A_FIELD = 'the body names "{}", but not as a form field; send it in the query'
+#: Sent by the keys API to a request with an Origin.
+EXPOSED = (
+    "Access-Control-Expose-Headers: X-Etcd-Cluster-Id, X-Etcd-Created-Index, X-Etcd-Index, "
+    "X-Etcd-Modified-Index, X-Etcd-Ttl, X-Raft-Index, X-Raft-Term\r\n"
+)
+WRITES = ("PUT", "POST", "DELETE")
+CONDITIONS = (b"prevValue", b"prevIndex")
+
+_KNOWN = {
+    *(b"value", b"ttl", b"dir", b"refresh", b"noValueOnSuccess", b"prevExist", *CONDITIONS),
+    *(b"recursive", b"sorted", b"quorum", b"wait", b"waitIndex", b"stream"),
+}
+_TRUE = (b"1", b"t", b"T", b"TRUE", b"true", b"True")
+_BAD_ESCAPE = re.compile(rb"%(?![0-9a-fA-F]{2})")
+
+
+def invalid_form(cause: str) -> dict[str, object]:
+    """Return the JSON of error 210."""
+    return {"errorCode": 210, "message": "Invalid POST form", "cause": cause, "index": 0}
+
+
+def encode(value: object) -> bytes:
+    """Return a JSON value as a response body."""
+    return json.dumps(value, separators=(",", ":")).encode() + b"\n"
+
+
+def is_for_key(target: bytes) -> bool:
+    """Return whether a target reaches the keys API without a redirect."""
+    escaped = re.sub(rb"^http://[^/]*", b"", target.partition(b"?")[0])
+    path = unquote_to_bytes(escaped).removesuffix(b"/")
+    is_clean = posixpath.normpath(path) == path and not _BAD_ESCAPE.search(escaped)
+    return is_clean and (path + b"/").startswith(b"/v2/keys/")
+
+
+def fields_of(form: bytes) -> dict[bytes, bytes]:
+    """Return the first value of each well-formed field, still escaped."""
+    pairs = [one for one in form.split(b"&") if one and b";" not in one]
+    parts = [one.partition(b"=") for one in pairs if not _BAD_ESCAPE.search(one)]
+    return {name: value for name, _, value in reversed(parts)}
+
+
+def without_chunks(body: bytes) -> bytes:
+    """Return the content of a chunked body that has no line breaks of its own."""
+    return b"".join(body.split(b"\r\n")[1::2])
+
+
+def loses_value(method: str, target: bytes, content_type: bytes, body: bytes) -> bool:
+    """Return whether a request gets the error `NO_VALUE`, unless it has another mistake."""
+    if method not in ("PUT", "POST") or not body or not is_for_key(target):
+        return False
+    is_form = content_type.lower().partition(b";")[0] == b"application/x-www-form-urlencoded"
+    form = fields_of(body) if is_form else {}
+    given = fields_of(target.partition(b"?")[2]) | form
+    if b"value" in given or given.get(b"dir") in _TRUE or given.get(b"refresh") in _TRUE:
+        return False
+    return not form or not _KNOWN.issuperset(form)
+
+
+def with_field(target: bytes, name: bytes, value: bytes) -> bytes:
+    """Return a target with one more parameter at the end of its query."""
+    return b"%b%b%b=%b" % (target, b"&" if b"?" in target else b"?", name, value)
+
+
+def with_conditions(target: bytes, body: bytes) -> bytes:
+    """Return the target of a DELETE with the conditions of its body, where etcd obeys them."""
+    fields = fields_of(body)
+    for name in CONDITIONS:
+        target = with_field(target, name, fields[name]) if name in fields else target
+    return target
+
+
+def find_unreadable_condition(target: bytes, body: bytes) -> str | None:
+    """Return the name for the error `NOT_A_FIELD`, if a DELETE gets it."""
+    given = fields_of(target.partition(b"?")[2]) | fields_of(body)
+    return next((name.decode() for name in CONDITIONS if name in body and name not in given), None)
+
+
+def with_redirect_of_write(method: str, response: str) -> str:
+    """Return etcd's response with status 307 if it redirects a write to a key."""
+    if method in WRITES and re.search(r"\r\nLocation: /v2/keys(?:[/?\r]|$)", response):
+        return response.replace(" 301 Moved Permanently\r", " 307 Temporary Redirect\r", 1)
+    return response
+
+
+def with_head_allowed(response: str) -> str:
+    """Return etcd's response for a health check with HEAD among the allowed methods."""
+    return re.sub(r"(?<=\nAllow: )GET(?=\r?\n)", "GET,HEAD", response)
