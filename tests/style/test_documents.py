@@ -56,7 +56,7 @@ OTHER_FLAGS = {
     "storage",
     "activity",
     "ca-file",
-    "data-urlencode",
+    *("data-raw", "data-urlencode", "no-fail"),  # of curl
     "env-file",
     "no-cache",
     "version",

@@ -90,7 +90,7 @@ NOT_RUN = {
         ("docs/guides/curl.md", fragment): "test_curl_guide.py runs it"
         for fragment in (
             *("# v2.sh", "# register.sh", "# follow.sh", "# mirror.sh", "# lock.sh", "# swap.sh"),
-            *("sh register.sh", "web.txt", "app.conf", "value=8", "echo working"),
+            *("sh register.sh", "web.txt", "cat app.conf", "done < app.conf", "echo working"),
         )
     },
     ("docs/guides/upgrade.md", "pip install"): "compiles for minutes; tests/packaging installs",
