@@ -34,6 +34,7 @@ OTHER_FLAGS = {
     "etcd-servers-overrides",
     "ignore-preflight-errors",
     "no-deps",  # of pip
+    "spider",  # of wget
     "no-block",  # of systemctl
     "enumerate",  # of `make simulate`
     "seed",  # of `make mutants`
