@@ -93,7 +93,7 @@ def v2_state(member: Member) -> list[object]:
         hook = lambda node: {**node, "ttl": None, "index": None}  # noqa: E731
         return response.status, json.loads(response.body, object_hook=hook)
 
-    paths = "keys/?recursive=true&sorted=true", "keys/d/_hidden", "keys/d/k?wait=true&waitIndex=1"
+    paths = "keys/?recursive=true&sorted=true", "keys/d/_hidden"
     return [*map(get, (*paths, "auth/users", "auth/roles")), get("auth/users", "bob:bob")]
 
 
@@ -108,8 +108,10 @@ def test_a_restore_brings_back_both_apis(source, backup, tmp_path):
         assert listed["peerURLs"] == [restored.peer_url]
 
 
-@pytest.mark.parametrize("has_v2_data", [True, False])
-def test_a_bump_raises_the_v2_index_so_that_an_old_watcher_reloads(tmp_path, has_v2_data):
+@pytest.mark.parametrize(
+    ("has_v2_data", "bump"), [(True, 0), (False, 0), (True, 1), (True, 5 * 10**9)]
+)
+def test_a_restore_raises_the_v2_index_so_that_an_old_watcher_reloads(tmp_path, has_v2_data, bump):
     path = tmp_path / "backup.db"
     with Member(Kind.ETCDPY, tmp_path / "first") as first:
         first.start()
@@ -118,11 +120,11 @@ def test_a_bump_raises_the_v2_index_so_that_an_old_watcher_reloads(tmp_path, has
         succeed(first, "snapshot", "save", path)
         seen = [first.request("PUT", "/v2/keys/k?value=lost").index for _ in range(9)][-1]
     with Member(Kind.ETCDPY, tmp_path / "second") as restored:
-        bump = "--bump-revision=1000000", "--mark-compacted"
-        assert etcdctl(restored, *restore_arguments(restored, path), *bump)[0] == 0
+        flags = (f"--bump-revision={bump}", "--mark-compacted") if bump else ()
+        assert etcdctl(restored, *restore_arguments(restored, path), *flags)[0] == 0
         restored.start()
         index = restored.request("PUT", "/v2/keys/new?value=1").index
-        assert index > 1000000
+        assert index > max(seen, bump)
         for key in ("k", "new", "quiet"):
             response = restored.request("GET", f"/v2/keys/{key}?wait=true&waitIndex={seen + 1}")
             assert response.json()["errorCode"] == 401

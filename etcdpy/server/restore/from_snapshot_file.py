@@ -17,6 +17,7 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.levels import V2_GUARANTEES
 from etcdpy.base.logs import fields
 from etcdpy.server.bootstrap.initial_cluster import NewCluster
+from etcdpy.server.restore.continuous.bump import BUMP_STEP
 from etcdpy.server.restore.new_member import NewMember
 from etcdpy.server.restore.snapshot_file_v2 import read_v2
 from etcdpy.server.restore.snapshot_file_v3 import INVALID_SNAPSHOT_ERRORS, SnapshotFileReader
@@ -37,9 +38,9 @@ async def restore(
 ) -> int:
     """Create a data directory with the contents of a snapshot file, and return its revision.
 
-    `bump` is added to the revision and to the v2 index, and all earlier history is then dropped. If
-    the restore fails or is interrupted, a member refuses to start with this directory, and the
-    restore can be repeated.
+    `bump` is added to the revision, and all earlier history is then dropped. The same happens to
+    the v2 index in every restore, with at least `BUMP_STEP`. If the restore fails or is
+    interrupted, a member refuses to start with this directory, and the restore can be repeated.
 
     Raises: ConfigError if the file is invalid or the settings do not describe a cluster; FatalError
         if the disk fails.
@@ -58,8 +59,9 @@ async def restore(
     if v2 is not None:
         log.log(logging.WARNING if v2.needs_warning else logging.INFO, "%s", v2.describe())
     tree = Tree() if v2 is None else v2.tree
-    if bump and member.level >= V2_GUARANTEES:  # below it, all releases must write the same tree
-        tree.index, tree.history = tree.index + bump, History()
+    if member.level >= V2_GUARANTEES:  # below it, all releases must write the same tree
+        # A v2 watcher may be past the saved index, and would keep a value that is now undone.
+        tree.index, tree.history = tree.index + max(bump, BUMP_STEP), History()
     member.write(store, tree, bumped=bumped)
     member.finish()
     _log_members(member.cluster)
