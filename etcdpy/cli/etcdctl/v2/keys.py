@@ -176,12 +176,12 @@ def _value(invocation: Invocation) -> str:
     return value
 
 
-def target_of(key: str, query: dict[str, str]) -> str:
+def target_of(key: str, query: dict[str, str], api: str = "/v2/keys") -> str:
     """Return the URL path and query for a key, omitting empty parameters."""
     path = posixpath.normpath(f"/{key.lstrip('/')}")
     slash = "/" if key.endswith("/") and path != "/" else ""
     text = "&".join(f"{name}={escape(value)}" for name, value in query.items() if value)
-    return f"/v2/keys{escape(path + slash, _PATH)}{'?' if text else ''}{text}"
+    return f"{api}{escape(path + slash, _PATH)}{'?' if text else ''}{text}"
 
 
 def request_keys(
@@ -194,11 +194,16 @@ def request_keys(
     found: Node = parse(response.body)
     if not isinstance(found, dict) or ("errorCode" not in found and "node" not in found):
         read_json(b"")  # raises the usual error for invalid JSON
+    raise_if_error(found)
+    found["index"] = response.headers.get("x-etcd-index", "0")
+    return found
+
+
+def raise_if_error(found: Node) -> None:
+    """Raise RequestError if a response's JSON is an error of the keys API."""
     if "errorCode" in found:
         cause, index = found.get("cause", ""), found.get("index", 0)
         raise RequestError(f"{found['errorCode']}: {found['message']} ({cause}) [{index}]")
-    found["index"] = response.headers.get("x-etcd-index", "0")
-    return found
 
 
 def _show(invocation: Invocation, result: Node) -> None:

@@ -8,6 +8,7 @@ import math
 import os
 import posixpath
 import re
+import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
@@ -16,14 +17,16 @@ from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.cli.etcdctl.commands.edit.restore_report import Report, Skip
 from etcdpy.cli.etcdctl.commands.edit.restore_source import reading_source, source_of
 from etcdpy.cli.etcdctl.errors import ArgumentsError
+from etcdpy.cli.etcdctl.output.terminal import printable
 from etcdpy.cli.etcdctl.v2.client import Client, Request, RequestError
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
-from etcdpy.cli.etcdctl.v2.keys import Node, encode_form, request_keys, target_of
+from etcdpy.cli.etcdctl.v2.keys import Node, request_keys, target_of
 from etcdpy.cli.etcdctl.v2.tree_changes import CONFLICTS, NOT_A_DIRECTORY, NOT_FOUND
+from etcdpy.cli.etcdctl.v2.values import find_exact_value, put_once
 from etcdpy.server.restore.continuous.extracting import V2Node, open_v2
 from etcdpy.server.restore.continuous.undoing import Target
 
-#: The API returns U+FFFD for each byte that is not valid UTF-8.
+#: `/v2/keys` returns U+FFFD for each byte that is not valid UTF-8.
 _INVALID_BYTE: Final = re.compile("[\udc80-\udcff]")
 
 #: A TTL is written and read in whole seconds, and by two clocks.
@@ -79,6 +82,9 @@ class _Restore:
             target = targets.get(name) if targets else None
             is_parent_missing = self._planned.get(posixpath.dirname(node.path)) == 0
             current = None if is_parent_missing else self._read(node.path)
+            if isinstance(current, dict) and _is_uncertain(node.value, current):
+                text = "is not UTF-8, and the server did not return it whole for the comparison"
+                print(f"Warning: {printable(name)} {text}", file=sys.stderr)
             # Such a directory is only there for its TTL, in case it has to be created.
             is_above = len(node.path) < len(path) or (bool(targets) and target is None)
             if isinstance(current, Skip):
@@ -108,7 +114,8 @@ class _Restore:
         if report.admits(name, target, exists=current is not None, is_as_left=is_as_left):
             self._planned[node.path] = current["modifiedIndex"] if current else 0
             if current:
-                report.plan_change(name, current.get("value", "").encode(), node.value or b"")
+                stored = current.get("exact") or current.get("value", "").encode()
+                report.plan_change(name, stored, node.value or b"")
             else:
                 report.plan_addition(name)
 
@@ -130,12 +137,8 @@ class _Restore:
         query = {"prevIndex": str(index)} if index else {"prevExist": "false"}
         if node.value is None:
             query = {"dir": "true", "prevExist": "true" if index else "false"}  # it has no index
-        body = encode_form(None if node.value is None else os.fsdecode(node.value), ttl_s)
         try:
-            # A retry would mistake the first attempt for another client's change.
-            request_keys(
-                self._client, Request("PUT", target_of(node.path, query), body, is_once=True)
-            )
+            put_once(self._client, node.path, node.value, ttl_s, query)
         except RequestError as error:
             if not str(error).startswith(CONFLICTS):
                 raise
@@ -143,7 +146,10 @@ class _Restore:
         return True
 
     def _read(self, path: str) -> Node | Skip | None:
-        """Return the node, None if it is missing, or why it cannot exist."""
+        """Return the node, None if it is missing, or why it cannot exist.
+
+        If its JSON may have lost bytes, `exact` is the stored value, or None if that is unknown.
+        """
         request = Request("GET", target_of(path, {"quorum": "true"}))
         try:
             node: Node = request_keys(self._client, request)["node"]
@@ -151,6 +157,8 @@ class _Restore:
             if not str(error).startswith((NOT_FOUND, NOT_A_DIRECTORY)):
                 raise
             return None if str(error).startswith(NOT_FOUND) else Skip.OTHER_TYPE
+        if "\ufffd" in node.get("value", ""):
+            node["exact"] = find_exact_value(self._client, path, node["modifiedIndex"])
         return node
 
 
@@ -176,11 +184,21 @@ def _select(nodes: Iterable[V2Node], path: str) -> Iterator[_Wanted]:
 def _is_same(value: bytes | None, expires_ns: int, current: Node, *, needs_proof: bool) -> bool:
     """Return whether a node has this value, and is permanent or not as given.
 
-    A value that is not UTF-8 cannot be read back exactly, so it differs if `needs_proof` is set.
+    A value that the server could not return exactly differs if `needs_proof` is set.
     """
-    text = (value or b"").decode("utf-8", "surrogateescape")
-    shown = text if needs_proof else _INVALID_BYTE.sub("\ufffd", text)
-    return current.get("value", "") == shown and ("expiration" in current) == bool(expires_ns)
+    if ("expiration" in current) != bool(expires_ns):
+        return False
+    if _is_uncertain(value, current):
+        return not needs_proof
+    return bool((current.get("exact") or current.get("value", "").encode()) == (value or b""))
+
+
+def _is_uncertain(value: bytes | None, current: Node) -> bool:
+    """Return whether a node looks like a value that is not UTF-8, but may have other bytes."""
+    if current.get("exact", b"") is not None:
+        return False
+    shown, count = _INVALID_BYTE.subn("\ufffd", (value or b"").decode("utf-8", "surrogateescape"))
+    return count > 0 and current["value"] == shown
 
 
 def _name_of(node: V2Node) -> bytes:

@@ -2,7 +2,7 @@
 
 Nodes are in the types that v3's `export` and `import` use. The name of a directory ends with a
 slash, so it sorts before its contents. `lease` holds the TTL in seconds, and `mod_revision` the
-modified index.
+modified index. `version` is `LOSSY` if the server could not return the exact value.
 """
 
 import os
@@ -17,7 +17,8 @@ from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.etcdctl.output.progress import Progress
 from etcdpy.cli.etcdctl.output.terminal import printable
 from etcdpy.cli.etcdctl.v2.client import Client, Request, RequestError
-from etcdpy.cli.etcdctl.v2.keys import Node, encode_form, request_keys, target_of
+from etcdpy.cli.etcdctl.v2.keys import Node, request_keys, target_of
+from etcdpy.cli.etcdctl.v2.values import find_exact_value, put_once
 from etcdpy.pb.messages.kv import KeyValue
 
 #: The error codes with which the messages of `request_keys` begin.
@@ -25,6 +26,7 @@ NOT_FOUND: Final = "100:"
 NOT_A_DIRECTORY: Final = "104:"
 CONFLICTS: Final = (NOT_FOUND, "101:", "102:", NOT_A_DIRECTORY, "105:")
 _NOT_EMPTY: Final = "108:"
+LOSSY: Final = -1
 
 #: By name. The root is never among them.
 Nodes = dict[bytes, KeyValue]
@@ -36,7 +38,7 @@ def is_directory(name: bytes) -> bool:
 
 
 def is_text(data: bytes) -> bool:
-    """Return whether data is UTF-8. The API does not return other names and values exactly."""
+    """Return whether data is UTF-8. `/v2/keys` does not return other data exactly."""
     return data.decode(errors="ignore").encode() == data
 
 
@@ -66,14 +68,14 @@ def read_tree(client: Client, path: bytes) -> tuple[Nodes, int] | None:
     while left:
         fields = left.pop()
         left += fields.get("nodes") or ()
-        if (node := _node_of(fields)).key != b"/":
+        if (node := _node_of(client, fields)).key != b"/":
             nodes[node.key] = node
     return nodes, int(result["index"])
 
 
 def _find_node(client: Client, name: bytes) -> KeyValue | None:
     result = _find(client, name, {"quorum": "true"})
-    return None if result is None else _node_of(result["node"])
+    return None if result is None else _node_of(client, result["node"])
 
 
 def _find(client: Client, name: bytes, query: dict[str, str]) -> Node | None:
@@ -85,13 +87,18 @@ def _find(client: Client, name: bytes, query: dict[str, str]) -> Node | None:
         return None
 
 
-def _node_of(fields: Node) -> KeyValue:
+def _node_of(client: Client, fields: Node) -> KeyValue:
     name = fields.get("key", "").rstrip("/") + ("/" if fields.get("dir") else "")
+    # A byte that the server has replaced stays invalid, so it equals nothing by accident.
+    key, value = (text.encode(errors="surrogatepass") for text in (name, fields.get("value", "")))
+    index, is_exact = fields.get("modifiedIndex", 0), is_text(value)
+    if not is_exact and is_text(key) and (exact := find_exact_value(client, name, index)):
+        value, is_exact = exact, True
     return KeyValue(
-        # A byte that the server has replaced stays invalid, so it equals nothing by accident.
-        key=name.encode(errors="surrogatepass"),
-        value=fields.get("value", "").encode(errors="surrogatepass"),
-        mod_revision=fields.get("modifiedIndex", 0),
+        key=key,
+        value=value,
+        mod_revision=index,
+        version=0 if is_exact else LOSSY,
         lease=max(1, fields.get("ttl", 0)) if "expiration" in fields else 0,
     )
 
@@ -101,12 +108,16 @@ def plan(
 ) -> list[Change]:
     """Return the changes that make the tree match `wanted`, in the order in which to write them.
 
-    Raises: CtlError, RequestError.
+    A stored node that expires is left alone and named, because it is probably a live client's lock
+    or registration. Raises: CtlError, RequestError.
     """
     listing = None if prefix is None else read_tree(client, prefix)
     current = listing[0] if listing else {}
     removed = set(current) - set(wanted) if prunes else set()
     removed -= {prefix, *(above for name in wanted for above in directories_above(name))}
+    skipped = {name for name in removed if _expires(name, current)}
+    kept = skipped | {above for name in skipped for above in directories_above(name)}
+    removed -= kept
     writes, obstacles = list[Change](), set[bytes]()
     for name, node in sorted(wanted.items()):
         is_blocked = any(rival in current for rival in rivals_of(name))
@@ -114,17 +125,29 @@ def plan(
         if not is_read and (found := _find_node(client, name)):
             current[found.key] = found
         for rival in filter(current.__contains__, rivals_of(name)):
-            if not (prunes and _is_listed(rival, prefix)):
-                raise _other_type_error(rival, can_prune=_is_listed(rival, prefix))
+            can_prune = _is_listed(rival, prefix) and not (
+                rival in kept or _expires(rival, current)
+            )
+            if not (prunes and can_prune):
+                raise _other_type_error(rival, can_prune=can_prune)
             obstacles.add(rival)
         before = current.get(name)
         if before and before.value == node.value and bool(before.lease) == bool(node.lease):
             counts.unchanged += 1  # what remains of a TTL always differs
+        elif before and _expires(name, current):
+            skipped.add(name)
         else:
             writes.append(Change(name, node.value, before, node.lease))
+    for name in sorted(skipped):
+        print(f"{shown(name)} was skipped: it has a TTL, so a client may hold it", file=sys.stderr)
     # As in v3, removals come last, except for those that make room.
     first = obstacles | {name for name in removed if obstacles & {*directories_above(name)}}
     return [*_removals(first, current), *writes, *_removals(removed - first, current)]
+
+
+def _expires(name: bytes, nodes: Nodes) -> bool:
+    """Return whether a node has a TTL, or is in a directory that is known to have one."""
+    return any(one in nodes and nodes[one].lease for one in (name, *directories_above(name)))
 
 
 def _is_listed(name: bytes, prefix: bytes | None) -> bool:
@@ -200,14 +223,13 @@ def _write(client: Client, change: Change) -> bool:
             raise ConflictError(name)
         query = {"prevExist": "" if value is None else "true"}
     query["dir"] = "true" if is_directory(name) else ""
-    target = target_of(os.fsdecode(name), query)
-    # A retry would mistake the first attempt for another client's change.
-    request = Request("DELETE", target, is_once=True)
-    if value is not None:
-        body = encode_form(None if is_directory(name) else os.fsdecode(value), ttl_s or 0)
-        request = request._replace(method="PUT", body=body)
+    key = os.fsdecode(name)
     try:
-        request_keys(client, request)
+        if value is None:
+            # A retry would mistake the first attempt for another client's change.
+            request_keys(client, Request("DELETE", target_of(key, query), is_once=True))
+        else:
+            put_once(client, key, None if is_directory(name) else value, ttl_s or 0, query)
     except RequestError as error:
         if value is None and str(error).startswith((NOT_FOUND, _NOT_EMPTY)):
             return str(error).startswith(NOT_FOUND)  # it may have expired

@@ -15,6 +15,7 @@ from etcdpy.cli.etcdctl.output.value_diff import key_diff
 from etcdpy.cli.etcdctl.v2.client import Client
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 from etcdpy.cli.etcdctl.v2.tree_changes import (
+    LOSSY,
     Nodes,
     is_directory,
     is_text,
@@ -50,9 +51,9 @@ def export(invocation: Invocation) -> None:
         nodes |= _read_existing(client, one)[0]
     pairs = [nodes[name] for name in sorted(nodes)]
     for kv in pairs:
-        if not (is_text(kv.key) and is_text(kv.value)):
+        if not is_text(kv.key) or kv.version == LOSSY:
             raise CtlError(
-                f"the name or value of {shown(kv.key)} is not UTF-8, so the v2 API does not return"
+                f"the name or value of {shown(kv.key)} is not UTF-8, and the server did not return"
                 " it whole. Export other directories, or save a snapshot"
             )
     ttls = [KeyValue(key=kv.key, value=b"%d" % kv.lease) for kv in pairs if kv.lease]

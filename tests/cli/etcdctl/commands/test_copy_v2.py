@@ -146,8 +146,9 @@ def test_bytes_that_v2_cannot_return_are_reported(ctl: Etcdctl) -> None:
     for name in ("%FE", "%FF"):
         v2(ctl, "PUT", f"/keys/u/{name}", "value=v")
     err = ctl("copy-v2", "/u", code=1)
-    assert ("/u/value is not UTF-8" in err, err.count("its name is not UTF-8")) == (True, 2)
-    assert stored(ctl, "/u/") == {"/u/value": "a\ufffd"}
+    is_lossy = ctl.member.kind is Kind.ETCD  # it has no /v2/raw
+    assert ("/u/value is not UTF-8" in err, err.count("its name is not UTF-8")) == (is_lossy, 2)
+    assert stored(ctl, "/u/") == {"/u/value": "a\ufffd" if is_lossy else None}
 
 
 def test_an_interrupted_copy_is_repeated_with_the_same_leases(

@@ -73,7 +73,7 @@ def test_a_directory_is_restored_with_its_hidden_keys_and_ttls(
         assert "2 added" in ctl("restore", "/app/session/key", *words[2:])
         assert 0 < ttl_of("/app/session") <= 101
         assert "0 to add, 0 to change, 8 unchanged, 5 skipped" in ctl(*words)
-        assert "0 added, 3 changed, 7 unchanged, 3 skipped" in ctl(*words, "--overwrite", "--yes")
+        assert "0 added, 2 changed, 8 unchanged, 3 skipped" in ctl(*words, "--overwrite", "--yes")
         assert ctl("get", "/app/changed") == "old\n"
 
         # The directory was removed after the mark, with any number of SYNCs in between.

@@ -78,8 +78,9 @@ def test_a_round_trip_keeps_directories_ttls_and_awkward_text(ctl, output):
 
 
 def test_diff_shows_what_prune_then_does(ctl):
-    for name in ("same", "changed", "gone", "leased", "was-key", "was-dir/key", "secrets/a"):
+    for name in ("same", "changed", "gone", "was-key", "was-dir/key", "secrets/a"):
         ctl("set", f"/d/{name}", "old\n")
+    ctl("set", "/d/leased", "old\n", "--ttl=9000")
     ctl("mkdir", "/d/timed", "--ttl=9000")
     text, before = export(ctl, "export", "/d"), tree(ctl, "/d")
     ctl("rm", "--recursive", "/d/was-dir")
@@ -87,14 +88,15 @@ def test_diff_shows_what_prune_then_does(ctl):
         ctl("rm", f"/d/{name}")
     for name in ("changed", "was-dir", "was-key/sub/key", "extra/key", "secrets/a"):
         ctl("set", f"/d/{name}", "new\n")
-    ctl("set", "/d/leased", "old\n", "--ttl=9000")
+    ctl("set", "/d/leased", "old\n")
     ctl("updatedir", "/d/timed")
     ctl("set", "/dx", "a sibling")
     edited = tree(ctl, "/d")
 
     shown = ctl.run("diff", "-", stdin=text).out
     assert "~ /d/changed\n--- cluster\n+++ file\n@@ -1 +1 @@\n-new\n+old\n" in shown
-    assert "~ /d/leased (loses its TTL)\n~ /d/secrets/a\nThe values are not shown" in shown
+    assert "~ /d/leased (gets a TTL of " in shown
+    assert "~ /d/secrets/a\nThe values are not shown" in shown
     assert "~ /d/timed/ (gets a TTL of " in shown
     assert "- /d/extra/\n" in shown
     assert "not shown" not in ctl.run("diff", "-", "--reveal", stdin=text).out
@@ -106,6 +108,39 @@ def test_diff_shows_what_prune_then_does(ctl):
     assert tree(ctl, "/d") == edited
     assert load(ctl, text, "--prune") == "4 added, 4 changed, 6 removed, 3 unchanged\n"
     assert (tree(ctl, "/d"), ctl("get", "/dx")) == (before, "a sibling\n")
+
+
+@pytest.mark.parametrize("flags", [(), ("--prune",)])
+def test_an_import_after_a_failover_leaves_live_locks_alone(ctl, flags):
+    top = f"/failover{len(flags)}"
+    for name in ("config", "was-permanent", "session/owner"):
+        ctl("set", f"{top}/{name}", "old")
+    ctl("set", f"{top}/leader", "old", "--ttl=9000")
+    text = export(ctl, "export", top)
+    for name in ("leader", "was-permanent", "locks/job"):
+        ctl("set", f"{top}/{name}", "new", "--ttl=9000")
+    ctl("updatedir", f"{top}/session", "--ttl=9000")
+    for name in ("config", "session/owner", "session/extra"):
+        ctl("set", f"{top}/{name}", "new")
+    expected = tree(ctl, top) | {"/config": ("old", False)}
+
+    assert ctl.run("diff", "-", stdin=text).out.count(top) == 1
+    shown = load(ctl, text, *flags)
+    assert tree(ctl, top) == expected
+    names = ["leader", "session/", "session/owner", "was-permanent"]
+    names += ["locks/job", "session/extra"] if flags else []
+    skipped = [line.partition(" was skipped")[0] for line in shown.splitlines()[1:]]
+    assert skipped == [f"{top}/{name}" for name in sorted(names)]
+
+
+@pytest.mark.parametrize("name", ["/in-the-way/lock", "/in-the-way/dir", "/in-the-way/dir/lock/a"])
+def test_prune_does_not_delete_a_lock_to_make_room(ctl, name):
+    for lock in ("lock", "dir/lock"):
+        ctl("set", f"/in-the-way/{lock}", "live", "--ttl=9000")
+    name += "/" * name.endswith("lock")
+    before, text = tree(ctl, "/in-the-way"), {"prefix": "/in-the-way/", "keys": {name: ""}}
+    assert "remove it first" in load(ctl, json.dumps(text), "--prune", code=1)
+    assert tree(ctl, "/in-the-way") == before
 
 
 def test_hidden_keys_are_exported_by_name_and_never_pruned(ctl):
@@ -155,13 +190,10 @@ def test_a_directory_that_expires_meanwhile_does_not_become_permanent(ctl, monke
     assert ctl("ls", "/brief") == ""
 
 
-def test_bytes_that_the_api_replaces_fail_the_export(ctl):
-    load(ctl, '{"keys": {"/binary/value": {"base64": "/w=="}}}')
-    ctl("set", "/binary/value", "\udcff", "--swap-with-value", "\udcff")
+def test_a_name_that_the_api_replaces_fails_the_export(ctl):
     ctl("set", "/binary-name/\udcff", "1")
-    for path in ("/binary", "/binary-name"):
-        done = ctl.run("export", path)
-        assert (done.code, done.out, "is not UTF-8" in done.err) == (1, "", True)
+    done = ctl.run("export", "/binary-name")
+    assert (done.code, done.out, "is not UTF-8" in done.err) == (1, "", True)
     assert "cannot remove" in load(ctl, '{"prefix":"/binary-name/","keys":{}}', "--prune", code=1)
 
 

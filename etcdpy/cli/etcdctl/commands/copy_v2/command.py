@@ -54,7 +54,7 @@ def copy_v2(invocation: Invocation) -> None:
         overwrites = options.is_on("overwrite")
         writer = Writer(client, leases, report, overwrites=overwrites, is_dry_run=is_dry_run)
         try:
-            for item in _items(root, nodes, destination, clock, report):
+            for item in _items(source, root, nodes, destination, clock=clock, report=report):
                 writer.add(item)
             writer.flush()
         except CtlError:
@@ -101,7 +101,13 @@ def _destination_of(root: Node, dest_prefix: str | None) -> bytes:
 
 
 def _items(
-    root: Node, nodes: Iterator[Node], destination: bytes, clock: ServerClock, report: Report
+    source: Source,
+    root: Node,
+    nodes: Iterator[Node],
+    destination: bytes,
+    *,
+    clock: ServerClock,
+    report: Report,
 ) -> Iterator[Item]:
     """Yield the keys to write, and report the nodes that cannot be copied exactly."""
     skipped_count = len(root.key.rstrip("/")) + 1
@@ -114,7 +120,9 @@ def _items(
         if "key" in node.lossy_fields:
             report.add(Outcome.INVALID_NAME, name)
             continue
-        if node.lossy_fields:
+        value = source.find_exact_value(node.key) if node.lossy_fields else node.value.encode()
+        if value is None:
+            value = node.value.encode()
             report.warn(f"{printable(name)} is not UTF-8: v2 returns U+FFFD for each invalid byte")
         end_s = None
         if node.expiry and node.expiry.ttl_s + 2 > TTL_S_MAX:  # rounding adds up to two seconds
@@ -122,4 +130,4 @@ def _items(
         elif node.expiry:
             clock.learn(node.expiry)
             end_s = math.ceil(node.expiry.time_s)
-        yield Item(destination + node.key[skipped_count:].encode(), node.value.encode(), end_s)
+        yield Item(destination + node.key[skipped_count:].encode(), value, end_s)

@@ -77,6 +77,15 @@ class Source:
             return bool(json.loads(response.body)["enabled"])
         return False
 
+    def find_exact_value(self, key: str) -> bytes | None:
+        """Return a key's present bytes, or None if it is gone or the server lacks `/v2/raw`."""
+        request = Request("GET", f"/v2/raw{escape(key, '/')}?quorum=true")
+        try:
+            response = self.client.request(request, self._limits._replace(body_bytes_max=None))
+        except AllFailedError as error:
+            raise _outage_of(error.failures, key) from None
+        return response.body if response.status == _OK else None
+
     @contextmanager
     def subtree(self, path: str, inherited: Expiry | None) -> Iterator[Iterator[Node]]:
         """Download the subtree at `path`, and provide its nodes. Raises: CtlError."""

@@ -1,0 +1,48 @@
+"""Reads and writes the values that `/v2/keys` cannot carry, through `/v2/raw`.
+
+etcd and etcdpy 0.4 lack that path and respond with 404, so callers must then name the key.
+"""
+
+import os
+from http import HTTPStatus
+from typing import Final
+
+from etcdpy.base.http_defaults import BODY_BYTES_MAX
+from etcdpy.cli.etcdctl.errors import CtlError
+from etcdpy.cli.etcdctl.output.terminal import printable
+from etcdpy.cli.etcdctl.v2.client import Client, Request, read_json
+from etcdpy.cli.etcdctl.v2.keys import encode_form, raise_if_error, request_keys, target_of
+
+_RAW: Final = "/v2/raw"
+
+
+def find_exact_value(client: Client, key: str, modified_index: int) -> bytes | None:
+    """Return a key's value, or None if it has changed or the server cannot return it.
+
+    Raises: RequestError.
+    """
+    response = client.send(Request("GET", target_of(key, {"quorum": "true"}, _RAW)))
+    is_same = response.headers.get("x-etcd-modified-index") == str(modified_index)
+    return response.body if response.status == HTTPStatus.OK and is_same else None
+
+
+def put_once(
+    client: Client, key: str, value: bytes | None, ttl_s: int, query: dict[str, str]
+) -> None:
+    """Write a key, or a directory if `value` is None. It has no TTL unless `ttl_s` is positive.
+
+    A retry would mistake the first attempt for another client's change, so there is none.
+    Raises: CtlError, RequestError.
+    """
+    text = None if value is None else os.fsdecode(value)
+    form = encode_form(text, ttl_s)
+    if len(form) <= BODY_BYTES_MAX:  # a form takes up to three bytes for each of the value
+        request_keys(client, Request("PUT", target_of(key, query), form, is_once=True))
+        return
+    target = target_of(key, query | {"ttl": str(ttl_s) if ttl_s > 0 else ""}, _RAW)
+    response = client.send(Request("PUT", target, text, "application/octet-stream", is_once=True))
+    if response.status in (HTTPStatus.OK, HTTPStatus.CREATED):
+        return
+    if response.body.startswith(b'{"errorCode"') and response.status != HTTPStatus.BAD_REQUEST:
+        raise_if_error(read_json(response.body))
+    raise CtlError(f"the value of {printable(os.fsencode(key))} is too large for this server")
