@@ -4,6 +4,7 @@ An etcdpy source has all of it in its snapshot. From etcd, only the keys can be 
 hidden ones only those whose paths the operator names.
 """
 
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from etcdpy.base.bolt.reader import BoltFile
@@ -110,7 +111,9 @@ class V2Copy:
         for index in range(self._index + 1, current + 1):
             event = self._api.find_event(index)
             if event is None:
-                path, modified = find_newest(read_keys(self._api, self._options.hidden_paths))
+                path, modified = b"", 0
+                with suppress(SourceError):  # a binary value must not end a copy by snapshot
+                    path, modified = find_newest(read_keys(self._api, self._options.hidden_paths))
                 what = f"v2 key {quoted(path)}" if modified >= index else "the v2 store"
                 raise StillWritingError(f"{what} was changed at index {max(index, modified)}")
             if event.get("action") != EXPIRE:

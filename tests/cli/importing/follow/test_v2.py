@@ -9,7 +9,11 @@ import pytest
 from etcdpy import Client
 from etcdpy.cli.common.v2_client import parse_json
 from etcdpy.cli.importing.errors import SourceError
+from etcdpy.cli.importing.follow.access import Access
+from etcdpy.cli.importing.follow.errors import StillWritingError
+from etcdpy.cli.importing.follow.v2_copy import V2Copy, V2Options
 from etcdpy.cli.importing.follow.v2_listing import add_listing, build_tree
+from etcdpy.pb.messages.api_status import ApiStatusResponse
 from etcdpy.tree.node import new_directory
 from tests.cli.importing.follow.conftest import ETCDPY
 from tests.cli.importing.follow.running import (
@@ -113,6 +117,17 @@ def test_an_etcdpy_source_provides_hidden_keys_binary_values_and_users(
     with target.connect() as connection:
         swap = connection.request("PUT", "/v2/keys/_hidden?prevValue=%FF&value=1", None, _ROOT)
     assert swap.status == 200
+
+
+@pytest.mark.parametrize("source_kind", [Kind.ETCDPY], indirect=True)
+def test_a_binary_value_does_not_end_an_import_that_a_refresh_postpones(source: Member) -> None:
+    source.request("PUT", "/v2/keys/binary?value=%FF&ttl=9000")
+    status = ApiStatusResponse(has_v2_keys=True)
+    copy = V2Copy(Access(endpoints=(source.client_url,)), V2Options(), status)
+    copy.prepare()
+    source.request("PUT", "/v2/keys/binary?refresh=true&ttl=9000")
+    with pytest.raises(StillWritingError, match="was changed at index"):
+        copy.check_unchanged()
 
 
 @pytest.mark.soak
