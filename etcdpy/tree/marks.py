@@ -51,17 +51,38 @@ class Marks:
 
     def _fold(self) -> None:
         """Drop at least half of the marks, so that this is rare."""
-        widths = Counter(path[: path.rfind(b"/")] for path in self.marks if path.count(b"/") > 1)
+        paths = sorted(filter(None, self.marks), key=len)  # parents first
+        widths = Counter(map(_parent, paths))
+        sizes: Counter[bytes] = Counter()  # the number of marks below each directory
+        for path in reversed(paths):
+            sizes[_parent(path)] += sizes[path] + 1
+        # A directory's width counts by the share that its children have in all marks below it. An
+        # ancestor of a deep and busy tree thus comes late, which spares the quiet paths beside it.
+        ranked = sorted(filter(None, widths), key=lambda one: -(widths[one] ** 2) / sizes[one])
         gone: set[bytes] = set()  # the directories whose children are dropped
-        excess = len(self.marks) // 2
-        for directory, width in widths.most_common():
-            gone.add(directory)
-            self.floors[directory] = self.marks[directory]
-            excess -= width
-            if excess <= 0:
+        for directory in ranked:
+            if sizes[b""] <= len(paths) // 2:
                 break
-        for path in sorted(self.marks, key=len):  # parents first
-            if path and path[: path.rfind(b"/")] in gone:
+            ancestors = _ancestors(directory)
+            if gone.isdisjoint(ancestors):
+                gone.add(directory)
+                self.floors[directory] = self.marks[directory]
+                for path in ancestors:
+                    sizes[path] -= sizes[directory]
+        for path in paths:
+            if _parent(path) in gone:
                 gone.add(path)
                 del self.marks[path]
                 self.floors.pop(path, None)
+
+
+def _parent(path: bytes) -> bytes:
+    return path[: path.rfind(b"/")]
+
+
+def _ancestors(path: bytes) -> list[bytes]:
+    ancestors = []
+    while path:
+        path = _parent(path)
+        ancestors.append(path)
+    return ancestors

@@ -45,10 +45,16 @@ def ancestors(path):
     return [path[:at] for at in range(1, len(path)) if path[at : at + 1] == b"/"]
 
 
+def job_path(number, depth):
+    """Return one of many paths that are each written once, with `depth` names below the job's."""
+    return b"/1/jobs/%d/%d" % (number % 3, number) + b"/state" * depth
+
+
+@pytest.mark.parametrize("depth", [0, 3])
 @pytest.mark.parametrize(
     "seed", [0, *(pytest.param(n, marks=pytest.mark.soak) for n in range(1, 30))]
 )
-def test_no_watch_gets_a_wrong_answer(seed):
+def test_no_watch_gets_a_wrong_answer(seed, depth):
     chance, tree, answers = random.Random(seed), Tree(), Counter()
     at, below, removed = (defaultdict(list) for _ in range(3))  # the indexes of events, by path
 
@@ -60,7 +66,7 @@ def test_no_watch_gets_a_wrong_answer(seed):
         path, choice = draw_path(), chance.random()
         with suppress(EtcdError):
             if choice < 0.5:
-                path = b"/1/jobs/%d/%d" % (chance.randrange(3), step)
+                path = job_path(step, chance.randint(depth // 2, depth))
             if choice > 0.99:
                 event = writes.delete(tree, path, is_dir=True, is_recursive=True, now_ns=0)
             else:
@@ -76,7 +82,7 @@ def test_no_watch_gets_a_wrong_answer(seed):
         if step % 15 == 0 and tree.index:
             path = b"/".join([b"/1", *chance.choices(NAMES, k=chance.randint(0, 4))])
             if chance.random() < 0.2:
-                path = b"/1/jobs/%d/%d" % (chance.randrange(3), chance.randrange(step + 1))
+                path = job_path(chance.randrange(step + 1), chance.randint(0, depth))
             since, is_recursive = chance.randint(1, tree.index), chance.random() < 0.5
             lists = [at[path], below[path] * is_recursive, *map(removed.get, ancestors(path))]
             later = [one[bisect_left(one, since)] for one in lists if one and one[-1] >= since]
@@ -102,6 +108,27 @@ def test_a_quiet_key_resumes_after_many_unique_keys_and_a_restart(directory):
     assert first_index(tree, b"/1/quiet", since) == 0
     assert first_index(tree, b"/1/quiet", since - 1) is None
     assert first_index(tree, directory + b"/5", since) is None
+
+
+@pytest.mark.parametrize(
+    "path_of",
+    [
+        lambda number: b"/1/jobs/%d/state" % number,
+        lambda number: b"/1/app/jobs/%d/a/b/c" % number,
+        lambda number: b"/1/jobs/" + "/".join(f"{number:013b}").encode(),
+    ],
+    ids=["state", "chains", "binary"],
+)
+def test_a_deep_and_busy_tree_costs_no_watch_on_another_path(path_of):
+    tree, quiet = Tree(), [b"/1/config", b"/1/locks", b"/1/app/services"]
+    for path in quiet:
+        since = writes.set_(tree, path + b"/a", now_ns=0).index + 1
+    for number in range(8_000):
+        writes.set_(tree, path_of(number), now_ns=0)
+        assert len(tree.history.marks.marks) <= MARKS_COUNT_MAX
+    assert tree.history.marks.floors
+    assert [first_index(tree, path, since) for path in [*quiet, b"/1/none"]] == [0] * 4
+    assert first_index(tree, path_of(0), since) is None
 
 
 def test_nothing_is_known_of_the_time_before_an_upgrade_or_a_restore():
