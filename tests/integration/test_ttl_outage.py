@@ -2,8 +2,12 @@
 
 import signal
 import time
+from urllib.parse import urlsplit
 
+from etcdpy.server.embedded.server import slot_of
+from etcdpy.testing import EtcdCluster
 from tests.harness.process import Kind, Member, wait_until
+from tests.server.v2.asking import ask
 
 #: The keys must not expire if this process stalls before it pauses their member.
 TTL_S = 4
@@ -42,3 +46,21 @@ def expired_after(member, index):
         index = node["modifiedIndex"]
         keys += [node["key"]] * (node["key"] != "/first")
     return keys
+
+
+def test_a_clock_that_was_ahead_for_a_moment_extends_no_later_renewal():
+    with EtcdCluster(1) as etcd:
+        server = etcd.members[0]
+        port, conditions = urlsplit(server.client_url).port, slot_of(server).conditions
+
+        def status(method, key, form=None):
+            return ask(port, method, f"/v2/keys/{key}", form).status
+
+        status("PUT", "other", "value=v&ttl=1000")  # keeps the SYNCs going
+        for conditions.ahead_ns in (0, 90 * 10**9):
+            status("PUT", "probe", "value=v&ttl=0")
+            wait_until(lambda: status("GET", "probe") == 404, 30, "a SYNC")
+        conditions.ahead_ns = 0
+        for _ in range(2):
+            status("PUT", "lock", "value=v&ttl=2")
+        wait_until(lambda: status("GET", "lock") == 404, 20, "the key expires")

@@ -71,7 +71,13 @@ class Expirer:
             return
         self._proposed_s = now_s
         sync = Command(CommandKind.SYNC, self._clock.now_ns(), is_refresh=spares, limit=SYNC_LIMIT)
+        is_set_back = self._tree.expiry.outages.synced_ns - sync.now_ns > GAP_NS_MIN
         try:
+            if spares and is_set_back:
+                # The tree would ignore this clock until it has caught up, and take an earlier jump
+                # ahead for an outage that still lasts. A SYNC that spares no key clears its record.
+                reset = Command(CommandKind.SYNC, sync.now_ns, limit=SYNC_LIMIT)
+                self._proposer.propose_without_result(machine.NUMBER, encode(reset))
             self._proposer.propose_without_result(machine.NUMBER, encode(sync))
         except EtcdError:
             log.debug("failed to propose the removal of expired keys; will retry")
