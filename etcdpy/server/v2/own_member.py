@@ -22,6 +22,7 @@ from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v2.backend import Monitor, RaftStatus
+from etcdpy.server.v2.in_order import InOrderWrite
 from etcdpy.server.v2.quota import Quota
 from etcdpy.server.v2.stats import ServerStats
 from etcdpy.tree import members
@@ -97,6 +98,8 @@ class OwnMember:
 
     def submit(self, command: Command, outcome: Outcome) -> None:
         self._quota.admit(command)
+        if command.is_unique:
+            outcome = InOrderWrite(command, outcome, self.tree, self._proposer)
         self._propose(NUMBER, command, encode(command), outcome)
 
     def propose(self, command: Command) -> "asyncio.Future[Event]":
