@@ -1,8 +1,7 @@
 """Watchers, and the hub that matches live events to them.
 
 The hub makes no callbacks. Watchers with new events collect in `ready`, and after each applied
-command the caller takes them and wakes their owners. `history` matches past events, by different
-rules.
+command the caller takes them and wakes their owners. `history` matches past events.
 Source: spec/v2/watch.md sections 3 (live) and 5.
 """
 
@@ -12,6 +11,14 @@ from typing import Any
 from etcdpy.tree.event import Event
 
 PENDING_MAX = 100  # events that a watcher buffers for a slow client, as in etcd
+#: A stream that is behind gets its events in steps of this size, so that its client can pause it.
+STEP_BYTES_MAX = 256 * 1024
+
+
+def values_of(event: Event) -> tuple[bytes, bytes]:
+    """Return the new and the previous value of an event. A missing one is empty."""
+    prev = event.prev_node
+    return event.node.value or b"", b"" if prev is None else prev.value or b""
 
 
 class Watcher:
@@ -59,6 +66,30 @@ class Watcher:
         pending = self._pending
         self._pending = None
         return pending if pending is not None else []
+
+    def take_step(self) -> list[Event]:
+        """Like `take`, but stop after the event with which the values reach `STEP_BYTES_MAX`."""
+        pending = self._pending
+        if pending is not None and len(pending) > 1:
+            size = 0
+            for at, event in enumerate(pending):
+                if size >= STEP_BYTES_MAX:
+                    self._pending = pending[at:]
+                    return pending[:at]
+                size += sum(map(len, values_of(event)))
+        return self.take()
+
+    def peek(self, start: int) -> list[Event]:
+        """Return the pending events after the first `start`, without removing them."""
+        return [] if self._pending is None else self._pending[start:]
+
+    def give_back(self, start: int) -> None:
+        """Drop the events that `peek` returns, so that `Tree.resume` continues with them."""
+        pending = self._pending
+        assert pending is not None
+        assert not self.is_registered
+        self.since = pending[start].index
+        self._pending = pending[:start] or None
 
     def add(self, event: Event) -> bool:
         """Buffer `event`, or return False if the buffer is full. Only the tree calls this."""

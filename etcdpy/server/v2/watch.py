@@ -19,10 +19,13 @@ from etcdpy.server.v2.events import render_event
 from etcdpy.server.v2.heartbeat import Heartbeat
 from etcdpy.tree.event import Event
 from etcdpy.tree.tree import Tree
-from etcdpy.tree.watch import PENDING_MAX, Watcher
+from etcdpy.tree.watch import PENDING_MAX, Watcher, values_of
 
 #: The cache of rendered events is emptied at this size.
 RENDERED_BYTES_MAX: Final = 1024 * 1024
+#: The total size of the values that a listener's slow streams keep in memory. It is twice what the
+#: history keeps of large values.
+BACKLOG_BYTES_MAX: Final = 64 * 1024 * 1024
 #: How long `turn_away` holds a client, because python-etcd's lock retries without a pause.
 TURN_AWAY_S: Final = 0.5
 
@@ -47,6 +50,46 @@ class EventRenderer:
         return body
 
 
+class Backlog:
+    """Limits the size of the values in unsent events. A value that streams share counts once."""
+
+    def __init__(self, tree: Tree) -> None:
+        self._tree = tree
+        self._events: dict[Watcher, list[Event]] = {}  # the first pending events of each stream
+        self._use_counts: dict[int, int] = {}  # by the `id` of a value, which `_events` keeps valid
+        self._size_bytes = 0
+
+    def hold(self, watcher: Watcher) -> None:
+        """Count a stream's new pending events. Without room, it must get them from the history."""
+        held = self._events.get(watcher, [])
+        events = watcher.peek(len(held))
+        self._count(events, 1)
+        if self._size_bytes <= BACKLOG_BYTES_MAX:
+            self._events[watcher] = held + events
+            return
+        self._count(events, -1)
+        self._tree.unwatch(watcher)
+        watcher.give_back(len(held))
+
+    def release(self, watcher: Watcher, count: int | None = None) -> None:
+        """Stop counting a stream's oldest `count` events, or all of them."""
+        held = self._events.get(watcher)
+        if held is not None:
+            self._count(held[:count], -1)
+            del held[:count]
+            if not held:
+                del self._events[watcher]
+
+    def _count(self, events: list[Event], change: int) -> None:
+        for event in events:
+            for value in values_of(event):
+                before = self._use_counts.pop(id(value), 0)
+                if before + change:
+                    self._use_counts[id(value)] = before + change
+                if not (before and before + change):
+                    self._size_bytes += change * len(value)
+
+
 class ReplayQueue:
     """The streams that are behind. They take turns, for a millisecond in each loop iteration.
 
@@ -55,6 +98,7 @@ class ReplayQueue:
 
     def __init__(self, tree: Tree, soon: Callable[[Callable[[], None]], object]) -> None:
         self._tree = tree
+        self.backlog = Backlog(tree)
         self._soon = soon
         self._feeds: OrderedDict[WatchFeed, None] = OrderedDict()
         self._is_due = False
@@ -86,6 +130,7 @@ class WatchFeed:
 
     __slots__ = (
         "_exchange",
+        "_has_backlog",
         "_heartbeat",
         "_is_paused",
         "_is_plain",
@@ -114,7 +159,7 @@ class WatchFeed:
         self._replays = replays
         self._usage = usage
         self._is_paused = exchange.connection.is_writing_paused
-        self._is_plain = False
+        self._is_plain = self._has_backlog = False
         self._heartbeat: Heartbeat | None = None
 
     def start(self, headers: bytes, *, is_plain: bool = False, heartbeat_s: int = 0) -> None:
@@ -135,20 +180,30 @@ class WatchFeed:
     # Called by the member
 
     def wake(self) -> None:
-        """Send the watcher's pending events, unless the client is not reading."""
-        if self._is_paused or self._exchange.is_done:
+        """Send the next pending events, unless the client is not reading."""
+        watcher = self.watcher
+        if self._exchange.is_done:
             return
-        if events := self.watcher.take():
+        if not self._is_paused and (events := watcher.take_step()):
+            if self._has_backlog:
+                self._replays.backlog.release(watcher, len(events))
             self._send(events)
-        if self.watcher.is_stream and not self.watcher.is_registered:
+        if not watcher.is_stream or watcher.owner is None:
+            return
+        self._has_backlog = watcher.pending_count > 0
+        if self._has_backlog:
+            self._replays.backlog.hold(watcher)
+        if (self._has_backlog or not watcher.is_registered) and not self._is_paused:
             self._replays.add(self)
 
     def replay(self, tree: Tree) -> None:
-        """Send the next past events to a stream that is behind."""
-        if self._is_paused or self.watcher.owner is None:
+        """Send the next pending or past events to a stream that is behind."""
+        watcher = self.watcher
+        if self._is_paused or watcher.owner is None:
             return
         try:
-            tree.resume(self.watcher)
+            if not (watcher.pending_count or watcher.is_registered):
+                tree.resume(watcher)
         except EtcdError:  # the client's next watch gets this error
             self.on_half_close()
         else:
@@ -205,6 +260,8 @@ class WatchFeed:
         if self.watcher.owner is not None:
             self.watcher.owner = None
             self._unwatch(self.watcher)
+            if self._has_backlog:
+                self._replays.backlog.release(self.watcher)
             if self._usage is not None:
                 self._usage.close()
 

@@ -1,9 +1,12 @@
 """Watches: the feed alone, and over real sockets with slow, vanished and half-closed clients."""
 
 import json
+import random
 import re
 import socket
+import tracemalloc
 from collections.abc import Iterator
+from contextlib import ExitStack
 from typing import cast
 
 import pytest
@@ -13,6 +16,7 @@ from etcdpy.http.connection import Connection
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.request_head import Head, read_fields
 from etcdpy.http.wire import Framing
+from etcdpy.server.v2 import watch
 from etcdpy.server.v2.events import render_event
 from etcdpy.server.v2.watch import EventRenderer, ReplayQueue, WatchFeed
 from etcdpy.tree.event import Event
@@ -28,7 +32,13 @@ class Client:
     """A client's exchange that records what was written to it and how it ended."""
 
     def __init__(
-        self, tree: Tree, *, is_stream: bool = False, is_http10: bool = False, since: int = 0
+        self,
+        tree: Tree,
+        *,
+        is_stream: bool = False,
+        is_http10: bool = False,
+        since: int = 0,
+        replays: ReplayQueue | None = None,
     ) -> None:
         self.data = b""
         self.due = []  # the callbacks for the next loop iteration
@@ -50,7 +60,7 @@ class Client:
             self.exchange,
             render_event,
             self.unwatched.append,
-            ReplayQueue(tree, self.due.append),
+            replays or ReplayQueue(tree, self.due.append),
         )
 
     def start(self) -> None:
@@ -172,6 +182,54 @@ def test_a_paused_stream_gets_every_event_in_order_or_ends(count: int, sent_coun
     assert values == [b"%d" % number for number in range(sent_count)] + [b"live"] * is_whole
     assert client.data.endswith(wire.LAST_CHUNK) is not is_whole
     assert len(client.unwatched) == len(client.ends) == (not is_whole)
+
+
+@pytest.mark.interpreted
+def test_streams_that_pause_at_random_share_a_limit_and_miss_nothing(monkeypatch) -> None:
+    monkeypatch.setattr(watch, "BACKLOG_BYTES_MAX", 20_000)
+    monkeypatch.setattr("etcdpy.tree.watch.STEP_BYTES_MAX", 3_000)
+    chance, tree, due, events = random.Random(1), Tree(), [], []
+    replays = ReplayQueue(tree, due.append)
+    leaving, *clients = (Client(tree, is_stream=True, replays=replays) for _ in range(5))
+    for client in (leaving, *clients):
+        client.start()
+    leaving.feed.pause_writing()
+    for step in range(2_000):
+        feed, choice = chance.choice(clients).feed, chance.random()
+        if choice < 0.5:
+            events.append(set_key(tree, b"v" * chance.randrange(2_000)))
+        elif choice < 0.6:
+            chance.choice([feed.pause_writing, feed.resume_writing])()
+        elif due:
+            due.pop()()
+        if step == 1_000:
+            assert 0 < leaving.feed.watcher.pending_count < 30
+            leaving.abort()
+    for client in clients:
+        client.feed.resume_writing()
+    while due:
+        due.pop()()
+    whole = b"".join(wire.chunk(render_event(event)) for event in events)
+    assert [client.body == whole for client in clients] == [True] * 4
+    assert tree.hub.count >= 4
+    backlog = replays.backlog
+    assert (backlog._events, backlog._use_counts, backlog._size_bytes) == ({}, {}, 0)
+
+
+@pytest.mark.interpreted
+def test_a_stream_without_room_catches_up_from_the_history(monkeypatch) -> None:
+    monkeypatch.setattr(watch, "BACKLOG_BYTES_MAX", 0)
+    tree, due = Tree(), []
+    replays = ReplayQueue(tree, due.append)
+    client = Client(tree, is_stream=True, replays=replays)
+    client.start()
+    client.feed.pause_writing()
+    event = set_key(tree)
+    assert client.feed.watcher.pending_count == 0
+    client.feed.resume_writing()
+    due.pop()()
+    assert client.body == wire.chunk(render_event(event))
+    assert (tree.hub.count, replays.backlog._events) == (1, {})
 
 
 @pytest.mark.interpreted
@@ -317,6 +375,23 @@ def test_an_unread_stream_holds_up_no_write_and_then_catches_up(
     events = [json.loads(line) for line in received.splitlines() if line.startswith(b"{")]
     indexes = [event["node"]["modifiedIndex"] for event in events]
     assert indexes == list(range(indexes[0], indexes[0] + 401))
+
+
+def test_streams_that_resume_after_large_values_need_little_memory(server: ServerThread) -> None:
+    with ExitStack() as stack:
+        streams = [stack.enter_context(open_watch(server, b"&stream=true")) for _ in range(8)]
+        for _ in range(130):
+            write_key(server, b"v" * 400_000)
+        tracemalloc.start()
+        stack.callback(tracemalloc.stop)
+        counts = [0] * 8
+        for goal in (15, 130):  # all resume before any has caught up
+            for at, sock in enumerate(streams):
+                while counts[at] < goal:
+                    part = sock.recv(1 << 20)
+                    assert part, "the connection stays open"
+                    counts[at] += part.count(b"\n") - part.count(b"\r")
+        assert tracemalloc.get_traced_memory()[1] < 40_000_000
 
 
 def read_chunked(sock: socket.socket) -> None:
