@@ -18,11 +18,11 @@ from zlib_ng.zlib_ng import crc32, crc32_combine
 
 from etcdpy.base.error_texts import EVENT_INDEX_CLEARED
 from etcdpy.base.errors import EtcdError
-from etcdpy.tree.event import DELETE, EXPIRE, REMOVALS, Event, NodeView
+from etcdpy.tree.event import REMOVALS, Event, NodeView
 from etcdpy.tree.marks import Marks
 from etcdpy.tree.node import Node
 from etcdpy.tree.paths import below
-from etcdpy.tree.watch import Watcher
+from etcdpy.tree.watch import STEP_BYTES_MAX, Watcher, values_of
 
 EVENTS_MAX: Final = 1000  # as in etcd; clients rely on the size of this window
 #: Values above the first size are dropped, oldest first, while they exceed the second together.
@@ -30,8 +30,6 @@ SMALL_BYTES_MAX: Final = 16 * 1024
 LARGE_BYTES_MAX: Final = 32 * 1024 * 1024
 #: Only this much of a value counts in a checksum, so that a thousand cannot block the event loop.
 CHECKED_BYTES_MAX: Final = 64 * 1024
-#: A stream gets its past events in steps of this size, so that a slow client can pause it.
-REPLAY_BYTES_MAX: Final = 256 * 1024
 
 
 class History:
@@ -138,19 +136,19 @@ class History:
             return True
         if not self.covers(path, since, index, node):
             raise _cleared(oldest, since, index)
-        matches, size = _matches_live if watcher.is_stream else _matches, 0
+        is_stream, size = watcher.is_stream, 0
         prefix = below(path) if watcher.is_recursive else None
         for event in islice(self._events, max(0, since - oldest), None):
-            if event.is_refresh or not matches(event, path, prefix):
+            if event.is_refresh or not _matches(event, path, prefix, is_stream=is_stream):
                 continue
             if not is_whole(event) and not watcher.pending_count:
                 raise _cleared(event.index + 1, since, index)
-            if not is_whole(event) or size >= REPLAY_BYTES_MAX or not watcher.add(event):
+            if not is_whole(event) or size >= STEP_BYTES_MAX or not watcher.add(event):
                 watcher.since = event.index
                 return False
-            if not watcher.is_stream:
+            if not is_stream:
                 return False
-            size += _size(event.node) + _size(event.prev_node)
+            size += sum(map(len, values_of(event)))
         return True
 
 
@@ -182,20 +180,15 @@ def _cleared(oldest: int, since: int, index: int) -> EtcdError:
     return EtcdError(EVENT_INDEX_CLEARED, cause, index)
 
 
-def _matches(event: Event, path: bytes, prefix: bytes | None) -> bool:
-    """As in etcd, hidden keys match, and a directory's removal matches by string prefix."""
-    key = event.node.key
-    if key == path or (prefix is not None and key.startswith(prefix)):
-        return True
-    is_directory_gone = event.action in (DELETE, EXPIRE) and event.node.is_dir
-    return is_directory_gone and path.startswith(key)
+def _matches(event: Event, path: bytes, prefix: bytes | None, *, is_stream: bool) -> bool:
+    """Match as `WatchHub` does, except that the contents of a removed directory are unknown.
 
-
-def _matches_live(event: Event, path: bytes, prefix: bytes | None) -> bool:
-    """Match as `WatchHub` does, except that the contents of a removed directory are unknown."""
+    A long poll also gets hidden keys, as in etcd. They advance its client's `waitIndex`, which
+    could otherwise fall out of the history and get error 401.
+    """
     key = event.node.key
     if prefix is not None and key.startswith(prefix):
-        return key.find(b"/_", len(prefix) - 1) < 0
+        return not is_stream or key.find(b"/_", len(prefix) - 1) < 0
     if key == path:
         return True
     return event.node.is_dir and event.action in REMOVALS and path.startswith(below(key))

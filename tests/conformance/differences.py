@@ -45,6 +45,10 @@ def _with_watch_guarantees(steps: list[Step]) -> list[Step]:
         for at, writes in ((3, steps[:2]), (6, steps[4:6])):
             events = [step["response"]["body"] for step in writes]
             steps[at] = steps[at] | {"response": {"events": events, "ended": False}}
+    elif steps[0]["scenario"] == "watch_directory_delete_history":
+        for at, step in enumerate(steps):  # the removal of `/d` is no event for `/dx`
+            if step.get("op") == "watch_collect" and step["id"].startswith("sibling"):
+                steps[at] = step | {"response": {"events": [], "ended": False}}
     return steps
 
 

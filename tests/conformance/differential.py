@@ -10,6 +10,7 @@ short TTLs to expire, so that no response depends on the timing of a tick.
 
 import argparse
 import json
+import posixpath
 import re
 import socket
 import sys
@@ -19,6 +20,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
+from urllib.parse import unquote
 
 from tests.conformance import corrections
 from tests.conformance.normalising import of_any_release
@@ -227,6 +229,13 @@ class Both:
     replies: list[Reply] = field(default_factory=list)
 
 
+def _is_event_of_a_sibling(step: Open, chunk: bytes) -> bool:
+    """Return whether this is the removal of `/a` for a watch on `/aa`, which only etcd sends."""
+    key = json.loads(chunk.decode(errors="replace"))["node"].get("key", "")
+    path = posixpath.normpath(unquote(step.target.partition(b"?")[0])).removeprefix("/v2/keys")
+    return path.startswith(key) and not f"{path}/".startswith(f"{key}/")
+
+
 class Comparer:
     """Sends each step to both servers and compares the responses."""
 
@@ -393,6 +402,9 @@ class Comparer:
             found.append((shown, is_ended, chunks))
             stream.close()
         ours, theirs = found
+        if theirs[2] and _is_event_of_a_sibling(both.step, theirs[2][0]):
+            assert not (ours[2] and _is_event_of_a_sibling(both.step, ours[2][0])), both.step
+            return
         is_same = ours[1] == theirs[1] and len(ours[0]) == len(theirs[0])
         if not is_same or not all(
             mine.is_like(its) for mine, its in zip(ours[0], theirs[0], strict=True)

@@ -339,7 +339,7 @@ class Model:
             event.action in ("delete", "expire")
             and event.prev_node is not None
             and event.prev_node.is_dir
-            and watched.startswith(key)
+            and watched.startswith(key + b"/")
         )
 
     def live_count(self) -> int:

@@ -63,16 +63,16 @@ def test_refreshes_never_match(tree: Tree) -> None:
 
 
 @pytest.mark.parametrize("is_expiry", [False, True])
-def test_removal_of_a_directory_matches_by_string_prefix(tree: Tree, is_expiry: bool) -> None:
+def test_removal_of_a_directory_matches_only_the_paths_in_it(tree: Tree, is_expiry: bool) -> None:
     writes.set_(tree, b"/1/d", is_dir=True, expiration_ns=NOW_NS, now_ns=NOW_NS)
     if is_expiry:
         tree.expire(NOW_NS, 1)
     else:
         writes.delete(tree, b"/1/d", is_dir=True, is_recursive=False, now_ns=NOW_NS)
-    for path in (b"/1/d", b"/1/d/none", b"/1/dx", b"/1/dx/y"):
+    for path in (b"/1/d", b"/1/d/none"):
         assert found(tree, path, 2) == 2
-    assert found(tree, b"/1/c", 2) is None
-    assert found(tree, b"/1", 2) is None
+    for path in (b"/1/c", b"/1", b"/1/dx", b"/1/dx/y"):
+        assert found(tree, path, 2) is None
 
 
 def test_removal_of_a_file_matches_only_its_key(tree: Tree) -> None:
