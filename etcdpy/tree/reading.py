@@ -3,8 +3,11 @@
 Most requests read a file, so they skip building an event and a view (tests/http/measure.py).
 """
 
+from itertools import islice
+
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.node import Node, find_below
+from etcdpy.tree.paths import below
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher
 
@@ -44,3 +47,18 @@ def may_have_changed(tree: Tree, path: bytes, index: int) -> bool:
     except EtcdError:
         return True
     return watcher.pending_count > 0
+
+
+def may_have_changed_below(tree: Tree, path: bytes, index: int) -> bool:
+    """Return False if nothing below `path`, hidden or not, has had an event after `index`.
+
+    Refreshes do not count.
+    """
+    if index >= tree.index:
+        return False
+    known_count = len(tree.history) - (tree.index - index)
+    prefix = below(path)
+    return known_count < 0 or any(
+        not event.is_refresh and event.node.key.startswith(prefix)
+        for event in islice(tree.history, known_count, None)
+    )

@@ -12,7 +12,7 @@ from etcdpy.base.loops import running_loop
 from etcdpy.server.v2 import events, raw
 from etcdpy.server.v2.keys import Read
 from etcdpy.tree.frozen_listing import FrozenListing
-from etcdpy.tree.reading import may_have_changed
+from etcdpy.tree.reading import may_have_changed, may_have_changed_below
 from etcdpy.tree.tree import Tree
 
 #: A listing is rendered in one step up to this many nodes, which take a millisecond, and this size
@@ -24,7 +24,7 @@ SLICE_S = 0.001
 SLICE_BYTES = 64 * 1024
 PIECES_PER_CLOCK_CHECK = 32
 #: A body is shared up to these limits, which make about 2 MiB of JSON.
-SHARED_NODES_MAX: Final = 20_000
+SHARED_NODES_MAX = 20_000
 SHARED_BYTES_MAX: Final = 1024 * 1024
 #: How long it is shared. Its JSON lacks the refreshes of that time, which are no changes.
 SHARED_S = 1.0
@@ -97,7 +97,7 @@ class SharedBodies:
         """Return the present listing of a directory, which other readers may hold too."""
         tree = self._tree
         known = self._bodies.get(plan)
-        if known is None or may_have_changed(tree, plan.path, known[1]):
+        if known is None or self._is_outdated(plan, *known):
             body = ListingBody(tree, plan, now_ns)
             if not body.try_share():
                 return body
@@ -107,6 +107,12 @@ class SharedBodies:
         body.holders_count += 1
         self._bodies[plan] = (body, tree.index)
         return body
+
+    def _is_outdated(self, plan: Read, body: ListingBody, index: int) -> bool:
+        if body.listing.is_invalidated or may_have_changed(self._tree, plan.path, index):
+            return True
+        # JSON shows the directories that were created as the parents of a hidden key.
+        return not plan.is_raw and may_have_changed_below(self._tree, plan.path, index)
 
     def _expire(self, plan: Read, body: ListingBody) -> None:
         known = self._bodies.get(plan)

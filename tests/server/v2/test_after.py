@@ -165,3 +165,19 @@ def test_a_shared_listing_that_no_client_reads_is_released(server, ask, monkeypa
     assert ask("HEAD", "/v2/raw/d/?after=0").status == 200
     old_values = server.backend.tree.old_values
     wait_until(lambda: not old_values.is_wanted, DEADLINE_S, "the listing's release")
+
+
+def test_shared_json_shows_the_new_parent_of_a_hidden_key(ask, monkeypatch):
+    monkeypatch.setattr(listing_body, "SHARED_S", DEADLINE_S)
+    ask("GET", "/v2/keys/d?after=0")
+    ask("PUT", "/v2/raw/d/new/_hidden", "x")
+    assert ask("GET", "/v2/keys/d?after=0").body == ask("GET", "/v2/keys/d").body
+
+
+def test_a_listing_that_has_lost_its_old_values_is_not_shared(server, ask, monkeypatch):
+    monkeypatch.setattr(listing_body, "SHARED_S", DEADLINE_S)
+    monkeypatch.setattr("etcdpy.tree.old_values.OLD_BYTES_MAX", 0)
+    fill(server, b"/1/d/%d", 2000)
+    ask("HEAD", "/v2/raw/d/?after=0")
+    ask("PUT", "/v2/raw/d/a?refresh=true&ttl=100")
+    assert ask("GET", "/v2/raw/d/?after=0").body == ask("GET", "/v2/raw/d/").body
