@@ -68,6 +68,16 @@ V2_DEFECTS = {
     "for outages of": "expiry.Expiry.postpone = lambda *_: False",
     "s overdue": "outages.GAP_NS_MIN = 0",
 }
+#: Defects of `after`, likewise.
+AFTER_DEFECTS = {
+    "got the stale index": (  # the wait begins without a quorum read
+        "api = keys_api.KeysApi; run = api._run; api._run = lambda self, plan, exchange: ("
+        " self._wait_for_change(plan, plan.after, exchange) if getattr(plan, 'after', 0)"
+        " else run(self, plan, exchange))"
+    ),
+    "do not reach the last state": "waiting.ChangeWait.wake = lambda _: None",
+    "but the state was": "listing_body.SharedBodies._is_outdated = lambda *_: False",
+}
 #: A seed with v2 clients, a short history and a long pause.
 V2_SEED = "7203"
 #: A seed with a past, after which two members boot from old copies and the third is damaged.
@@ -135,6 +145,13 @@ def test_the_checker_notices_two_holders_and_a_repeated_write():
 def test_the_checker_notices_wrong_v2_watches_and_ttls(violation):
     defect = f"from etcdpy.tree import expiry, history, marks, outages; {V2_DEFECTS[violation]}"
     run = simulate(V2_SEED, program=("-c", BROKEN.format(defect)))
+    assert violation in run.stdout, run
+
+
+@pytest.mark.parametrize("violation", AFTER_DEFECTS)
+def test_the_checker_notices_a_wrong_read_with_after(violation):
+    imports = "from etcdpy.server.v2 import keys_api, listing_body, waiting"
+    run = simulate(V2_SEED, program=("-c", BROKEN.format(f"{imports}; {AFTER_DEFECTS[violation]}")))
     assert violation in run.stdout, run
 
 

@@ -1,4 +1,4 @@
-"""Clients of the v2 API, and the rules for watches. `v2_record` has the rules for TTLs.
+"""Clients of the v2 API, and the rules for watches. See also `v2_record` and `v2_followers`.
 
 1. A watch gets each event from its `waitIndex` on, once and in order, at whichever members it asks.
 2. It gets error 401 only if one of those events has left the history.
@@ -14,6 +14,7 @@ from urllib.parse import urlencode
 
 from tests.simulation.whole import product
 from tests.simulation.whole.node import Node, wait_until
+from tests.simulation.whole.v2_followers import WAIT_S, Follower, expect_current, raw
 from tests.simulation.whole.v2_record import SLACK_S, TTL_S, Change, Record
 from tests.simulation.whole.violation import fail
 from tests.simulation.whole.world import PATIENCE_S, World
@@ -42,6 +43,22 @@ async def put(world: World, key: str, **params) -> int:
         return (await keys(next(nodes), "PUT", key, **params)).get("node")
 
     return (await world.retry(attempt, f"write {key}"))["modifiedIndex"]
+
+
+async def _write_form(node: Node, method: str, key: str, params: dict) -> Change | None:
+    response = await keys(node, method, key, **params)
+    return Change.parse(response) if "node" in response else None
+
+
+async def _write_raw(node: Node, method: str, key: str, params: dict) -> Change | None:
+    value = str(params.pop("value")) if "value" in params else None
+    target = f"{key}{'/' * (method == 'POST')}?{urlencode(params)}"
+    response = await raw(node, method, target, value or "")
+    if response is None or response.error_code:
+        return None
+    index = int(response.headers["X-Etcd-Modified-Index"])
+    action = {"PUT": "set", "POST": "create", "DELETE": "delete"}[method]
+    return Change(index, action, response.body.strip() or key, value)
 
 
 async def keep_renewing(nodes: list[Node], key: str, renewal: dict, retry_s=RETRY_S) -> None:
@@ -133,10 +150,15 @@ class Clients:
                 *(Watch(self, path, since, is_stream=False) for path in ("/ttl/", "/busy/a")),
                 Watch(self, "/absent/", since, is_stream=False),
             ]
-            watching = [world.spawn(watch.run()) for watch in watches]
+            followers = [
+                Follower(world, record, self.chance, path)
+                for path in ("/busy/", "/busy/a", "/ttl/", "/quiet", "/absent/")
+            ]
+            watching = [world.spawn(one.run()) for one in (*watches, *followers)]
             self._writers = [*map(world.spawn, (self._write(), self._hold(), self._hold_briefly()))]
             yield
             await self._finish(watches)
+            await self._finish_following(followers)
             for task in watching:
                 task.cancel()
         world.counts["v2 keys renewed after their expiration"] += record.spared_count
@@ -154,6 +176,13 @@ class Clients:
         if behind := [watch for watch in watches if watch.find_next()]:
             fail(f"{behind} do not get their events after the faults")
 
+    async def _finish_following(self, followers: list[Follower]) -> None:
+        await expect_current(followers, PATIENCE_S)
+        await asyncio.sleep(2 * RETRY_S)  # most of them now wait
+        for key in ("/quiet", "/absent/a", "/busy/a"):
+            await put(self.world, key, value="awaited")
+        await expect_current(followers, WAIT_S / 2)
+
     async def _write(self) -> None:
         chance = self.chance
         for number in count():
@@ -166,11 +195,10 @@ class Clients:
                     ("PUT", f"/ttl/{number}", {"value": "once", "ttl": TTL_S}),
                 )
             )
-            response = await keys(chance.choice(self.world.nodes), method, key, **params)
-            if "node" in response:
-                change = Change.parse(response)
-                if self.record.changes.get(change.index) != change:
-                    fail(f"the acknowledged {change} is not in the record")
+            send = _write_raw if number % 2 else _write_form
+            change = await send(chance.choice(self.world.nodes), method, key, params)
+            if change is not None and self.record.changes.get(change.index) != change:
+                fail(f"the acknowledged {change} is not in the record")
 
     async def _hold(self, key: str = "/ttl/living") -> None:
         nodes = self.world.nodes

@@ -10,7 +10,7 @@ The rules begin at the last applied write, because a delayed renewal can overtak
 """
 
 import time
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from typing import NamedTuple
 
 from tests.simulation.whole.violation import fail
@@ -42,6 +42,7 @@ class Record:
         self.is_sparing = False  # whether the cluster has reached feature level 9
         self.expiring: dict[str, tuple[float, bool]] = {}  # the expiration, and if it was renewed
         self.spared_count = 0
+        self.last_index = 0
         self._all: dict[int, Change] = {}
         self._applied_s: list[float] = []
         self._proposed_s = [0.0]  # ascending
@@ -57,6 +58,7 @@ class Record:
                 fail(f"one member has applied {known}, and another {change}")
             return
         self._all[change.index] = change
+        self.last_index = change.index
         self._applied_s.append(time.time())
         if not event.is_refresh:
             self.changes[change.index] = change
@@ -79,6 +81,17 @@ class Record:
                 late_s -= sum(_find_gaps(self._proposed_s, expiration_s - TTL_S))
             if late_s > 0.001:
                 fail(f"{key} (renewed: {is_renewed}) is {late_s:.2f} s overdue")
+
+    def find_values(self, index: int) -> dict[str, str]:
+        """Return the keys as they were at `index`. An event without a value is a removal."""
+        values: dict[str, str] = {}
+        for change in takewhile(lambda one: one.index <= index, self.changes.values()):
+            if change.value is None:
+                gone = f"{change.key}/"
+                values = {key: values[key] for key in values if not f"{key}/".startswith(gone)}
+            else:
+                values[change.key] = change.value
+        return values
 
     def _check_end(self, key: str, expiration_s: float, is_renewed: bool) -> None:
         if (late_s := time.time() - expiration_s) < 0:
