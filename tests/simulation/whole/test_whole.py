@@ -80,6 +80,8 @@ AFTER_DEFECTS = {
 }
 #: A seed with v2 clients, a short history and a long pause.
 V2_SEED = "7203"
+#: A seed with v2 clients, in which the leader is cut off.
+AFTER_SEED = "33"
 #: A seed with a past, after which two members boot from old copies and the third is damaged.
 PAST_SEED = "37"
 #: A short seed of `stalls`, with one voter.
@@ -151,7 +153,8 @@ def test_the_checker_notices_wrong_v2_watches_and_ttls(violation):
 @pytest.mark.parametrize("violation", AFTER_DEFECTS)
 def test_the_checker_notices_a_wrong_read_with_after(violation):
     imports = "from etcdpy.server.v2 import keys_api, listing_body, waiting"
-    run = simulate(V2_SEED, program=("-c", BROKEN.format(f"{imports}; {AFTER_DEFECTS[violation]}")))
+    defect = f"{imports}; {AFTER_DEFECTS[violation]}"
+    run = simulate(AFTER_SEED, program=("-c", BROKEN.format(defect)))
     assert violation in run.stdout, run
 
 
