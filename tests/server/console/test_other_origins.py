@@ -1,19 +1,13 @@
 """In a real browser, a page from another origin or a rebound name cannot use the client port."""
 
 import ssl
-import threading
-from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import TYPE_CHECKING
 
 import pytest
 
 from etcdpy.testing import Etcd
 from tests.server.console.browser import REBOUND_NAME, Pages
+from tests.server.console.other_origin import open_at
 from tests.server.console.requests import send
-
-if TYPE_CHECKING:
-    from playwright.sync_api import Page
 
 #: Writes one key in each way that a page has, and returns the ways that gave it a response.
 WRITE = """async (url) => {
@@ -46,33 +40,6 @@ WRITE = """async (url) => {
     };
     return Object.keys(results).filter((name) => results[name]);
 }"""
-
-
-class EmptyPage(BaseHTTPRequestHandler):
-    def do_GET(self) -> None:
-        self.send_response(200)
-        self.send_header("Content-Type", "text/html")
-        self.end_headers()
-        self.wfile.write(b"<!doctype html><body><a href='/'>link</a>")
-
-    def log_message(self, *_: object) -> None:
-        pass
-
-
-@pytest.fixture(scope="module")
-def other_origin() -> Iterator[str]:
-    with ThreadingHTTPServer(("127.0.0.1", 0), EmptyPage) as server:
-        thread = threading.Thread(target=server.serve_forever, args=(0.02,))
-        thread.start()
-        yield f"http://127.0.0.1:{server.server_port}"
-        server.shutdown()
-        thread.join()
-
-
-def open_at(pages: Pages, url: str, etcd: Etcd) -> "Page":
-    page = pages.open(origins=(etcd.client_url,), ignore_https_errors=True)
-    page.goto(url)
-    return page
 
 
 def stored(etcd: Etcd) -> set[str]:

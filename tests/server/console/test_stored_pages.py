@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.testing import Etcd
 from tests.server.console.browser import Pages
-from tests.server.console.test_other_origins import open_at, other_origin  # noqa: F401
+from tests.server.console.other_origin import open_at
 from tests.server.v2.asking import ask
 
 SCRIPT = "globalThis.hasRun = true"
@@ -44,7 +44,7 @@ FOLLOW = """async (url) => {
 
 
 @pytest.fixture(scope="module", params=[False, True], ids=["no console", "console"])
-def etcd(request: pytest.FixtureRequest, other_origin: str) -> Iterator[Etcd]:  # noqa: F811
+def etcd(request: pytest.FixtureRequest, other_origin: str) -> Iterator[Etcd]:
     with Etcd(enable_console=request.param, cors=other_origin) as etcd:
         for key, content_type, value in STORED:
             target = f"/v2/raw/{key}".replace("<", "%3C").replace(">", "%3E")
@@ -63,7 +63,7 @@ def test_a_stored_page_is_shown_as_text(pages: Pages, etcd: Etcd) -> None:
         assert SCRIPT in page.evaluate("document.body.textContent")
 
 
-def test_a_stored_script_does_not_load(pages: Pages, etcd: Etcd, other_origin: str) -> None:  # noqa: F811
+def test_a_stored_script_does_not_load(pages: Pages, etcd: Etcd, other_origin: str) -> None:
     for url in (f"{etcd.client_url}/version", other_origin):
         page = open_at(pages, url, etcd)
         for key in ("script.js", "short.js/", "long.js/"):
@@ -72,9 +72,7 @@ def test_a_stored_script_does_not_load(pages: Pages, etcd: Etcd, other_origin: s
 
 
 def test_a_page_of_another_origin_reads_the_indexes(
-    pages: Pages,
-    etcd: Etcd,
-    other_origin: str,  # noqa: F811
+    pages: Pages, etcd: Etcd, other_origin: str
 ) -> None:
     found = open_at(pages, other_origin, etcd).evaluate(FOLLOW, f"{etcd.client_url}/v2/raw/key")
     index = ask(etcd.port, "GET", "/v2/raw/key").headers["x-etcd-index"]
