@@ -35,7 +35,6 @@ sh -c 'trap "echo stopping >> log" TERM; echo start >> log
 SILENT_MISTAKES = {
     "v=$(curl -s $raw/missing)": "1+1",
     "curl $raw/k -XPUT -d value=x": "value=x",
-    "curl $raw/k -XPUT -d x -d ttl=60": "x&ttl=60",
     "curl -XPUT -d x $raw/k?ttl=60&prevExist=false": "x",
     "curl $raw/k -XPUT -d @motd": "helloworld",
     'v=@motd; curl $raw/k -XPUT -d "$v"': "helloworld",

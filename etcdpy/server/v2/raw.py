@@ -4,6 +4,7 @@ It is made for curl and the shell, so it rejects what `/v2/keys` would ignore: a
 look like a success. Parameters are only in the query, and a final slash means a directory.
 """
 
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
@@ -35,6 +36,12 @@ _NO_BODY: Final = b"the request has no body; to store an empty value, send one w
 _NO_ETAGS: Final = b"If-Match and If-None-Match are not supported; use prevIndex or prevExist"
 _PUT_DIRECTORY: Final = b"PUT needs a key, but the path ends in a slash; POST adds a key there"
 _POST_KEY: Final = b"POST adds a key to a directory, whose path ends in a slash; PUT sets a key"
+#: What curl makes of `-d ttl=60` beside the value, as one would write it for `/v2/keys`.
+_FIELD: Final = re.compile(rb"&(%b)=[^&\n]*+(?!\n)" % b"|".join(_PARAMETERS["PUT"]))
+_FIELD_IN_BODY: Final = (
+    b'"%b" is in the body, so it would become a part of the value; put it into the URL, '
+    b"or send the value with -H Content-Type:text/plain"
+)
 #: In the notation of `printf %b`. The backslash must be first.
 _ESCAPES: Final = ((b"\\", b"\\\\"), (b"\n", b"\\n"), (b"\r", b"\\r"), (b"\0", b"\\0000"))
 
@@ -60,6 +67,8 @@ def parse(request: Request, headers: Mapping[str, str], now_ns: int) -> Plan:
         raise EtcdError(INVALID_FIELD, _PUT_DIRECTORY if is_directory else _POST_KEY)
     elif request.body_error:
         raise EtcdError(INVALID_FORM, request.body_error)
+    elif request.content_type == form.FORM_TYPE and (field := _FIELD.search(b"&" + request.body)):
+        raise EtcdError(INVALID_FORM, _FIELD_IN_BODY % field[1])
     else:
         values[b"value"] = request.body
     parsed = params.convert(method, values)

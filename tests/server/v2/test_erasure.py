@@ -119,7 +119,8 @@ def test_a_random_body_is_stored_or_rejected(server, seed):
         fields = parse_qsl(body, keep_blank_values=True, encoding="latin-1")
         values = [value for name, value in fields if name == "value"]
         if status != 200:
-            assert (path, status, stored) == ("keys", 400, "held"), body
+            assert (status, stored) == (400, "held"), body
+            assert path == "keys" or "ttl=" in body or "prevExist=" in body
         elif path == "raw":
             assert stored == body
         else:
@@ -127,4 +128,4 @@ def test_a_random_body_is_stored_or_rejected(server, seed):
             assert values or (fields and KNOWN.issuperset(dict(fields))), body
             assert stored == [*values, ""][0], body
         outcomes.add((path, status))
-    assert len(outcomes) == 3
+    assert len(outcomes) == 4

@@ -128,6 +128,8 @@ def test_printf_decodes_a_listing(server, shell):
         ("PUT", "k", iter([]), {}, 210),
         ("POST", "d/", None, None, 210),
         ("PUT", "k?ttl=%zz", "x", None, 210),
+        ("PUT", "k", "me&prevExist=false", None, 210),
+        ("PUT", "k", "ttl=60&me", None, 210),
         ("PUT", "k?ttl=soon", "x", None, 202),
         ("PUT", "k?refresh=true&ttl=5", "x", None, 211),
         ("PUT", "/k", "x", None, 209),
@@ -140,6 +142,15 @@ def test_a_mistake_is_an_error_and_changes_nothing(ask, *, method, target, body,
     assert error_of(ask(method, f"/v2/raw/{target}", body, headers)) == (400, code)
     found = ask("GET", "/v2/raw/")
     assert (found.body, found.index) == (b"k=kept\n", 4)
+
+
+@pytest.mark.parametrize(
+    ("value", "headers"),
+    [("x&ttl=60", {"Content-Type": "text/plain"}), ("ttl=60\nb=2\n", None), ("a&my_ttl=6", None)],
+)
+def test_a_value_may_resemble_a_parameter(ask, value, headers):
+    ask("PUT", "/v2/raw/k", value, headers)
+    assert ask("GET", "/v2/raw/k").body == value.encode()
 
 
 def test_an_empty_body_with_a_content_type_is_an_empty_value(ask):
