@@ -19,6 +19,8 @@ Source: spec/v3/lease.md sections 4 and 5.
 
 from __future__ import annotations
 
+from typing import Final
+
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.pb.errors import LEASE_NOT_FOUND
@@ -33,6 +35,10 @@ from etcdpy.server.v3.concurrency.recipes import (
     if_created_at,
     oldest_of,
 )
+
+#: A longer value is not compared, because its second copy would count against the request limit.
+#: Observers then see the old value once more before a new one.
+COMPARED_BYTES_MAX: Final = 4096
 
 
 class Candidate:
@@ -162,7 +168,7 @@ async def queue_up(
     rewrite = rpc_pb2.RequestOp(
         request_put=rpc_pb2.PutRequest(key=key, ignore_value=True, ignore_lease=True, prev_kv=True)
     )
-    if value is not None:
+    if value is not None and len(value) <= COMPARED_BYTES_MAX:
         is_same = rpc_pb2.Compare(target=rpc_pb2.Compare.VALUE, key=key, value=value)
         rewrite = rpc_pb2.RequestOp(
             request_txn=rpc_pb2.TxnRequest(compare=[is_same], success=[rewrite], failure=[get])

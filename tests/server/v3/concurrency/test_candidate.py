@@ -304,3 +304,18 @@ def test_cancelled_calls_leave_the_queue_whoever_has_written_their_key(path, ret
         assert await queue.find(2) is None
 
     run(test)
+
+
+def test_a_campaign_takes_a_value_of_most_of_the_request_limit():
+    async def test():
+        queue = await Queue("/v3electionpb.Election/Campaign").start()
+        backend = queue.member.backend
+        backend.limits = backend.limits._replace(write_bytes=50_000)
+        revision = 0
+        for value in (b"a" * 40_000, b"a" * 40_000, b"b" * 40_000):
+            assert (await queue.begin(1, value=value).read_response()).status.text == ""
+            key = await queue.find(1)
+            assert (key.value == value, key.mod_revision > revision) == (True, True)
+            revision = key.mod_revision
+
+    run(test)
