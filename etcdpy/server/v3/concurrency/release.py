@@ -40,6 +40,8 @@ class Releases:
             # Serializable, so that the deletion is proposed even if the client leaves in a stall.
             found = await caller.read(rpc_pb2.RangeRequest(key=key, serializable=True))
             revision = found.header.revision
+        # The first attempt may be the only one, if the client leaves in a stall.
+        revision = max(revision, created or 0)
         attempt_count = 0
         while True:
             request = rpc_pb2.TxnRequest(success=[deletion_of(key)])

@@ -102,6 +102,25 @@ def test_a_lock_that_was_acquired_elsewhere_is_released():
     run(test)
 
 
+@pytest.mark.parametrize("is_adopted", [False, True])
+def test_a_late_resign_ends_only_the_term_that_was_won_elsewhere(is_adopted):
+    async def test():
+        locks = await Locks().start()
+        put = rpc.PutResponse.FromString(await locks.elsewhere("Put", lease=1))
+        request = election_pb2.ResignRequest(leader={"key": KEY, "rev": put.header.revision})
+        locks.delayed = delayed = asyncio.get_running_loop().create_future()
+        resign = locks.client.open("/v3electionpb.Election/Resign")
+        resign.send(request.SerializeToString(), is_last=True)
+        path, message = await delayed
+        resign.cancel()
+        if is_adopted:
+            await locks.count("Campaign", election_pb2.CampaignRequest(name=b"m", lease=1))
+        assert (await locks.directly(path, message)).status.is_ok
+        assert await locks.is_held() == is_adopted
+
+    run(test)
+
+
 def test_an_expired_lock_does_not_slow_down_the_next_one():
     async def test():
         locks = await Locks().start()
