@@ -4,16 +4,15 @@ They run against one member that is killed and restarted, and against three that
 """
 
 import json
-import shutil
 import subprocess
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.acceptance.environment import node_with, plain_environment, python_with
-from tests.harness import go
+from tests.acceptance.environment import plain_environment
+from tests.acceptance.libraries.catalog import GO, NODE, OTHER_PYTHON, PYTHON
 from tests.harness.cluster import Cluster
 from tests.harness.process import ROOT, Kind
 
@@ -21,58 +20,22 @@ pytestmark = [pytest.mark.acceptance, pytest.mark.timeout(900)]
 
 Command = Sequence[str]
 SCRIPTS = Path(__file__).parent / "clients"
-
-
-def script(python: Path, name: str) -> Command:
-    """Return the command that runs one of the Python scripts."""
-    return [str(python), "-m", f"tests.acceptance.clients.{name}"]
-
-
-def python_etcd3(directory: Path) -> Command:
-    """Pin old dependencies: protobuf 4 rejects its messages, and tenacity 7 breaks its locks."""
-    python = python_with(directory, "etcd3==0.12.0", "protobuf<3.21", "tenacity<7")
-    return script(python, "etcd3_calls")
-
-
-def aetcd(directory: Path) -> Command:
-    return script(python_with(directory, "aetcd==1.0.0"), "aetcd_calls")
-
-
-def etcd_client_py(directory: Path) -> Command:
-    return script(python_with(directory, "etcd-client-py==0.5.1"), "etcd_client_calls")
-
-
-def etcd3gw(directory: Path) -> Command:
-    return script(python_with(directory, "etcd3gw==2.8.0"), "etcd3gw_calls")
-
-
-def node_etcd3(directory: Path) -> Command:
-    directory.mkdir()
-    node = node_with(directory, "etcd3@1.1.2")
-    return [node, str(shutil.copy(SCRIPTS / "etcd3.js", directory))]
-
-
-def clientv3(directory: Path) -> Command:
-    if not go.has_client():
-        pytest.skip(go.MISSING)
-    return [str(go.build(SCRIPTS / "clientv3.go", directory))]
-
-
-#: By test ID: a function that installs the client and returns the script's command.
-CLIENTS: dict[str, Callable[[Path], Command]] = {
-    "python-etcd3": python_etcd3,
-    "aetcd": aetcd,
-    "etcd-client-py": etcd_client_py,
-    "etcd3gw": etcd3gw,
-    "node's etcd3": node_etcd3,
-    "Go's clientv3": clientv3,
+#: By test ID: what runs the client's script, and the script.
+CLIENTS = {
+    "python-etcd3": (PYTHON, "etcd3_calls.py"),
+    "aetcd": (OTHER_PYTHON, "aetcd_calls.py"),
+    "etcd-client-py": (PYTHON, "etcd_client_calls.py"),
+    "etcd3gw": (PYTHON, "etcd3gw_calls.py"),
+    "node's etcd3": (NODE, "etcd3.js"),
+    "Go's clientv3": (GO, "clientv3.go"),
 }
 
 
 @pytest.fixture(scope="module", params=CLIENTS)
 def command(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Command:
     """The client under test, installed once for all sizes of a cluster."""
-    return CLIENTS[request.param](tmp_path_factory.mktemp("client") / "installed")
+    runtime, script = CLIENTS[request.param]
+    return runtime(tmp_path_factory.getbasetemp(), SCRIPTS / script)
 
 
 def outcome(command: Command, kind: Kind, size: int, directory: Path) -> list[Any]:

@@ -1,12 +1,13 @@
 """The npm package node-etcd gets the same result for each call from etcdpy and the real etcd."""
 
-import shutil
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
-from tests.acceptance.environment import node_with, plain_environment
+from tests.acceptance.environment import plain_environment
+from tests.acceptance.libraries.catalog import NODE
 from tests.harness.process import Kind, Member
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.timeout(400)]
@@ -15,12 +16,12 @@ SCRIPT = Path(__file__).with_name("node_etcd.js")
 RUN_DEADLINE_S = 60.0
 
 
-def outcome(node: str, script: Path, kind: Kind, directory: Path) -> list[str]:
+def outcome(command: Sequence[str], kind: Kind, directory: Path) -> list[str]:
     """Run the script on a new member, and return one line for each call."""
     with Member(kind, directory / kind) as member:
         member.start()
         done = subprocess.run(
-            [node, str(script), member.client_url],
+            [*command, member.client_url],
             capture_output=True,
             text=True,
             check=False,
@@ -32,10 +33,10 @@ def outcome(node: str, script: Path, kind: Kind, directory: Path) -> list[str]:
 
 
 @pytest.mark.skipif(not Kind.ETCD.is_present(), reason="needs etcd: apt-get install etcd-server")
-def test_every_call_has_the_same_result(tmp_path: Path) -> None:
-    node = node_with(tmp_path, "node-etcd@7")
-    script = tmp_path / SCRIPT.name
-    shutil.copy(SCRIPT, script)
-    ours, theirs = (outcome(node, script, kind, tmp_path) for kind in Kind)
+def test_every_call_has_the_same_result(
+    tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    command = NODE(tmp_path_factory.getbasetemp(), SCRIPT)
+    ours, theirs = (outcome(command, kind, tmp_path) for kind in Kind)
     assert ours[-1] == "end"
     assert ours == theirs

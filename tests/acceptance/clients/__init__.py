@@ -2,7 +2,8 @@
 
 `test_clients.py` runs each on etcdpy and on etcd, and compares the output line by line. A script
 gets the members' URLs, with the leader's first. It makes a round of calls, has the leader killed
-while it writes and watches, has it restarted, and repeats the round.
+and restarted, and repeats the round. Some scripts hold leases and locks meanwhile. Scenarios under
+load are in `libraries/`.
 
 The Python scripts run in their own environments, and import only their client and `reporting`.
 

@@ -7,7 +7,6 @@ const { Etcd3 } = require("etcd3");
 
 const PATIENCE_MS = 30000;
 const LOSS_COUNT = 30;
-const BURST_COUNT = 100;
 const ids = new Set(["ID", "lease", "cluster_id", "member_id", "raft_term"]);
 const revisions = new Set(["revision", "mod_revision", "create_revision"]);
 
@@ -167,22 +166,6 @@ async function watches() {
   await attempt("get compacted", () => client.get("w/a").revision(begin).string());
 }
 
-// Together the values exceed gRPC's default limit of 4 MiB for a response.
-async function burst() {
-  const watcher = await client.watch().prefix("burst/").create();
-  const keys = new Set();
-  const all = new Promise((resolve) => {
-    watcher.on("put", (kv) => keys.add(kv.key.toString()).size === BURST_COUNT && resolve());
-  });
-  const value = "v".repeat(100000);
-  const put = (_, at) => client.put(`burst/${at}`).value(value).exec();
-  await Promise.all(Array.from({ length: BURST_COUNT }, put));
-  await Promise.race([all, sleep(PATIENCE_MS)]);
-  tell("burst", keys.size);
-  await watcher.cancel();
-  await client.delete().prefix("burst/");
-}
-
 async function cluster() {
   const members = await client.cluster.memberList({});
   tell("members", members.members.map((member) => member.name).sort());
@@ -214,7 +197,7 @@ async function main() {
   for (const isLast of [false, true]) {
     await keepTrying(() => client.delete().all());
     base = Number((await client.put("begin").value("x")).header.revision);
-    for (const part of [keys, transactions, leases, locks, elections, watches, burst, cluster]) {
+    for (const part of [keys, transactions, leases, locks, elections, watches, cluster]) {
       await part();
     }
     if (!isLast) await loss();

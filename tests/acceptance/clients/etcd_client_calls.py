@@ -22,7 +22,6 @@ from etcd_client import (
 from tests.acceptance.clients.reporting import RETRY_DEADLINE_S, Reporter, order
 
 DEADLINE_S = 10.0
-LOSS_COUNT = 30
 reporter = Reporter()
 
 
@@ -126,17 +125,6 @@ async def first_events(watch: Any, count: int) -> list[Any]:
     return events
 
 
-async def leader_loss(client: Any) -> None:
-    """Kill and restart the leader, while writes continue."""
-    for count in range(LOSS_COUNT):
-        if count == LOSS_COUNT // 3:
-            await asyncio.to_thread(order, "kill")
-        if count == 2 * LOSS_COUNT // 3:
-            await asyncio.to_thread(order, "start")
-        await retry(client.put, b"loss/%02d" % count, b"x")
-    await attempt("written", client.keys_prefix, b"loss/")
-
-
 async def main() -> None:
     """Make all calls twice, before and after the loss of a member."""
     options = ConnectOptions().with_timeout(DEADLINE_S).with_connect_timeout(DEADLINE_S)
@@ -146,7 +134,8 @@ async def main() -> None:
             for part in (keys, transactions, leases, watches):
                 await part(client)
             if not is_last:
-                await leader_loss(client)
+                await asyncio.to_thread(order, "kill")
+                await asyncio.to_thread(order, "start")
     reporter.report("end", GRPCStatusError.__name__)
 
 
