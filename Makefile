@@ -159,7 +159,7 @@ soak: $(DEV_STAMP) $(BUILT)
 	$(IN) $(SOAK) -m "hypothesis and not soak" $(ARGS)
 	$(IN) ETCDPY_SOAK_EXAMPLES=$(SOAK_EXAMPLES) $(SOAK) -m "not soak" tests/tree tests/mvcc $(ARGS)
 
-# Runs serially, because timings on etcdpy and etcd are compared. Takes about 25 minutes.
+# Runs serially, because timings on etcdpy and etcd are compared. Takes about 30 minutes.
 acceptance: $(ACCEPT_STAMP)
 	$(PYTEST) -m acceptance tests/acceptance $(ARGS)
 

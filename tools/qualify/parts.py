@@ -90,6 +90,7 @@ _KUBERNETES_TESTS = tuple(
 _RELEASE_TEST = "tests/deploy/test_release.py"
 _ONE_CASE = "PYTEST_ADDOPTS='-p tests.one_case'"
 _PATRONI_TESTS = ("tests/acceptance/test_patroni.py",)
+_LIBRARY_TESTS = ("tests/acceptance/test_libraries.py",)
 _PUBLISHED_TESTS = ("tests/acceptance/test_published.py", "tests/acceptance/test_salt.py")
 _NAMED_STAGES = (
     (
@@ -150,12 +151,18 @@ _NAMED_STAGES = (
         _acceptance("kubernetes", *_KUBERNETES_TESTS),
         _acceptance("patroni", *_PATRONI_TESTS),
         _acceptance("published", *_PUBLISHED_TESTS),
+        _acceptance("libraries", *_LIBRARY_TESTS),
         _acceptance(
             "clients",
             "tests/acceptance",
             *(
                 f"--ignore={path}"
-                for path in (*_KUBERNETES_TESTS, *_PATRONI_TESTS, *_PUBLISHED_TESTS)
+                for path in (
+                    *_KUBERNETES_TESTS,
+                    *_PATRONI_TESTS,
+                    *_PUBLISHED_TESTS,
+                    *_LIBRARY_TESTS,
+                )
             ),
         ),
         _soak("deployments", 14, "tests/deploy", f"--ignore={_RELEASE_TEST}", jobs=2),
