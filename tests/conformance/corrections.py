@@ -91,9 +91,15 @@ def find_unreadable_condition(target: bytes, body: bytes) -> str | None:
     return next((name.decode() for name in CONDITIONS if name in body and name not in given), None)
 
 
-def with_redirect_of_write(method: str, response: str) -> str:
+def is_repeated(method: str, has_body: bool) -> bool:
+    """Return whether a request for an unclean key gets status 307 instead of 301."""
+    return method in WRITES and (has_body or method != "DELETE")
+
+
+def with_redirect_of_write(method: str, response: str, has_body: bool = False) -> str:
     """Return etcd's response with status 307 if it redirects a write to a key."""
-    if method in WRITES and re.search(r"\r\nLocation: /v2/keys(?:[/?\r]|$)", response):
+    is_key = re.search(r"\r\nLocation: /v2/keys(?:[/?\r]|$)", response)
+    if is_key and is_repeated(method, has_body):
         return response.replace(" 301 Moved Permanently\r", " 307 Temporary Redirect\r", 1)
     return response
 

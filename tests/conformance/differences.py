@@ -65,9 +65,9 @@ def _corrected(step: Step) -> list[Step]:
     if request is None or request["method"] not in corrections.WRITES:
         return [step]
     response, method, target = step["response"], request["method"], request["path"].encode()
-    if response["status"] == 301:
+    if response["status"] == 301 and corrections.is_repeated(method, bool(request["body"])):
         return [step | {"response": response | {"status": 307}}]
-    if response["status"] >= 400:
+    if response["status"] >= 300:
         return [step]
     body, headers = (request["body"] or "").encode(), request["headers"]
     if headers.get("Transfer-Encoding") == "chunked":

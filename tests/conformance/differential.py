@@ -313,7 +313,8 @@ class Comparer:
             for_etcd = step._replace(method="GET")
             ours = ours._replace(body=self._exchange(0, for_etcd).body)
         theirs = self._exchange(1, for_etcd)
-        head = corrections.with_redirect_of_write(step.method, theirs.head.decode("latin-1"))
+        head = theirs.head.decode("latin-1")
+        head = corrections.with_redirect_of_write(step.method, head, bool(step.body))
         head = corrections.with_head_allowed(head) if step.target == b"/health" else head
         self._compare(step, [ours, theirs._replace(head=head.encode("latin-1"))])
         return ours

@@ -82,7 +82,7 @@ class Routes:
             for route in self._exact.values()
         }
 
-    def resolve(self, method: str, raw_target: bytes) -> Match | Response:
+    def resolve(self, method: str, raw_target: bytes, has_body: bool = False) -> Match | Response:
         """Return the route of a request, or the response to send if no handler is needed.
 
         Raises: target.TargetError if the request target is malformed.
@@ -93,7 +93,7 @@ class Routes:
         if method == "OPTIONS" and self.has_cors:
             return _OPTIONS
         if target.clean(path) != path and method != "CONNECT":
-            return respond_to_unclean(method, path, raw_query)
+            return respond_to_unclean(method, path, raw_query, has_body)
         return self._match(method, path, raw_query)
 
     def _match(self, method: str, path: bytes, raw_query: bytes) -> Match | Response:
@@ -117,7 +117,7 @@ def respond_to_asterisk(method: str) -> Response:
     return _OPTIONS_OF_SERVER if method == "OPTIONS" else _BAD_ASTERISK
 
 
-def respond_to_unclean(method: str, path: bytes, raw_query: bytes) -> Response:
+def respond_to_unclean(method: str, path: bytes, raw_query: bytes, has_body: bool) -> Response:
     """Return a redirect to the clean path. GET gets an HTML body, and HEAD only its content type.
 
     Serving that path would let `DELETE /app/$UNSET/?recursive=true` succeed.
@@ -128,9 +128,10 @@ def respond_to_unclean(method: str, path: bytes, raw_query: bytes) -> Response:
     url, page = target.redirect_to(cleaned, raw_query)
     location = b"Location: %b\r\n" % url
     if method not in ("GET", "HEAD"):
-        # After etcd's 301, curl repeats a write without its value and its conditions.
-        is_write = method in keys.METHODS_WITH_BODY and keys.is_for_keys(cleaned)
-        return Response(307 if is_write else 301, location)
+        # After etcd's 301, curl repeats a write without its value and its conditions. A DELETE
+        # without a body loses nothing, and only a 307 would make Go and node-etcd repeat it.
+        is_repeated = method in ("PUT", "POST") or (method == "DELETE" and has_body)
+        return Response(307 if is_repeated and keys.is_for_keys(cleaned) else 301, location)
     headers = b"Content-Type: text/html; charset=utf-8\r\n" + location
     if method == "HEAD":
         return Response(301, headers, is_length_hidden=True)

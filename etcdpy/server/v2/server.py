@@ -147,7 +147,7 @@ class HttpServer(Server):
         """Dispatch a request to its handler."""
         head = exchange.head
         try:
-            match = self._routes.resolve(head.method, head.target)
+            match = self._routes.resolve(head.method, head.target, head.fields.body_size != 0)
         except TargetError:
             exchange.reject(400)
             return

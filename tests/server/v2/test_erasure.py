@@ -74,7 +74,12 @@ def test_a_redirect_keeps_the_value_and_the_conditions(server):
     assert curl(server, "//k", *put, "-d", "prevExist=false") == (412, b"held")
     assert curl(server, "//k", "-L", "-XDELETE", "-d", "prevValue=former") == (412, b"held")
     assert curl(server, "//k", *put) == (200, b"mine")
-    assert curl(server, "//k?recursive=true", "-XDELETE") == (307, b"mine")
+
+
+def test_a_delete_without_a_body_is_not_made_to_follow_a_redirect(server):
+    """Go and node-etcd follow a 301 with a GET, but would repeat the DELETE after a 307."""
+    assert curl(server, "/k//?recursive=true", "-XDELETE") == (301, b"held")
+    assert curl(server, "//k", "-XDELETE", "-d", "") == (301, b"held")
 
 
 @pytest.mark.parametrize(
