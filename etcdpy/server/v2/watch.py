@@ -64,6 +64,8 @@ class Backlog:
         held = self._events.get(watcher, [])
         events = watcher.peek(len(held))
         self._count(events, 1)
+        if self._size_bytes > BACKLOG_BYTES_MAX:
+            self._make_room(watcher, held + events)
         if self._size_bytes <= BACKLOG_BYTES_MAX:
             self._events[watcher] = held + events
             return
@@ -79,6 +81,20 @@ class Backlog:
             del held[:count]
             if not held:
                 del self._events[watcher]
+
+    def _make_room(self, watcher: Watcher, events: list[Event]) -> None:
+        """Take room from the streams that have been behind the longest, unless this one is large.
+
+        Otherwise one client that never reads would keep all of it.
+        """
+        sizes = {id(value): len(value) for event in events for value in values_of(event)}
+        if sum(sizes.values()) > BACKLOG_BYTES_MAX // 2:
+            return
+        while self._size_bytes > BACKLOG_BYTES_MAX:
+            oldest = next(other for other in self._events if other is not watcher)
+            self.release(oldest)
+            self._tree.unwatch(oldest)
+            oldest.give_back(0)
 
     def _count(self, events: list[Event], change: int) -> None:
         for event in events:

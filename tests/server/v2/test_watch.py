@@ -20,6 +20,7 @@ from etcdpy.server.v2 import watch
 from etcdpy.server.v2.events import render_event
 from etcdpy.server.v2.watch import EventRenderer, ReplayQueue, WatchFeed
 from etcdpy.tree.event import Event
+from etcdpy.tree.history import History
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher
 from tests.harness.process import wait_until
@@ -202,9 +203,12 @@ def test_streams_that_pause_at_random_share_a_limit_and_miss_nothing(monkeypatch
             chance.choice([feed.pause_writing, feed.resume_writing])()
         elif due:
             due.pop()()
-        if step == 1_000:
-            assert 0 < leaving.feed.watcher.pending_count < 30
+        waiting = [event for client in clients for event in client.feed.watcher.peek(0)]
+        assert sum({event.index: len(event.node.value) for event in waiting}.values()) <= 20_000
+        if step == 20:
+            assert leaving.feed.watcher.pending_count
             leaving.abort()
+            tree.unwatch(*leaving.unwatched)
     for client in clients:
         client.feed.resume_writing()
     while due:
@@ -214,6 +218,24 @@ def test_streams_that_pause_at_random_share_a_limit_and_miss_nothing(monkeypatch
     assert tree.hub.count >= 4
     backlog = replays.backlog
     assert (backlog._events, backlog._use_counts, backlog._size_bytes) == ({}, {}, 0)
+
+
+@pytest.mark.interpreted
+def test_a_stream_that_never_reads_does_not_end_one_that_pauses(monkeypatch) -> None:
+    monkeypatch.setattr(watch, "BACKLOG_BYTES_MAX", 20_000)
+    tree, due = Tree(), []
+    replays = ReplayQueue(tree, due.append)
+    for count in (30, 5):  # the first client never resumes
+        client = Client(tree, is_stream=True, replays=replays)
+        client.start()
+        client.feed.pause_writing()
+        events = [set_key(tree, b"%01000d" % number) for number in range(count)]
+    tree.history = History()
+    client.feed.resume_writing()
+    while due:
+        due.pop()()
+    assert client.body == b"".join(wire.chunk(render_event(event)) for event in events)
+    assert not client.ends
 
 
 @pytest.mark.interpreted
