@@ -61,18 +61,6 @@ def etcd_cores(runs: Runs) -> str:
     )
 
 
-def etcd_cores_in_readme(runs: Runs) -> str:
-    """Return those cores for the load of Kubernetes, in one paragraph."""
-    pure, compiled = _etcd_cores(runs, _KUBERNETES)
-    if not (pure and compiled):
-        return NOT_MEASURED
-    return (
-        "A member serves requests on one CPU core. Under the load of Kubernetes, etcd needs about "
-        f"[{compiled:.1f} cores](docs/reference/performance.md#cpu-cores) to match the compiled "
-        f"build, and {pure:.1f} to match pure Python. With more cores, etcd can be faster.\n"
-    )
-
-
 def _costs_us(runs: Runs, case: str) -> list[float]:
     """Return an operation's CPU time in each build, or 0 if it is unknown or requests failed."""
     return [

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from benchmarks.contenders import COMPILED
 from benchmarks.groups import COMPILED_TITLE, PURE_TITLE, STORM_GROUPS, Runs
 from benchmarks.samples import markdown, number
-from benchmarks.summary import NOT_MEASURED, is_rate, marked
+from benchmarks.summary import is_rate, marked
 
 #: The least share by which etcd's median must be better. A single sample has no range that shows
 #: its noise, so it needs more.
@@ -71,7 +71,6 @@ class _Comparison(NamedTuple):
     workload: str
     measure: str
     loss: str  # both medians, or empty unless etcd is ahead
-    is_median_behind: bool  # by any amount, even within the noise
 
     @property
     def cause(self) -> Cause:
@@ -106,9 +105,7 @@ def _compare(runs: Runs) -> Iterator[_Comparison]:
                 if ours := row.values.get(server):
                     text = f"{number(median(ours))} vs {number(median(theirs))}"
                     loss = text * is_behind(ours, theirs, row.unit)
-                    lead = median(ours) - median(theirs)
-                    is_median_behind = lead < 0 if is_rate(row.unit) else lead > 0
-                    yield _Comparison(build, workload, measure, loss, is_median_behind)
+                    yield _Comparison(build, workload, measure, loss)
 
 
 def tables(runs: Runs) -> str:
@@ -130,30 +127,3 @@ def tables(runs: Runs) -> str:
                 markdown(("Workload", "Build", "etcdpy vs etcd"), lines),
             ]
     return "\n".join(passages)
-
-
-def in_readme(runs: Runs) -> str:
-    """Return the README's pointer to those tables."""
-    if not runs:
-        return NOT_MEASURED
-    compared = list(_compare(runs))
-    pure, compiled = (
-        f"{len({one.workload for one in compared if one.build == build and one.loss})} of "
-        f"{len({one.workload for one in compared if one.build == build})}"
-        for build in (PURE_TITLE, COMPILED_TITLE)
-    )
-    pure_count, compiled_count = (
-        len({one.workload for one in compared if one.build == build and one.is_median_behind})
-        for build in (PURE_TITLE, COMPILED_TITLE)
-    )
-    found = {one.cause for one in compared if one.loss}
-    causes = ", ".join(cause.title for cause in CAUSES[:-1] if cause in found)
-    return (
-        "[etcd is ahead](docs/reference/performance.md#where-etcd-is-ahead) by more than the "
-        f"run's noise in {pure} workloads in pure Python, and in {compiled} in the compiled build,"
-        " which ran only the request workloads."
-        + f" The causes include {causes}."
-        * bool(causes)
-        + f" Counting differences within the noise too, etcd has a better median in {pure_count}"
-        f" and {compiled_count} of them.\n"
-    )

@@ -17,14 +17,12 @@ KUBERNETES: Selection = {
     for size in ("1 member", "3 members")
     for unit in units
 }
+#: One row is a workload in which etcd is ahead of pure Python.
 README: Selection = {
-    **{
-        (case, unit): f"Kubernetes, {label.lower()}"
-        for (case, unit), label in KUBERNETES.items()
-        if unit in ("cpu us each", "req/s")
-    },
-    ("Patroni, v2: read the cluster", "cpu us each"): "v2: Patroni reads its cluster",
-    ("JSON: put with a lease", "cpu us each"): "JSON gateway: put with a lease",
+    (str(v2_clients.CASES[0]), "cpu us each"): "v2: PUT",
+    ("Patroni, v2: read the cluster", "cpu us each"): "v2: Patroni's reads",
+    ("Kubernetes, busy, 1 member", "cpu us each"): "v3: Kubernetes, busy, 1 member",
+    ("Kubernetes, busy, 3 members", "req/s"): "v3: Kubernetes, busy, 3 members",
 }
 V2_CLIENTS: Selection = {(str(case), "cpu us each"): case.name for case in v2_clients.CASES}
 APPLICATIONS: Selection = {(case.name, "cpu us each"): case.name for case in CASES}

@@ -82,20 +82,12 @@ def _both_builds(group: Group, selection: Selection, runs: Runs) -> str:
 
 
 def _headline(runs: Runs) -> str:
-    """Return the README's table, and the versions that its rows were measured on."""
-    groups = {"Kubernetes": KUBERNETES, "v2 and the gateway": APPLICATIONS}
-    found = {label: runs[group.name] for label, group in groups.items() if group.name in runs}
+    """Return the README's table.  The performance page names the version and the machine."""
+    found = [runs[one.name] for one in (V2_CLIENTS, APPLICATIONS, KUBERNETES) if one.name in runs]
     if not found:
         return NOT_MEASURED
-    rows = [row for run in found.values() for row in run.rows]
-    build = next(iter(found.values())).machine["build"]
-    versions = {label: run.machine["version"] for label, run in found.items()}
-    if len(set(versions.values())) == 1:
-        measured = next(iter(versions.values()))
-    else:
-        measured = " and ".join(f"{version} ({label})" for label, version in versions.items())
-    table = headline_tables.compare(rows, headline_tables.README, build)
-    return f"{table}\nMeasured on etcdpy {measured}.\n"
+    rows = [row for run in found for row in run.rows]
+    return headline_tables.compare(rows, headline_tables.README, found[0].machine["build"])
 
 
 BLOCKS: dict[str, Callable[[Runs], str]] = {
@@ -106,11 +98,8 @@ BLOCKS: dict[str, Callable[[Runs], str]] = {
     "v2_clients": partial(_both_builds, V2_CLIENTS, headline_tables.V2_CLIENTS),
     **{name: partial(summary, selection) for name, selection in SELECTIONS.items()},
     "etcd_ahead": etcd_ahead.tables,
-    "readme_etcd_ahead": etcd_ahead.in_readme,
     "etcd_cores": conclusions.etcd_cores,
-    "readme_etcd_cores": conclusions.etcd_cores_in_readme,
     "storms": storm_table.table,
-    "readme_storms": storm_table.in_readme,
     "all_results": _all_results,
     "cpu_summary": conclusions.cpu_summary,
     "memory_check": conclusions.memory_check,

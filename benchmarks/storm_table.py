@@ -1,4 +1,4 @@
-"""What the storms did to the bystanders, for the performance page and the README."""
+"""What the storms did to the bystanders, for the performance page."""
 
 from benchmarks.groups import COMPILED_TITLE, PURE_TITLE, STORM_GROUPS, Runs
 from benchmarks.overload.outcomes import COLUMNS, WAITS
@@ -46,30 +46,3 @@ def table(runs: Runs) -> str:
     servers = _servers(runs)
     lines = [[case, *(_cell(one.get(case, {})) for one in servers.values())] for case in CASES]
     return markdown(["Storm", *servers], lines) if servers else NOT_MEASURED
-
-
-def in_readme(runs: Runs) -> str:
-    """Return the README's claim, or nothing unless both builds kept every lease in every storm."""
-    servers = _servers(runs)
-    ours = [
-        servers.get(build, {}).get(case, {})
-        for build in (PURE_TITLE, COMPILED_TITLE)
-        for case in CASES
-    ]
-    if not all(figures.get(_LOST) == 0 and not figures["failures"] for figures in ours):
-        return ""
-    lost_count = sum(bool(figures.get(_LOST)) for figures in servers.get("etcd", {}).values())
-    wait_ms = max(figures[COLUMNS[column][0]] for figures in ours for column in WAITS)
-    failing_count = len(
-        {case for case, one in zip(CASES * 2, ours, strict=True) if one[COLUMNS["errors"][0]]}
-    )
-    return (
-        "**A noisy client cost no healthy client its v3 lease** in any of our "
-        f"{len(CASES)} [overload tests](docs/reference/performance.md#noisy-clients) of etcdpy "
-        f"{runs[STORM_GROUPS[0].name].machine['version']}, but healthy calls waited up to "
-        f"{wait_ms / 1000:.1f} s"
-        + f", and some failed in {failing_count} of the tests" * bool(failing_count)
-        + "."
-        + f" On etcd, healthy clients lost leases in {lost_count} of them." * bool(lost_count)
-        + "\n"
-    )

@@ -126,14 +126,6 @@ def test_the_results_in_which_etcd_is_better_are_listed_by_cause() -> None:
         "| mixed | Pure Python | req/s: 5 vs 10 |",
         "| failing | Compiled | errors: 4 vs 0 |",
     ]
-    assert "2 of 3 workloads in pure Python, and in 1 of 2 in" in etcd_ahead.in_readme(runs)
-
-
-def test_the_readme_also_counts_the_losses_within_the_noise() -> None:
-    close = (row("dearer", "ms", 105, 100), row("slower", "req/s", 95, 100))
-    text = etcd_ahead.in_readme({"v3": run_of(*close, row("ahead", "s", 1, 2), build=PURE)})
-    assert "noise in 0 of 3 workloads" in text
-    assert "a better median in 2 and 0 of them" in text
 
 
 def test_the_cores_of_etcd_follow_from_the_cpu_time_of_successful_requests() -> None:
@@ -141,9 +133,8 @@ def test_the_cores_of_etcd_follow_from_the_cpu_time_of_successful_requests() -> 
     costs = Row(case, "cpu us each", {"etcdpy": [200], "compiled": [100], "etcd": [500]})
     runs = {"kubernetes": run_of(costs, build=PURE)}
     assert "on a single member | 2.5 | 5.0 |" in conclusions.etcd_cores(runs)
-    assert "[5.0 cores]" in conclusions.etcd_cores_in_readme(runs)
     failed = {"kubernetes": run_of(costs, row(case, "errors", 1, 0), build=PURE)}
-    assert conclusions.etcd_cores_in_readme(failed) == "Not measured.\n"
+    assert "2.5" not in conclusions.etcd_cores(failed)
 
 
 @pytest.mark.parametrize("group", STORM_GROUPS, ids=lambda group: group.name)
@@ -162,23 +153,16 @@ def storms_with(*changed: Outcome) -> Run:
     return run_of(*rows(sample for one in outcomes.values() for sample in one.samples()))
 
 
-def test_the_readme_claims_only_what_every_storm_shows_in_both_builds() -> None:
+def test_the_table_of_storms_marks_the_harm_in_each_build() -> None:
     lost = dict.fromkeys(COLUMNS, 0.0) | {"lost": 2, "get": 700, "MB": 30}
     pure = storms_with(Outcome("big", "leader", "etcd", lost))
     runs = {"storms": pure, "storms-compiled": storms_with()}
-    assert "lost leases in 1 of them" in storm_table.in_readme(runs)
-    slow = dict.fromkeys(COLUMNS, 0.0) | {"errors": 3, "get": 2500}
-    delayed = runs | {"storms-compiled": storms_with(Outcome("big", "leader", "etcdpy", slow))}
-    claim = "of etcdpy 1.2.3, but healthy calls waited up to 2.5 s, and some failed in 1 of"
-    assert claim in storm_table.in_readme(delayed)
     assert "0 ms, 0 MB | 700 ms, 30 MB, **leases lost: 2** |" in storm_table.table(runs)
-    assert storm_table.in_readme({"storms": pure}) == ""
     for outcome, cell in (
         (Outcome("big", "leader", "etcdpy", lost), "700 ms, 30 MB, **leases lost: 2**"),
         (Outcome("big", "leader", "etcdpy", failures=["it did not start"]), "**failed**"),
     ):
         runs["storms-compiled"] = storms_with(outcome)
-        assert storm_table.in_readme(runs) == ""
         assert f"| big at the leader | 0 ms, 0 MB | {cell} |" in storm_table.table(runs)
 
 

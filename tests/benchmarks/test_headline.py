@@ -1,13 +1,12 @@
 """The Kubernetes load: its plan, its tables, and a run on a cluster."""
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from benchmarks import report
 from benchmarks.contenders import Contender
-from benchmarks.headline_tables import APPLICATIONS, KUBERNETES, compare
+from benchmarks.headline_tables import KUBERNETES, compare
 from benchmarks.plan import parse
 from benchmarks.samples import Row
 from benchmarks.v3 import kubernetes
@@ -55,16 +54,9 @@ def test_the_report_fills_the_headline_blocks(name: str) -> None:
     assert "busy, 3 members | operations a second | 900 " in filled.lower()
 
 
-def test_the_readme_has_a_v2_row_and_a_gateway_row_and_names_their_version() -> None:
-    costs = {"etcdpy": [200], "compiled": [100], "etcd": [100]}
-    run = run_of(*(Row(*key, costs) for key in APPLICATIONS), build=PURE)
-    newer = replace(run, machine=run.machine | {"version": "2.0"})
-    runs = {"kubernetes": run_of(*ROWS, build=PURE), "applications": newer}
-    text = report.BLOCKS["readme"](runs)
-    slower = [line[2:].partition(":")[0] for line in text.splitlines() if "0.50×" in line]
-    assert slower == ["v2", "JSON gateway"]
-    assert text.endswith("etcdpy 1.2.3 (Kubernetes) and 2.0 (v2 and the gateway).\n")
-    assert report.BLOCKS["readme"](runs | {"applications": run}).endswith("on etcdpy 1.2.3.\n")
+def test_the_readme_has_two_rows_of_each_api() -> None:
+    _, _, *lines = report.BLOCKS["readme"](report.stored()).splitlines()
+    assert [line[2:].partition(":")[0] for line in lines] == ["v2", "v2", "v3", "v3"]
 
 
 @pytest.mark.interpreted
