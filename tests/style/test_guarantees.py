@@ -1,4 +1,4 @@
-"""Every guarantee in the manual names tests that exist, and `make test` runs one of them."""
+"""Every guarantee in the manual is short and names tests, of which `make test` runs one."""
 
 import re
 from importlib import import_module
@@ -18,8 +18,8 @@ _MAY_SKIP = re.compile(r"pytest\.skip\(|importorskip|\b(loop_disk|pid_one|tests\
 
 def _list_citations() -> dict[str, list[list[str]]]:
     """Return the path and the function of each cited test, by guarantee."""
-    lines = _PAGE.read_text().splitlines()
-    rows = [line for line in lines if line.startswith("| ") and not line.endswith("| Test |")]
+    tables = re.findall(r"\| Test \|\n[-|]+\n((?:\|.*\n)+)", _PAGE.read_text())
+    rows = "".join(tables).splitlines()
     assert rows
     return {
         row.split(" | ")[0]: [
@@ -64,3 +64,8 @@ def test_every_guarantee_is_shown_by_a_test_that_exists() -> None:
 def test_make_test_runs_a_test_of_every_guarantee() -> None:
     cited = _list_citations()
     assert [one for one in cited if not any(_is_quick(*test) for test in cited[one])] == []
+
+
+def test_every_cell_has_fewer_than_40_words() -> None:
+    rows = [line for line in _PAGE.read_text().splitlines() if line.startswith("| ")]
+    assert [cell for row in rows for cell in row.split("|") if len(cell.split()) >= 40] == []
