@@ -237,7 +237,7 @@ def test_the_production_cluster_of_the_manual(network_with_users: Network, user_
     scp = f'scp() {{ to=${{3#root@}}; cp "$1" "$2" "{directory}/${{to/://}}"; }}\n'
     run(services[0], scp + get_block(page, "openssl rand").text)
     for service in services:
-        own = f"name={service.name} ip={service.address}\n"
+        own = f"name={service.name} ip={service.address} v2=true\n"
         run(service, own + get_block(page, "name=infra0").text.partition("\n")[2])
     wait_for_notifications(*map(start, services))
 
@@ -259,20 +259,21 @@ def test_the_production_cluster_of_the_manual(network_with_users: Network, user_
     wait_for_notifications(start(last))
     assert "hello" in run(last, f"{profile}etcdctl get greeting")
 
-    run(last, "systemctl() { :; }\n" + get_block(page, "sed -i").text)
-    assert last.stop() == 0
-    wait_for_notifications(start(last))
     run(last, get_block(page, "/v2/auth/").text)
     (certify,) = re.findall(r"certify\(\).*?\n}\n", (ROOT / page).read_text(), re.S)
+    trial = f"cd etcdpy-secrets; {certify}{get_block(page, '/v2/raw/').text}"
+    trial += f"curl -fsS $app 'https://{last.address}:2379/v2/keys/config?recursive=true'"
+    assert "workers=8\n" in run(services[0], trial)
+    assert "/config/workers\n" in run(last, profile + get_block(page, "ETCDCTL_API=2").text)
 
     def put(user: str, key: str) -> str:
         script = f"cd etcdpy-secrets; {certify}certify {user} {user} extendedKeyUsage=clientAuth\n"
         script += f"curl -s --cacert ca.pem --cert {user}.pem --key {user}-key.pem -XPUT"
         return run(services[0], f"{script} https://{last.address}:2379/v2/keys{key}")
 
-    assert '"action":"set"' in put("app", "/app/a")
+    assert '"action":"set"' in put("app", "/services/web/a")
     assert '"errorCode":110' in put("app", "/other")
-    assert '"errorCode":110' in put("stranger", "/app/a")
+    assert '"errorCode":110' in put("stranger", "/services/web/a")
     for fragment in ("role add", "auth enable"):
         output = run(last, profile + get_block("docs/guides/secure.md", fragment).text)
     assert "Authentication Enabled" in output

@@ -6,6 +6,7 @@ import runpy
 import subprocess
 import sys
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -34,7 +35,7 @@ examples = pytest.mark.parametrize("path", python_files("examples"), ids=lambda 
     "page", ["../guides/python.md", "python.md", "python-coordination.md", "python-server.md"]
 )
 def test_the_blocks_of_the_guide_run_in_order(
-    page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, etcd: Etcd
 ) -> None:
     """tests/testing/test_plugin.py runs those for etcd3 and aetcd, which are not installed here."""
     monkeypatch.chdir(tmp_path)
@@ -42,7 +43,7 @@ def test_the_blocks_of_the_guide_run_in_order(
     skipped, scope = [library_block("etcd3"), library_block("aetcd")], {}
     for block in python_blocks(page):
         if block not in skipped:
-            exec(block, scope)
+            exec(block.replace("port=2379", f"port={urlsplit(etcd.client_url).port}"), scope)
 
 
 @examples
@@ -88,7 +89,7 @@ def test_the_reference_names_every_export_method_and_argument() -> None:
 
 
 @pytest.mark.soak
-def test_the_example_of_the_readme_passes(tmp_path: Path) -> None:
-    (block,) = python_blocks("../../README.md")
-    (tmp_path / "test_readme.py").write_text(block)
+def test_the_test_in_the_guide_passes(tmp_path: Path) -> None:
+    (block,) = (one for one in python_blocks("../guides/python.md") if "def test_" in one)
+    (tmp_path / "test_guide.py").write_text(block)
     assert "1 passed" in run_pytest(tmp_path)

@@ -74,7 +74,7 @@ NOT_RUN = {
         ("docs/start/production-cluster.md", fragment): "tests/deploy/test_production.py runs it"
         for fragment in (
             *("openssl rand", "name=infra0", "cluster status", "etcdpy verify"),
-            *("sed -i", "/v2/auth/"),
+            *("/v2/auth/", "/v2/raw/", "ETCDCTL_API=2"),
         )
     },
     ("docs/reference/kubernetes.md", "k3s server"): "needs Kubernetes",
@@ -511,12 +511,6 @@ def test_both_forms_of_exec_watch_see_the_key(machine: Machine, block: str) -> N
         return all("changed\n" in watcher.output() for watcher in watchers)
 
     wait_until(is_seen, DEADLINE_S, "the watchers' output")
-
-
-@pytest.mark.soak
-@runs("README.md", block="pip install")
-def test_the_readme_installs_and_starts_a_member(checkout: Machine, block: str) -> None:
-    checkout.serve(f"cd src\n{block}")
 
 
 @pytest.mark.soak
