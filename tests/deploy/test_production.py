@@ -243,8 +243,7 @@ def test_the_production_cluster_of_the_manual(network_with_users: Network, user_
 
     last, check = services[2], get_block(page, "cluster status").text
     profile = check.splitlines(keepends=True)[0]
-    output = run(last, check)
-    assert "size 3, 3 voting" in output
+    assert "size 3, 3 voting" in (output := run(last, check))
     assert output.count("is healthy") == 3
     assert "hello" in run(last, f"{profile}etcdctl --endpoints https://10.0.1.11:2379 get greeting")
     listing = f"{profile}etcdpy backup list {BACKUP} || true"
