@@ -24,6 +24,13 @@ This page lists the public API of `etcdpy` and `etcdpy.testing`; all other modul
 [Python API](python.md) and [Testing with pytest](python-testing.md) explain how to use it.
 Times are in seconds. A class that is shown without a constructor is only returned by other methods.
 The type `Access` is one of `"read"`, `"write"` and `"readwrite"`.
+An `Async` class uses the `Async` form of other classes, such as `AsyncLease` in place of `Lease`.
+
+A parameter that is shown without a type has its usual one:
+
+| Parameter | Type |
+|---|---|
+{usual_types}
 
 | Constant | Meaning |
 |---|---|
@@ -47,6 +54,19 @@ SECTIONS = {
     "Administration": ("client.admin.",),
     "Testing": ("testing.single", "testing."),
     "Exceptions": ("exceptions",),
+}
+#: The types that the introduction gives once, so that the signatures can omit them.
+USUAL_TYPES = {
+    "str | bytes": ("key", "value", "prefix", "start", "name"),
+    "str | bytes | None": ("end",),
+    "float | None": ("timeout",),
+    "int | None": (
+        *("revision", "start_revision", "limit"),
+        *("min_mod_revision", "max_mod_revision", "min_create_revision", "max_create_revision"),
+    ),
+    "str | PathLike[str] | None": ("ca_file", "cert_file", "key_file"),
+    "bool": ("prev_kv", "serializable", "keys_only", "reverse"),
+    "int | Lease | AsyncLease | None": ("lease",),
 }
 
 Definition = ast.FunctionDef | ast.AsyncFunctionDef
@@ -104,8 +124,10 @@ def _annotation(node: ast.expr) -> str:
 
 def _parameters(arguments: ast.arguments) -> Iterator[str]:
     def show(argument: ast.arg, default: ast.expr | None = None) -> str:
-        value = f" = {ast.unparse(default)}" if default else ""
-        return f"{argument.arg}: {_annotation(argument.annotation)}{value}"
+        annotation = _annotation(argument.annotation)
+        if argument.arg in USUAL_TYPES.get(annotation, ()):
+            return argument.arg + (f"={ast.unparse(default)}" if default else "")
+        return f"{argument.arg}: {annotation}" + (f" = {ast.unparse(default)}" if default else "")
 
     positional = [*arguments.posonlyargs, *arguments.args][1:]
     defaults = [None] * (len(positional) - len(arguments.defaults)) + arguments.defaults
@@ -163,52 +185,111 @@ def _constructor(kind: type, public: list[type]) -> str:
     return _item(_signature(kind.__name__, owner, node), _prose(node))
 
 
-def _methods(kind: type, public: list[type]) -> Iterator[str]:
-    """Yield the methods and properties. Those that the blocking twin has too are only named."""
-    twin = next((one for one in public if "Async" + one.__name__ == kind.__name__), None)
-    shown = _methods_of(twin) if twin else {}
-    same: dict[str, list[str]] = {"With `await`": [], "With `async for`": [], "The same": []}
+def _link(kind: type) -> str:
+    return f"[`{kind.__name__}`](#{kind.__name__.lower()})"
+
+
+def _names(names: list[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
+
+
+def _alternatives(annotation: str) -> str:
+    """Return a union for a table's cell, which cannot contain `|`."""
+    return " or ".join(f"`{one}`" for one in annotation.split(" | "))
+
+
+def _method(kind: type, name: str) -> str:
+    owner, node = _methods_of(kind)[name]
+    is_on_class = any(ast.unparse(one) == "classmethod" for one in node.decorator_list)
+    prefix = "async " * isinstance(node, ast.AsyncFunctionDef) + f"{kind.__name__}." * is_on_class
+    return _item(prefix + _signature(name, owner, node), _prose(node))
+
+
+def _methods(kind: type, earlier: list[type]) -> Iterator[str]:
+    """Yield the methods and properties. Those that a related class has shown are only named."""
+    bases = set(filter(_is_ours, kind.__mro__))
+    related = [one for one in earlier if bases & set(one.__mro__)]
+    repeated: dict[type, list[str]] = {}
+    for name in _methods_of(kind):
+        if name == "__init__":
+            continue
+        text = _method(kind, name)
+        same = [one for one in related if name in _methods_of(one) and _method(one, name) == text]
+        if same:
+            repeated.setdefault(same[0], []).append(name)
+        else:
+            yield text
+    for other, names in repeated.items():
+        yield f"As in {_link(other)}: {_names(names)}."
+
+
+def _blocking(text: str) -> str:
+    """Return a text about an asyncio class as it would be about the blocking one."""
+    text = re.sub(r"Async|async ", "", " ".join(text.split()).replace("an `async", "a `async"))
+    return text.replace("by tasks", "by threads")
+
+
+def _additions(text: str, twin_text: str) -> str:
+    """Return the sentences of a docstring that the blocking twin's docstring lacks."""
+    sentences = re.split(r"(?<=\.)\s+", " ".join(text.split()))
+    return " ".join(one for one in sentences if _blocking(one) not in _blocking(twin_text))
+
+
+def _differences(kind: type, twin: type) -> Iterator[str]:
+    """Yield what an asyncio class adds to its blocking twin, whose methods it must all have."""
+    summary = _additions(_prose(_node_of(kind)), _prose(_node_of(twin)))
+    yield summary
+    shown = _methods_of(twin)
+    assert shown.keys() <= _methods_of(kind).keys(), kind
+    uses: dict[str, list[str]] = {"await": [], "async for": []}
     for name, (owner, node) in _methods_of(kind).items():
-        is_async = isinstance(node, ast.AsyncFunctionDef)
         if name == "__init__":
             continue
         signature = _signature(name, owner, node)
+        is_async = isinstance(node, ast.AsyncFunctionDef)
         if is_async and name in shown and ast.dump(shown[name][1].args) == ast.dump(node.args):
-            same["With `async for`" if "Generator" in signature else "With `await`"].append(name)
-        elif name in shown and _signature(name, *shown[name]) == signature:
-            same["The same"].append(name)
-        else:
-            is_on_class = any(ast.unparse(one) == "classmethod" for one in node.decorator_list)
-            prefix = "async " * is_async + f"{kind.__name__}." * is_on_class
-            yield _item(prefix + signature, _prose(node))
-    for how, names in same.items():
-        if names:
-            link = f"[`{twin.__name__}`](#{twin.__name__.lower()})"
-            joint = "as in" if how == "The same" else "but otherwise as in"
-            yield f"{how} {joint} {link}: `{'`, `'.join(names)}`."
+            uses["async for" if "Generator" in signature else "await"].append(name)
+        elif name not in shown or _blocking(signature) != _blocking(_signature(name, *shown[name])):
+            yield _method(kind, name)
+        elif added := _additions(_prose(node), _prose(shown[name][1])):
+            yield f"**`{name}`**: {added}"
+    how = "".join(f" Use `{use}` with {_names(names)}." for use, names in uses.items() if names)
+    if uses["await"] == [name for name in _methods_of(kind) if name != "__init__"]:
+        how = " Use `await` with every method."
+    yield f"{'Otherwise as' if summary else 'As'} in {_link(twin)}.{how}"
 
 
-def _describe(kind: type, public: list[type]) -> Iterator[str]:
+def _describe(kind: type, public: list[type], earlier: list[type]) -> Iterator[str]:
     yield f"### {kind.__name__}"
+    if twin := next((one for one in public if "Async" + one.__name__ == kind.__name__), None):
+        constructors = (_constructor(one, public) for one in (kind, twin))
+        assert len(set(map(_blocking, constructors))) == 1, kind
+        yield from _differences(kind, twin)
+        return
     if issubclass(kind, Exception):
         yield f"Subclass of {' and '.join(f'`{base.__name__}`' for base in kind.__bases__)}."
     yield _prose(_node_of(kind))
     yield "\n".join(_fields(kind))
     yield _constructor(kind, public)
-    yield from _methods(kind, public)
+    yield from _methods(kind, earlier)
 
 
 def generate() -> str:
     """Return the text of the page."""
     public = public_classes()
     left = sorted(public, key=lambda kind: (kind.__module__, _node_of(kind).lineno))
-    parts = [INTRODUCTION.strip()]
+    rows = (
+        f"| {_names([*names])} | {_alternatives(kind)} |" for kind, names in USUAL_TYPES.items()
+    )
+    parts = [INTRODUCTION.format(usual_types="\n".join(rows)).strip()]
+    earlier: list[type] = []
     for title, prefixes in SECTIONS.items():
         parts.append(f"## {title}")
         for prefix in prefixes:
             for kind in [one for one in left if one.__module__.startswith(f"etcdpy.{prefix}")]:
                 left.remove(kind)
-                parts += filter(None, _describe(kind, public))
+                parts += filter(None, _describe(kind, public, earlier))
+                earlier.append(kind)
     assert not left, f"add the modules of {left} to SECTIONS"
     return "\n\n".join(parts) + "\n"
 

@@ -75,11 +75,16 @@ def test_the_reference_is_current() -> None:
 def test_the_reference_names_every_export_method_and_argument() -> None:
     text = PAGE.read_text()
     sections = dict(re.findall(r"^### (\w+)\n(.*?)(?=^##|\Z)", text, re.MULTILINE | re.DOTALL))
+
+    def words_of(name: str) -> set[str]:
+        """Return the words of a class's section, and of the sections that it refers to."""
+        linked = re.findall(r"[Aa]s in \[`(\w+)`\]", sections[name])
+        return set(re.findall(r"\w+", sections[name])).union(*map(words_of, linked))
+
     exports = [*etcdpy.__all__, *etcdpy.testing.__all__]
     missing = [name for name in exports if name not in sections and f"| `{name}` |" not in text]
     for kind in public_classes():
-        own = sections[kind.__name__] + sections.get(kind.__name__.removeprefix("Async"), "")
-        words = set(re.findall(r"\w+", own))
+        words = words_of(kind.__name__)
         ours = [base for base in kind.__mro__ if base.__module__.startswith("etcdpy.")]
         for name in {name for base in ours for name in vars(base) if name[0] != "_"}:
             value = getattr(kind, name)
