@@ -49,6 +49,13 @@ def labels_of(expression: str) -> set[str]:
     return found
 
 
+def title_of_item(name: str) -> str:
+    """Return the bold line above the page's one list that has an item for an alert or a metric."""
+    lists = re.findall(r"^\*\*(.*)\*\*\n\n((?:- .*\n)+)", PAGE.read_text(), re.MULTILINE)
+    (title,) = (one for one, items in lists if re.search(rf"^- `{name}`", items, re.MULTILINE))
+    return title
+
+
 def targets() -> Iterator[tuple[str, str]]:
     """Yield the expressions of the dashboard, each with its legend."""
     for panel in json.loads(DASHBOARD.read_text())["panels"]:
@@ -101,10 +108,7 @@ def test_an_alert_describes_the_problem_and_is_documented(rule: dict[str, Any]) 
     assert rule["labels"]["severity"] in ("info", "warning", "critical")
     assert set(_SHOWN.findall(rule["annotations"]["summary"])) <= labels_of(rule["expr"])
     runbook = rule["annotations"]["runbook"]
-    (row,) = (
-        one for one in PAGE.read_text().splitlines() if one.startswith(f"| {rule['alert']} |")
-    )
-    assert row.endswith(f"](../{runbook.removeprefix('docs/')}) |")
+    assert title_of_item(rule["alert"]).endswith(f"](../{runbook.removeprefix('docs/')})")
     assert f"`{rule['alert']}`" in (ROOT / runbook).read_text()
 
 
@@ -124,12 +128,20 @@ def test_panels_have_unique_ids_and_do_not_overlap() -> None:
 
 @parametrize_batched("family", FAMILIES.values())
 def test_every_metric_has_its_row_on_the_page(family: Metric[Any]) -> None:
-    assert row_of(family) in PAGE.read_text().splitlines()
+    """One of etcd's that needs no flag may be listed under its type instead, with its labels."""
+    if row_of(family) not in PAGE.read_text().splitlines():
+        assert not family.is_extensive
+        assert not family.name.startswith("etcdpy_")
+        labels = ", ".join(f"`{label}`" for label in family.labels)
+        assert f"\n- `{family.name}`{labels and ' by '}{labels}\n" in PAGE.read_text()
+        assert title_of_item(family.name) == f"{family.kind}s:".capitalize()
 
 
 def test_the_page_has_rows_for_no_other_metric() -> None:
     rows = re.findall(
-        r"^\| `((?:etcd|etcdpy|grpc|process|os)_\w+)` \|", PAGE.read_text(), re.MULTILINE
+        r"^[|-] `((?:etcd|etcdpy|grpc|process|os)_\w+)`(?: \|| by |$)",
+        PAGE.read_text(),
+        re.MULTILINE,
     )
     assert sorted(rows) == sorted(FAMILIES)
 
