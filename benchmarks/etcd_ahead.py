@@ -54,7 +54,7 @@ CAUSES = (
     ),
     Cause(
         "bulk work",
-        "The work for each key, value, lease or event runs on one core, mostly in Python.",
+        "The work for each key, value, lease or event runs mostly in Python, and not in parallel.",
         r"^pause, |v3 keys|of objects|Watch, |LeaseKeepAlive|recursive|expire|watchers",
     ),
     Cause(
@@ -121,9 +121,12 @@ def tables(runs: Runs) -> str:
         for one in (one for one in losses if one.cause is cause):
             found.setdefault((one.workload, one.build), []).append(f"{one.measure}: {one.loss}")
         if found:
-            lines = [[*key, "; ".join(texts)] for key, texts in found.items()]
+            lines = [
+                [workload + ", *compiled*" * (build == COMPILED_TITLE), "; ".join(texts)]
+                for (workload, build), texts in found.items()
+            ]
             passages += [
                 f"**{cause.title[0].upper()}{cause.title[1:]}.** {cause.explanation}\n",
-                markdown(("Workload", "Build", "etcdpy vs etcd"), lines),
+                markdown(("Workload", "etcdpy vs etcd"), lines),
             ]
     return "\n".join(passages)

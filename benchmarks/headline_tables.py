@@ -69,4 +69,7 @@ def compare(rows: Sequence[Row], selection: Selection, build: str) -> str:
                 ratio = medians[name] / medians["etcd"]
                 cells[name] += f" (**{ratio if is_rate(unit) else 1 / ratio:.2f}×**)"
         lines.append([label, measure, *(cells.get(name, "–") for name in (*builds, "etcd"))])
-    return markdown(["Workload", "Measure", *map(titles.__getitem__, builds), "etcd"], lines)
+    servers = [*map(titles.__getitem__, builds), "etcd"]
+    if lines and len({unit for _, unit in selection}) == 1:  # the head names the only measure
+        return markdown([lines[0][1], *servers], [[label, *cells] for label, _, *cells in lines])
+    return markdown(["Workload", "Measure", *servers], lines)

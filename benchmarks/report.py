@@ -56,21 +56,21 @@ def _all_results(runs: Runs) -> str:
 
 
 def _machine(runs: Runs) -> str:
-    """Return a sentence about the first run, and one for each group of another version."""
+    """Return a sentence about the first run, and one for each group of another commit."""
     run = next(iter(runs.values()), None)
     if run is None:
         return NOT_MEASURED
     machine = run.machine
     return (
-        f"`make figures` measured etcdpy {machine['version']} and etcd "
+        f"`make figures` measured commit {machine['commit']} of etcdpy and etcd "
         f"{machine['etcd'].rpartition(' ')[2]} on {run.started[:10]}, with {machine['cpus']} CPUs "
         f"({machine['cpu']}), {machine['memory_gib']} GiB of memory, "
         f"Linux {machine['kernel'].partition('-')[0]} and Python {machine['python']}.\n"
     ) + "".join(
-        f"The group *{one.title}* is from etcdpy {other.machine['version']}, "
+        f"The group *{one.title}* is from commit {other.machine['commit']}, "
         f"on {other.started[:10]}.\n"
         for one in GROUPS
-        if (other := runs.get(one.name)) and other.machine["version"] != machine["version"]
+        if (other := runs.get(one.name)) and other.machine["commit"] != machine["commit"]
     )
 
 

@@ -53,7 +53,7 @@ def test_a_failed_group_does_not_stop_the_run_and_only_it_is_repeated(
     texts = {name: (pages / name).read_text() for name in report.PAGES}
     assert all(report.fill(text, report.stored(pages)) == text for text in texts.values())
     assert "per client | not measured | 40,000 |" in texts["docs/reference/sizing.md"]
-    assert "| Compiled | cpu us each: 25 vs 20 |" in texts["docs/reference/performance.md"]
+    assert ", *compiled* | cpu us each: 25 vs 20 |" in texts["docs/reference/performance.md"]
 
 
 def test_an_update_replaces_one_group_and_keeps_the_others(tmp_path: Path) -> None:
@@ -64,7 +64,7 @@ def test_an_update_replaces_one_group_and_keeps_the_others(tmp_path: Path) -> No
     assert report.stored(tmp_path) == {**report.stored(), "v2-clients": run}
     page = (tmp_path / "docs/reference/performance.md").read_text()
     assert "| 100 µs (**1.20×**) | 50 µs (**2.40×**) | 120 µs |" in page
-    assert "*Requests of v2 applications* is from etcdpy 1.2.3" in page
+    assert "*Requests of v2 applications* is from commit abc" in page
 
 
 def test_a_trial_cannot_write_the_published_pages(capsys: pytest.CaptureFixture[str]) -> None:
@@ -116,15 +116,15 @@ def test_the_results_in_which_etcd_is_better_are_listed_by_cause() -> None:
     lines = etcd_ahead.tables(runs).splitlines()
     assert [line.split(".")[0] for line in lines if line.startswith("**") or " vs " in line] == [
         "**Memory",
-        "| Workload | Build | etcdpy vs etcd |",
-        "| larger | Pure Python | MiB †: 3 vs 2 |",
+        "| Workload | etcdpy vs etcd |",
+        "| larger | MiB †: 3 vs 2 |",
         "**Waiting for the event loop",
-        "| Workload | Build | etcdpy vs etcd |",
-        "| larger | Pure Python | serializable Range probe worst ms: 12 vs 8 |",
+        "| Workload | etcdpy vs etcd |",
+        "| larger | serializable Range probe worst ms: 12 vs 8 |",
         "**Other results",
-        "| Workload | Build | etcdpy vs etcd |",
-        "| mixed | Pure Python | req/s: 5 vs 10 |",
-        "| failing | Compiled | errors: 4 vs 0 |",
+        "| Workload | etcdpy vs etcd |",
+        "| mixed | req/s: 5 vs 10 |",
+        "| failing, *compiled* | errors: 4 vs 0 |",
     ]
 
 

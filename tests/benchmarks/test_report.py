@@ -21,7 +21,7 @@ def test_the_pages_have_every_block_and_can_be_filled_repeatedly() -> None:
     filled = report.fill(page, {"v2": RUN})
     assert report.fill(filled, {"v2": RUN}) == filled
     assert "| GET, 64 conn | req/s | 30,000 | 20,000 |" in filled
-    assert "etcdpy 1.2.3 and etcd 3.4.23 on 2026-01-01, with 2 CPUs (a processor)" in filled
+    assert "abc of etcdpy and etcd 3.4.23 on 2026-01-01, with 2 CPUs (a processor)" in filled
 
 
 def test_an_unknown_block_is_rejected() -> None:
