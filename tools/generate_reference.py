@@ -24,9 +24,11 @@ This page lists the public API of `etcdpy` and `etcdpy.testing`; all other modul
 [Python API](python.md) and [Testing with pytest](python-testing.md) explain how to use it.
 Times are in seconds. A class that is shown without a constructor is only returned by other methods.
 The type `Access` is one of `"read"`, `"write"` and `"readwrite"`.
-An `Async` class uses the `Async` form of other classes, such as `AsyncLease` in place of `Lease`.
+An `Async` class has the constructor, methods and guarantees of the blocking one, with `async with`
+in place of `with`, and `Async` classes in its signatures. Its section lists only the differences.
 
-A parameter that is shown without a type has its usual one:
+A method that is shown without a result returns `None`. A parameter without a type is a `bool` if
+its default is `True` or `False`, and otherwise has its usual type:
 
 | Parameter | Type |
 |---|---|
@@ -65,7 +67,8 @@ USUAL_TYPES = {
         *("min_mod_revision", "max_mod_revision", "min_create_revision", "max_create_revision"),
     ),
     "str | PathLike[str] | None": ("ca_file", "cert_file", "key_file"),
-    "bool": ("prev_kv", "serializable", "keys_only", "reverse"),
+    "str": ("user", "role"),
+    "str | None": ("endpoint",),
     "int | Lease | AsyncLease | None": ("lease",),
 }
 
@@ -125,7 +128,8 @@ def _annotation(node: ast.expr) -> str:
 def _parameters(arguments: ast.arguments) -> Iterator[str]:
     def show(argument: ast.arg, default: ast.expr | None = None) -> str:
         annotation = _annotation(argument.annotation)
-        if argument.arg in USUAL_TYPES.get(annotation, ()):
+        is_switch = annotation == "bool" and isinstance(default, ast.Constant)
+        if is_switch or argument.arg in USUAL_TYPES.get(annotation, ()):
             return argument.arg + (f"={ast.unparse(default)}" if default else "")
         return f"{argument.arg}: {annotation}" + (f" = {ast.unparse(default)}" if default else "")
 
@@ -142,7 +146,7 @@ def _parameters(arguments: ast.arguments) -> Iterator[str]:
 def _signature(name: str, owner: type, node: Definition) -> str:
     if any(ast.unparse(one).endswith("property") for one in node.decorator_list):
         return f"{name}: {_annotation(node.returns)}"
-    result = "" if node.name == "__init__" else f" -> {_annotation(node.returns)}"
+    result = f" -> {_annotation(node.returns)}".removesuffix(" -> None")
     scope = vars(sys.modules[owner.__module__])
     parameters = ", ".join(_parameters(node.args))
     parameters = re.sub(r"(?<== )[A-Z_]+\b(?![a-z])", lambda m: repr(scope[m[0]]), parameters)
@@ -237,8 +241,9 @@ def _additions(text: str, twin_text: str) -> str:
 
 def _differences(kind: type, twin: type) -> Iterator[str]:
     """Yield what an asyncio class adds to its blocking twin, whose methods it must all have."""
-    summary = _additions(_prose(_node_of(kind)), _prose(_node_of(twin)))
-    yield summary
+    after_summary = re.sub(r"^.*?\.(\s|$)", "", _prose(_node_of(kind)))
+    added = _additions(after_summary, _prose(_node_of(twin)))
+    yield f"The asyncio form of {_link(twin)}. {added}".strip()
     shown = _methods_of(twin)
     assert shown.keys() <= _methods_of(kind).keys(), kind
     uses: dict[str, list[str]] = {"await": [], "async for": []}
@@ -253,10 +258,10 @@ def _differences(kind: type, twin: type) -> Iterator[str]:
             yield _method(kind, name)
         elif added := _additions(_prose(node), _prose(shown[name][1])):
             yield f"**`{name}`**: {added}"
-    how = "".join(f" Use `{use}` with {_names(names)}." for use, names in uses.items() if names)
     if uses["await"] == [name for name in _methods_of(kind) if name != "__init__"]:
-        how = " Use `await` with every method."
-    yield f"{'Otherwise as' if summary else 'As'} in {_link(twin)}.{how}"
+        yield "Use `await` with every method."
+    else:
+        yield " ".join(f"Use `{use}` with {_names(names)}." for use, names in uses.items() if names)
 
 
 def _describe(kind: type, public: list[type], earlier: list[type]) -> Iterator[str]:

@@ -39,7 +39,6 @@ def test_the_blocks_of_the_guide_run_in_order(
 ) -> None:
     """tests/testing/test_plugin.py runs those for etcd3 and aetcd, which are not installed here."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("ETCDCTL_ENDPOINTS", "")  # a block sets it; this restores it afterwards
     skipped, scope = [library_block("etcd3"), library_block("aetcd")], {}
     for block in python_blocks(page):
         if block not in skipped:
@@ -78,7 +77,7 @@ def test_the_reference_names_every_export_method_and_argument() -> None:
 
     def words_of(name: str) -> set[str]:
         """Return the words of a class's section, and of the sections that it refers to."""
-        linked = re.findall(r"[Aa]s in \[`(\w+)`\]", sections[name])
+        linked = re.findall(r"(?:As in|form of) \[`(\w+)`\]", sections[name])
         return set(re.findall(r"\w+", sections[name])).union(*map(words_of, linked))
 
     exports = [*etcdpy.__all__, *etcdpy.testing.__all__]
