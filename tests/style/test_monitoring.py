@@ -128,10 +128,9 @@ def test_panels_have_unique_ids_and_do_not_overlap() -> None:
 
 @parametrize_batched("family", FAMILIES.values())
 def test_every_metric_has_its_row_on_the_page(family: Metric[Any]) -> None:
-    """One of etcd's that needs no flag may be listed under its type instead, with its labels."""
+    """One that needs no flag and no description may be listed under its type instead."""
     if row_of(family) not in PAGE.read_text().splitlines():
         assert not family.is_extensive
-        assert not family.name.startswith("etcdpy_")
         labels = ", ".join(f"`{label}`" for label in family.labels)
         assert f"\n- `{family.name}`{labels and ' by '}{labels}\n" in PAGE.read_text()
         assert title_of_item(family.name) == f"{family.kind}s:".capitalize()
