@@ -145,6 +145,7 @@ nav:
       - internals/member.md
       - internals/clients.md
       - internals/testing.md
+      - internals/reasons.md
       - internals/simulation.md
       - internals/spec/README.md
       - repository/CONTRIBUTING.md
