@@ -12,7 +12,7 @@ from etcdpy.cli.serve import scheduler_tuning
 from etcdpy.cli.serve.scheduler_tuning import INTERVAL_S, TIME_SLICE_NS, tune_scheduling
 from etcdpy.cluster.snapshots import taking
 from etcdpy.server.replica import notifier
-from etcdpy.server.v2 import listing
+from etcdpy.server.v2 import listing_body
 
 GET_ATTRIBUTES = {"x86_64": 315, "aarch64": 275}
 #: The first Linux version that honours and reports a requested time slice.
@@ -33,7 +33,7 @@ print(policy, nice, turn_ns)
 
 
 # A snapshot works in shorter slices, but other threads can run in the pauses between them.
-@pytest.mark.parametrize("slice_s", [taking.PAUSE_S, listing.SLICE_S, notifier.SLICE_S])
+@pytest.mark.parametrize("slice_s", [taking.PAUSE_S, listing_body.SLICE_S, notifier.SLICE_S])
 def test_a_waiting_thread_runs_within_one_slice(slice_s: float) -> None:
     assert 0 < INTERVAL_S < slice_s
     assert slice_s * 1e9 > TIME_SLICE_NS

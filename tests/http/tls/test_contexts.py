@@ -4,7 +4,6 @@ Source: spec/v2/tls.md sections 3 and 4.
 """
 
 import http.client
-import json
 import os
 import shutil
 import socket
@@ -466,18 +465,23 @@ def test_a_request_with_tls_is_finished_when_the_server_stops(
     with (
         ServerThread(tls=ServerTls(settings(pair))) as server,
         Connection(f"https://127.0.0.1:{server.port}", DEADLINE_S, context) as idle,
-        Connection(f"https://127.0.0.1:{server.port}", DEADLINE_S, context) as busy,
-        Connection(f"http://127.0.0.1:{server.port}", DEADLINE_S) as plain,
+        Connection(f"https://127.0.0.1:{server.port}", DEADLINE_S, context) as watching,
+        socket.create_connection(("127.0.0.1", server.port), DEADLINE_S) as tcp,
+        context.wrap_socket(tcp, server_hostname="127.0.0.1") as busy,
         ThreadPoolExecutor() as pool,
     ):
         assert idle.request("GET", "/version").status == 200
-        assert plain.request("GET", "/version").status == 200
-        watch = busy.open("GET", "/v2/keys/a?wait=true")
-        stopping = pool.submit(server.stop, DEADLINE_S)
+        watch = watching.open("GET", "/v2/keys/a?wait=true")
+        fields = b"Host: x\r\nExpect: 100-continue\r\nContent-Length: 1\r\n"
+        busy.sendall(b"PUT /v2/raw/b HTTP/1.1\r\n%b\r\n" % fields)
+        assert busy.recv(1000).startswith(b"HTTP/1.1 100")
+        stopping = pool.submit(server.stop, 10 * DEADLINE_S)
         wait_until(lambda: is_closed(idle), DEADLINE_S, "an idle connection is closed")
+        with pytest.raises(http.client.IncompleteRead):
+            watch.read()
         assert not stopping.done()
-        assert plain.request("PUT", "/v2/keys/a", {"value": "1"}).status == 201
-        assert json.loads(watch.read())["node"]["value"] == "1"
+        busy.sendall(b"1")
+        assert busy.recv(1000).startswith(b"HTTP/1.1 201")
         stopping.result(DEADLINE_S)
 
 

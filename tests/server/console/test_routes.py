@@ -212,7 +212,7 @@ def test_listed_origins_and_names_are_accepted(protected_url: str) -> None:
 
 def test_clients_that_are_not_browsers_are_unaffected(url: str) -> None:
     node_js = {"Host": "any.test", "Sec-Fetch-Mode": "cors"}
-    for method, target in (("PUT", "/v2/keys/plain"), ("POST", "/v3/kv/put"), ("GET", "/health")):
+    for method, target in (("PUT", "/v2/raw/plain"), ("POST", "/v3/kv/put"), ("GET", "/health")):
         reply = send(url, method, target, node_js, KEY)
         assert (reply.status // 100, reply.headers["Access-Control-Allow-Origin"]) == (2, "*")
 
@@ -273,8 +273,8 @@ def test_the_audit_log_has_the_real_client_and_the_guards_rejections(tmp_path: P
         tls.load_cert_chain(etcd.cert_file, etcd.key_file)
         for method, target, headers in [
             ("POST", "/ui/api/v3/kv/put", CONSOLE),
-            ("PUT", "/ui/api/v2/keys/a", CONSOLE),
-            ("PUT", "/v2/keys/a", FOREIGN),
+            ("PUT", "/ui/api/v2/keys/a?value=1", CONSOLE),
+            ("PUT", "/v2/keys/a?value=1", FOREIGN),
             ("POST", "/ui/api/v3/kv/put", FOREIGN),
         ]:
             send(etcd.client_url, method, target, headers, KEY, tls=tls, source="127.0.0.7")

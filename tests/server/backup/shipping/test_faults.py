@@ -37,7 +37,7 @@ def test_an_outage_is_reported_once_and_leaves_no_gap(
         put(member, "a", 60)
         wait_until(lambda: metric(member, "errors_total", "log") >= 3, DEADLINE_S, "errors")
         member.wait_for_log("saved snapshot", 2)
-        member.wait_for_log("entries behind: cannot write")
+        member.wait_for_log("entries behind: cannot ")  # write, or list after the first checkpoint
         assert metric(member, "lag_entries") == 60
         assert metric(member, "lag_seconds") > 0
     member.wait_for_log("has caught up", deadline_s=DEADLINE_S)
