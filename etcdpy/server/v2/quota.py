@@ -69,8 +69,8 @@ class Quota:
         """`is_default` is true if the operator has not set `bytes_max`."""
         self._is_default = is_default
         self._tree = tree
-        self._keys_max = keys_max
-        self._bytes_max = bytes_max
+        self.keys_max = keys_max
+        self.bytes_max = bytes_max
         self._is_limited = bool(keys_max or bytes_max)
         self.exceeded: tuple[Limit, ...] = ()  # the limits exceeded at the last check
         self.rejected = LimitCounts()
@@ -107,14 +107,14 @@ class Quota:
             return
         usage = self._tree.usage
         previous = self.exceeded
-        has_room = not (0 < self._keys_max <= usage.keys or 0 < self._bytes_max <= usage.size_bytes)
+        has_room = not (0 < self.keys_max <= usage.keys or 0 < self.bytes_max <= usage.size_bytes)
         if has_room and not previous:  # as for nearly every write
             return
         self.exceeded = tuple(
             limit
             for limit, used, used_max in (
-                (Limit.QUOTA_KEYS, usage.keys, self._keys_max),
-                (Limit.QUOTA_BYTES, usage.size_bytes, self._bytes_max),
+                (Limit.QUOTA_KEYS, usage.keys, self.keys_max),
+                (Limit.QUOTA_BYTES, usage.size_bytes, self.bytes_max),
             )
             if used_max and _is_exceeded(used, used_max, is_over=limit in previous)
         )
@@ -129,13 +129,13 @@ class Quota:
         """Describe the current usage and the limits."""
         usage = self._tree.usage
         parts = []
-        if self._keys_max:
-            parts.append(f"{usage.keys} keys of {self._keys_max}")
+        if self.keys_max:
+            parts.append(f"{usage.keys} keys of {self.keys_max}")
         # With only --quota-keys set, omit the default size limit, so existing messages are
         # unchanged.
-        is_omitted = self._is_default and self._keys_max and Limit.QUOTA_BYTES not in self.exceeded
-        if self._bytes_max and not is_omitted:
-            parts.append(f"{usage.size_bytes} bytes of {self._bytes_max}")
+        is_omitted = self._is_default and self.keys_max and Limit.QUOTA_BYTES not in self.exceeded
+        if self.bytes_max and not is_omitted:
+            parts.append(f"{usage.size_bytes} bytes of {self.bytes_max}")
         return ", ".join(parts)
 
 

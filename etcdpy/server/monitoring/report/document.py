@@ -14,7 +14,7 @@ from etcdpy.server.monitoring.report.display import display_text
 from etcdpy.server.monitoring.report.load import Load
 from etcdpy.server.monitoring.report.query import Query
 from etcdpy.server.monitoring.report.rankings import rank_clients, rank_prefixes, rank_waiting
-from etcdpy.server.monitoring.report.sample import Alarm, Sample
+from etcdpy.server.monitoring.report.sample import Alarm, Sample, V2Space
 from etcdpy.server.monitoring.report.situation import Part, describe_situation
 from etcdpy.server.monitoring.report.totals import describe_history, describe_totals
 from etcdpy.server.v3.quota_alarm import DISARM_RATIO
@@ -62,7 +62,12 @@ def describe_cluster(
         ],
         "size": size,
         "joiners": situation.joiners,
-        "advice": [*situation.advice, *_advise_on_space(parts, leader), *_advise_on_memory(parts)],
+        "advice": [
+            *situation.advice,
+            *_advise_on_space(parts, leader),
+            *_advise_on_v2_quota(parts),
+            *_advise_on_memory(parts),
+        ],
         "totals": describe_totals((load.window_s, load.totals) for load in loads)
         | {"watchers": sum(sample.state.watchers for sample in samples.values())},
         "history": describe_history(loads, own, query.history_count),
@@ -86,6 +91,7 @@ def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> d
         "client_urls": [display_text(url) for url in member.client_urls],
         "lag": _find_lag(part, leader),
         "condition": display_text(part.trouble.state),
+        **dict.fromkeys(V2Space._fields),  # older releases do not report these
     }
     if isinstance(outcome, str):
         unknown = dict.fromkeys(
@@ -101,6 +107,7 @@ def _describe_member(part: Part, leader: Sample | None, *, has_alarm: bool) -> d
         "error": "",
         "leader": f"{state.leader_id:x}" if state.leader_id else "",
         **{name: getattr(state, name) for name in _STATE_NUMBERS},
+        **(outcome.v2_space._asdict() if outcome.v2_space else {}),
         "version": display_text(state.version),
         "is_compiled": outcome.is_compiled,
         "requests_per_s": totals["requests_per_s"],
@@ -140,6 +147,19 @@ def _advise_on_space(parts: Sequence[Part], leader: Sample | None) -> list[str]:
     states = [samples[voter].trouble.state for voter in voters if voter in samples]
     room_count = sum(state not in (State.FULL, State.READ_ONLY) for state in states)
     return [_ALARM_REMAINS] if room_count >= majority(len(voters)) else []
+
+
+def _advise_on_v2_quota(parts: Sequence[Part]) -> Iterator[str]:
+    """Yield the remedy if members reject v2 writes because of their quota."""
+    if full := [
+        member
+        for member, outcome, _ in parts
+        if isinstance(outcome, Sample) and outcome.state.is_over_v2_quota
+    ]:
+        yield display_text(
+            f"The v2 data has reached its quota on {names_of(full)}: delete v2 keys, or raise"
+            f" --quota-bytes or --quota-keys; see {MANUAL}/runbooks/free-space.md."
+        )
 
 
 def _advise_on_memory(parts: Sequence[Part]) -> Iterator[str]:

@@ -128,6 +128,14 @@ class OldFiles(NamedTuple):
     advice: str = ""
 
 
+class V2Space(NamedTuple):
+    """The size of the v2 data, and its quotas. A quota of 0 is no limit."""
+
+    v2_bytes: int
+    v2_quota_bytes: int
+    v2_quota_keys: int
+
+
 class Sample(NamedTuple):
     """One member's part of a report. It is not filtered for any caller."""
 
@@ -149,6 +157,7 @@ class Sample(NamedTuple):
     queued: Sequence[Queued] = ()  # empty for a period
     memory: Memory = Memory()
     old_files: OldFiles = OldFiles()
+    v2_space: V2Space | None = None
 
 
 _Record = TypeVar(
@@ -165,6 +174,7 @@ _Record = TypeVar(
     Queued,
     Memory,
     OldFiles,
+    V2Space,
 )
 
 _TYPES: Final[dict[type, tuple[type, ...]]] = {
@@ -179,6 +189,7 @@ _TYPES: Final[dict[type, tuple[type, ...]]] = {
     Queued: (str, str, bytes, str, int, float),
     Memory: (int, int),
     OldFiles: (str,),
+    V2Space: (int, int, int),
     Deletion: (int, str, str, bytes, bytes, bool, int, int, str, bytes, str, str, int, int),
 }
 
@@ -218,6 +229,7 @@ def decode_sample(data: bytes) -> Sample:
             tuple(_read_record(Queued, each) for each in queued),
             _read_record(Memory, build[3]) if len(build) > 3 else Memory(),
             _read_record(OldFiles, build[4]) if len(build) > 4 else OldFiles(),
+            _read_record(V2Space, build[5]) if len(build) > 5 and build[5] is not None else None,
         )
     except (msgpack.UnpackException, TypeError) as error:
         raise ValueError(f"the sample is malformed: {error}") from error

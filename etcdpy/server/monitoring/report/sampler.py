@@ -34,6 +34,7 @@ from etcdpy.server.monitoring.report.sample import (
     Sample,
     State,
     Trouble,
+    V2Space,
     Wait,
 )
 
@@ -46,7 +47,7 @@ def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sam
     raft = sources.raft
     progress = raft.progress if raft.role is Role.LEADER else {}
     alarms = sources.kv_machine.store.alarms.find()
-    healer = sources.healer
+    healer, quota = sources.healer, sources.quota
     return Sample(
         _read_state(sources),
         # A client can raise an alarm of any kind, including a negative one.
@@ -65,6 +66,7 @@ def take_sample(sources: MetricSources, usage: Usage, history_count: int) -> Sam
         queued=_list_queued(sources),
         memory=Memory(process_stats.find_resident_bytes() or 0, memory_use.find_limit_bytes() or 0),
         old_files=OldFiles(_cut(healer.advice)),
+        v2_space=V2Space(sources.tree.usage.size_bytes, quota.bytes_max, quota.keys_max),
     )
 
 
