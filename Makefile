@@ -1,6 +1,6 @@
 # Each target creates the virtual environment it needs. Only Python must be installed.
 #
-#   make run                        a member on 127.0.0.1:2379, data in ./default.etcd
+#   make run                        a member on 127.0.0.1:2379 with the console, data in ./default.etcd
 #   make cluster                    the three members of the Procfile, on 2379, 22379 and 32379
 #   make run ARGS='--name a'        a member with extra flags
 #   make unit                       the tests that start no process, in under a minute
@@ -86,9 +86,16 @@ test: export GOMAXPROCS := 1
 .PHONY: run cluster test others quick check bench soak acceptance simulate mutants wheel clean
 .PHONY: figures reference docs schema manifest release unit qualify simulate-cores compare
 
+# A member gets the console, unless a file, a variable or a flag of the user decides that. Other
+# commands, such as ARGS=play, do not have these flags.
+CONSOLE_CHOICE = $(ETCD_ENABLE_CONSOLE)$(ETCD_CONSOLE_KEEP_CORS)
+OWN_SETTINGS = $(CONSOLE_CHOICE)$(ETCD_CONFIG_FILE)$(filter-out -%,$(firstword $(ARGS)))$(strip \
+    $(findstring -config-file,$(ARGS))$(findstring -enable-console,$(ARGS)))
+CONSOLE = $(if $(OWN_SETTINGS),,--enable-console --console-keep-cors)
+
 run: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	@echo 'for etcdctl in another shell: export PATH="$(abspath $(BIN)):$$PATH"'
-	@$(RUN_PATH) exec $(BIN)/etcdpy $(ARGS)
+	@$(RUN_PATH) exec $(BIN)/etcdpy $(CONSOLE) $(ARGS)
 
 # If one member exits, the others keep running. Ctrl-C stops all of them.
 cluster: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
@@ -96,6 +103,7 @@ cluster: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 	trap 'kill $$members 2>/dev/null; wait; exit 0' INT TERM; \
 	while IFS= read -r line; do \
 	    case $$line in '#'*) continue;; esac; name=$${line%%:*}; \
+	    $(if $(CONSOLE_CHOICE),line=$${line% --enable-console*};) \
 	    eval "$${line#*: } >>$$name.log 2>&1 &"; members="$$members $$!"; \
 	    echo "$$name has process id $$! and writes to $$name.log"; \
 	done <Procfile; \

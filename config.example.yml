@@ -492,6 +492,10 @@ listen-metrics-urls: ''
 # these URLs only if --cors names them. Not an etcd flag.
 enable-console: false
 
+# With --enable-console, let web pages from any origin use the APIs outside `/ui/`, as they can
+# without the console. Meant for development. Not an etcd flag.
+console-keep-cors: false
+
 # Offer no actions that change keys in the web console. This prevents accidents, and the APIs still
 # accept writes. Not an etcd flag.
 console-read-only: false

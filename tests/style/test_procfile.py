@@ -1,11 +1,15 @@
-"""The Procfile starts members that form one cluster."""
+"""The Procfile starts members that form one cluster. They and `make run` serve the console."""
 
 import asyncio
 import re
 import shlex
+import shutil
+import subprocess
 from collections import defaultdict
 from contextlib import ExitStack
 from pathlib import Path
+
+import pytest
 
 from etcdpy.server.bootstrap.initial_cluster import NewCluster, plan_new_cluster
 from etcdpy.server.settings import sources
@@ -63,6 +67,29 @@ def test_the_members_advertise_the_urls_that_they_listen_on() -> None:
     for config in configs():
         assert config.listen_peer_urls == config.initial_advertise_peer_urls
         assert config.listen_client_urls == config.advertise_client_urls
+
+
+def test_the_members_serve_the_console_and_pages_of_any_origin() -> None:
+    assert all(config.enable_console and config.console_keep_cors for config in configs())
+
+
+@pytest.mark.skipif(shutil.which("make") is None, reason="make is not on PATH")
+@pytest.mark.parametrize(
+    ("variable", "expected"),
+    [
+        ("ARGS=", "--enable-console --console-keep-cors"),
+        ("ARGS=--name a", "--enable-console --console-keep-cors --name a"),
+        ("ARGS=--name a --enable-console", "--name a --enable-console"),
+        ("ARGS=--config-file=a.yml", "--config-file=a.yml"),
+        ("ARGS=play", "play"),
+        ("ETCD_CONFIG_FILE=a.yml", ""),
+        ("ETCD_ENABLE_CONSOLE=false", ""),
+    ],
+)
+def test_make_run_adds_the_console_unless_the_user_decides(variable: str, expected: str) -> None:
+    command = ["make", "--dry-run", "--no-print-directory", "run", variable]
+    output = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout
+    assert output.rpartition("bin/etcdpy")[2].split() == expected.split()
 
 
 def test_the_members_have_the_same_keys(tmp_path: Path) -> None:

@@ -48,7 +48,8 @@ class Console:
         urls = (*config.listen_client_urls, *config.advertise_client_urls)
         hosts = [parse_listen_url(url).host for url in urls if url.startswith("http")]
         guard = Guard((*hosts, *config.host_whitelist), config.cors)
-        site = Site(guard, await to_thread(StaticFiles), self._serve_api)
+        files = await to_thread(StaticFiles)
+        site = Site(guard, files, self._serve_api, guards_apis=not config.console_keep_cors)
         self._server.intercept = site.intercept
         for url in config.advertise_client_urls:
             if url.startswith("http"):

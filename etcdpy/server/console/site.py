@@ -24,7 +24,11 @@ ApiHandler = Callable[[Exchange], None]
 class Site:
     """The console's page, files and API on an `http.server.Server`."""
 
-    def __init__(self, guard: Guard, files: StaticFiles, serve_api: ApiHandler) -> None:
+    def __init__(
+        self, guard: Guard, files: StaticFiles, serve_api: ApiHandler, *, guards_apis: bool = True
+    ) -> None:
+        """Without `guards_apis`, only the requests under `/ui` are checked."""
+        self._guards_apis = guards_apis
         self._guard = guard
         self._files = files
         self._serve_api = serve_api
@@ -43,7 +47,7 @@ class Site:
         if path.startswith(PAGE_PATH) or path == PAGE_PATH[:-1]:
             self._serve(exchange, path, query)
             return True
-        if not head.fields.is_from_browser:
+        if not (head.fields.is_from_browser and self._guards_apis):
             return False
         rejection = self._guard.check_browser(_info_of(exchange))
         if rejection is not None:

@@ -72,6 +72,15 @@ def test_a_page_that_is_named_in_cors_may_use_the_apis(pages: Pages, other_origi
         assert stored(etcd) == {"/form", "/fetch", "blind", "fetch", "websocket"}
 
 
+def test_with_keep_cors_any_page_may_use_the_apis_but_not_the_console(
+    pages: Pages, other_origin: str
+) -> None:
+    with Etcd(enable_console=True, console_keep_cors=True) as etcd:
+        page = open_at(pages, other_origin, etcd)
+        assert page.evaluate(WRITE, etcd.client_url) == ["v2", "v3", "websocket"]
+        assert stored(etcd) == {"/form", "/fetch", "blind", "fetch", "websocket"}
+
+
 def test_a_page_on_a_rebound_name_changes_nothing(pages: Pages) -> None:
     with Etcd(enable_console=True) as etcd:
         rebound = f"http://{REBOUND_NAME}:{etcd.port}"

@@ -26,6 +26,11 @@ class MonitoringSettings:
         "Serve the web console at `/ui/` on the client URLs. Web pages from other origins can then"
         " use these URLs only if --cors names them. Not an etcd flag.",
     )
+    console_keep_cors = Setting(
+        False,
+        "With --enable-console, let web pages from any origin use the APIs outside `/ui/`, as they"
+        " can without the console. Meant for development. Not an etcd flag.",
+    )
     console_read_only = Setting(
         False,
         "Offer no actions that change keys in the web console. This prevents accidents, and the"
