@@ -1,6 +1,7 @@
 """The routes under `/ui/api/v2/browse/`, which serve `v2_nodes` with the v2 API's permissions.
 
-`list`, `node` and `history` need permission to GET `path`, and `usage` to GET all that is below it.
+`list`, `entries` (a `list` with values and TTLs), `node` and `history` need permission to GET
+`path`. `usage` and `changes` need permission to GET all that is below it.
 `roots` names only nodes that the caller may GET, `permissions` returns the caller's own, and
 `index` returns the store index, which every v2 response reveals.
 """
@@ -24,7 +25,10 @@ from etcdpy.server.v2.events import render_error
 from etcdpy.tree.paths import is_clean
 
 BROWSE_PATH: Final = b"/v2/browse/"
-_ROUTES: Final = (b"list", b"node", b"history", b"usage", b"roots", b"permissions", b"index")
+_ROUTES: Final = (
+    *(b"list", b"entries", b"node", b"history", b"usage", b"changes"),
+    *(b"roots", b"permissions", b"index"),
+)
 _NUMBER_DIGITS_MAX: Final = 18
 
 
@@ -90,17 +94,26 @@ async def _read_path(backend: Backend, caller: Caller, route: bytes, query: _Que
     authorizer = backend.authorizer
     if authorizer.store.peek_enabled():
         await authorizer.check_key(caller, query.path, is_write=False, is_recursive=False)
-    if route == b"list":
+    if route in (b"list", b"entries"):
         limit = query.limit or v2_nodes.PAGE_NAMES_MAX
         readable = Patterns(await _read_patterns(backend, caller))
+        now_ns = backend.now_ns() if route == b"entries" else None
         return v2_nodes.list_page(
-            backend.tree, query.path, query.start, query.offset, limit, readable=readable
+            backend.tree,
+            query.path,
+            query.start,
+            query.offset,
+            limit,
+            readable=readable,
+            now_ns=now_ns,
         )
-    if route == b"usage":
+    if route in (b"usage", b"changes"):
         # Not `check_key`, which ignores the recursive flag for guests, as etcd does.
         readable = Patterns(await _read_patterns(backend, caller))
         if not readable.match(query.path.rstrip(b"/") + b"/", is_recursive=True):
             raise EtcdError(UNAUTHORIZED, INSUFFICIENT_CREDENTIALS)
+        if route == b"changes":
+            return v2_nodes.read_changes(backend.tree, query.path)
         return await v2_nodes.measure(backend.tree, query.path)
     if route == b"node":
         return v2_nodes.read_node(backend.tree, query.path, query.known_index, backend.now_ns())

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from etcdpy.base.loops import sleep
 from etcdpy.server.v2.auth.rules import Patterns
-from etcdpy.tree.event import REMOVALS, NodeView
+from etcdpy.tree.event import EXPIRE, REMOVALS, Event, NodeView
 from etcdpy.tree.node import Node, view, walk
 from etcdpy.tree.paths import KEYS_ROOT
 from etcdpy.tree.tree import Tree
@@ -33,6 +33,9 @@ COUNTED_NAMES_MIN: Final = 100
 #: A history ends when its values exceed this size.
 HISTORY_BYTES_MAX: Final = 4 << 20
 HISTORY_VERSIONS_MAX: Final = 100
+#: A listing or a list of changes has only this much of each value.
+PREVIEW_BYTES_MAX: Final = 120
+CHANGES_MAX: Final = 50
 #: `measure` lets other requests run after this many nodes.
 MEASURED_STEP_NODES: Final = 4000
 #: `measure` names only this many subdirectories, the largest.
@@ -42,13 +45,21 @@ _NS_PER_MS: Final = 1_000_000
 
 
 def list_page(
-    tree: Tree, path: bytes, start: bytes, offset: int, limit: int, *, readable: Patterns
+    tree: Tree,
+    path: bytes,
+    start: bytes,
+    offset: int,
+    limit: int,
+    *,
+    readable: Patterns,
+    now_ns: int | None = None,
 ) -> Document:
     """Return up to `limit` children of a directory whose names begin with `start`.
 
     `next` is the offset of the following page, or None. A page may be short although more follow.
     As in the v2 API, names that begin with an underscore are hidden, and so are the entries of a
-    subdirectory that is not `readable`, whose count is 0.
+    subdirectory that is not `readable`, whose count is 0. With `now_ns`, the `readable` children
+    have their TTL and the start of their value, and `directory` has the directory's own TTL.
     """
     directory = tree.find_node(_inside(path))
     children = {} if directory is None else directory.children or {}
@@ -61,13 +72,20 @@ def list_page(
             if len(nodes) == min(limit, PAGE_NAMES_MAX):
                 break
             node = children[name]
-            if node.children and not _can_list(readable, path.rstrip(b"/") + b"/" + name):
-                nodes.append({**_row(name, node), "count": 0})
+            row, child_path = _row(name, node), path.rstrip(b"/") + b"/" + name
+            if node.children and not _can_list(readable, child_path):
+                row["count"] = 0
             else:
-                nodes.append({**_row(name, node), **counter.count(node)})
+                row |= counter.count(node)
+                if now_ns is not None and readable.match(child_path, is_recursive=False):
+                    row |= _preview(view(node, child_path, now_ns), now_ns)
+            nodes.append(row)
         offset += 1
     following = offset if offset < len(children) else None
-    return {"nodes": nodes, "next": following, "is_sorted": is_sorted}
+    page: Document = {"nodes": nodes, "next": following, "is_sorted": is_sorted}
+    if now_ns is not None and directory is not None and directory.children is not None:
+        page["directory"] = {"ttl_ms": _ttl_ms(directory.expiration_ns, now_ns)}
+    return page
 
 
 def list_roots(tree: Tree, patterns: Sequence[str]) -> Document:
@@ -86,10 +104,16 @@ def list_roots(tree: Tree, patterns: Sequence[str]) -> Document:
 
 
 def read_node(tree: Tree, path: bytes, known_index: int, now_ns: int) -> Document:
-    """Return the file at `path`, unless it was last modified at `known_index`."""
-    node = tree.find_node(_inside(path))
+    """Return the file at `path`, unless it was last modified at `known_index`.
+
+    If it is gone, `is_expired` says that its TTL, or that of a directory, has ended that version.
+    """
+    inside = _inside(path)
+    node = tree.find_node(inside)
     if node is None or node.children is not None:
-        return {"node": None}
+        later = (event for event in tree.history if 0 < known_index < event.index)
+        action = next((event.action for event in later if _removes(event, inside)), None)
+        return {"node": None, "is_expired": True} if action == EXPIRE else {"node": None}
     if node.modified_index == known_index:
         return {"is_unchanged": True}
     return {"node": _version(view(node, path, now_ns), now_ns)}
@@ -99,9 +123,12 @@ def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
     """Return the versions and removals of a file that the event history holds, newest first."""
     inside = _inside(path)
     found: dict[int, NodeView | None] = {}  # by index; None is a removal
+    expirations: set[int] = set()
     exists = False
     for event in tree.history:
         node = event.node
+        if event.action == EXPIRE:
+            expirations.add(event.index)
         is_removal = event.action in REMOVALS
         if node.key == inside and not node.is_dir:
             if is_removal or node.value is not None:  # the history drops old, large values
@@ -116,13 +143,34 @@ def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
     for index in sorted(found, reverse=True)[:HISTORY_VERSIONS_MAX]:
         version = found[index]
         if version is None:
-            nodes.append({"index": str(index), "is_deleted": True})
+            is_expired = index in expirations
+            nodes.append({"index": str(index), "is_deleted": True, "is_expired": is_expired})
             continue
         nodes.append(_version(version, now_ns))
         size += len(version.value or b"")
         if size > HISTORY_BYTES_MAX:
             break
     return {"nodes": nodes}
+
+
+def read_changes(tree: Tree, path: bytes) -> Document:
+    """Return the latest events in the history that affect a directory, newest first.
+
+    Like a watch, this leaves out refreshes and hidden nodes.
+    """
+    inside = _inside(path)
+    prefix = inside + b"/"
+    events = [
+        event
+        for event in tree.history
+        if not event.is_refresh
+        and (
+            event.node.key.find(b"/_", len(inside)) < 0
+            if event.node.key.startswith(prefix)
+            else event.node.key == inside or _removes(event, inside)
+        )
+    ]
+    return {"nodes": [_change(event) for event in reversed(events[-CHANGES_MAX:])]}
 
 
 async def measure(tree: Tree, path: bytes) -> Document:
@@ -169,6 +217,11 @@ def _inside(path: bytes) -> bytes:
     return KEYS_ROOT + path.rstrip(b"/")
 
 
+def _removes(event: Event, inside: bytes) -> bool:
+    """Return whether an event removes the node at an internal path, or a directory above it."""
+    return event.action in REMOVALS and (inside + b"/").startswith(event.node.key + b"/")
+
+
 def _can_list(readable: Patterns, path: bytes) -> bool:
     return any(readable.match(form, is_recursive=False) for form in (path + b"/", path))
 
@@ -196,13 +249,31 @@ class _EntryCounter:
 
 
 def _version(node: NodeView, now_ns: int) -> Document:
-    expiration_ns = node.expiration_ns
     return {
         "value": _text(node.value or b""),
         "index": str(node.modified_index),
         "created_index": str(node.created_index),
-        "ttl_ms": None if expiration_ns is None else (expiration_ns - now_ns) // _NS_PER_MS,
+        "ttl_ms": _ttl_ms(node.expiration_ns, now_ns),
     }
+
+
+def _preview(node: NodeView, now_ns: int) -> Document:
+    return {"ttl_ms": _ttl_ms(node.expiration_ns, now_ns), **_start_of(node.value)}
+
+
+def _change(event: Event) -> Document:
+    node = event.node
+    path = node.key[len(KEYS_ROOT) :] + (b"/" if node.is_dir else b"")
+    row = {"index": str(event.index), "action": event.action, "path": _text(path)}
+    return row | _start_of(node.value)
+
+
+def _start_of(value: bytes | None) -> Document:
+    return {} if value is None else {"start": _text(value[:PREVIEW_BYTES_MAX]), "size": len(value)}
+
+
+def _ttl_ms(expiration_ns: int | None, now_ns: int) -> int | None:
+    return None if expiration_ns is None else (expiration_ns - now_ns) // _NS_PER_MS
 
 
 def _text(data: bytes) -> str:

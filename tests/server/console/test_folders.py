@@ -51,7 +51,7 @@ def test_a_folder_of_kubernetes_objects_is_measured_and_deleted(
     expect(page.locator(".keys-sizes tbody tr").last).to_have_text("Other keys130 B")
     screenshots(page, f"sizes-{api}")
 
-    page.get_by_role("link", name="configmaps/").click()
+    page.get_by_role("table", name="Sizes").get_by_role("link", name="configmaps/").click()
     assert page.url.endswith(f"#/keys?api={api}&f=/registry/configmaps/")
     keys.click("Delete folder")
     expect(page.get_by_role("dialog")).to_contain_text("This deletes 3 keys")

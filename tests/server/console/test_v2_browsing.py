@@ -114,3 +114,33 @@ def test_usage_sums_a_directory_for_users_who_may_read_all_of_it(
     assert browse_v2(etcd, "permissions", user=("root", "root"))[1]["is_root"]
     wrong = browse_v2(etcd, "permissions", user=("root", "wrong"))[1]
     assert wrong == {"read": [], "write": [], "is_root": False}
+
+
+def test_values_and_changes_need_permission_to_read_them(etcd: Etcd) -> None:
+    for key in (b"/d/open", b"/d/secret", b"/own/k"):
+        put_v2(etcd, key, b"x" * 500)
+    enable_v2_auth(etcd, ["/d/", "/d/open", "/own/*"])
+    opened, secret = browse_v2(etcd, "entries", b"/d/", ALICE)[1]["nodes"]
+    assert (opened["start"], opened["size"]) == (encode(b"x" * v2_nodes.PREVIEW_BYTES_MAX), 500)
+    assert not {"start", "size", "ttl_ms"} & set(secret)
+    assert browse_v2(etcd, "entries", b"/", ALICE)[0] == 401
+    assert browse_v2(etcd, "changes", b"/d/", ALICE)[0] == 401
+    assert browse_v2(etcd, "changes", b"/own/")[0] == 401
+    changes = browse_v2(etcd, "changes", b"/own/", ALICE)[1]["nodes"]
+    assert [change["path"] for change in changes] == [encode(b"/own/k")]
+
+
+def test_the_changes_of_the_root_are_the_latest_to_keys(
+    etcd: Etcd, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    put_v2(etcd, b"/a", b"1")
+    enable_v2_auth(etcd, [])  # users are events of the same history
+
+    def paths() -> list[str]:
+        nodes = browse_v2(etcd, "changes", b"/", ("root", "root"))[1]["nodes"]
+        return [node["path"] for node in nodes]
+
+    put_v2(etcd, b"/b", b"1", ("root", "root"))
+    assert paths() == [encode(b"/b"), encode(b"/a")]
+    monkeypatch.setattr(v2_nodes, "CHANGES_MAX", 1)
+    assert paths() == [encode(b"/b")]

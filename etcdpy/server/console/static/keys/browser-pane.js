@@ -3,6 +3,7 @@
 import { plural } from "../lib/format.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
 import { Empty, ErrorState, Loading, Search, Segmented } from "../ui/components.js";
+import { OtherApiHint } from "./api-choice.js";
 import { escapeBytes, unescapeBytes } from "./bytes.js";
 import { RestoreLink } from "./folder-detail.js";
 import { ScanResults } from "./scan.js";
@@ -26,7 +27,9 @@ function emptyState({ source, prefix, deniedMs }, access) {
       <//>
     `;
   }
-  return html`<${Empty} icon="key" title="No keys yet">Keys appear here as clients write them.<//>`;
+  return html`
+    <${Empty} icon="key" title="No ${source.api} keys yet"><${OtherApiHint} api=${source.api} /><//>
+  `;
 }
 
 function summaryOf({ top, deniedMs, source }) {
@@ -36,7 +39,7 @@ function summaryOf({ top, deniedMs, source }) {
   return source.api === "v2" ? "Counts are the entries in each directory" : "";
 }
 
-function KeyTree({ model, access, selected, onSelect, onFolder }) {
+function KeyTree({ model, access, selected, onSelect, onFolder, onFolderClick }) {
   const { top } = model;
   const rows = top.pages.length ? model.rows() : [];
   for (const row of rows) {
@@ -45,7 +48,10 @@ function KeyTree({ model, access, selected, onSelect, onFolder }) {
   }
   const actions = {
     key: ({ entry }) => onSelect(entry.path),
-    folder: ({ folder, entry, child }) => model[child ? "close" : "open"](folder, entry),
+    folder({ folder, entry, child, openDetails }, isClick) {
+      model[child ? "close" : "open"](folder, entry);
+      if (isClick && openDetails) onFolderClick(entry.path);
+    },
     more: ({ folder }) => folder.isLoading || model.showMore(folder),
     earlier: ({ folder }) => folder.isLoading || model.showEarlier(folder),
     error: ({ folder }) => model.load(folder),
@@ -57,7 +63,7 @@ function KeyTree({ model, access, selected, onSelect, onFolder }) {
   return html`
     <div class="keys-scroll">
       <${Tree} label="Keys" rows=${rows} selected=${selected} isBusy=${model.isStarting}
-        onActivate=${(row) => actions[row.kind](row)} />
+        onActivate=${(row, isClick) => actions[row.kind](row, isClick)} />
       ${placeholder}
     </div>
     <footer class="keys-footer"><span>${summaryOf(model)}</span></footer>
@@ -65,7 +71,7 @@ function KeyTree({ model, access, selected, onSelect, onFolder }) {
 }
 
 /** `search` is {mode, bytes}, and `onSearch` receives the next one. */
-export function BrowserPane({ model, access, search, selected, onSearch, onSelect, onFolder }) {
+export function BrowserPane({ model, access, search, selected, onSearch, onSelect, ...folderActions }) {
   const [typed, setTyped] = useState({ mode: search.mode, text: escapeBytes(search.bytes) });
   const pane = useRef();
   const timer = useRef();
@@ -104,7 +110,7 @@ export function BrowserPane({ model, access, search, selected, onSearch, onSelec
         ? html`<${ScanResults} source=${model.source} text=${search.bytes} selected=${selected}
             onSelect=${onSelect} />`
         : html`<${KeyTree} model=${model} access=${access} selected=${selected}
-            onSelect=${onSelect} onFolder=${onFolder} />`}
+            onSelect=${onSelect} ...${folderActions} />`}
     </section>
   `;
 }

@@ -2,6 +2,7 @@
 // as `atob` returns them: they sort like etcd's keys and can be compared and used as map keys.
 
 import { decodeUtf8, displayText, fromBase64, toBase64 } from "../lib/bytes.js";
+import { formatBytes } from "../lib/format.js";
 
 const CONTROL = /[^\P{Cc}\t\n\r]/u;
 const NON_ASCII = /[\x80-\xff]/;
@@ -38,6 +39,16 @@ export function unescapeBytes(text) {
 /** Return the display text of a key or of a part of one. */
 export function nameOf(key) {
   return escapeBytes(key.slice(0, NAME_BYTES_MAX)) + (key.length > NAME_BYTES_MAX ? "…" : "");
+}
+
+/** Return one line for a value of `size` bytes that begins with `start`, which may be unknown. */
+export function previewText({ start, size }) {
+  if (start === null) return formatBytes(size);
+  const isCut = start.length < size;
+  // The cut can fall inside a character.
+  const whole = isCut ? start.replace(/[\xc0-\xff][\x80-\xbf]{0,3}$/, "") : start;
+  if (readableText(whole) === null) return `binary, ${formatBytes(size)}`;
+  return escapeBytes(whole.replace(/[\t\r\n]+ */g, " ")) + (isCut ? "…" : "");
 }
 
 /** Percent-encode bytes for a URL path or a form. */

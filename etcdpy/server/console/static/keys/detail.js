@@ -6,6 +6,7 @@ import { html, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { href } from "../lib/router.js";
 import { Button, Empty, ErrorState, Loading, Notice, Segmented } from "../ui/components.js";
 import { nameOf } from "./bytes.js";
+import { CurlDialog } from "./curl.js";
 import { Confirm, Editor, newDraft } from "./editor.js";
 import { HistoryView } from "./history-view.js";
 import { highlight } from "./tree-view.js";
@@ -66,7 +67,11 @@ export function Heading({ title, isKey, onBack, children }) {
 }
 
 function Missing({ openKey, onCreate }) {
-  const title = openKey.seen.length ? "This key has been deleted" : "This key does not exist";
+  let title = openKey.seen.length ? "This key has been deleted" : "This key does not exist";
+  if (openKey.isExpired) {
+    const isLeased = openKey.source.api === "v3";
+    title = isLeased ? "This key's lease has expired or was revoked" : "This key has expired";
+  }
   return html`
     <${Empty} icon="key" title=${title}>
       <p>Its history may have earlier values.</p>
@@ -87,6 +92,7 @@ export function KeyDetail({ openKey, access, drafts, onWritten, onBack }) {
   const { source, key, record, error } = openKey;
   const [tab, setTab] = useState("value");
   const [isDeleting, setIsDeleting] = useState(false);
+  const [isCopying, setIsCopying] = useState(false);
   const pane = useRef();
   const draft = drafts.find(key);
   const mode = `${Boolean(draft)} ${isDeleting}`;
@@ -119,7 +125,11 @@ export function KeyDetail({ openKey, access, drafts, onWritten, onBack }) {
     if (record === undefined) return html`<${Loading} />`;
     if (tab === "history") return html`<${HistoryView} openKey=${openKey} />`;
     if (record === null) return html`<${Missing} openKey=${openKey} onCreate=${edit} />`;
-    return html`<${ValueView} value=${record.value} />`;
+    return html`
+      <${ValueView} value=${record.value}>
+        <${Button} onClick=${() => setIsCopying(true)}>Copy as curl<//>
+      <//>
+    `;
   }
   return html`
     <div class="stack" ref=${pane}>
@@ -136,6 +146,7 @@ export function KeyDetail({ openKey, access, drafts, onWritten, onBack }) {
       ${record && html`<${Facts} openKey=${openKey} />`}
       ${body()}
     </div>
+    ${isCopying && html`<${CurlDialog} openKey=${openKey} onClose=${() => setIsCopying(false)} />`}
     ${isDeleting && html`
       <${DeleteDialog} openKey=${openKey} onDeleted=${written}
         onClose=${() => setIsDeleting(false)} />

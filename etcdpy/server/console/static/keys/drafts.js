@@ -1,8 +1,9 @@
 // Unsaved edits. They live outside the components, so that they survive navigation, a change of
 // member and a new login. They can hold secrets, so the browser never stores them.
 //
-// A draft is {key, name, base, encoding, text, original, isMasked}. `base` is the record that the
-// edit started from, or null. A new key has a `key` of null and its escaped name in `name`.
+// A draft is {key, name, base, encoding, text, original, isMasked, ttl, originalTtl}. `base` is the
+// record that the edit started from, or null. A new key has a `key` of null and its escaped name in
+// `name`. `ttl` is the text of a v2 key's TTL, or null until the user changes it.
 
 import { session } from "../lib/session.js";
 import { Store, useStore } from "../lib/store.js";
@@ -10,7 +11,7 @@ import { Store, useStore } from "../lib/store.js";
 const store = new Store({ drafts: new Map() });
 
 export function isChanged(draft) {
-  return draft.text !== draft.original;
+  return draft.text !== draft.original || draft.ttl !== null;
 }
 
 window.addEventListener("beforeunload", (event) => {

@@ -8,12 +8,14 @@ import { DiffView } from "./diff-view.js";
 import { isChanged } from "./drafts.js";
 import { ENCODINGS, editable, findSyntaxProblem, formatJson } from "./formats.js";
 import { decodeObject } from "./kubernetes.js";
+import { TtlField, parseTtl, remainingTtl } from "./ttl.js";
 
 /** Return a draft of `key` that starts from its record. For a new key, `name` is the proposal. */
 export function newDraft(key, base, name = "") {
   const { encoding, text } = editable(base?.value ?? "");
   const isMasked = Boolean(base && decodeObject(base.value)?.isSecret);
-  return { key, name, base, encoding, text, original: text, isMasked };
+  const originalTtl = remainingTtl(base);
+  return { key, name, base, encoding, text, original: text, isMasked, ttl: null, originalTtl };
 }
 
 function bytesOf(draft) {
@@ -32,6 +34,15 @@ function keyOf(draft) {
   return draft.key ?? unescapeBytes(draft.name);
 }
 
+function isDirectory(source, draft) {
+  return source.api === "v2" && draft.key === null && /.\/$/s.test(keyOf(draft));
+}
+
+/** Return the TTL to write over `base`, or null to keep the one that it has. */
+function ttlOf(draft, base) {
+  return draft.ttl === null && base ? null : parseTtl(draft.ttl ?? draft.originalTtl);
+}
+
 function reencode(draft, encoding) {
   const { show, label } = ENCODINGS[encoding];
   const text = show(bytesOf(draft));
@@ -47,8 +58,9 @@ function indent(draft) {
   return { ...draft, text: text + (draft.text.endsWith("\n") ? "\n" : "") };
 }
 
-function conflictText({ theirs }, draft, revisionName) {
-  if (!theirs) return "This key has been deleted or has expired. Saving creates it with no expiry.";
+function conflictText({ theirs }, draft, { api, revisionName }) {
+  const expiry = api === "v2" ? "the TTL above" : "no expiry";
+  if (!theirs) return `This key has been deleted or has expired. Saving creates it with ${expiry}.`;
   const where = `${revisionName} ${theirs.revision}`;
   if (!draft.base) return `This key already exists at ${where}.`;
   return `Another client changed this key at ${where}.`;
@@ -68,7 +80,7 @@ function Conflict({ conflict, draft, source, onOverwrite }) {
         ${theirs ? "Overwrite" : "Create again"}
       <//>
     `}>
-      <strong>Not saved.</strong> ${conflictText(conflict, draft, source.revisionName)}
+      <strong>Not saved.</strong> ${conflictText(conflict, draft, source)}
     <//>
     ${theirs && mine !== null && html`
       <div class="keys-conflict">
@@ -129,21 +141,34 @@ function useSaving(source, draft, drafts, onSaved) {
     const sent = drafts.find(draft.key);
     try {
       const key = keyOf(sent);
+      const value = bytesOf(sent);
+      if (isDirectory(source, sent)) return await createDirectory(key, value, sent);
       const problem = source.checkKey(key);
       if (problem) throw new Error(problem);
-      const value = bytesOf(sent);
+      const ttl = ttlOf(sent, base);
       if (isAccepted) accepted.current = value;
       const warning =
         accepted.current !== value && findSyntaxProblem(key, sent.base?.value ?? "", value);
       if (warning) return setStatus({ conflict: status.conflict, warning: { ...warning, base } });
       setStatus({ ...status, isBusy: true });
-      const { isDone, record } = await source.save(key, value, base);
+      const { isDone, record } = await source.save(key, value, base, ttl);
       setStatus(isDone ? {} : { conflict: { key, theirs: record } });
       if (isDone && drafts.find(sent.key) === sent) drafts.set(sent.key, null);
       onSaved(key, record, isDone);
     } catch (error) {
       setStatus({ error });
     }
+  }
+  async function createDirectory(path, value, sent) {
+    const problem = value
+      ? "A directory has no value. Add the key's name after the final slash, or clear the value."
+      : source.checkKey(path.slice(0, -1));
+    if (problem) throw new Error(problem);
+    setStatus({ isBusy: true });
+    await source.saveDirectory(path, ttlOf(sent, null), false);
+    setStatus({});
+    if (drafts.find(null) === sent) drafts.set(null, null);
+    onSaved(path, null, true);
   }
   function change(update) {
     try {
@@ -163,7 +188,6 @@ function EditorBar({ draft, isBusy, onEncoding, onIndent, onCancel }) {
   const isText = ["text", "crlf"].includes(draft.encoding) && !draft.isMasked;
   let hint = "";
   if (base?.lease) hint = "The key keeps its lease.";
-  if (base?.expiresMs) hint = "The key keeps its TTL.";
   if (draft.encoding === "escaped") hint = "Write a byte as \\xNN and a backslash as \\\\.";
   function choose(event) {
     const encoding = event.target.value;
@@ -199,7 +223,7 @@ export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
   const { isBusy, conflict, warning, error, save, change } =
     useSaving(source, draft, drafts, onSaved);
   useLayoutEffect(() => form.current.elements[0].focus(), [draft.isMasked]);
-  const isStale = current !== undefined && current?.revision !== draft.base?.revision;
+  const isStale = current !== undefined && !source.isSame(current, draft.base);
   const edit = (field) => (event) => change((old) => ({ ...old, [field]: event.target.value }));
   const cancel = () => (isChanged(draft) ? setIsDiscarding(true) : discard());
   function discard() {
@@ -225,9 +249,16 @@ export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
           <input class="input mono" value=${draft.name} onInput=${edit("name")} readonly=${isBusy}
             spellcheck=${false} autocapitalize="none" autocomplete="off" />
         </label>
+        ${source.api === "v2" && html`
+          <p class="muted keys-hint">A name that ends in <code>/</code> creates a directory.</p>
+        `}
       `}
-      <${ValueField} draft=${draft} rows=${conflict ? 8 : 14} isBusy=${isBusy}
+      <${ValueField} draft=${draft} rows=${conflict || source.api === "v2" ? 8 : 14} isBusy=${isBusy}
         onInput=${edit("text")} onReveal=${() => change((old) => ({ ...old, isMasked: false }))} />
+      ${source.api === "v2" && html`
+        <${TtlField} text=${draft.ttl ?? draft.originalTtl} readonly=${isBusy} onInput=${edit("ttl")}
+          isKept=${draft.ttl === null && draft.originalTtl !== "" && current !== null} />
+      `}
       ${warning && html`<${SyntaxWarning} warning=${warning} save=${save} />`}
       ${conflict && html`
         <${Conflict} conflict=${conflict} draft=${draft} source=${source}

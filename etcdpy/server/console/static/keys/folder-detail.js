@@ -1,4 +1,4 @@
-// The detail pane of a folder: the sizes of what it holds, and the actions on all of its keys.
+// The detail pane of a folder: what it holds, its changes, and the actions on all of its keys.
 
 import { displayText } from "../lib/bytes.js";
 import { formatBytes, formatCount, plural } from "../lib/format.js";
@@ -9,6 +9,7 @@ import { Button, Dialog, Empty, ErrorState, Loading, Name, Notice } from "../ui/
 import { Bar } from "../ui/usage.js";
 import { nameOf } from "./bytes.js";
 import { Heading } from "./detail.js";
+import { DirectoryView, TtlDialog, WatchedChanges } from "./directory-view.js";
 import { Confirm } from "./editor.js";
 
 /** Measuring pauses after downloading this much, and the user can continue it. */
@@ -85,11 +86,12 @@ function summaryOf({ keys, bytes, total, isDone }) {
 function Sizes({ source, path, count, linkTo }) {
   const { usage, error, isRunning, run, stop } = useMeasuring(source, path);
   let action = "Measure size";
+  const counted = count === undefined ? "Size" : plural(count, "key");
   if (usage) action = usage.isDone ? "Measure again" : "Continue";
   return html`
     <div class="keys-facts keys-measure">
       <div>
-        <strong class="num" role="status">${usage ? summaryOf(usage) : plural(count, "key")}</strong>
+        <strong class="num" role="status">${usage ? summaryOf(usage) : counted}</strong>
         <p class="muted">
           Sizes count names and current values.
           ${source.api === "v3" &&
@@ -151,33 +153,54 @@ function DeleteDialog({ source, path, onDeleted, onClose }) {
   `;
 }
 
-/** `linkTo(path)` returns the link to a subfolder, and `onWritten` follows a deletion. */
-export function FolderDetail({ source, access, path, linkTo, onWritten, onBack }) {
+/**
+ * `directory` is an `OpenDirectory` in v2, and null in v3. `linkTo(path)` returns the link to a
+ * subfolder, and `onWritten` follows a change.
+ */
+export function FolderDetail({ source, access, path, directory, onWritten, onBack, ...links }) {
+  const { linkTo } = links;
+  const [isSettingTtl, setIsSettingTtl] = useState(false);
   const [isDeleting, setIsDeleting] = useState(false);
   const [deleted, setDeleted] = useState(null);
-  const { data, error, reload } = useLoad(() => source.countFolder(path), [deleted]);
+  // Counting a v2 directory walks all that is below it, which is too much for each click on one.
+  const counting = useLoad(async () => (directory ? null : source.countFolder(path)), [deleted]);
+  const { data, error } = directory ?? counting;
+  const reload = directory ? () => directory.refresh() : counting.reload;
   const pane = useRef();
   useEffect(() => {
-    // Typing a separator renders this pane afresh, and must keep the focus.
-    if (!document.activeElement.matches("input")) pane.current.querySelector("h2").focus();
+    // Typing a separator or clicking in the tree renders this pane afresh, and must keep the focus.
+    const kept = directory ? "input, [role=treeitem]:hover" : "input";
+    if (!document.activeElement.matches(kept)) pane.current.querySelector("h2").focus();
   }, [deleted]);
   function onDeleted(count) {
     setIsDeleting(false);
     setDeleted({ count });
+    written();
+  }
+  function written() {
+    directory?.refresh();
     onWritten();
   }
   const isTop = path === source.folderAt("");
   const canDelete = !isTop && !error && data?.exists && access.canWriteFolder({ path });
   let body = html`<${Loading} />`;
   if (error) body = html`<${ErrorState} error=${error} onRetry=${!error.isDenied && reload} />`;
-  else if (data?.count === 0) body = html`<${Empty} icon="folder" title="This folder has no keys" />`;
   else if (data) {
-    body = html`<${Sizes} source=${source} path=${path} count=${data.count} linkTo=${linkTo} />`;
+    const isEmpty = directory ? !data.exists : data.count === 0;
+    const sizes = isEmpty
+      ? html`<${Empty} icon="folder" title="This folder has no keys" />`
+      : html`<${Sizes} source=${source} path=${path} count=${data.count} linkTo=${linkTo} />`;
+    body = directory
+      ? html`<${DirectoryView} directory=${directory} ...${links}>${sizes}<//>`
+      : html`${sizes}<${WatchedChanges} source=${source} path=${path} ...${links} />`;
   }
   return html`
     <div class="stack" ref=${pane}>
       <${Heading} title=${isTop ? "All keys" : nameOf(path)} isKey=${!isTop} onBack=${onBack}>
         <${RestoreLink} source=${source} access=${access} path=${path} />
+        ${canDelete && directory && html`
+          <${Button} onClick=${() => setIsSettingTtl(true)}>Set TTL<//>
+        `}
         ${canDelete && html`
           <${Button} kind="danger" onClick=${() => setIsDeleting(true)}>Delete folder<//>
         `}
@@ -185,6 +208,10 @@ export function FolderDetail({ source, access, path, linkTo, onWritten, onBack }
       ${deleted && html`<${Notice} tone="ok">Deleted ${plural(deleted.count, "key")}.<//>`}
       ${body}
     </div>
+    ${isSettingTtl && canDelete && html`
+      <${TtlDialog} directory=${directory} onSaved=${written}
+        onClose=${() => setIsSettingTtl(false)} />
+    `}
     ${isDeleting && canDelete && html`
       <${DeleteDialog} source=${source} path=${path} onDeleted=${onDeleted}
         onClose=${() => setIsDeleting(false)} />

@@ -41,7 +41,7 @@ function titleOf(record, revisionName) {
 }
 
 function summaryOf(record) {
-  if (record.isDeleted) return "deleted";
+  if (record.isDeleted) return record.isExpired ? "expired" : "deleted";
   const size = formatBytes(record.value.length);
   if (record.revision === record.created && record.version !== null) return `created · ${size}`;
   return record.version === null ? size : `version ${record.version} · ${size}`;

@@ -18,6 +18,7 @@ export class OpenKey {
     this.expiryReadMs = 0;
     this.seen = []; // the versions that this page has shown, newest first
     this.updates = 0;
+    this.ending = null; // {last, isExpired}: how the version `last` went away
   }
 
   /** Whether the last read failed in a way that reading again can resolve. */
@@ -30,6 +31,7 @@ export class OpenKey {
     const updates = this.updates;
     try {
       const record = await this.source.read(this.key, this.record);
+      if (!record) await this.findEnding();
       // If another response arrived meanwhile, either of the two can be the newer one.
       if (updates === this.updates) this.update(record);
       else await this.refresh();
@@ -39,6 +41,18 @@ export class OpenKey {
       // A rejected key, such as an invalid path in a link, must not stop updates of the tree.
       if (!error.isDenied && error.status !== 400) throw error;
     }
+  }
+
+  /** Whether the key is gone because its TTL or lease has ended. */
+  get isExpired() {
+    return this.record === null && this.ending?.last === this.seen[0] && this.ending?.isExpired;
+  }
+
+  async findEnding() {
+    const [last] = this.seen;
+    if (!last || this.ending?.last === last) return;
+    const isExpired = await this.source.hasExpired(this.key, last).catch(() => false);
+    this.ending = { last, isExpired };
   }
 
   /** Show the record that a write returned. A slow response can be older than what is shown. */

@@ -7,8 +7,11 @@ import { useReport } from "../lib/report.js";
 import { href, navigate } from "../lib/router.js";
 import { useSession } from "../lib/session.js";
 import { recall, remember } from "../lib/store.js";
-import { Badge, Button, Empty, Name, Notice, PageHeader, Segmented } from "../ui/components.js";
+import {
+  Badge, Button, Empty, Name, Notice, PageHeader, Placeholder, Segmented,
+} from "../ui/components.js";
 import { useAccess } from "./access.js";
+import { chooseApi, useApi } from "./api-choice.js";
 import { BrowserPane } from "./browser-pane.js";
 import { escapeBytes, folderOf, fromLink, nameOf, unescapeBytes } from "./bytes.js";
 import { KeyDetail, NewKey } from "./detail.js";
@@ -16,10 +19,12 @@ import { isChanged, useDrafts } from "./drafts.js";
 import { newDraft } from "./editor.js";
 import { FolderDetail } from "./folder-detail.js";
 import { LiveUpdates } from "./live.js";
+import { OpenDirectory } from "./open-directory.js";
 import { OpenKey } from "./open-key.js";
 import { TreeModel } from "./tree-model.js";
 import { v2Source } from "./v2-source.js";
 import { v3Source } from "./v3-source.js";
+import { PHONE } from "./value-view.js";
 
 // The masthead already says when all is well.
 const MODES = {
@@ -29,14 +34,17 @@ const MODES = {
   leaderless: { tone: "bad", icon: "bad", text: "No leader: this may be out of date" },
 };
 
-/** Return the tree and the open key, and keep both up to date. `mode` is one of `MODES`. */
-function useKeys(source, prefix, key) {
+/** Return the tree and the open key or v2 directory, kept up to date. `mode` is one of `MODES`. */
+function useKeys(source, prefix, key, folder) {
   const [, redraw] = useReducer((count) => count + 1, 0);
   const [mode, setMode] = useState("live");
   const model = useMemo(() => new TreeModel(source, prefix, redraw), [source, prefix]);
   const openKey = useMemo(() => key && new OpenKey(source, key, redraw), [source, key]);
+  const path = source.api === "v2" && !key ? folder : null;
+  const directory = useMemo(() => path && new OpenDirectory(source, path, redraw), [source, path]);
   const latest = useRef();
-  latest.current = { model, openKey };
+  latest.current = { model, openKey, directory };
+  useEffect(() => void directory?.refresh(), [directory]);
   useEffect(() => void model.start(), [model]);
   useEffect(() => {
     if (!openKey) return;
@@ -49,6 +57,10 @@ function useKeys(source, prefix, key) {
       {
         run: () => latest.current.openKey?.refresh(),
         needsRetry: () => latest.current.openKey?.needsRetry,
+      },
+      {
+        run: () => latest.current.directory?.refresh(),
+        needsRetry: () => latest.current.directory?.error?.isTransient,
       },
       {
         run: (signal) => latest.current.model.refresh(signal),
@@ -66,7 +78,7 @@ function useKeys(source, prefix, key) {
       if (current?.expiresMs) redraw();
     }).start();
   }, [source]);
-  return { model, openKey, mode };
+  return { model, openKey, directory, mode };
 }
 
 /** Reads come from one member's own copy, which stops changing if the member is cut off. */
@@ -120,10 +132,8 @@ function searchParams({ mode, bytes }) {
 }
 
 /** Return the API's source. The separator of v3 is the link's, or else the last one chosen. */
-function useSource(params) {
-  const { info, v3 } = useSession();
-  const isV3Locked = info.v3.has_auth && !v3 && !info.certificate_name;
-  const isV2 = info.v2.is_served && (params.api ? params.api === "v2" : isV3Locked);
+function useSource(api, params) {
+  const isV2 = api === "v2";
   const separator = bytesOf(params.sep || recall("localStorage", "separator")) ?? "/";
   return useMemo(() => (isV2 ? v2Source : { ...v3Source, separator }), [isV2, separator]);
 }
@@ -146,15 +156,24 @@ function SeparatorField({ separator, onChange }) {
 }
 
 export default function KeysPage({ params }) {
+  const api = useApi(params.api);
+  // `useApi` follows the report, which must not render the whole tree again each second.
+  return useMemo(
+    () => (api ? html`<${KeyBrowser} api=${api} params=${params} />` : html`<${Placeholder} />`),
+    [api, params],
+  );
+}
+
+function KeyBrowser({ api, params }) {
   const { info } = useSession();
-  const source = useSource(params);
+  const source = useSource(api, params);
   const access = useAccess(source);
-  const { api, separator } = source;
+  const { separator } = source;
   const search = searchOf(params);
   const prefix = search.mode === "prefix" ? search.bytes : "";
   const key = bytesOf(params.k, params.key);
   const folder = params.f || params.all ? source.folderAt(bytesOf(params.f) ?? "") : null;
-  const { model, openKey, mode } = useKeys(source, prefix, key);
+  const { model, openKey, directory, mode } = useKeys(source, prefix, key, folder);
   const drafts = useDrafts(api);
   const isNew = Boolean(params.new && drafts.find(null));
   const sep = separator === "/" && !params.sep ? null : escapeBytes(separator);
@@ -166,6 +185,11 @@ export default function KeysPage({ params }) {
   const openFolder = (path) => navigate("/keys", folderParams(path));
   const back = () => navigate("/keys", place);
   const refresh = () => model.refresh().catch(() => {}); // the tree shows the error
+  function onFolderClick(path) {
+    // The pane would replace an editor, or on a phone the tree.
+    const isEditing = isNew || (key && drafts.find(key));
+    if (api === "v2" && !isEditing && !matchMedia(PHONE).matches) openFolder(path);
+  }
   function changeView(changes) {
     const selection = { k: key && escapeBytes(key), f: params.f, all: params.all, new: params.new };
     navigate("/keys", { ...place, ...changes, ...selection }, { replace: true });
@@ -181,7 +205,9 @@ export default function KeysPage({ params }) {
   }
   function created(newKey) {
     // The user may have left the page while the request was under way.
-    if (location.hash === href("/keys", paramsFor(null))) open(newKey);
+    if (location.hash === href("/keys", paramsFor(null))) {
+      (api === "v2" && newKey.endsWith("/") ? openFolder : open)(newKey);
+    }
     refresh().then(() => model.reveal(newKey));
   }
   let detail = html`<${NothingOpen} />`;
@@ -197,6 +223,7 @@ export default function KeysPage({ params }) {
     detail = html`
       <${FolderDetail} key=${JSON.stringify([api, separator, folder])} source=${source}
         access=${access} path=${folder} linkTo=${(path) => href("/keys", folderParams(path))}
+        directory=${directory} linkToKey=${(opened) => href("/keys", paramsFor(opened))}
         onWritten=${refresh} onBack=${back} />
     `;
   }
@@ -212,7 +239,7 @@ export default function KeysPage({ params }) {
       `}
       ${info.v2.is_served && html`
         <${Segmented} label="API" value=${api} options=${[["v3", "v3"], ["v2", "v2"]]}
-          onChange=${(chosen) => navigate("/keys", { api: chosen })} />
+          onChange=${chooseApi} />
       `}
       ${access.canReadFolder({ path: top }) && html`
         <${Button} icon="folder" onClick=${() => openFolder(top)}>Sizes<//>
@@ -224,7 +251,8 @@ export default function KeysPage({ params }) {
     <div class="keys-layout ${isNew || openKey || folder !== null ? "has-detail" : ""}">
       <${UnsavedNotice} drafts=${unsaved} linkTo=${(opened) => href("/keys", paramsFor(opened))} />
       <${BrowserPane} key=${api} model=${model} access=${access} search=${search} selected=${key}
-        onSearch=${onSearch} onSelect=${open} onFolder=${openFolder} />
+        onSearch=${onSearch} onSelect=${open} onFolder=${openFolder}
+        onFolderClick=${onFolderClick} />
       <section class="card keys-detail" aria-label="Key">${detail}</section>
     </div>
   `;

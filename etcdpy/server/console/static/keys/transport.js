@@ -31,7 +31,8 @@ export async function callV3(path, json) {
 
 /** Call one of the console's own routes for reading v2. */
 export async function readV2(route, query) {
-  totalMs += route === "list" ? V2_LISTING_MS + query.offset / V2_SKIPPED_PER_MS : REQUEST_MS;
+  const isListing = route === "list" || route === "entries";
+  totalMs += isListing ? V2_LISTING_MS + query.offset / V2_SKIPPED_PER_MS : REQUEST_MS;
   const { body } = await v2(`browse/${route}`, { query });
   totalMs += (body.nodes?.length ?? 0) * V2_ROW_MS;
   totalMs += (body.node?.value.length ?? 0) / VALUE_BYTES_PER_MS;

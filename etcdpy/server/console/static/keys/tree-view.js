@@ -4,7 +4,8 @@ import { displayText } from "../lib/bytes.js";
 import { formatCount } from "../lib/format.js";
 import { html, useLayoutEffect, useRef, useState } from "../lib/preact.js";
 import { Icon, Name } from "../ui/components.js";
-import { nameOf } from "./bytes.js";
+import { nameOf, previewText } from "./bytes.js";
+import { TimeLeft } from "./ttl.js";
 
 const HIGHLIGHT_MS = 1600;
 const INDENTED_LEVELS_MAX = 12;
@@ -44,6 +45,14 @@ function entryContent({ entry, child, openDetails }) {
     <span class="keys-twisty">${entry.isFolder && html`<${Icon} name="right" />`}</span>
     ${entry.isFolder ? html`<${Icon} name="folder" />` : html`<${Icon} d=${FILE_ICON} />`}
     ${entry.text ? html`<${Name} text=${entry.text} />` : html`<em class="muted">(empty name)</em>`}
+    ${entry.preview && html`
+      <bdi dir="ltr" class="keys-preview mono">${(entry.shown ??= previewText(entry.preview))}</bdi>
+    `}
+    ${entry.expiresMs && html`
+      <span class="keys-ttl num" title="Expires in">
+        <${Icon} name="clock" /><${TimeLeft} expiresMs=${entry.expiresMs} />
+      </span>
+    `}
     ${entry.isFolder && html`
       <span class="keys-count num">${child?.isLoading ? "…" : count}</span>
     `}
@@ -80,7 +89,10 @@ function destination(name, rows, at) {
   return moves[name]?.() ?? -1;
 }
 
-/** `onActivate(row)` opens a key, toggles a folder or loads a page. A row may have `openDetails`. */
+/**
+ * `onActivate(row, isClick)` opens a key, toggles a folder or loads a page.
+ * A row may have `openDetails`.
+ */
 export function Tree({ label, rows, selected, isBusy, onActivate }) {
   const list = useRef();
   const [activeId, setActiveId] = useState(null);
@@ -101,10 +113,10 @@ export function Tree({ label, rows, selected, isBusy, onActivate }) {
     list.current.children[selectedAt]?.scrollIntoView({ block: "nearest" });
   }, [selected, selectedAt < 0]);
 
-  function activate(row) {
+  function activate(row, isClick = false) {
     // The new rows appear where this one was, so the focus stays next to them.
     if (row.kind === "more") list.current.children[rows.indexOf(row) - 1]?.focus();
-    onActivate(row);
+    onActivate(row, isClick);
   }
   function onKeyDown(event) {
     if (event.ctrlKey || event.metaKey || event.altKey) return;
@@ -129,7 +141,7 @@ export function Tree({ label, rows, selected, isBusy, onActivate }) {
           aria-posinset=${row.position} aria-setsize=${row.size}
           aria-expanded=${row.kind === "folder" ? String(Boolean(row.child)) : undefined}
           aria-selected=${row.kind === "key" ? String(index === selectedAt) : undefined}
-          onFocus=${() => setActiveId(row.id)} onClick=${() => activate(row)}>
+          onFocus=${() => setActiveId(row.id)} onClick=${() => activate(row, true)}>
           ${row.entry ? entryContent(row) : actionContent(row)}
         </li>
       `)}

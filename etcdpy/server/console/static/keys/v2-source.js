@@ -5,39 +5,57 @@
 
 import { folderOf, percentEncode } from "./bytes.js";
 import { callV2, readV2, streamV2 } from "./transport.js";
+import { remainingTtl } from "./ttl.js";
 import { PAGE_ROWS } from "./v3-listing.js";
 
 const KEY_NOT_FOUND = 100;
 const COMPARE_FAILED = 101;
 const NODE_EXISTS = 105;
 const SCAN_STEP_NAMES = 1000;
+/** How often a write is tried while refreshes of the key's TTL keep coming first. */
+const WRITE_ATTEMPTS_MAX = 5;
+
+function expiryOf(node) {
+  return node.ttl_ms == null ? null : Date.now() + node.ttl_ms;
+}
+
+/** Return the start of a value and its whole size, or null if the member has sent none. */
+function previewOf(node) {
+  return node.start === undefined ? null : { start: atob(node.start), size: node.size };
+}
 
 function recordOf(node) {
   if (!node) return null;
-  if (node.is_deleted) return { isDeleted: true, revision: BigInt(node.index) };
+  if (node.is_deleted) {
+    return { isDeleted: true, isExpired: node.is_expired, revision: BigInt(node.index) };
+  }
   return {
     value: atob(node.value),
     revision: BigInt(node.index),
     created: BigInt(node.created_index),
     version: null,
     lease: 0n,
-    expiresMs: node.ttl_ms === null ? null : Date.now() + node.ttl_ms,
+    expiresMs: expiryOf(node),
   };
 }
 
 function entryOf(directory, node) {
   const label = atob(node.name) + (node.count === null ? "" : "/");
   const path = directory + label;
-  if (node.count === null) return { path, label, revision: BigInt(node.index) };
-  return { path, label, isFolder: true, low: path, count: node.count, hasMore: node.has_more };
+  const entry = { path, label, expiresMs: expiryOf(node) };
+  if (node.count === null) {
+    return { ...entry, revision: BigInt(node.index), preview: previewOf(node) };
+  }
+  return { ...entry, isFolder: true, low: path, count: node.count, hasMore: node.has_more };
 }
 
 function absolute(path) {
   return path.startsWith("/") ? path : `/${path}`;
 }
 
-async function list(path, start, offset, limit) {
-  const page = await readV2("list", { path: btoa(path), start: btoa(start), offset, limit });
+/** `route` is "list" for names, or "entries" for names, values and TTLs. */
+async function list(route, path, start, offset, limit) {
+  const page = await readV2(route, { path: btoa(path), start: btoa(start), offset, limit });
   const directory = path.endsWith("/") ? path : `${path}/`;
   return { ...page, entries: page.nodes.map((node) => entryOf(directory, node)) };
 }
@@ -66,6 +84,19 @@ async function compareAnd(method, key, condition, form) {
   const record = await v2Source.read(key);
   if (failure === NODE_EXISTS && !record) throw new Error("A directory has this name.");
   return { isDone: failure === null, record };
+}
+
+/**
+ * Call `write(record)` for `base`, and again for a later record with the same value.
+ * A refresh of the TTL changes a key's index, but is no conflict.
+ */
+async function despiteRefreshes(base, write) {
+  let result = await write(base);
+  for (let attempt = 1; attempt < WRITE_ATTEMPTS_MAX; attempt++) {
+    if (result.isDone || !base || !v2Source.isSame(base, result.record)) break;
+    result = await write(result.record);
+  }
+  return result;
 }
 
 /** The member adds up the sizes, so one step measures everything and no value is downloaded. */
@@ -115,7 +146,8 @@ export const v2Source = {
     const entries = [];
     let page = { next: cursor ?? 0 };
     while (page.next !== null && entries.length < PAGE_ROWS) {
-      page = await list(parent.low, parent.start ?? "", page.next, PAGE_ROWS - entries.length);
+      const limit = PAGE_ROWS - entries.length;
+      page = await list("entries", parent.low, parent.start ?? "", page.next, limit);
       entries.push(...page.entries);
     }
     return { entries, next: page.next, total: null, isUnsorted: !page.is_sorted };
@@ -127,7 +159,7 @@ export const v2Source = {
       const current = todo.at(-1);
       let page = { entries: [], next: null };
       try {
-        page = await list(current.path, "", current.offset, SCAN_STEP_NAMES);
+        page = await list("list", current.path, "", current.offset, SCAN_STEP_NAMES);
       } catch (error) {
         if (!error.isDenied) throw error;
         if (current.path === "/") page = await listRoots("");
@@ -146,16 +178,58 @@ export const v2Source = {
     return found.is_unchanged ? known : recordOf(found.node);
   },
 
-  /** A v2 write replaces the TTL, so the remaining seconds are sent again. */
-  save(key, value, base) {
-    let form = `value=${percentEncode(value)}`;
-    if (base?.expiresMs) {
-      form += `&ttl=${Math.max(1, Math.ceil((base.expiresMs - Date.now()) / 1000))}`;
-    }
-    return compareAnd("PUT", key, base ? `prevIndex=${base.revision}` : "prevExist=false", form);
+  isSame: (a, b) => a?.value === b?.value,
+
+  async hasExpired(key, last) {
+    const found = await readV2("node", { path: btoa(key), known: String(last.revision) });
+    return Boolean(found.is_expired);
   },
 
-  remove: (key, base) => compareAnd("DELETE", key, `prevIndex=${base.revision}`),
+  /** `ttl` is seconds as text, or empty for none. If it is null, the remaining TTL is sent again. */
+  save(key, value, base, ttl) {
+    return despiteRefreshes(base, (record) => {
+      const form = `value=${percentEncode(value)}&ttl=${ttl ?? remainingTtl(record)}`;
+      const condition = record ? `prevIndex=${record.revision}` : "prevExist=false";
+      return compareAnd("PUT", key, condition, form);
+    });
+  },
+
+  remove(key, base) {
+    return despiteRefreshes(base, (record) =>
+      compareAnd("DELETE", key, `prevIndex=${record.revision}`),
+    );
+  },
+
+  /** Create a directory, or with `exists` change its TTL. `path` ends with a slash. */
+  async saveDirectory(path, ttl, exists) {
+    // If a key has taken the name, the update would empty its value.
+    if (exists && !(await this.readDirectory(path)).exists) {
+      throw new Error("This directory no longer exists.");
+    }
+    const target = `keys${percentEncode(path.slice(0, -1))}?dir=true&prevExist=${exists}`;
+    await callV2("PUT", target, `ttl=${ttl}`).catch((error) => {
+      if (error.code !== NODE_EXISTS) throw error;
+      throw new Error("This name is taken. For a new key, add its name after the final slash.");
+    });
+  },
+
+  /** Return {exists, expiresMs, entries, hasMore} with the first entries of a directory. */
+  async readDirectory(path) {
+    const { directory, entries, next } = await list("entries", path, "", 0, PAGE_ROWS);
+    const expiresMs = directory ? expiryOf(directory) : null;
+    return { exists: Boolean(directory), expiresMs, entries, hasMore: next !== null };
+  },
+
+  /** Return the latest changes below a directory as {revision, action, path, preview}. */
+  async changes(path) {
+    const { nodes } = await readV2("changes", { path: btoa(path) });
+    return nodes.map((node) => ({
+      revision: BigInt(node.index),
+      action: node.action,
+      path: atob(node.path),
+      preview: previewOf(node),
+    }));
+  },
 
   async history(key) {
     const { nodes } = await readV2("history", { path: btoa(key) });

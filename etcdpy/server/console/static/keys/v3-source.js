@@ -144,6 +144,14 @@ export const v3Source = {
     return Date.now() + Math.max(0, Number(TTL)) * 1000;
   },
 
+  isSame: (a, b) => a?.revision === b?.revision,
+
+  /** Return whether the lease of a key that is gone has ended. `last` is its last known record. */
+  async hasExpired(_, last) {
+    if (!last.lease) return false;
+    return Number((await callV3("lease/timetolive", { ID: String(last.lease) })).TTL) < 0;
+  },
+
   save(key, value, base) {
     const put = { key: btoa(key), value: btoa(value), ignore_lease: Boolean(base?.lease) };
     return compareAnd(key, base, { request_put: put });
@@ -181,6 +189,22 @@ export const v3Source = {
       return { records, next: null, end: compactedEnd(compacted) };
     }
     return { records, next: at, end: "" };
+  },
+
+  /** Call `onChanges(changes, size)` for changes below a folder, until `signal` aborts. */
+  watchChanges(path, onChanges, signal) {
+    const onResult = ({ events = [], canceled, cancel_reason: reason }) => {
+      if (canceled) throw new Error(reason ?? "The member has canceled the watch.");
+      const changes = events.map(({ type = "PUT", kv }) => ({
+        revision: BigInt(kv.mod_revision),
+        action: type.toLowerCase(),
+        path: atob(kv.key),
+        // Only the size, because a value can be a Kubernetes Secret.
+        preview: type === "PUT" ? { start: null, size: atob(kv.value ?? "").length } : null,
+      }));
+      onChanges(changes, changes.reduce((sum, { preview }) => sum + (preview?.size ?? 0), 0));
+    };
+    return streamV3([{ create_request: rangeOf(spanOf(path)) }], onResult, signal);
   },
 
   /** Call `onEvents(count, size)` for changes to `key` or in `spans`, until `signal` aborts. */

@@ -13,7 +13,7 @@ const PART_HEX_BYTES = 4 << 10;
 const HIDDEN = /((?:(?![\n\t])[\p{Cc}\p{Cf}\p{Zl}\p{Zp}])+)/u;
 const JSON_PART = /("[^"\\]*(?:\\.[^"\\]*)*":?|-?\d[\d.eE+-]*|true|false|null)/;
 const YAML_NAME = /^([ -]*)([\w./-]+:)(?= |$)/;
-const PHONE = "(max-width: 720px)";
+export const PHONE = "(max-width: 720px)";
 
 function hiddenName(character) {
   if (character === "\r") return "CR";
@@ -82,7 +82,8 @@ function formsOf(value, object, isRevealed) {
   ].filter(Boolean);
 }
 
-export function ValueView({ value }) {
+/** Children are further actions. */
+export function ValueView({ value, children }) {
   const object = useMemo(() => decodeObject(value), [value]);
   const [isRevealed, revealButton] = useReveal(value);
   const forms = useMemo(() => formsOf(value, object, isRevealed), [value, isRevealed]);
@@ -104,6 +105,7 @@ export function ValueView({ value }) {
             options=${forms.map((each) => [each.name, each.label])}
             onChange=${(chosen) => setChoice({ name: chosen, part: 0 })} />
           ${object?.isSecret && revealButton}
+          ${children}
         </div>
         ${parts > 1 && html`
           <span class="row num">

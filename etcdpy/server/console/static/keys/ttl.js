@@ -1,0 +1,40 @@
+// The TTL of a v2 key or directory: its countdown, and the field that sets it.
+
+import { formatDuration } from "../lib/format.js";
+import { html, useEffect, useReducer } from "../lib/preact.js";
+
+/** Return the seconds that a record has left as text, rounded up, or "" if it does not expire. */
+export function remainingTtl(record) {
+  if (!record?.expiresMs) return "";
+  return String(Math.max(1, Math.ceil((record.expiresMs - Date.now()) / 1000)));
+}
+
+/** Return typed text as the API's `ttl`. Throws if it is invalid. A TTL of 0 would delete the key. */
+export function parseTtl(text) {
+  if (/^\s*([1-9]\d{0,8})?\s*$/.test(text)) return text.trim();
+  throw new Error("Enter the TTL as whole seconds from 1 to 999999999, or leave it empty.");
+}
+
+export function TimeLeft({ expiresMs }) {
+  const [, tick] = useReducer((count) => count + 1, 0);
+  useEffect(() => {
+    const timer = setInterval(tick, 1000);
+    return () => clearInterval(timer);
+  }, []);
+  return formatDuration((expiresMs - Date.now()) / 1000);
+}
+
+export function TtlField({ text, isKept, ...rest }) {
+  return html`
+    <div class="keys-ttl-field">
+      <label class="field">
+        TTL in seconds
+        <input class="input num" inputmode="numeric" placeholder="None" autocomplete="off"
+          value=${text} ...${rest} />
+      </label>
+      <span class="muted">
+        ${isKept ? "The countdown continues unless you change this." : "Leave it empty for no TTL."}
+      </span>
+    </div>
+  `;
+}
