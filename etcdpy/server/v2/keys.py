@@ -24,8 +24,8 @@ from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import CREATE, SET, Event
 from etcdpy.tree.paths import KEYS_ROOT
 
-PREFIX: Final = b"/v2/keys"
-RAW_PREFIX: Final = b"/v2/raw"
+PREFIX: Final[bytes] = b"/v2/keys"
+RAW_PREFIX: Final[bytes] = b"/v2/raw"
 ALLOWED = b"HEAD,GET,PUT,POST,DELETE"
 METHODS = frozenset(("HEAD", "GET", "PUT", "POST", "DELETE"))
 METHODS_WITH_BODY = frozenset(("PUT", "POST", "DELETE"))
