@@ -1,8 +1,9 @@
 """The `etcdpy` command: parses the arguments, then starts a member or reports an error.
 
 Exit codes and output streams match etcd. A command line that cannot be parsed exits with 2, after
-printing the reason and the usage to stderr. Unusable settings or storage exit with 1, after one log
-line. `--help` and `--version` exit with 0. No input, signal or closed pipe causes a traceback.
+printing the reason to stderr. Unusable settings or storage exit with 1, after one log line. A hint
+with the remedy may follow either. `--help`, which unlike etcd's is all on stdout, and `--version`
+exit with 0. No input, signal or closed pipe causes a traceback.
 Modules that an ordinary member does not need are imported on demand.
 
 Source: spec/v2/config.md section 1, spec/v2/cluster.md sections 1, 6 and 11.
@@ -26,7 +27,7 @@ from etcdpy.base.system.journal import print_failure
 from etcdpy.base.system.watchdog import start_watchdog
 from etcdpy.base.versions import __version__
 from etcdpy.cli.restore import snapshot_command
-from etcdpy.cli.serve import log_outputs, member_process
+from etcdpy.cli.serve import log_outputs, member_process, surprises
 from etcdpy.server.discovery.errors import DiscoveryError, explain
 from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import FIELDS, Config
@@ -34,73 +35,55 @@ from etcdpy.server.settings.definitions import Setting, flag_to_env
 from etcdpy.server.settings.flags.ignored import NO_EFFECT_FLAGS
 from etcdpy.server.settings.flags.logs import choose_logger
 from etcdpy.server.settings.flags.monitoring import MonitoringSettings
+from etcdpy.server.settings.flags.proxy import OFF
 from etcdpy.server.settings.flags.rotation import parse_rotation
 from etcdpy.server.settings.renamed import NEW_NAMES
 
 log = logging.getLogger("etcdpy.etcdmain")
 
 USAGE = """Usage:
+  etcdpy [flags]               Start a member of an etcd-compatible key-value store. Without flags,
+                               it is a cluster of one that serves http://localhost:2379.
+  etcdpy --config-file FILE    Start it from a YAML file, ignoring other flags and ETCD_* variables.
+  etcdpy help [COMMAND]        Print this help, or a command's flags and an example.
+  etcdpy --version             Print the version.
 
-  etcdpy [flags]
-    Start a member of an etcd-compatible key-value store. Without flags, it forms a one-member
-    cluster that serves clients at http://localhost:2379.
-    Example: etcdpy --name node1 --data-dir node1.etcd
+Commands:
+  play                         Start three members, and a web page to watch and break them.
+  snapshot restore FILE        Create a data directory from a file of `etcdctl snapshot save`.
+  import SOURCE                Create a data directory from etcd's directory, snapshot or cluster.
+  backup list URL              Show what can be restored from a continuous backup.
+  backup log URL PREFIX        List the changes under a prefix from a continuous backup.
+  restore URL                  Create a data directory from a continuous backup, at any moment.
+  recover DIR                  Recover a cluster that has permanently lost its quorum.
+  salvage DIR FILE             Write a snapshot file of what is readable in a damaged directory.
+  verify DIR|FILE|URL          Check a data directory, a snapshot file or a backup for damage.
+  gateway start                Start a TCP proxy in front of a cluster's members.
+  grpc-proxy start             Start a gRPC proxy for a cluster's v3 API.
 
-  etcdpy --config-file FILE
-    Start a member with settings from a YAML file. Other flags and ETCD_* variables are ignored.
-    Example: etcdpy --config-file etcd.yml
+Common flags:
+  --name NAME                         This member's name, unique in its cluster (default).
+  --data-dir DIR                      Where it stores its data (NAME.etcd).
+  --listen-client-urls URLS           Where it listens for clients (http://localhost:2379).
+  --advertise-client-urls URLS        Where clients reach it. Change it with the flag above.
+  --listen-peer-urls URLS             Where it listens for other members (http://localhost:2380).
+  --initial-advertise-peer-urls URLS  Where other members reach it. Change it with the flag above.
+  --initial-cluster NAME=URL,...      The names and peer URLs of a new cluster's members.
+  --enable-console                    Serve the web console at /ui/.
+  --backup-url URL                    Back up continuously to a directory or to S3.
+  --log-level LEVEL                   debug, info, warn or error (info).
 
-  etcdpy play [flags]
-    Start three members and a web page on which you can kill, pause and isolate them and watch Raft.
-    Example: etcdpy play --no-browser --port 8379
-
-  etcdpy gateway start [flags]
-    Start a TCP proxy that forwards connections to a cluster's members. Add -h to list its flags.
-    Example: etcdpy gateway start --endpoints 10.0.0.1:2379,10.0.0.2:2379
-
-  etcdpy grpc-proxy start [flags]
-    Start a gRPC proxy for a cluster's v3 API. Add -h to list its flags.
-    Example: etcdpy grpc-proxy start --endpoints 10.0.0.1:2379,10.0.0.2:2379
-
-  etcdpy snapshot restore FILE [flags]
-    Create a new member's data directory from a backup made by `etcdctl snapshot save`. It accepts
-    a member's flags, --skip-hash-check, and --bump-revision N together with --mark-compacted.
-    Example: etcdpy snapshot restore backup.db --data-dir restored.etcd
-
-  etcdpy import SOURCE [flags]
-    Create a new member's data directory from etcd's data directory, snapshot or running cluster.
-    Example: etcdpy import /var/lib/etcd --data-dir imported.etcd
-
-  etcdpy backup list URL [flags]
-    Show what can be restored from the continuous backup that --backup-url has written.
-    Example: etcdpy backup list s3://backups/etcd
-
-  etcdpy backup log URL PREFIX [flags]
-    List the changes under a prefix from a continuous backup, with their times and revisions.
-    Example: etcdpy backup log s3://backups/etcd /registry/configmaps/ --since 1h
-
-  etcdpy restore URL [flags]
-    Create a new member's data directory from a continuous backup, at any retained moment.
-    Example: etcdpy restore s3://backups/etcd --to-revision 1234 --data-dir restored.etcd
-
-  etcdpy recover DIR [flags]
-    Recover a cluster that has permanently lost its quorum. Run it beside a surviving member.
-    Example: etcdpy recover default.etcd --accept-data-loss
-
-  etcdpy salvage DIR FILE [flags]
-    Write a snapshot file of all that is readable in a damaged data directory, and list the losses.
-    Example: etcdpy salvage default.etcd salvaged.db
-
-  etcdpy verify DIR|FILE|URL [flags]
-    Check a stopped member's data directory, a snapshot file or a continuous backup for damage.
-    Example: etcdpy verify backup.db
-
-  etcdpy --version
-    Print the version.
-
-  etcdpy -h | --help
-    Print this help and all flags of a member.
+All flags follow. Each is also a variable: --data-dir is ETCD_DATA_DIR.
 """
+
+_SNAPSHOT_USAGE = """Usage:
+  etcdpy snapshot restore FILE [flags]
+
+Create a new member's data directory from a backup made by `etcdctl snapshot save`. It accepts a
+member's flags, --skip-hash-check, and --bump-revision N together with --mark-compacted.
+
+Example:
+  etcdpy snapshot restore backup.db --data-dir restored.etcd"""
 
 #: Where in `etcdpy.cli.common` each command is defined, by its first word or its first two.
 _OFFLINE_COMMANDS = {
@@ -145,7 +128,11 @@ def _open_standard_streams() -> None:
 
 
 def _run(arguments: Sequence[str], environ: Mapping[str, str]) -> int:
+    if arguments and arguments[0] == "help":
+        arguments = [*arguments[1:], "--help"]
     command = arguments[0] if arguments else ""
+    if command == "snapshot" and not {"-h", "-help", "--help"}.isdisjoint(arguments):
+        return _print_output(_SNAPSHOT_USAGE)
     if command == "gateway":
         from etcdpy.cli.serve import tcp_gateway  # noqa: PLC0415 - a member does not need it
 
@@ -182,12 +169,16 @@ def _run_member_command(arguments: Sequence[str], environ: Mapping[str, str]) ->
                 return _print_output("\n".join(version_lines(reported)))
             values = _read_values(line, environ)
         config = _configure(values)
+        if backup is None and config.proxy == OFF:
+            for text in surprises.of_settings(config, has_data_dir=bool(values.get("data_dir"))):
+                log.warning("%s", text)
     except sources.HelpRequested:
-        print(USAGE, file=sys.stderr)
-        return _print_output(render_flags())
+        return _print_output(f"{USAGE}\n{render_flags()}")
     except sources.UsageError as error:
         print_failure(str(error), sys.stderr)
-        print(USAGE, file=sys.stderr)
+        if hint := _find_hint(error):
+            print(hint, file=sys.stderr)
+        print("Run 'etcdpy --help' for the commands and flags.", file=sys.stderr)
         return error.exit_code
     except ConfigError as error:
         return _report_config_error(error)
@@ -230,6 +221,8 @@ def _read_values(line: sources.CommandLine, environ: Mapping[str, str]) -> dict[
         from etcdpy.server.settings import yaml_file  # noqa: PLC0415 - PyYAML is slow to load
 
         values = yaml_file.values_of_file(path)
+        for text in surprises.beside_file(path, line, environ):
+            log.warning("%s", text)
     else:
         try:
             sources.read_environment(line, environ)
@@ -283,6 +276,8 @@ def _start(config: Config, backup: snapshot_command.Backup | None) -> int:
         return error.exit_code
     except (ConfigError, FatalError) as error:
         log.critical("%s", error)
+        if isinstance(error, ConfigError) and (hint := _find_hint(error, config)):
+            log.error("%s", hint)
         return error.exit_code if isinstance(error, ConfigError) else 1
     except Exception as error:  # process boundary
         log.critical("exiting after an unexpected error", exc_info=error)
@@ -290,7 +285,7 @@ def _start(config: Config, backup: snapshot_command.Backup | None) -> int:
 
 
 def _report_config_error(error: ConfigError) -> int:
-    """Report a configuration error in one line and return the exit code."""
+    """Report a configuration error with its remedy, and return the exit code."""
     match error:
         case sources.EnvironmentConflictError():
             sources.pkg_flags_log.critical("%s", error)
@@ -306,7 +301,17 @@ def _report_config_error(error: ConfigError) -> int:
             )
             if str(error).startswith("--advertise-client-urls is required"):
                 log.error(_ADVERTISE_HINT)
+    if hint := _find_hint(error):
+        log.error("%s", hint)
     return error.exit_code
+
+
+def _find_hint(error: ConfigError, config: Config | None = None) -> str:
+    """Return the line with an error's remedy, or "" if none is known."""
+    from etcdpy.cli.serve.remedies import find_remedy  # noqa: PLC0415 - only after a mistake
+
+    remedy = find_remedy(str(error), config)
+    return remedy and f"hint: {remedy}"
 
 
 def _find_reported_version(line: sources.CommandLine, environ: Mapping[str, str]) -> str:

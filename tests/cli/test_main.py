@@ -138,10 +138,10 @@ def test_errors_match_etcds_word_for_word(case: str, run: Run, started: list[Con
 
 
 def error_lines(outcome: Outcome) -> list[str]:
-    """Return the lines of an error, without the version and the usage text."""
+    """Return the lines of an error, without the version, and the usage text or our hint."""
     output: list[str] = []
     for line in comparable(outcome.err_lines):
-        if line == "Usage:":
+        if line == "Usage:" or line.startswith(("hint: ", "E | etcdmain: hint: ", "Run 'etcdpy")):
             return output
         if line.startswith('{"level":"fatal"'):  # the plain log repeats a fatal line as JSON
             continue
@@ -151,10 +151,13 @@ def error_lines(outcome: Outcome) -> list[str]:
     return output
 
 
-def test_a_bad_command_line_exits_with_2_and_prints_the_usage(run: Run) -> None:
+def test_a_bad_command_line_exits_with_2_and_points_to_the_help(run: Run) -> None:
     outcome = run("--bogus")
     assert (outcome.code, outcome.out) == (2, "")
-    assert outcome.err.startswith("flag provided but not defined: -bogus\nUsage:\n")
+    assert outcome.err_lines == [
+        "flag provided but not defined: -bogus",
+        "Run 'etcdpy --help' for the commands and flags.",
+    ]
 
 
 def test_a_bad_setting_exits_with_1_and_prints_one_line(run: Run) -> None:
@@ -184,7 +187,7 @@ def test_a_bad_url_in_a_file_is_reported_without_a_prefix(run: Run, tmp_path: Pa
     outcome = run("--config-file=c.yml")
     assert outcome.code == 1
     reason = "URL scheme must be http, https, unix, or unixs: foo"
-    assert outcome.err_lines[-1] == (
+    assert outcome.err_lines[-2] == (
         f"c.yml, line 1: listen-client-urls: {reason}"
         f" (unexpected error setting up listen-client-urls: {reason})"
     )
@@ -277,11 +280,11 @@ def test_the_version_output_follows_the_reported_version(
     assert expected in (outcome.err if code else outcome.out)
 
 
-@pytest.mark.parametrize("flag", ["-h", "--help", "-help"])
+@pytest.mark.parametrize("flag", ["-h", "--help", "-help", "help"])
 def test_help_lists_every_flag_on_stdout(flag: str, run: Run) -> None:
     outcome = run(flag)
     assert outcome.code == 0
-    assert outcome.err.startswith("Usage:")
+    assert (outcome.out[:6], outcome.err) == ("Usage:", "")
     for row in FIELDS:
         assert f"  --{row.flag} '{main.show_default(row)}'\n" in outcome.out
 
@@ -356,7 +359,7 @@ def test_a_json_log_has_no_plain_lines(run, arguments, environ, code) -> None:
 
 
 def test_a_stray_argument_is_reported_in_json(run) -> None:
-    assert messages(run("--logger=zap", "stray").err) == ["failed to verify flags"]
+    assert messages(run("--logger=zap", "stray").err)[0] == "failed to verify flags"
 
 
 def test_the_logger_of_a_file_formats_the_lines_about_that_file(run) -> None:

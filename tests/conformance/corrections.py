@@ -19,6 +19,14 @@ EXPOSED = (
     "Access-Control-Expose-Headers: X-Etcd-Cluster-Id, X-Etcd-Created-Index, X-Etcd-Index, "
     "X-Etcd-Modified-Index, X-Etcd-Ttl, X-Raft-Index, X-Raft-Term\r\n"
 )
+NOT_FOUND = "404 page not found\n"
+#: The body of the client port's 404 for a path outside /ui and /v3.
+NOT_FOUND_WITH_HINT = NOT_FOUND + (
+    "Keys are at /v2/keys/KEY, their plain values at /v2/raw/KEY,"
+    " and the web console (--enable-console) at /ui/.\n"
+)
+#: The body of the peer port's 404 for a path of the keys API.
+WRONG_PORT = NOT_FOUND + "This port is not for clients. Use a URL of --listen-client-urls.\n"
 WRITES = ("PUT", "POST", "DELETE")
 CONDITIONS = (b"prevValue", b"prevIndex")
 
@@ -102,6 +110,13 @@ def with_redirect_of_write(method: str, response: str, has_body: bool = False) -
     if is_key and is_repeated(method, has_body):
         return response.replace(" 301 Moved Permanently\r", " 307 Temporary Redirect\r", 1)
     return response
+
+
+def with_hint(responses: bytes, body: str = NOT_FOUND_WITH_HINT) -> bytes:
+    """Return etcd's responses with our body in each plain 404. That of a HEAD has only a length."""
+    head = rb"(HTTP/1\.[01] 404 Not Found\r\n(?:[^\r]+\r\n)*?Content-Length: )19\b"
+    longer = re.sub(head, rb"\g<1>%d" % len(body), responses)
+    return longer.replace(NOT_FOUND.encode(), body.encode())
 
 
 def with_head_allowed(response: str) -> str:

@@ -30,8 +30,17 @@ def expected(steps: list[Step], first_entries: int = 0) -> list[Step]:
     changed = []
     for step in _without_erasure(_with_watch_guarantees(steps)):
         quorum_reads += _is_quorum_read(step)
-        changed.append(_with_raft_index(step, first_entries - quorum_reads))
+        changed.append(_with_raft_index(_with_hint(step), first_entries - quorum_reads))
     return changed
+
+
+def _with_hint(step: Step) -> Step:
+    """A path without a route gets a second line."""
+    response, body = step.get("response", {}), corrections.NOT_FOUND_WITH_HINT
+    if response.get("body") != corrections.NOT_FOUND:
+        return step
+    headers = response["headers"] | {"Content-Length": str(len(body))}
+    return step | {"response": response | {"headers": headers, "body": body}}
 
 
 def _with_watch_guarantees(steps: list[Step]) -> list[Step]:

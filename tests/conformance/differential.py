@@ -313,6 +313,9 @@ class Comparer:
             for_etcd = step._replace(method="GET")
             ours = ours._replace(body=self._exchange(0, for_etcd).body)
         theirs = self._exchange(1, for_etcd)
+        theirs = theirs._replace(head=corrections.with_hint(theirs.head))
+        if theirs.body == corrections.NOT_FOUND.encode():
+            theirs = theirs._replace(body=corrections.NOT_FOUND_WITH_HINT.encode())
         head = theirs.head.decode("latin-1")
         head = corrections.with_redirect_of_write(step.method, head, bool(step.body))
         head = corrections.with_head_allowed(head) if step.target == b"/health" else head

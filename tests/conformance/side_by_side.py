@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from tests.conformance import corrections
 from tests.conformance.normalising import of_any_release
 from tests.conformance.record import start_fresh
 from tests.harness.process import AS_3_5, Kind, Member
@@ -57,18 +58,18 @@ class Pair:
         half_close: bool = False,
         is_peer: bool = False,
     ) -> tuple[str, str]:
-        """Return the responses of etcdpy and etcd to the same bytes."""
+        """Return the responses of etcdpy and etcd to the same bytes, etcd's with our 404 hints."""
         ours, theirs = (
-            normal(
-                exchange(
-                    member.peer_port if is_peer else member.client_port,
-                    data,
-                    half_close=half_close,
-                ).data
-            )
+            exchange(
+                member.peer_port if is_peer else member.client_port, data, half_close=half_close
+            ).data
             for member in (self.etcdpy, self.etcd)
         )
-        return ours, in_3_5_wording(theirs)
+        if not is_peer:
+            theirs = corrections.with_hint(theirs)
+        elif re.match(rb"\S+ /v2/keys[/ ?]", data):
+            theirs = corrections.with_hint(theirs, corrections.WRONG_PORT)
+        return normal(ours), in_3_5_wording(normal(theirs))
 
 
 @contextmanager

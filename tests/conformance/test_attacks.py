@@ -288,9 +288,10 @@ def test_only_listed_hosts_and_origins_are_allowed(tmp_path: Path) -> None:
         responses = []
         for data in HOSTS:
             got, expected = (
-                normal(exchange(member.client_port, data, half_close=True).data)
+                exchange(member.client_port, data, half_close=True).data
                 for member in (ours, theirs)
             )
+            got, expected = normal(got), normal(corrections.with_hint(expected))
             assert got == expected, data
             responses.append(got)
     assert {status(response) for response in responses} >= {200, 404, 421}

@@ -75,6 +75,7 @@ def test_the_listed_differences_still_exist() -> None:
         "key_redirects",
         "param_query_and_body",
         "param_unknown_and_case",
+        "plain_not_found",
         "watch_directory_delete_history",
         "watch_history_ring",
         "watch_stream_from_history_is_dead",

@@ -190,7 +190,8 @@ def test_startup_errors_match_etcds_proxy(
                 (proxy.data_dir / name).parent.mkdir(parents=True)
                 (proxy.data_dir / name).touch()
             proxy.launch()
-            ends.append((proxy.wait_exit(), normalised_log(proxy)[-1]))
+            code = proxy.wait_exit()
+            ends.append((code, [one for one in normalised_log(proxy) if " hint: " not in one][-1]))
     assert ends[0] == ends[1]
     assert ends[0][0] == 1
 

@@ -24,6 +24,8 @@ from etcdpy.cli.play.browser import open_browser
 from etcdpy.cli.play.playground import Playground
 from etcdpy.cli.play.sample_data import Load, put_samples
 from etcdpy.cli.play.server import PLAY_PATH, PlayServer
+from etcdpy.cli.serve.log_outputs import emphasize
+from etcdpy.cli.serve.welcome import first_command
 from etcdpy.exceptions import Error
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.listeners import open_listeners
@@ -89,6 +91,8 @@ def run(arguments: Sequence[str]) -> int:
             run_on_loop(_play(listener, options))
     except (ConfigError, Error) as error:
         print(f"Error: {error}", file=sys.stderr)
+        if "address already in use" in str(error):
+            print("hint: choose another --port, or leave it out for a free one", file=sys.stderr)
         return 1
     return 0
 
@@ -155,8 +159,9 @@ def _catch_signals() -> asyncio.Event:
 def _announce(url: str, client_urls: Sequence[str]) -> None:
     with suppress(OSError):  # the page works even if stdout is a closed pipe
         print(
-            f"The playground is at {url}\n\n"
+            f"{emphasize(f'The playground is at {url}', sys.stdout)}\n\n"
             "To use its three members from another terminal:\n"
+            f"  {first_command(client_urls[0])}\n"
             f"  export ETCDCTL_ENDPOINTS={','.join(client_urls)}\n"
             "  etcdctl endpoint status -w table\n\n"
             "Press Ctrl-C to stop the members and remove their data.",

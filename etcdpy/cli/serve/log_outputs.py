@@ -39,6 +39,31 @@ _FILE_FLAGS = os.O_CREAT | os.O_APPEND | os.O_CLOEXEC
 _FOLDER_MODE = 0o755
 _NOTHING_TO_ROTATE = '"--enable-log-rotation" has no effect: --log-outputs names no file'
 
+#: The attribute of a log record that is shown in bold on a terminal.
+STANDS_OUT = "etcdpy_stands_out"
+_BOLD, _YELLOW, _RED, _RESET = "\x1b[1m", "\x1b[33m", "\x1b[31m", "\x1b[0m"
+
+
+class _TerminalOutput(Output):
+    """Writes the plain log for a person, so that the lines that matter stand out."""
+
+    def write(self, line: str, record: logging.LogRecord) -> None:
+        if record.levelno == logging.CRITICAL and line.startswith("{"):
+            return  # the JSON copy of a fatal error is for scripts
+        if getattr(record, STANDS_OUT, False):
+            line = f"\n{emphasize(record.getMessage(), self.stream)}\n"
+        elif record.levelno >= logging.WARNING:
+            line = emphasize(
+                line, self.stream, _YELLOW if record.levelno == logging.WARNING else _RED
+            )
+        super().write(line, record)
+
+
+def emphasize(text: str, stream: TextIO, style: str = _BOLD) -> str:
+    """Return `text` in a style, if `stream` is a terminal whose user wants styles."""
+    is_wanted = not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+    return f"{style}{text}{_RESET}" if is_wanted and stream.isatty() else text
+
 
 class JournalOutput(Output):
     """Sends lines to the systemd journal over its native protocol, falling back to stderr.
@@ -164,7 +189,9 @@ def setup(
         stderr = Output(sys.stderr)
         logs.install(logs.LogHandler(logs.BareFormatter(), [journal], stderr), logs.LEVELS[level])
     else:
-        logs.setup(logger, level, [_open(name)])
+        output = _open(name)
+        is_terminal = output.stream.isatty()
+        logs.setup(logger, level, [_TerminalOutput(output.stream) if is_terminal else output])
     if rotation:
         log.warning(_NOTHING_TO_ROTATE)
     if log_format == logs.CONSOLE:

@@ -26,6 +26,7 @@ from etcdpy.base.system.process import (
 from etcdpy.base.system.readiness import set_systemd_status
 from etcdpy.base.system.watchdog import watching_loop
 from etcdpy.base.tasks import spawn
+from etcdpy.cli.serve import welcome
 from etcdpy.cli.serve.build_advice import recommend_compiled_build
 from etcdpy.cli.serve.member_readiness import notify_when_settled
 from etcdpy.cli.serve.memory_keeper import MemoryKeeper, free_former_member, keeping_memory
@@ -115,6 +116,11 @@ class _Process(Host):
                 if not is_waiting:
                     is_waiting = True
                     set_systemd_status("waiting for another process to release the data directory")
+                    main_log.info(
+                        "waiting for %s, which another process uses; stop that process, or give"
+                        " this member another --data-dir",
+                        self._config.data_dir,
+                    )
                 if not has_warned and time.monotonic() - began_s > LOCK_WARN_S:
                     has_warned = True
                     server_log.warning("%s", error)
@@ -174,12 +180,15 @@ class _Process(Host):
         stop_signal = self._signal = catch_signals()
         notifying = spawn(notify_when_settled(member.replica.tree, member.member_id), "readiness")
         advice = spawn(recommend_compiled_build(), "build advice")
+        line = welcome.describe(self._config, listeners.clients)
+        welcoming = spawn(welcome.announce(self._config, member.replica.tree, line), "welcome")
         try:
             if await wait_unless_removed(member, asyncio.shield(stop_signal)):
                 return False
         finally:
             notifying.cancel()
             advice.cancel()
+            welcoming.cancel()
         log_signal(stop_signal.result())
         set_systemd_status("shutting down")
         await hand_over(member)

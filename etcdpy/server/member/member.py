@@ -218,6 +218,7 @@ class Member:
             services=services,
             reporter=self.reporter,
             joins=self.healer,
+            condition=self.condition,
             others_max=others_max,
             idle_time=idle_time,
         )

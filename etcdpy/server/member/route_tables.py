@@ -5,11 +5,12 @@ This module lists every path that a member serves, and contains no logic.
 Source: spec/v2/keys.md section 1, spec/v2/observability.md section 0, spec/v2/cluster.md section 2.
 """
 
+from etcdpy.http.wire import NOT_FOUND
 from etcdpy.server.monitoring import handlers as ops
 from etcdpy.server.monitoring.report.peer_route import SAMPLE_PATH
 from etcdpy.server.v2 import discovery_service, keys, member_requests, members, stats
 from etcdpy.server.v2.auth import handlers as auth
-from etcdpy.server.v2.routes import ExchangeRoute, Route, Routes
+from etcdpy.server.v2.routes import ExchangeRoute, Route, Routes, not_found
 from etcdpy.server.v3.gateway.entry import PREFIXES as GATEWAY_PREFIXES
 from etcdpy.server.v3.maintenance.corruption import HASH_PATH
 
@@ -54,16 +55,38 @@ _FOR_PEERS = {
     b"/raft/survey/etcdpy": Route(ExchangeRoute.PEERS, b"GET"),
 }
 
-CLIENT_ROUTES = Routes(_FOR_CLIENTS, {**_CLIENT_SUBTREES, **_GATEWAY})
+_NO_CONSOLE = not_found("The web console is off. Start the member with --enable-console.")
+_MISSING = {
+    b"/ui/": _NO_CONSOLE,
+    b"/v3": NOT_FOUND,  # the client of an older gateway has no use for the paths of v2
+    b"/": not_found(
+        "Keys are at /v2/keys/KEY, their plain values at /v2/raw/KEY,"
+        " and the web console (--enable-console) at /ui/."
+    ),
+}
+_MISSING_WITHOUT_V2 = {
+    b"/ui/": _NO_CONSOLE,
+    b"/v3": NOT_FOUND,
+    b"/": not_found("The v2 API is off. Start the member with --enable-v2=true, or use v3."),
+}
+_WRONG_PORT = not_found("This port is not for clients. Use a URL of --listen-client-urls.")
+_FOR_CLIENTS_ONLY = dict.fromkeys((b"/ui/", b"/v2/keys/", b"/v2/raw/", b"/v3/"), _WRONG_PORT)
+
+CLIENT_ROUTES = Routes(_FOR_CLIENTS, {**_CLIENT_SUBTREES, **_GATEWAY}, missing=_MISSING)
 CLIENT_ROUTES_WITHOUT_V2 = Routes(
-    {path: route for path, route in _FOR_CLIENTS.items() if not path.startswith(b"/v2/")}, _GATEWAY
+    {path: route for path, route in _FOR_CLIENTS.items() if not path.startswith(b"/v2/")},
+    _GATEWAY,
+    missing=_MISSING_WITHOUT_V2,
 )
 #: The client routes with `--discovery-service`.
 CLIENT_ROUTES_WITH_DISCOVERY = Routes(
-    {**_FOR_CLIENTS, **_DISCOVERY}, {**_CLIENT_SUBTREES, **_GATEWAY}
+    {**_FOR_CLIENTS, **_DISCOVERY}, {**_CLIENT_SUBTREES, **_GATEWAY}, missing=_MISSING
 )
 #: The routes of `--listen-metrics-urls`.
 METRICS_ROUTES = Routes(_FOR_METRICS, {}, has_cors=False)
 PEER_ROUTES = Routes(
-    _FOR_PEERS, {b"/raft/stream": Route(ExchangeRoute.PEERS, b"GET")}, has_cors=False
+    _FOR_PEERS,
+    {b"/raft/stream": Route(ExchangeRoute.PEERS, b"GET")},
+    has_cors=False,
+    missing=_FOR_CLIENTS_ONLY,
 )

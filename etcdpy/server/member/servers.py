@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from etcdpy.base.condition import Condition
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.loops import running_loop
 from etcdpy.cluster.peers.port import PeerPort
@@ -31,7 +32,7 @@ from etcdpy.server.monitoring.report.reporter import Reporter
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.routes import ExchangeRoute, Routes
-from etcdpy.server.v2.server import ExchangeHandler, HttpServer
+from etcdpy.server.v2.server import HOLD_INTERVAL_S, ExchangeHandler, HttpServer
 from etcdpy.server.v3.concurrency.election import election_methods
 from etcdpy.server.v3.concurrency.lock import lock_methods
 from etcdpy.server.v3.gateway.entry import LazyGateway
@@ -65,6 +66,7 @@ class Servers:
         services: dict[bytes, Method],
         reporter: Reporter,
         joins: ExchangeHandler,
+        condition: Condition,
         others_max: int,
         idle_time: IdleTime,
     ) -> None:
@@ -94,6 +96,8 @@ class Servers:
             others={ExchangeRoute.GATEWAY: gateway} if config.enable_grpc_gateway else None,
         )
         self.clients.early_targets = _PROBES
+        self.clients.find_obstacle = lambda: condition.refusal if condition.current.remedy else ""
+        self.clients.hold_s = config.request_timeout_s - 2 * HOLD_INTERVAL_S
         self.peers = HttpServer(
             backend,
             PEER_ROUTES,

@@ -17,6 +17,7 @@ from typing import Any
 from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.flag_syntax import FlagError, UnknownFlagError, parse_goflags
 from etcdpy.base.go.gotext import go_quote
+from etcdpy.base.manual import MANUAL
 from etcdpy.base.variables import find_leftover, show_unknown, strip_value
 from etcdpy.server.settings.config import FIELDS, host_port
 from etcdpy.server.settings.definitions import BOOLEAN, STRING, URLS, ValueType, flag_to_env
@@ -53,6 +54,22 @@ IGNORED_FLAGS = (
     "v",
     "vv",
 )
+#: A variable of Bitnami's image, whose scripts create the user.
+ROOT_PASSWORD = "ETCD_ROOT_PASSWORD"
+ROOT_PASSWORD_HINT = (
+    "etcdpy does not turn authentication on with it: run 'etcdctl user add root' and 'etcdctl auth"
+    f" enable' for each API; see {MANUAL}/guides/secure.md"
+)
+#: What other servers call a setting, and the flags that have its effect here.
+_USUAL_NAMES = {
+    **dict.fromkeys(
+        ("p", "port", "host", "listen", "address"), ("listen-client-urls", "advertise-client-urls")
+    ),
+    **dict.fromkeys(("c", "f", "conf"), (CONFIG_FILE_FLAG,)),
+    **dict.fromkeys(("d", "dir", "data"), ("data-dir",)),
+    **dict.fromkeys(("ui", "console", "enable-ui"), ("enable-console",)),
+    "verbose": ("log-level",),
+}
 
 pkg_flags_log = logging.getLogger("etcdpy.pkg.flags")
 log = logging.getLogger("etcdpy.etcdmain")
@@ -69,7 +86,7 @@ VALUE_TYPES: dict[str, ValueType[object]] = {
 
 
 class UsageError(ConfigError):
-    """The command line cannot be parsed. The message and usage are printed; the exit code is 2."""
+    """The command line cannot be parsed. The message is printed, and the exit code is 2."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message, exit_code=2)
@@ -164,11 +181,31 @@ def read_environment(line: CommandLine, environ: Mapping[str, str]) -> None:
                 " command-line flag (either unset environment variable or disable flag)"
             )
         if env.startswith("ETCD_"):
-            hint = removed_flag_hint(_flag_of(env))
+            hint = _explain_variable(env)
             shown = show_unknown(env, environ[env]) + (f"; {hint}" if hint else "")
             pkg_flags_log.warning("unrecognized environment variable %s=%s", env, shown)
     if error:
         raise error
+
+
+def _explain_variable(env: str) -> str:
+    if env == ROOT_PASSWORD:
+        return ROOT_PASSWORD_HINT
+    flag = _flag_of(env)
+    # An empty variable has a known name, and Kubernetes sets ETCD_PORT for a service named etcd.
+    if flag in VALUE_TYPES or flag in _USUAL_NAMES:
+        return ""
+    return removed_flag_hint(flag) or suggest_flag(flag, flag_to_env, similarity_min=0.9)
+
+
+def suggest_flag(name: str, spell: Callable[[str], str], similarity_min: float = 0.75) -> str:
+    """Return a question that names the flags, as `spell` writes them, for an unknown one; or ""."""
+    from difflib import get_close_matches  # noqa: PLC0415 - only after a mistake
+
+    name = name.lower().replace("_", "-")
+    known = [*_BY_FLAG, CONFIG_FILE_FLAG, VERSION_FLAG]
+    flags = _USUAL_NAMES.get(name) or get_close_matches(name, known, 1, similarity_min)
+    return f"did you mean {' and '.join(map(spell, flags))}?" if flags else ""
 
 
 def _has_backup_url(line: CommandLine, environ: Mapping[str, str]) -> bool:

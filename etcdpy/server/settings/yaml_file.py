@@ -36,7 +36,12 @@ from etcdpy.server.settings.flags.ignored import (
     warn_no_effect,
 )
 from etcdpy.server.settings.renamed import GATES_FLAG, NEW_NAMES
-from etcdpy.server.settings.sources import UnloggedConfigError, settings_by_name
+from etcdpy.server.settings.sources import (
+    CONFIG_FILE_FLAG,
+    UnloggedConfigError,
+    settings_by_name,
+    suggest_flag,
+)
 from etcdpy.server.settings.yaml_encoding import INVALID_YAML, WRONG_TYPE, ConfigFileError, decode
 from etcdpy.server.settings.yaml_nodes import FLOAT, json_type, line_of, parse, tag_of
 
@@ -171,7 +176,10 @@ def _explain_unknown(name: str) -> str:
         if name == key.rpartition(".")[2]:
             return f": it belongs under {key.rpartition('.')[0]}"
     close = difflib.get_close_matches(last, [*_BY_KEY, *NO_EFFECT_FLAGS], 1, 0.8)
-    return f': did you mean "{close[0]}"?' if close else ""
+    if close:
+        return f': did you mean "{close[0]}"?'
+    usual = suggest_flag(name, lambda flag: f'"{flag}"', similarity_min=1.0)
+    return f": {usual}" if usual and name != CONFIG_FILE_FLAG else ""
 
 
 # Values

@@ -29,6 +29,11 @@ _UNCLEAN = EtcdError(INVALID_FIELD, b'the path has a doubled slash, or a "." or 
 _UNCLEAN_RAW = Response(400, wire.JSON_TYPE, render_error(_UNCLEAN))
 
 
+def not_found(hint: str) -> Response:
+    """Return etcd's 404 with a second line that says what to do. Clients read only the status."""
+    return wire.text(404, wire.NOT_FOUND.body + f"{hint}\n".encode())
+
+
 class ExchangeRoute(Enum):
     """Handlers that take over an exchange and end it themselves."""
 
@@ -63,7 +68,9 @@ class Match(NamedTuple):
 class Routes:
     """A routing table of exact paths and of subtrees, which also match paths below their key.
 
-    If `has_cors` is true, OPTIONS succeeds on every path, for CORS preflight requests.
+    If `has_cors` is true, OPTIONS succeeds on every path, for CORS preflight requests. `missing`
+    has the responses for paths without a route: that of the first prefix that matches the path
+    with a slash appended.
     """
 
     def __init__(
@@ -72,7 +79,9 @@ class Routes:
         subtrees: Mapping[bytes, Route],
         *,
         has_cors: bool = True,
+        missing: Mapping[bytes, Response] | None = None,
     ) -> None:
+        self._missing = tuple((missing or {}).items())
         self.has_cors = has_cors
         self.has_keys = any(route.handler is ExchangeRoute.KEYS_API for route in subtrees.values())
         self._exact = {**exact, **subtrees}
@@ -100,6 +109,9 @@ class Routes:
         """Return the route of a clean path, or a 404 or 405 response."""
         route = self._find(path)
         if route is None:
+            for prefix, response in self._missing:
+                if (path + b"/").startswith(prefix):
+                    return response
             return wire.NOT_FOUND
         if route.allowed and method not in self._methods[route.allowed]:
             return wire.method_not_allowed(route.allowed)

@@ -4,6 +4,7 @@ The handler is the keys API, an entry in the routing table or the peer protocol.
 Source: spec/v2/keys.md section 1, spec/v2/config.md sections 6 and 7.
 """
 
+import asyncio
 import logging
 import re
 from collections.abc import Callable, Coroutine, Mapping
@@ -23,7 +24,7 @@ from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.keys import METHODS, KeysRenderer
 from etcdpy.server.v2.keys_api import KeysApi
 from etcdpy.server.v2.metering import API_PREFIX, Metering
-from etcdpy.server.v2.routes import ExchangeRoute, Handler, Match, Routes
+from etcdpy.server.v2.routes import ExchangeRoute, Handler, Match, Routes, not_found
 
 if TYPE_CHECKING:
     from etcdpy.server.v2.audit.keys import KeysAudit
@@ -37,6 +38,12 @@ _PLAIN_KEY = re.compile(
 
 # `OPTIONS *` addresses the server as a whole, so any Host header is accepted.
 _OPTIONS_ASTERISK = (b"*", "OPTIONS")
+_NO_GATEWAY = not_found(
+    "The JSON gateway is off. Start the member with --enable-grpc-gateway=true."
+)
+
+#: How often the requests that wait for the start are checked for timeouts.
+HOLD_INTERVAL_S = 0.5
 
 
 class ExchangeHandler(Protocol):
@@ -88,7 +95,12 @@ class HttpServer(Server):
         self.intercept: Callable[[Exchange], bool] | None = None
         #: The prefixes of the request targets that are served even before `set_ready`.
         self.early_targets: tuple[bytes, ...] = ()
-        self._held: list[Exchange] = []  # the other requests that have arrived until then
+        #: Returns why the server is not ready if that needs an operator, and otherwise "".
+        self.find_obstacle: Callable[[], str] = str
+        #: How long a request waits for `set_ready` before it gets that text with status 503.
+        self.hold_s = 0.0
+        self._held: dict[Exchange, float] = {}  # the other requests, with their times of arrival
+        self._hold_timer: asyncio.TimerHandle | None = None  # set while any request is held
 
     def set_ready(self) -> None:
         """Start serving, now that the member has joined and its cluster ID is known."""
@@ -101,7 +113,7 @@ class HttpServer(Server):
                 backend, self.spawn, bytes_max, self._metering, self.keys_audit
             )
         super().set_ready()
-        held, self._held = self._held, []
+        held, self._held = self._held, {}
         for exchange in held:
             if not exchange.is_done:
                 self.serve(exchange)
@@ -140,8 +152,28 @@ class HttpServer(Server):
     def _hold(self, exchange: Exchange) -> None:
         """Keep a request until the server is ready, and forget those whose clients have left."""
         if len(self._held) > 2 * self.serving_count:
-            self._held = [one for one in self._held if not one.is_done]
-        self._held.append(exchange)
+            self._forget_done()
+        self._held[exchange] = self.loop.time()
+        if self._hold_timer is None:
+            self._hold_timer = self.loop.call_later(HOLD_INTERVAL_S, self._expire_held)
+
+    def _forget_done(self) -> None:
+        self._held = {one: at_s for one, at_s in self._held.items() if not one.is_done}
+
+    def _expire_held(self) -> None:
+        """Tell the clients that have waited in vain why. A start that is only slow rejects none."""
+        if obstacle := self.find_obstacle():
+            response = wire.text(503, f"{obstacle}\n".encode())._replace(is_closing=True)
+            latest_s = self.loop.time() - self.hold_s
+            for exchange, at_s in list(self._held.items()):
+                # Scripts wait for the start with one request for `/health`, as with etcd.
+                may_wait = exchange.head.target.startswith(b"/health")
+                if at_s <= latest_s and not may_wait and not exchange.is_done:
+                    exchange.respond(response)
+        self._forget_done()
+        self._hold_timer = None
+        if self._held:
+            self._hold_timer = self.loop.call_later(HOLD_INTERVAL_S, self._expire_held)
 
     def _route(self, exchange: Exchange) -> None:
         """Dispatch a request to its handler."""
@@ -180,7 +212,7 @@ class HttpServer(Server):
         elif handler in self._others:
             self.spawn(exchange, self._others[handler].serve(exchange))
         else:
-            exchange.respond(wire.NOT_FOUND)
+            exchange.respond(_NO_GATEWAY if handler is ExchangeRoute.GATEWAY else wire.NOT_FOUND)
 
     def _is_admitted(self, access: AccessPolicy, exchange: Exchange) -> bool:
         """Set the CORS headers and check the Host header.

@@ -40,7 +40,7 @@ class Play:
             line = process.stdout.readline()
             assert line, process.communicate()[1]
             self.output += line
-        self.url, *self.endpoints = re.findall(r"http://[^\s,]+", self.output)
+        self.url, *self.endpoints = re.findall(r"(?<!curl )http://[^\s,]+", self.output)
 
     def connect(self) -> closing[http.client.HTTPConnection]:
         return closing(http.client.HTTPConnection(urlsplit(self.url).netloc, timeout=DEADLINE_S))

@@ -1,6 +1,7 @@
 """The `etcdpy play` command, and the API of its page."""
 
 import json
+import re
 import signal
 import socket
 import subprocess
@@ -55,6 +56,12 @@ def test_the_printed_endpoints_serve_the_sample_keys_and_the_load_changes_one(sh
     with Client(shared.endpoints, timeout=DEADLINE_S) as client:
         assert client.get("/config/shop/greeting").value == b"Hello from etcdpy"
         eventually(lambda: client.get("/jobs/counter/finished").version > 1)
+
+
+def test_the_printed_curl_command_works(shared: Play) -> None:
+    (line,) = re.findall("curl .*", shared.output)
+    done = subprocess.run(["sh", "-c", line], capture_output=True, timeout=DEADLINE_S, check=True)
+    assert done.stdout == b"hello"
 
 
 def test_everything_listens_on_loopback(shared: Play) -> None:
@@ -148,7 +155,7 @@ def test_a_watch_is_streamed(shared: Play) -> None:
 
 
 def test_the_help_lists_the_command_and_its_flags(capsys: pytest.CaptureFixture[str]) -> None:
-    assert "etcdpy play [flags]" in main.USAGE
+    assert "\n  play " in main.USAGE
     assert command.run(["--help"]) == 0
     assert {"--no-browser", "--port"} <= set(capsys.readouterr().out.split())
 
@@ -173,7 +180,10 @@ def test_a_port_is_used_if_it_is_free_and_reported_if_not(tmp_path: Path) -> Non
             check=False,
         )
     assert result.returncode == 1
-    assert result.stderr == f"Error: listen tcp 127.0.0.1:{port}: bind: address already in use\n"
+    assert result.stderr == (
+        f"Error: listen tcp 127.0.0.1:{port}: bind: address already in use\n"
+        "hint: choose another --port, or leave it out for a free one\n"
+    )
     browser = str(make_fake_browser(tmp_path / "browser"))
     with playing(tmp_path / "data", "--no-browser", "--port", str(port), BROWSER=browser) as play:
         assert urlsplit(play.url).port == port

@@ -50,7 +50,8 @@ def test_json_responses_match_the_recording(name: str, tmp_path: Path) -> None:
 def test_the_paths_do_not_exist_if_the_gateway_is_disabled(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path, "--enable-grpc-gateway=false") as member:
         response = ask(member.start().client_url, {"path": "/v3/kv/range"}, {})
-    assert response == [404, "text/plain; charset=utf-8", "404 page not found\n"]
+    hint = "The JSON gateway is off. Start the member with --enable-grpc-gateway=true.\n"
+    assert response == [404, "text/plain; charset=utf-8", f"404 page not found\n{hint}"]
 
 
 CREATE = '{"create_request": {"key": "YQ=="}}'

@@ -73,7 +73,7 @@ def test_without_the_flag_nothing_changes() -> None:
     with Etcd() as etcd:
         for path in ("/ui", "/ui/", "/ui/api/session"):
             reply = send(etcd.client_url, "GET", path, CONSOLE)
-            assert (reply.status, reply.body) == (404, b"404 page not found\n")
+            assert (reply.status, reply.body.splitlines()[0]) == (404, b"404 page not found")
         assert send(etcd.client_url, "PUT", "/v2/keys/a", FOREIGN).status == 201
 
 

@@ -44,6 +44,10 @@ class RequestError(Exception):
     detail = ""
 
 
+class KeyNotFoundError(RequestError):
+    """The keys API has no such key."""
+
+
 class UnavailableError(RequestError):
     """The request failed on every member."""
 
@@ -136,6 +140,12 @@ class Client(V2Client):
     def send_to(self, endpoint: str, request: Request) -> Response:
         """Send a request to one endpoint, following redirects. Raises: HttpError."""
         return self.request_at(endpoint, _to_http(request), self._limits(request))
+
+    def probe(self, request: Request, timeout_s: float) -> Response:
+        """Send a request to the first endpoint, without the v2 user. Raises: HttpError."""
+        limits = Limits(deadline_s=time.monotonic() + timeout_s)
+        server = self._locate(self.endpoints[0].rstrip("/"))
+        return http1.send_request(server, _to_http(request), limits)
 
     def _limits(self, request: Request) -> Limits:
         head_s = None if request.is_watch else self._request_timeout_s or None

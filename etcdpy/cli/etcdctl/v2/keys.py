@@ -8,10 +8,11 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+from etcdpy.base.error_texts import KEY_NOT_FOUND
 from etcdpy.base.go.gojson.writer import dumps
 from etcdpy.cli.common.http1 import escape
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
-from etcdpy.cli.etcdctl.v2.client import Client, Request, RequestError, read_json
+from etcdpy.cli.etcdctl.v2.client import Client, KeyNotFoundError, Request, RequestError, read_json
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 
 #: The punctuation that is not escaped in a URL path.
@@ -128,6 +129,8 @@ def list_keys(invocation: Invocation) -> None:
         lines.append(child["key"] + (mark if child.get("dir") else ""))
         left += reversed(child.get("nodes") or [])
     sys.stdout.write("".join(f"{line}\n" for line in lines))
+    if not lines and not node.get("key") and (hint := _find_v3_hint(invocation, "/")):
+        print(hint, file=sys.stderr)
 
 
 def _read(invocation: Invocation, key: str, *, is_recursive: bool) -> Node:
@@ -136,7 +139,17 @@ def _read(invocation: Invocation, key: str, *, is_recursive: bool) -> Node:
         "recursive": str(is_recursive).lower(),
         "sorted": str(invocation.options.is_on("sort")).lower(),
     }
-    return request_keys(invocation.client, Request("GET", target_of(key, query)))
+    try:
+        return request_keys(invocation.client, Request("GET", target_of(key, query)))
+    except KeyNotFoundError as error:
+        error.detail = _find_v3_hint(invocation, key)
+        raise
+
+
+def _find_v3_hint(invocation: Invocation, key: str) -> str:
+    from etcdpy.cli.etcdctl.v2 import v3_lookup
+
+    return v3_lookup.find_hint(invocation.client, key)
 
 
 def _write(
@@ -203,7 +216,8 @@ def raise_if_error(found: Node) -> None:
     """Raise RequestError if a response's JSON is an error of the keys API."""
     if "errorCode" in found:
         cause, index = found.get("cause", ""), found.get("index", 0)
-        raise RequestError(f"{found['errorCode']}: {found['message']} ({cause}) [{index}]")
+        kind = KeyNotFoundError if found["errorCode"] == KEY_NOT_FOUND else RequestError
+        raise kind(f"{found['errorCode']}: {found['message']} ({cause}) [{index}]")
 
 
 def _show(invocation: Invocation, result: Node) -> None:
