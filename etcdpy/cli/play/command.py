@@ -20,12 +20,11 @@ from etcdpy.base.loops import to_thread
 from etcdpy.base.progress import printable
 from etcdpy.base.system.process import raise_descriptor_limit, run_on_loop
 from etcdpy.base.tasks import spawn
+from etcdpy.cli.common.announcing import emphasize, first_command
 from etcdpy.cli.play.browser import open_browser
 from etcdpy.cli.play.playground import Playground
 from etcdpy.cli.play.sample_data import Load, put_samples
 from etcdpy.cli.play.server import PLAY_PATH, PlayServer
-from etcdpy.cli.serve.log_outputs import emphasize
-from etcdpy.cli.serve.welcome import first_command
 from etcdpy.exceptions import Error
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.listeners import open_listeners

@@ -24,6 +24,7 @@ from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.log_writer import BackgroundFile, open_text
 from etcdpy.base.logs import Output
 from etcdpy.base.system.journal import is_journal
+from etcdpy.cli.common.announcing import RED, YELLOW, emphasize
 from etcdpy.server.settings.flags.logs import STREAMS
 from etcdpy.server.settings.flags.rotation import LogRotation
 
@@ -41,7 +42,6 @@ _NOTHING_TO_ROTATE = '"--enable-log-rotation" has no effect: --log-outputs names
 
 #: The attribute of a log record that is shown in bold on a terminal.
 STANDS_OUT = "etcdpy_stands_out"
-_BOLD, _YELLOW, _RED, _RESET = "\x1b[1m", "\x1b[33m", "\x1b[31m", "\x1b[0m"
 
 
 class _TerminalOutput(Output):
@@ -54,15 +54,9 @@ class _TerminalOutput(Output):
             line = f"\n{emphasize(record.getMessage(), self.stream)}\n"
         elif record.levelno >= logging.WARNING:
             line = emphasize(
-                line, self.stream, _YELLOW if record.levelno == logging.WARNING else _RED
+                line, self.stream, YELLOW if record.levelno == logging.WARNING else RED
             )
         super().write(line, record)
-
-
-def emphasize(text: str, stream: TextIO, style: str = _BOLD) -> str:
-    """Return `text` in a style, if `stream` is a terminal whose user wants styles."""
-    is_wanted = not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
-    return f"{style}{text}{_RESET}" if is_wanted and stream.isatty() else text
 
 
 class JournalOutput(Output):

@@ -10,6 +10,7 @@ from etcdpy.base.logs import NOTICE
 from etcdpy.base.loops import sleep
 from etcdpy.base.manual import MANUAL
 from etcdpy.base.versions import __version__
+from etcdpy.cli.common.announcing import first_command
 from etcdpy.cli.serve.log_outputs import STANDS_OUT
 from etcdpy.cli.serve.surprises import initial_names
 from etcdpy.cluster.membership.versions import DECISION_INTERVAL_S
@@ -47,12 +48,6 @@ def describe(config: Config, listeners: Sequence[Listener]) -> str:
     command = first_command(url) if is_simple else " ".join([*curl, f"{url}/health"])
     console = f"{url}/ui/" if config.enable_console else "off (--enable-console)"
     return f"etcdpy {__version__} is ready at {place} | console: {console} | try: {command}"
-
-
-def first_command(url: str) -> str:
-    """Return a shell command that writes a key and reads it. The write alone prints nothing."""
-    key = f"{url}/v2/raw/greeting"
-    return f"curl {key} -XPUT -d hello && curl {key}"
 
 
 def _is_unix(listener: Listener) -> bool:

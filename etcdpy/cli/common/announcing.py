@@ -1,0 +1,18 @@
+"""What a member and the playground share to tell a person that they have started."""
+
+import os
+from typing import TextIO
+
+_BOLD, YELLOW, RED, _RESET = "\x1b[1m", "\x1b[33m", "\x1b[31m", "\x1b[0m"
+
+
+def emphasize(text: str, stream: TextIO, style: str = _BOLD) -> str:
+    """Return `text` in a style, if `stream` is a terminal whose user wants styles."""
+    is_wanted = not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+    return f"{style}{text}{_RESET}" if is_wanted and stream.isatty() else text
+
+
+def first_command(url: str) -> str:
+    """Return a shell command that writes a key and reads it. The write alone prints nothing."""
+    key = f"{url}/v2/raw/greeting"
+    return f"curl {key} -XPUT -d hello && curl {key}"
