@@ -1,7 +1,7 @@
 """Renews docs/images/play.png: `python -m tools.play_screenshot`.
 
 It runs `etcdpy play`, isolates the leader, and saves the page after the other members have elected
-a new one. It needs Playwright and a `chromium` on the PATH.
+a new one. It needs Playwright and a `chromium` on the PATH, and looks best with the font Inter.
 """
 
 import tempfile
@@ -15,6 +15,8 @@ from tests.server.console.browser import running_chromium
 
 TARGET: Final = Path(__file__).resolve().parent.parent / "docs" / "images" / "play.png"
 VIEWPORT: Final = {"width": 1280, "height": 900}
+#: Keeps the file below 200 kB. A README shows it smaller still.
+SCALE: Final = 0.875
 
 
 def main() -> None:
@@ -27,7 +29,9 @@ def main() -> None:
         playing(Path(directory), "--no-browser") as play,
     ):
         browser = playwright.chromium.connect_over_cdp(devtools_url)
-        page = browser.new_page(viewport=VIEWPORT, reduced_motion="reduce")
+        page = browser.new_page(
+            viewport=VIEWPORT, device_scale_factor=SCALE, reduced_motion="reduce"
+        )
         page.goto(play.url)
         old = play.wait_for_leader()
         page.get_by_role("button", name=f"Isolate {old}").wait_for()
