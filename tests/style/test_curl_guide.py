@@ -3,6 +3,7 @@
 Only their pauses are shortened. `test_examples.py` runs the guide's `console` blocks.
 """
 
+import ctypes
 import json
 import os
 import pty
@@ -14,9 +15,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.harness.process import wait_until
+from tests.harness.templates import PR_SET_CHILD_SUBREAPER
 from tests.style.blocks import Machine, Process, get_block
 from tests.style.files import ROOT
 
@@ -264,6 +267,8 @@ def test_a_command_reads_from_the_terminal(reader: Reader, shell: str) -> None:
 
 @pytest.mark.parametrize("shell", ["sh", "bash"])
 def test_ctrl_c_keeps_the_lock_until_the_whole_job_has_ended(reader: Reader, shell: str) -> None:
+    # As in a container without an init process, nothing reaps the job's orphaned child.
+    assert ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0
     keyboard = reader.terminal(shell, "lock.sh /l sh job.sh; echo $? > status")
     reader.wait_for_file("log", "start\n")
     reader.wait_for_renewals("/l")
@@ -298,8 +303,10 @@ def test_a_lost_lock_kills_a_job_that_does_not_stop(reader: Reader) -> None:
     reader.wait_for_file("log", "start\n")
     reader.put("/l", "another")
     assert holder.finish().endswith(f"is left to expire\nstatus {128 + signal.SIGTERM}\n")
-    with pytest.raises(ProcessLookupError):
-        os.killpg(int(reader.read("groups")), 0)
+    group = int(reader.read("groups"))
+    for process in psutil.process_iter():
+        with suppress(ProcessLookupError, psutil.NoSuchProcess):
+            assert os.getpgid(process.pid) != group or process.status() == psutil.STATUS_ZOMBIE
     assert reader.curl("$raw/l") == "another"
 
 
