@@ -2,6 +2,7 @@
 #
 #   make run                        a member on 127.0.0.1:2379 with the console, data in ./default.etcd
 #   make cluster                    the three members of the Procfile, on 2379, 22379 and 32379
+#   make cluster ARGS=infra2        one of them again, after it has exited
 #   make run ARGS='--name a'        a member with extra flags
 #   make unit                       the tests that start no process, in under a minute
 #   make test ARGS='tests/tree -x'  selected tests
@@ -99,15 +100,7 @@ run: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
 
 # If one member exits, the others keep running. Ctrl-C stops all of them.
 cluster: $(RUN_STAMP) $(RUN_FROM:%=%/.ready)
-	@$(RUN_PATH) PATH="$(abspath $(BIN)):$$PATH"; members=; \
-	trap 'kill $$members 2>/dev/null; wait; exit 0' INT TERM; \
-	while IFS= read -r line; do \
-	    case $$line in '#'*) continue;; esac; name=$${line%%:*}; \
-	    $(if $(CONSOLE_CHOICE),line=$${line% --enable-console*};) \
-	    eval "$${line#*: } >>$$name.log 2>&1 &"; members="$$members $$!"; \
-	    echo "$$name has process id $$! and writes to $$name.log"; \
-	done <Procfile; \
-	wait
+	@$(RUN_PATH) PATH="$(abspath $(BIN)):$$PATH" exec $(BIN)/python tools/cluster.py $(ARGS)
 
 # The tests marked slow run only with ARGS, such as ARGS=tests for all of them.
 test: $(DEV_STAMP) $(BUILT)

@@ -1,11 +1,15 @@
 """The Procfile starts members that form one cluster. They and `make run` serve the console."""
 
 import asyncio
+import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
+import sys
 from collections import defaultdict
+from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -16,6 +20,7 @@ from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import Config
 from tests.harness.ports import free_port
 from tests.harness.process import BareMember, Kind
+from tests.style.blocks import Machine
 from tests.style.files import ROOT
 
 
@@ -90,6 +95,45 @@ def test_make_run_adds_the_console_unless_the_user_decides(variable: str, expect
     command = ["make", "--dry-run", "--no-print-directory", "run", variable]
     output = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout
     assert output.rpartition("bin/etcdpy")[2].split() == expected.split()
+
+
+@pytest.fixture
+def checkout(tmp_path: Path) -> Iterator[Machine]:
+    """A directory for `make cluster`, with free ports and the programs of this environment."""
+    if shutil.which("make") is None:
+        pytest.skip("make is not on PATH")
+    machine = Machine(tmp_path)
+    (tmp_path / "Procfile").write_text(machine.localize((ROOT / "Procfile").read_text()))
+    (tmp_path / "tools").symlink_to(ROOT / "tools")
+    # Without a stamp to build, make installs nothing.
+    makefile = (ROOT / "Makefile").read_text().replace("cluster: $(RUN_STAMP)", "cluster:")
+    (tmp_path / "Makefile").write_text(f"override BIN := {Path(sys.executable).parent}\n{makefile}")
+    yield machine
+    machine.close()
+
+
+def test_make_cluster_stops_with_the_error_of_a_member_that_cannot_start(checkout: Machine) -> None:
+    other = checkout.serve("exec etcdpy")
+    output = checkout.start("! timeout 60 make cluster", has_defaults=False).finish()
+    assert checkout.localize("infra1 (http://127.0.0.1:2379, etcdpy1.log) failed to") in output
+    assert "address already in use" in output
+    assert "ready at" not in output
+    for pid in re.findall(r"process id (\d+)", output):
+        assert not Path("/proc", pid).exists()
+    other.kill()
+    checkout.start("make cluster", has_defaults=False).wait_for("ready at")
+
+
+def test_make_cluster_says_how_to_restart_a_member_that_exits(checkout: Machine) -> None:
+    cluster = checkout.start("ETCD_LOG_LEVEL=error make cluster", has_defaults=False)
+    urls = "http://127.0.0.1:2379 http://127.0.0.1:22379 http://127.0.0.1:32379"
+    cluster.wait_for(checkout.localize(f"ready at {urls} | console: http://127.0.0.1:2379/ui/"))
+    pids = re.findall(r"process id (\d+)", cluster.output())
+    os.kill(int(pids[2]), signal.SIGKILL)
+    cluster.wait_for(checkout.localize("infra3 (http://127.0.0.1:32379, etcdpy3.log) has exited"))
+    again = checkout.start(cluster.output().rpartition(": ")[2], has_defaults=False)
+    again.wait_for(checkout.localize("ready at http://127.0.0.1:32379 |"))
+    assert all(Path("/proc", pid).exists() for pid in pids[:2])
 
 
 def test_the_members_have_the_same_keys(tmp_path: Path) -> None:

@@ -141,6 +141,8 @@ def checkout(machine: Machine) -> Machine:
         shutil.copytree(ROOT / name, machine.directory / "src" / name, ignore=ignored)
     for name in ("pyproject.toml", "setup.py", "README.md", "LICENSE", "Makefile", "Procfile"):
         (machine.directory / "src" / name).write_text((ROOT / name).read_text())
+    (machine.directory / "src/tools").mkdir()
+    shutil.copy(ROOT / "tools/cluster.py", machine.directory / "src/tools")
     procfile = machine.directory / "src/Procfile"
     procfile.write_text(machine.localize(procfile.read_text()))
     machine.is_installed = False
@@ -521,7 +523,7 @@ def test_pip_installs_the_programs(checkout: Machine, block: str) -> None:
 
 @pytest.mark.soak
 @runs("docs/reference/install.md", start="make run", export="$PWD/.venv/bin")
-@runs("docs/reference/clustering.md", restart="Procfile")
+@runs("docs/reference/clustering.md", restart="make cluster")
 def test_members_run_from_a_checkout(
     checkout: Machine, start: str, export: str, restart: str
 ) -> None:
@@ -529,8 +531,8 @@ def test_members_run_from_a_checkout(
     assert checkout.run(f"cd src\n{export}etcdctl put a 1") == "OK\n"
     member.kill()
     cluster = checkout.start("cd src\nmake cluster", has_defaults=False)
-    cluster.wait_for(READY, checkout.directory / "src/etcdpy2.log")
-    (pid,) = re.findall(r"etcdpy2 has process id (\d+)", cluster.output())
+    cluster.wait_for("ready at")
+    (pid,) = re.findall(r"etcdpy2.log\) has process id (\d+)", cluster.output())
     os.kill(int(pid), signal.SIGTERM)
     wait_until(lambda: not Path("/proc", pid).exists(), DEADLINE_S, "the member's exit")
-    checkout.start(f"cd src\n{restart}", has_defaults=False).wait_for(READY)
+    checkout.start(f"cd src\n{restart}", has_defaults=False).wait_for("ready at")

@@ -1,0 +1,132 @@
+"""`make cluster`: run the members of the Procfile, or those that the arguments name.
+
+If a member fails to start, all stop: a port that another program holds would look like a member
+with other keys. If a member exits later, the others keep running.
+"""
+
+import os
+import shlex
+import signal
+import socket
+import subprocess
+import sys
+import time
+from contextlib import suppress
+from pathlib import Path
+
+POLL_S = 0.1
+#: The lines of the log to show if a member fails without a fatal message, as with a traceback.
+TAIL_LINES = 5
+
+
+class Member:
+    """One line of the Procfile, and its process after `start`."""
+
+    def __init__(self, line: str) -> None:
+        self.label, _, command = line.partition(": ")
+        if os.environ.get("ETCD_ENABLE_CONSOLE") or os.environ.get("ETCD_CONSOLE_KEEP_CORS"):
+            command = command.partition(" --enable-console")[0]
+        self._command = command
+        words = shlex.split(command)
+        self.name = words[words.index("--name") + 1]
+        self.url = words[words.index("--advertise-client-urls") + 1]
+        self.log = Path(f"{self.label}.log")
+        self._is_ready = False
+
+    def __str__(self) -> str:
+        return f"{self.name} ({self.url}, {self.log})"
+
+    def start(self) -> None:
+        """Start the process, which appends to its log."""
+        # The member reports readiness as it does to systemd, which works at every log level.
+        self._notices = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+        self._notices.bind("")
+        address = "@" + self._notices.getsockname()[1:].decode()
+        with self.log.open("ab") as log:
+            self._log_offset = log.tell()
+            self.process = subprocess.Popen(
+                ["sh", "-c", f"exec {self._command}"],
+                env={**os.environ, "NOTIFY_SOCKET": address},
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
+
+    def is_ready(self) -> bool:
+        """Return whether the member has reported that it serves clients."""
+        with suppress(BlockingIOError):
+            while True:
+                self._is_ready |= b"READY=1" in self._notices.recv(4096)
+        return self._is_ready
+
+    def error(self) -> str:
+        """Return this run's log from its fatal message on, or else its end."""
+        with self.log.open(errors="replace") as log:
+            log.seek(self._log_offset)
+            lines = log.read().splitlines()
+        first = next((n for n, line in enumerate(lines) if " C | " in line), -TAIL_LINES)
+        return "\n".join(lines[first:])
+
+
+def choose(names: list[str]) -> list[Member]:
+    """Return the members that have one of these names or labels, or all if there are no names."""
+    lines = Path("Procfile").read_text().splitlines()
+    members = [Member(line) for line in lines if line.strip() and not line.startswith("#")]
+    for name in names:
+        if not any(name in (member.name, member.label) for member in members):
+            known = ", ".join(member.name for member in members)
+            sys.exit(f"the Procfile has no member {name}; choose from {known}")
+    return [member for member in members if not names or {member.name, member.label} & {*names}]
+
+
+def wait_until_ready(members: list[Member]) -> None:
+    """Print the ready line, or exit with the error of a member that has failed."""
+    while not all(member.is_ready() for member in members):
+        for member in members:
+            if member.process.poll() is not None:
+                sys.exit(f"{member} failed to start:\n{member.error()}")
+        time.sleep(POLL_S)
+    urls = " ".join(member.url for member in members)
+    is_off = os.environ.get("ETCD_ENABLE_CONSOLE", "").lower() in ("0", "f", "false")
+    console = "off" if is_off else f"{members[0].url}/ui/"
+    print(f"ready at {urls} | console: {console} | Ctrl-C stops", flush=True)
+
+
+def report_exits(members: list[Member]) -> None:
+    """Print a line for each member that exits, until none is left."""
+    running = list(members)
+    while running:
+        time.sleep(POLL_S)
+        for member in [member for member in running if member.process.poll() is not None]:
+            running.remove(member)
+            print(
+                f"{member} has exited. To start it again, run in another shell: "
+                f"make cluster ARGS={member.name}",
+                flush=True,
+            )
+
+
+def main() -> None:
+    """Run the members, and stop them on Ctrl-C, SIGTERM or a failed start."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    started = []
+    try:
+        for member in choose(sys.argv[1:]):
+            member.start()
+            started.append(member)
+            print(f"{member} has process id {member.process.pid}", flush=True)
+        wait_until_ready(started)
+        report_exits(started)
+    except KeyboardInterrupt:
+        pass
+    finally:
+        for number in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, signal.SIG_IGN)
+        for member in started:
+            member.process.terminate()
+        for member in started:
+            member.process.wait()
+
+
+if __name__ == "__main__":
+    main()
