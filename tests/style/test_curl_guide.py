@@ -18,7 +18,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.harness.process import wait_until
+from tests.harness.cluster import Cluster
+from tests.harness.process import Kind, wait_until
 from tests.harness.templates import PR_SET_CHILD_SUBREAPER
 from tests.style.blocks import Machine, Process, get_block
 from tests.style.files import ROOT
@@ -44,6 +45,9 @@ SILENT_MISTAKES = {
     'curl $raw/k -XPUT -d "$unset"': "",
     'curl "$raw/config/$unset?recursive=true" -XDELETE': "1+1",
     "curl $keys/k -XPUT -d 'value=1+1&2'": "1 1",
+    "curl $keys/k -XPUT -d ttl=100": "",
+    "curl $keys/new -d value=x": "1+1",
+    "curl $keys/k -XPUT -d value=x -d TTL=10": "x",
 }
 
 pytestmark = pytest.mark.skipif(
@@ -162,6 +166,43 @@ def test_each_mistake_does_what_the_tables_say(reader: Reader) -> None:
             assert ("errorCode" in output) == ("missing" in command), command
         assert reader.curl("$raw/k") == SILENT_MISTAKES.get(command, "1+1"), command
         assert reader.curl("$raw/config/") == ("" if "recursive" in command else "a=1\n"), command
+
+
+def test_the_remedies_for_mistakes_under_v2_keys_work(reader: Reader) -> None:
+    reader.curl("$keys/k -XPUT -d value=x -d TTL=10")
+    assert "ttl" not in reader.get("/k")["node"]
+    node = json.loads(reader.curl("$keys/k -XPUT -d ttl=100 -d refresh=true"))["node"]
+    assert (node["value"], "ttl" in node) == ("x", True)
+    reader.curl("$keys/new -d value=x")
+    assert '"errorCode":102,' in reader.curl("$keys/new -XPUT -d value=x")
+    reader.curl('-f "$keys/new?recursive=true" -XDELETE')
+    reader.curl("-f $keys/new -XPUT -d value=x")
+
+
+@pytest.mark.parametrize("name", ["KILL", "STOP"])
+def test_the_scripts_continue_without_the_first_member(reader: Reader, name: str) -> None:
+    with Cluster(Kind.ETCDPY, reader.directory / "cluster", 3) as cluster:
+        cluster.start()
+        first, second, _ = cluster.all
+        # Not in the command line, whose addresses would be replaced.
+        reader.define(f"MEMBERS='{' '.join(cluster.client_urls)}'")
+        reader.cron("sh register.sh /web/a up")
+
+        def index() -> int:
+            node = second.request("GET", "/v2/keys/web/a").json().get("node", {})
+            return node.get("modifiedIndex", 0)
+
+        wait_until(index, DEADLINE_S, "the registration")
+        os.kill(first.pid, signal.Signals[f"SIG{name}"])
+        try:
+            before = index()
+            wait_until(lambda: index() > before + 2, DEADLINE_S, "renewals")
+            reader.cron("sh mirror.sh /web web.txt")
+            reader.wait_for_file("web.txt", "a=up\n")
+            read = reader.cron(". v2.sh; v2 /raw/web/a -w ' %{http_code}'")
+            assert read.finish() == "up 200"
+        finally:
+            first.kill()
 
 
 def test_files_follow_the_registry_and_the_configuration(reader: Reader) -> None:
