@@ -16,7 +16,7 @@ from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.gateway.json_codec import write_message
 from etcdpy.server.v3.gateway.streaming import CHUNK_BYTES_MAX
 from tests.harness.blocking_client import BlockingClient
-from tests.harness.process import Kind, Member
+from tests.harness.process import Kind, Member, wait_until
 
 pytest_plugins = ("tests.harness.plugin",)
 
@@ -152,6 +152,7 @@ def test_chunks_that_are_not_read_count_as_memory_for_responses(tmp_path: Path) 
             stack.enter_context(open_watch(member, create))
         member.wait_for_log("responses that their clients do not read", deadline_s=DEADLINE_S)
         assert process.memory_info().rss - before < 400_000_000
+        wait_until(lambda: len(process.net_connections()) < 40, DEADLINE_S, "the disconnects")
         stack.close()
         with open_watch(member, create) as client, closing(read_chunks(client)) as chunks:
             next(chunks)
