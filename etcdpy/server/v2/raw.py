@@ -8,7 +8,13 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from etcdpy.base.error_texts import INVALID_FIELD, INVALID_FORM, NOT_A_DIRECTORY, NOT_A_FILE
+from etcdpy.base.error_texts import (
+    DIRECTORY_NOT_EMPTY,
+    INVALID_FIELD,
+    INVALID_FORM,
+    NOT_A_DIRECTORY,
+    NOT_A_FILE,
+)
 from etcdpy.base.errors import EtcdError
 from etcdpy.http import form
 from etcdpy.http.wire import NOSNIFF, TEXT_TYPE, Request, Response
@@ -99,6 +105,19 @@ def check_kind(plan: Read, node: NodeView, index: int) -> None:
         raise EtcdError(NOT_A_FILE, node.key + b": add a final slash to list it", index)
     if plan.is_recursive and not node.is_dir:
         raise EtcdError(NOT_A_DIRECTORY, node.key + b": remove the final slash to read it", index)
+
+
+def with_remedy(plan: Write, method: str, error: EtcdError) -> EtcdError:
+    """Return a write's error, with the next step in its cause if the key is a directory."""
+    if error.code not in (NOT_A_FILE, DIRECTORY_NOT_EMPTY):
+        return error
+    if method != "DELETE":
+        remedy = b"it is a directory; PUT a key inside it, or delete it first"
+    elif plan.command.prev_value or plan.command.prev_index:
+        remedy = b"a directory takes no prevValue or prevIndex; use only ?recursive=true"
+    else:
+        remedy = b"add ?recursive=true to delete it with all its keys"
+    return EtcdError(error.code, b"%b: %b" % (error.cause, remedy), error.index)
 
 
 def response_of(status: int, head_lines: bytes, body: bytes, node: NodeView | None) -> Response:

@@ -134,6 +134,8 @@ class PendingWrite:
         """Respond with the write's error."""
         exchange = self._exchange
         try:
+            if self._plan.is_raw:
+                error = raw.with_remedy(self._plan, exchange.head.method, error)
             self._responses.fail(error, exchange, exchange.head.method)
         except Exception:  # one failed response must not stop the apply loop
             log.exception(_WRITE_FAILED)

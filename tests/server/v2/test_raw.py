@@ -190,3 +190,20 @@ def test_a_page_of_another_origin_may_read_the_indexes(server, path):
     for name in ("Index", "Modified-Index", "Created-Index", "Ttl"):
         assert f"X-Etcd-{name}" in names
     assert exposed not in ask("GET", path).headers
+
+
+@pytest.mark.parametrize(
+    ("method", "target", "code", "remedy"),
+    [
+        ("PUT", "d", 102, "it is a directory; PUT a key inside it, or delete it first"),
+        ("DELETE", "d/", 102, "add ?recursive=true to delete it with all its keys"),
+        ("DELETE", "d/?dir=true", 108, "add ?recursive=true to delete it with all its keys"),
+        ("DELETE", "d?prevIndex=4&recursive=true", 102, "a directory takes no prevValue"),
+    ],
+)
+def test_a_write_to_a_directory_names_its_remedy(ask, method, target, code, remedy):
+    ask("PUT", "/v2/raw/d/a", "1")
+    response = ask(method, f"/v2/raw/{target}", "1" if method == "PUT" else "")
+    assert (*error_of(response), response.index) == (403, code, 4)
+    assert response.json()["cause"].startswith(f"/d: {remedy}")
+    assert ask(method, f"/v2/keys/{target}").json()["cause"] == "/d"
