@@ -163,6 +163,12 @@ def test_errors_name_the_field_and_not_python_internals(etcdpy: Member) -> None:
         assert response["message"] == f"proto: invalid value for int64 field TTL: {shown}"
 
 
+def test_an_invalid_bytes_field_mentions_base64(etcdpy: Member) -> None:
+    status, response = post(etcdpy, "kv/put", '{"key":"hello"}')
+    text = 'proto: invalid value for bytes field key: "hello" (expected a base64 string)'
+    assert (status, response["code"], response["message"]) == (400, 3, text)
+
+
 def test_an_invalid_timeout_is_rejected(member: Member) -> None:
     status, response = post(member, "lease/leases", "", Grpc_Timeout="soon")
     assert (status, response["message"]) == (400, "invalid grpc-timeout: soon")

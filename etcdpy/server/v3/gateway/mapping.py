@@ -125,6 +125,8 @@ def _invalid(type_name: str, field: _Field, value: Value) -> MappingError:
         shown = value.decode() if isinstance(value, bytes) else json.dumps(value)
     if len(shown) > _SHOWN_CHARS_MAX:
         shown = shown[:_SHOWN_CHARS_MAX] + "..."
+    if type_name == "bytes":
+        shown += " (expected a base64 string)"
     return MappingError(f"proto: invalid value for {type_name} field {field.name}: {shown}")
 
 

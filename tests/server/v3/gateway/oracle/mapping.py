@@ -122,6 +122,8 @@ def _invalid(field: _Field, value: Value) -> MappingError:
         shown = value.text.decode() if isinstance(value, Number) else json.dumps(value)
     if len(shown) > _SHOWN_CHARS_MAX:
         shown = shown[:_SHOWN_CHARS_MAX] + "..."
+    if field.type_name == "bytes":
+        shown += " (expected a base64 string)"
     return MappingError(f"proto: invalid value for {field.type_name} field {field.name}: {shown}")
 
 
