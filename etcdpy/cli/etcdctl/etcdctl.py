@@ -79,11 +79,11 @@ def _reject_command(word: str, words: Sequence[str]) -> int:
         if " " not in command.name and _is_similar(word.lower(), command.name)
     ]
     similar = [command for command in similar if is_upstream(command)] or similar
-    if similar:
-        text += "\n\nDid you mean this?\n" + "".join(f"\t{command.name}\n" for command in similar)
     from etcdpy.cli.etcdctl.parsing import v2_hints
 
-    v2_hints.suggest_command(word, words)
+    # A v2 command is no typo, and a list of similar names would bury its hint.
+    if not v2_hints.suggest_command(word, words) and similar:
+        text += "\n\nDid you mean this?\n" + "".join(f"\t{command.name}\n" for command in similar)
     print(f"Error: {text}\nRun 'etcdctl --help' for usage.", file=sys.stderr)
     raise CtlError(text)
 

@@ -71,11 +71,15 @@ _FLAGS: Final = {
 }
 
 
-def suggest_command(name: str, words: Sequence[str]) -> None:
-    """Print the v3 equivalent of a v2 command, if `name` is one; `words` is the command line."""
+def suggest_command(name: str, words: Sequence[str]) -> bool:
+    """Return whether `name` is a v2 command, and if so print its v3 equivalent.
+
+    `words` is the command line.
+    """
     hint = _find_hint(name, _flag_names(words))
     if hint is not None:
         _print(name, hint)
+    return hint is not None
 
 
 def suggest_flag(flag: str, known: Collection[str]) -> None:

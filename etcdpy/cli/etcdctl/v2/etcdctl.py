@@ -16,6 +16,7 @@ from etcdpy.cli.etcdctl.v2.flags import in_order, parse
 from etcdpy.cli.etcdctl.v2.invocation import Invocation
 
 _UNKNOWN = 3
+_V2_EQUIVALENTS = {"del": "; in v2: rm", "put": "; in v2: set"}
 
 
 def main() -> int:
@@ -57,7 +58,8 @@ def _run(words: Sequence[str]) -> int:
             break
         found = find_subcommand(command, rest[0])
         if found is None:
-            raise CtlError(f"No help topic for '{rest[0]}'", _UNKNOWN)
+            hint = _v3_hint(rest[0]) if command is ROOT else ""
+            raise CtlError(f"No help topic for '{rest[0]}'{hint}", _UNKNOWN)
         command, rest = found, rest[1:]
     if not command.handler:
         return _show_help(command)
@@ -71,6 +73,15 @@ def _run(words: Sequence[str]) -> int:
         return _show_help(command)
     code = load_handler(command.handler)(Invocation(settings, options, arguments))
     return code or 0
+
+
+def _v3_hint(word: str) -> str:
+    """Return a further line for the error if `word` is a command of the v3 API, or else ""."""
+    from etcdpy.cli.etcdctl.parsing.command_table import COMMANDS
+
+    if all(command.name != word for command in COMMANDS):
+        return ""
+    return f"\netcdctl: {word} belongs to the v3 API (ETCDCTL_API=3){_V2_EQUIVALENTS.get(word, '')}"
 
 
 def load_handler(name: str) -> Callable[[Invocation], int | None]:

@@ -236,6 +236,12 @@ def test_a_key_that_exists_only_in_v2_gets_a_hint_on_a_terminal(ctl: Ctl, member
     code, shown = run_on_terminal(["get", "/old"], {"ETCDCTL_ENDPOINTS": member.client_url})
     assert (code, "/old exists only in the v2 store" in shown) == (0, True)
     assert ctl("get", "/old") == ""
+    variables = {"ETCDCTL_ENDPOINTS": member.client_url}
+    hint = "etcdctl: /old exists only in the v2 store: set ETCDCTL_API=2 and use rm to delete it"
+    assert run_on_terminal(["del", "/old"], variables) == (0, f"0\n{hint}\n")
+    assert run(["del", "/old"], variables, b"", "/") == (0, b"0\n", b"")
+    ctl("put", "/old", "2")
+    assert run_on_terminal(["del", "/old"], variables) == (0, "1\n")
 
 
 def test_ls_hints_at_a_v2_directory(ctl: Ctl, member: Member) -> None:

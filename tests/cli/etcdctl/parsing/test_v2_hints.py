@@ -164,3 +164,24 @@ def test_every_v2_command_that_v3_lacks_has_a_hint() -> None:
     for name in {command.name.split()[0] for command in V2_COMMANDS}:
         err = run([name, "--help"], {}, b"", "/")[2]
         assert (b"unknown command" in err) == (b"belongs to the v2 API" in err), name
+
+
+def test_a_v2_command_is_not_treated_as_a_typo() -> None:
+    assert b"Did you mean" not in run(["set", "/a", "b"], {}, b"", "/")[2]
+    assert b"Did you mean" in run(["gte", "/a"], {}, b"", "/")[2]
+
+
+@pytest.mark.parametrize(
+    ("word", "hint"),
+    [
+        ("put", "put belongs to the v3 API (ETCDCTL_API=3); in v2: set"),
+        ("del", "del belongs to the v3 API (ETCDCTL_API=3); in v2: rm"),
+        ("lease", "lease belongs to the v3 API (ETCDCTL_API=3)"),
+        ("bogus", ""),
+    ],
+)
+def test_a_v3_command_in_v2_names_its_api(word: str, hint: str) -> None:
+    code, out, err = run([word, "/a"], {}, b"", "/", v2_main)
+    assert (code, out) == (3, b"")
+    hints = [f"etcdctl: {hint}"] if hint else []
+    assert err.decode().splitlines() == [f"No help topic for '{word}'", *hints]

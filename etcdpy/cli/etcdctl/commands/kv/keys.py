@@ -162,6 +162,12 @@ def delete(invocation: Invocation) -> None:
     invocation.output.show(
         response, delete_lines(response, invocation.output), delete_fields(response)
     )
+    # The root gets no hint, because `rm` cannot delete it.
+    key = invocation.arguments[0]
+    if not response.deleted and key.strip("/") and sys.stdout.isatty() and sys.stderr.isatty():
+        from etcdpy.cli.etcdctl.commands.kv import v2_lookup
+
+        v2_lookup.hint_if_in_v2(invocation, key, "and use rm to delete it")
 
 
 def compact(invocation: Invocation) -> None:

@@ -15,12 +15,12 @@ _TIMEOUT_S: Final = 0.5
 _FOUND: Final = 200
 
 
-def hint_if_in_v2(invocation: Invocation, key: str) -> None:
+def hint_if_in_v2(invocation: Invocation, key: str, purpose: str = "to read it") -> None:
     """Print a hint if the first endpoint has this key or directory in its v2 store."""
     path = key.strip("/")
     if _is_in_v2(invocation, path):
         what = f"{printable(f'/{path}')} exists" if path else "/ has keys"
-        text = f"{what} only in the v2 store: set ETCDCTL_API=2 to read it"
+        text = f"{what} only in the v2 store: set ETCDCTL_API=2 {purpose}"
         print(f"etcdctl: {text}", file=sys.stderr)
 
 
