@@ -120,15 +120,21 @@ def read_node(tree: Tree, path: bytes, known_index: int, now_ns: int) -> Documen
 
 
 def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
-    """Return the versions and removals of a file that the event history holds, newest first."""
+    """Return the versions and removals of a file that the event history holds, newest first.
+
+    A refresh of the TTL is not a version.
+    """
     inside = _inside(path)
     found: dict[int, NodeView | None] = {}  # by index; None is a removal
     expirations: set[int] = set()
+    refreshes: set[int] = set()
     exists = False
     for event in tree.history:
         node = event.node
         if event.action == EXPIRE:
             expirations.add(event.index)
+        elif event.is_refresh:
+            refreshes.add(event.index)
         is_removal = event.action in REMOVALS
         if node.key == inside and not node.is_dir:
             if is_removal or node.value is not None:  # the history drops old, large values
@@ -140,7 +146,7 @@ def read_history(tree: Tree, path: bytes, now_ns: int) -> Document:
             found[event.index], exists = None, False
     nodes: list[Document] = []
     size = 0
-    for index in sorted(found, reverse=True)[:HISTORY_VERSIONS_MAX]:
+    for index in sorted(found.keys() - refreshes, reverse=True)[:HISTORY_VERSIONS_MAX]:
         version = found[index]
         if version is None:
             is_expired = index in expirations

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from etcdpy.server.console.v2_nodes import HISTORY_VERSIONS_MAX
 from etcdpy.testing import Etcd
 from tests.server.console.browser import DESKTOP, PHONE, Pages, screenshot
 from tests.server.console.keys_page import KeysPage, OtherClient, http, put_v2
@@ -15,6 +16,8 @@ pytest.importorskip("playwright")
 from playwright.sync_api import Locator, Page, expect
 
 pytestmark = pytest.mark.etcd(enable_console=True)
+
+CLOCK = r"\d\d:\d\d:\d\d"
 
 
 def node_of(etcd: Etcd, path: str) -> dict:
@@ -116,9 +119,9 @@ def test_a_directory_shows_values_ttls_and_live_changes(etcd: Etcd, page: Page) 
     put_v2(etcd, b"/web/_hidden", b"1")
     put_v2(etcd, b"/web/deep/c", b"new")
     http(etcd, "DELETE", "/v2/keys/web/b")
-    expect(rows(page, "Changes")).to_have_text(
-        ["11deleteb", "10setdeep/cnew", "6setbbinary, 2 B", "5seta10.0.0.1", "4set/web/"]
-    )
+    live = [re.compile(f"^{CLOCK}{text}$") for text in ("11deleteb", "10setdeep/cnew")]
+    earlier = ["earlier6setbbinary, 2 B", "earlier5seta10.0.0.1", "earlier4set/web/"]
+    expect(rows(page, "Changes")).to_have_text([*live, *earlier])
     expect(rows(page, "Entries").locator("th")).to_have_text(["a", "deep/"])
 
 
@@ -129,7 +132,45 @@ def test_a_v3_folder_lists_its_changes_on_request(etcd: Etcd, page: Page) -> Non
     for key in ("/web/a", "/web2"):
         etcd.client.put(key, "secret")
     etcd.client.delete("/web/a")
-    expect(rows(page, "Changes")).to_have_text(["4deletea", "2puta6 B"])
+    live = [re.compile(f"^{CLOCK}{text}$") for text in ("4deletea", "2puta6 B")]
+    expect(rows(page, "Changes")).to_have_text(live)
+
+
+def test_the_history_omits_refreshes(etcd: Etcd, page: Page) -> None:
+    for value in (b"old", b"new"):
+        put_v2(etcd, b"/k", value, ttl=1000)
+    for _ in range(HISTORY_VERSIONS_MAX):
+        http(etcd, "PUT", "/v2/keys/k?ttl=1000&refresh=true")
+    keys = KeysPage(page, etcd, "v2").open(key=b"/k")
+    keys.click("History")
+    versions = page.get_by_role("list", name="Versions").locator("strong")
+    expect(versions).to_have_text(["Index 5", "Index 4"])
+    http(etcd, "PUT", "/v2/keys/k?ttl=9000&refresh=true")
+    expect(page.locator(".keys-facts")).to_contain_text("2 h")
+    expect(versions).to_have_text(["Index 5", "Index 4"])
+    expect(keys.added).to_have_text(["new"])
+
+
+def test_an_expired_key_is_created_again_with_one_button(etcd: Etcd, page: Page) -> None:
+    put_v2(etcd, b"/k", b"old", ttl=1000)
+    keys = KeysPage(page, etcd, "v2").open(key=b"/k")
+    keys.edit("mine")
+    http(etcd, "PUT", "/v2/keys/k?ttl=0&refresh=true")
+    expect(page.get_by_text("This key no longer exists. Save asks before")).to_be_visible()
+    keys.click("Save")
+    expect(page.get_by_text("“Create again” stores your value with the TTL above")).to_be_visible()
+    expect(page.get_by_role("button", name="Save", exact=True)).to_have_count(0)
+    keys.click("Create again")
+    expect(keys.value).to_have_text("mine")
+    assert node_of(etcd, "/k")["ttl"] > 0
+
+
+def test_a_prefix_without_keys_offers_the_other_search(etcd: Etcd, page: Page) -> None:
+    put_v2(etcd, b"/services/web", b"1")
+    keys = KeysPage(page, etcd, "v2").open()
+    keys.search.fill("web")
+    keys.click("Find keys that contain it")
+    expect(page.get_by_role("treeitem")).to_contain_text(["/services/web"])
 
 
 def test_a_refresh_is_no_conflict_and_an_expiry_is_no_deletion(etcd: Etcd, page: Page) -> None:

@@ -2,7 +2,7 @@
 
 import { plural } from "../lib/format.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
-import { Empty, ErrorState, Loading, Search, Segmented } from "../ui/components.js";
+import { Button, Empty, ErrorState, Loading, Search, Segmented } from "../ui/components.js";
 import { OtherApiHint } from "./api-choice.js";
 import { escapeBytes, unescapeBytes } from "./bytes.js";
 import { RestoreLink } from "./folder-detail.js";
@@ -12,7 +12,7 @@ import { Tree } from "./tree-view.js";
 /** How long typing must pause before a search starts. A scan is the more expensive one. */
 const TYPING_MS = { prefix: 120, contains: 450 };
 
-function emptyState({ source, prefix, deniedMs }, access) {
+function emptyState({ source, prefix, deniedMs }, access, onContains) {
   if (deniedMs !== null) {
     return html`
       <${Empty} icon="lock" title="No keys that you may read">
@@ -23,7 +23,8 @@ function emptyState({ source, prefix, deniedMs }, access) {
   if (prefix) {
     return html`
       <${Empty} icon="search" title="No key starts with this prefix">
-        <${RestoreLink} source=${source} access=${access} path=${prefix} />
+        <${Button} onClick=${onContains}>Find keys that contain it<//>
+        ${" "}<${RestoreLink} source=${source} access=${access} path=${prefix} />
       <//>
     `;
   }
@@ -39,7 +40,7 @@ function summaryOf({ top, deniedMs, source }) {
   return source.api === "v2" ? "Counts are the entries in each directory" : "";
 }
 
-function KeyTree({ model, access, selected, onSelect, onFolder, onFolderClick }) {
+function KeyTree({ model, access, selected, onSelect, onFolder, onFolderClick, onContains }) {
   const { top } = model;
   const rows = top.pages.length ? model.rows() : [];
   for (const row of rows) {
@@ -58,7 +59,7 @@ function KeyTree({ model, access, selected, onSelect, onFolder, onFolderClick })
   };
   const retry = () => model.start();
   let placeholder = html`<${Loading} rows=${8} />`;
-  if (top.pages.length) placeholder = !rows.length && emptyState(model, access);
+  if (top.pages.length) placeholder = !rows.length && emptyState(model, access, onContains);
   else if (top.error) placeholder = html`<${ErrorState} error=${top.error} onRetry=${retry} />`;
   return html`
     <div class="keys-scroll">
@@ -110,7 +111,8 @@ export function BrowserPane({ model, access, search, selected, onSearch, onSelec
         ? html`<${ScanResults} source=${model.source} text=${search.bytes} selected=${selected}
             onSelect=${onSelect} />`
         : html`<${KeyTree} model=${model} access=${access} selected=${selected}
-            onSelect=${onSelect} ...${folderActions} />`}
+            onSelect=${onSelect} onContains=${() => type("contains", typed.text)}
+            ...${folderActions} />`}
     </section>
   `;
 }

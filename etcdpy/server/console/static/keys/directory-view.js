@@ -1,7 +1,7 @@
 // The lists in a folder's pane: a v2 directory's entries, and the live changes of either API.
 
 import { displayText } from "../lib/bytes.js";
-import { formatCount } from "../lib/format.js";
+import { formatClock, formatCount } from "../lib/format.js";
 import { html, useEffect, useState } from "../lib/preact.js";
 import { Button, Dialog, Name, Notice } from "../ui/components.js";
 import { nameOf, previewText } from "./bytes.js";
@@ -72,12 +72,14 @@ function Entries({ directory: { path, data }, linkTo, linkToKey }) {
 
 function Changes({ source, path, changes, linkTo, linkToKey, ...rest }) {
   const head = html`
+    <th scope="col" class="is-narrow wide-only">Received</th>
     <th scope="col" class="is-narrow wide-only">${source.api === "v2" ? "Index" : "Revision"}</th>
     <th scope="col" class="is-action">Action</th><th scope="col">Key</th><th scope="col">Value</th>
   `;
   const link = (to) => (source.api === "v2" && to.endsWith("/") ? linkTo : linkToKey)(to);
   const rows = changes.map((change) => html`
     <tr key=${`${change.revision} ${change.path}`}>
+      <td class="muted wide-only">${change.changedMs ? formatClock(change.changedMs) : "earlier"}</td>
       <td class="muted wide-only">${String(change.revision)}</td>
       <td><${Name} text=${change.action} />${highlight(change.changedMs)}</td>
       <th scope="row"><${PathLink} folder=${path} path=${change.path} link=${link} /></th>

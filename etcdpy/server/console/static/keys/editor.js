@@ -60,7 +60,9 @@ function indent(draft) {
 
 function conflictText({ theirs }, draft, { api, revisionName }) {
   const expiry = api === "v2" ? "the TTL above" : "no expiry";
-  if (!theirs) return `This key has been deleted or has expired. Saving creates it with ${expiry}.`;
+  if (!theirs) {
+    return `This key has been deleted or has expired. “Create again” stores your value with ${expiry}.`;
+  }
   const where = `${revisionName} ${theirs.revision}`;
   if (!draft.base) return `This key already exists at ${where}.`;
   return `Another client changed this key at ${where}.`;
@@ -75,10 +77,8 @@ function Conflict({ conflict, draft, source, onOverwrite }) {
   const { theirs } = conflict;
   const mine = useMemo(() => maybeBytesOf(draft), [draft]);
   return html`
-    <${Notice} tone="bad" actions=${html`
-      <${Button} kind="danger" onClick=${onFirstClick(onOverwrite)}>
-        ${theirs ? "Overwrite" : "Create again"}
-      <//>
+    <${Notice} tone="bad" actions=${theirs && html`
+      <${Button} kind="danger" onClick=${onFirstClick(onOverwrite)}>Overwrite<//>
     `}>
       <strong>Not saved.</strong> ${conflictText(conflict, draft, source)}
     <//>
@@ -183,9 +183,10 @@ function useSaving(source, draft, drafts, onSaved) {
   return { ...status, save, change };
 }
 
-function EditorBar({ draft, isBusy, onEncoding, onIndent, onCancel }) {
+function EditorBar({ draft, isBusy, isGone, onEncoding, onIndent, onCancel }) {
   const { base } = draft;
   const isText = ["text", "crlf"].includes(draft.encoding) && !draft.isMasked;
+  const action = isGone ? "Create again" : "Save";
   let hint = "";
   if (base?.lease) hint = "The key keeps its lease.";
   if (draft.encoding === "escaped") hint = "Write a byte as \\xNN and a backslash as \\\\.";
@@ -208,8 +209,9 @@ function EditorBar({ draft, isBusy, onEncoding, onIndent, onCancel }) {
       <span class="muted">${hint}</span>
       <div class="row keys-actions">
         <${Button} onClick=${onCancel}>Cancel<//>
-        <${Button} kind="primary" type="submit" title="Ctrl+Enter">
-          ${isBusy ? "Saving…" : "Save"}
+        <${Button} kind="primary" type="submit" title="Ctrl+Enter"
+          onClick=${(event) => isGone && event.detail > 1 && event.preventDefault()}>
+          ${isBusy ? "Saving…" : action}
         <//>
       </div>
     </div>
@@ -224,6 +226,7 @@ export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
     useSaving(source, draft, drafts, onSaved);
   useLayoutEffect(() => form.current.elements[0].focus(), [draft.isMasked]);
   const isStale = current !== undefined && !source.isSame(current, draft.base);
+  const isGone = Boolean(conflict) && !conflict.theirs;
   const edit = (field) => (event) => change((old) => ({ ...old, [field]: event.target.value }));
   const cancel = () => (isChanged(draft) ? setIsDiscarding(true) : discard());
   function discard() {
@@ -232,7 +235,7 @@ export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
   }
   function submit(event) {
     event.preventDefault();
-    save(draft.base);
+    if (!event.repeat) save(isGone ? null : draft.base);
   }
   function onKeyDown(event) {
     if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) submit(event);
@@ -265,11 +268,14 @@ export function Editor({ source, draft, drafts, current, onSaved, onClose }) {
           onOverwrite=${() => save(conflict.theirs)} />
       `}
       ${error && html`<${Notice} tone="bad">${displayText(error.message)}<//>`}
-      <${EditorBar} draft=${draft} isBusy=${isBusy} onCancel=${cancel} onIndent=${() => change(indent)}
+      <${EditorBar} draft=${draft} isBusy=${isBusy} isGone=${isGone} onCancel=${cancel}
+        onIndent=${() => change(indent)}
         onEncoding=${(encoding) => change((old) => reencode(old, encoding))} />
       ${isStale && !conflict && !isBusy && html`
         <${Notice} tone="warn">
-          This key has changed since you began editing. Save shows the difference first.
+          ${current
+            ? "This key has changed since you began editing. Save shows the difference first."
+            : "This key no longer exists. Save asks before it creates the key again."}
         <//>
       `}
     </form>

@@ -32,7 +32,9 @@ function useHistory(openKey) {
   useEffect(() => void load(null), [record === null]);
   const newest = state.records[0]?.revision ?? 0n;
   const added = seen.filter((each) => each.version === null || each.revision > newest);
-  const records = state.isLoading && !newest ? [] : merge(added, state.records);
+  const all = state.isLoading && !newest ? [] : merge(added, state.records);
+  // The page sees a refresh of a v2 key's TTL as the same value at a new index.
+  const records = all.filter((each, at) => each.isDeleted || !source.isSame(each, all[at + 1]));
   return { ...state, records, load };
 }
 

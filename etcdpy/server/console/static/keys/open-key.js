@@ -78,6 +78,8 @@ export class OpenKey {
 
   remember(record) {
     let size = 0;
+    // Refreshes of a TTL must not push out the versions, so only the latest one is kept.
+    if (this.seen[1] && this.source.isSame(this.seen[0], this.seen[1])) this.seen.shift();
     this.seen = [record, ...this.seen]
       .slice(0, SEEN_VERSIONS_MAX)
       .filter((each) => (size += each.value.length) <= SEEN_BYTES_MAX);
