@@ -46,7 +46,10 @@ def test_keys_are_found(raw: bytes) -> None:
 )
 @pytest.mark.parametrize("method", ["GET", "PUT", "FOO"])
 def test_other_paths_are_not_found(method: str, raw: bytes) -> None:
-    assert response_to(method, raw) is wire.NOT_FOUND
+    response = response_to(method, raw)
+    first_line, hint = response.body.splitlines(keepends=True)
+    assert response._replace(body=first_line) == wire.NOT_FOUND
+    assert b"/v2/" in hint
 
 
 @pytest.mark.parametrize(
@@ -104,7 +107,8 @@ def test_malformed_targets_raise_an_error_for_the_caller() -> None:
 
 def test_without_v2_its_paths_do_not_exist() -> None:
     for raw in (b"/v2/keys/a", b"/v2/members", b"/v2/stats/self", b"/v2/machines"):
-        assert response_to("GET", raw, CLIENT_ROUTES_WITHOUT_V2) is wire.NOT_FOUND
+        response = response_to("GET", raw, CLIENT_ROUTES_WITHOUT_V2)
+        assert (response.status, b"--enable-v2=true" in response.body) == (404, True)
     assert isinstance(CLIENT_ROUTES_WITHOUT_V2.resolve("GET", b"/version"), Match)
     assert isinstance(CLIENT_ROUTES_WITHOUT_V2.resolve("GET", b"/health"), Match)
     assert CLIENT_ROUTES_WITHOUT_V2.resolve("GET", b"/v2/raw/a").status == 404
