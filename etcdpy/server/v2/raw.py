@@ -38,7 +38,11 @@ _PARAMETERS: Final[Mapping[str, tuple[bytes, ...]]] = {
     "DELETE": (b"prevValue", b"prevIndex", b"dir", b"recursive"),
 }
 _NAME_SHOWN_BYTES_MAX: Final = 64
-_NO_BODY: Final = b"the request has no body; to store an empty value, send one with curl -d ''"
+_NO_BODY: Final = (
+    b"the request has no body; to change only the TTL, add refresh=true; "
+    b"to store an empty value, use curl -d ''"
+)
+_MULTIPART: Final = b"a multipart form would be stored with its headers; use curl -d or -T, not -F"
 _NO_ETAGS: Final = b"If-Match and If-None-Match are not supported; use prevIndex or prevExist"
 _PUT_DIRECTORY: Final = b"PUT needs a key, but the path ends in a slash; POST adds a key there"
 _POST_KEY: Final = b"POST adds a key to a directory, whose path ends in a slash; PUT sets a key"
@@ -73,6 +77,8 @@ def parse(request: Request, headers: Mapping[str, str], now_ns: int) -> Plan:
         raise EtcdError(INVALID_FIELD, _PUT_DIRECTORY if is_directory else _POST_KEY)
     elif request.body_error:
         raise EtcdError(INVALID_FORM, request.body_error)
+    elif request.content_type.lower().startswith(b"multipart/form-data"):
+        raise EtcdError(INVALID_FORM, _MULTIPART)
     elif request.content_type == form.FORM_TYPE and (field := _FIELD.search(b"&" + request.body)):
         raise EtcdError(INVALID_FORM, _FIELD_IN_BODY % field[1])
     else:

@@ -130,6 +130,7 @@ def test_printf_decodes_a_listing(server, shell):
         ("PUT", "k?ttl=%zz", "x", None, 210),
         ("PUT", "k", "me&prevExist=false", None, 210),
         ("PUT", "k", "ttl=60&me", None, 210),
+        ("PUT", "k", "--b--", {"Content-Type": "multipart/form-data; boundary=b"}, 210),
         ("PUT", "k?ttl=soon", "x", None, 202),
         ("PUT", "k?refresh=true&ttl=5", "x", None, 211),
         ("PUT", "/k", "x", None, 209),
