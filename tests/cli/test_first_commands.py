@@ -323,6 +323,11 @@ def test_a_listen_url_without_its_advertised_url_is_explained(tmp_path: Path) ->
     assert "change --advertise-client-urls together with --listen-client-urls" in warning
 
 
+def test_a_url_that_only_go_can_parse_does_not_stop_the_start(tmp_path: Path) -> None:
+    text = re.sub("(?m)^(advertise|listen)-client-urls.*", "", with_free_ports(EXAMPLE))
+    assert READY in log_of_file(tmp_path, f"{text}listen-client-urls: unix://a[1]:2379\n")
+
+
 @pytest.mark.parametrize(
     ("name", "remedy"),
     [("ETCD_ROOT_PASSWORD", "etcdctl auth enable"), ("ETCD_DATADIR", "mean ETCD_DATA_DIR?")],

@@ -7,7 +7,6 @@ always been started this way must find its data again.
 import os
 from collections.abc import Iterator, Mapping
 from glob import glob
-from urllib.parse import urlsplit
 
 from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import Config
@@ -89,8 +88,11 @@ def _of_urls(
     port = default.rpartition(":")[2]
 
     def reaches_default(urls: tuple[str, ...], hosts: tuple[str, ...]) -> bool:
-        parts = (urlsplit(url) for url in urls if url.endswith(f":{port}"))
-        return any(url.hostname in hosts for url in parts)
+        # Not `urlsplit`, which raises for URLs that etcd accepts, such as http://[10.0.0.1]:2379.
+        addresses = (url.rpartition("/")[2].rpartition("@")[2].rpartition(":") for url in urls)
+        return any(
+            number == port and host.strip("[]").lower() in hosts for host, _, number in addresses
+        )
 
     if advertised == (default,) and not reaches_default(listened, _LOCAL_HOSTS + _WILDCARDS):
         yield (
