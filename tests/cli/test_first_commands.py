@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.server.settings.sources import VALUE_TYPES
+from tests.cli.etcdctl.terminal import run_on_terminal
 from tests.conformance import corrections
 from tests.harness.cluster import Cluster
 from tests.harness.ports import free_port
@@ -353,17 +354,31 @@ def etcdctl(member: Member, api: str, *words: str) -> subprocess.CompletedProces
     )
 
 
+def v2_on_terminal(member: Member, *words: str) -> tuple[int, list[str]]:
+    environment = member.environment() | {"ETCDCTL_API": "2"}
+    code, text = run_on_terminal([f"--endpoints={member.client_url}", *words], environment)
+    return code, text.splitlines()
+
+
 def test_a_v2_read_points_to_a_key_in_v3(tmp_path: Path) -> None:
     with Member(Kind.ETCDPY, tmp_path) as one:
-        assert etcdctl(one.start(), "2", "ls").stderr == ""
+        assert v2_on_terminal(one.start(), "ls") == (0, [])
         assert etcdctl(one, "3", "put", "app/name", "shop").returncode == 0
         for words, what in {
             "get /app/name": "app/name exists",
             "ls /app": "app/ has keys",
             "ls": "there are keys",
         }.items():
-            done = etcdctl(one, "2", *words.split())
-            *error, hint = done.stderr.splitlines()
+            code, (*error, hint) = v2_on_terminal(one, *words.split())
             assert hint == f"etcdctl: {what} only in the v3 store: set ETCDCTL_API=3 to read it"
-            assert (done.returncode, len(error)) == ((0, 0) if words == "ls" else (4, 1))
-        assert len(etcdctl(one, "2", "get", "/ap").stderr.splitlines()) == 1
+            assert (code, len(error)) == ((0, 0) if words == "ls" else (4, 1))
+        assert len(v2_on_terminal(one, "get", "/ap")[1]) == 1
+
+
+def test_a_v2_read_in_a_script_sends_no_request_for_a_hint(tmp_path: Path) -> None:
+    with Member(Kind.ETCDPY, tmp_path) as one:
+        assert etcdctl(one.start(), "3", "put", "app/name", "shop").returncode == 0
+        assert etcdctl(one, "2", "ls").stderr == ""
+        assert len(etcdctl(one, "2", "get", "/app/name").stderr.splitlines()) == 1
+        metrics = one.request("GET", "/metrics").body.decode()
+    assert re.search(r'(?m)^grpc_server_started_total\{grpc_method="Range".* 0$', metrics)

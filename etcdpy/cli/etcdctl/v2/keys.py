@@ -147,6 +147,9 @@ def _read(invocation: Invocation, key: str, *, is_recursive: bool) -> Node:
 
 
 def _find_v3_hint(invocation: Invocation, key: str) -> str:
+    # A script may poll for a key, and the lookup's requests count against its rate limit.
+    if not (sys.stdout.isatty() and sys.stderr.isatty()):
+        return ""
     from etcdpy.cli.etcdctl.v2 import v3_lookup
 
     return v3_lookup.find_hint(invocation.client, key)
