@@ -12,6 +12,7 @@ import subprocess
 import sys
 import time
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
 
 POLL_S = 0.1
@@ -27,9 +28,10 @@ class Member:
         if os.environ.get("ETCD_ENABLE_CONSOLE") or os.environ.get("ETCD_CONSOLE_KEEP_CORS"):
             command = command.partition(" --enable-console")[0]
         self._command = command
-        words = shlex.split(command)
-        self.name = words[words.index("--name") + 1]
-        self.url = words[words.index("--advertise-client-urls") + 1]
+        words = [part for word in shlex.split(command) for part in word.split("=", 1)]
+        values = dict(pairwise(words))
+        self.name = values.get("--name", self.label)
+        self.url = values.get("--advertise-client-urls", "http://localhost:2379")
         self.log = Path(f"{self.label}.log")
         self._is_ready = False
 

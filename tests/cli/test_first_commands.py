@@ -224,12 +224,13 @@ def test_the_first_of_three_members_says_why_it_does_not_respond(tmp_path: Path)
         first.launch()
         first.wait_for_log("now serving peer/client/metrics")
         health = pool.submit(first.request, "GET", "/health", None, 2 * DEADLINE_S)
+        version = pool.submit(first.request, "GET", "/version", None, 2 * DEADLINE_S)
         response = first.request("PUT", "/v2/keys/a", {"value": "1"}, DEADLINE_S)
         assert response.status == 503
         assert b"start the other members" in response.body
         for other in others:
             other.launch()
-        assert health.result().status == 200
+        assert (health.result().status, version.result().status) == (200, 200)
         cluster.wait_ready()
         assert first.request("GET", "/v2/keys/a").status == 404
 

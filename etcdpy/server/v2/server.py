@@ -166,8 +166,8 @@ class HttpServer(Server):
             response = wire.text(503, f"{obstacle}\n".encode())._replace(is_closing=True)
             latest_s = self.loop.time() - self.hold_s
             for exchange, at_s in list(self._held.items()):
-                # Scripts wait for the start with one request for `/health`, as with etcd.
-                may_wait = exchange.head.target.startswith(b"/health")
+                # Scripts wait for the start with one such request, as with etcd.
+                may_wait = exchange.head.target.startswith((b"/health", b"/version"))
                 if at_s <= latest_s and not may_wait and not exchange.is_done:
                     exchange.respond(response)
         self._forget_done()
