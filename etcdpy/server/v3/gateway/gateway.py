@@ -108,12 +108,23 @@ class Gateway:
         if has_socket and not self._is_websocket_loaded:
             await to_thread(websocket.preload)
             self._is_websocket_loaded = True
-        is_stream = has_socket or target.is_server_stream
+        await self._serve_method(exchange, client, target, has_socket=has_socket)
+
+    async def _serve_method(
+        self, exchange: Exchange, client: LocalClient, target: RpcMethod, *, has_socket: bool
+    ) -> None:
+        """Read the request, wait for a call slot, and make the call."""
+        is_stream = target.is_server_stream
         try:
             deadline_s = _deadline_of(exchange)
-            message = b"" if is_stream else await self._read(exchange, target.request)
+            message = b"" if has_socket or is_stream else await self._read(exchange, target.request)
         except (BadBodyError, BodyError) as error:
             exchange.respond(failure(Status(Code.INVALID_ARGUMENT, str(error))))
+            return
+        if has_socket and not is_stream:
+            with closing(websocket.UnaryRequest(exchange, self._slots)) as request:
+                if (stream := _open_call(exchange, client, target, deadline_s)) is not None:
+                    await self._relay_socket(exchange, stream, target, request)
             return
         rejection = (
             _TOO_LARGE if message is None else await self._slots.acquire(exchange, deadline_s)
@@ -122,15 +133,11 @@ class Gateway:
             exchange.respond(failure(rejection))
             return
         try:
-            if exchange.is_done:  # the client has just left, and nothing would cancel its call
+            if (stream := _open_call(exchange, client, target, deadline_s)) is None:
                 return
-            exchange.is_audited = True  # as the gRPC call
             exchange.is_batched = not has_socket
-            stream = client.open_raw(target.path, metadata=_metadata_of(exchange, deadline_s))
             if has_socket:
-                socket = websocket.accept(exchange, stream, self._body_bytes_max)
-                if socket is not None:
-                    await relay(socket, stream, target, self._turn)
+                await self._relay_socket(exchange, stream, target, None)
             elif is_stream:
                 reader = HttpClient(exchange, stream, self._body_bytes_max, self._memory)
                 with closing(reader):
@@ -140,6 +147,17 @@ class Gateway:
                 await self._call(exchange, stream, target, message)
         finally:
             self._slots.release()
+
+    async def _relay_socket(
+        self,
+        exchange: Exchange,
+        stream: LocalStream,
+        target: RpcMethod,
+        request: websocket.UnaryRequest | None,
+    ) -> None:
+        socket = websocket.accept(exchange, stream, self._body_bytes_max, request)
+        if socket is not None:
+            await relay(socket, stream, target, self._turn)
 
     async def _call(
         self, exchange: Exchange, stream: LocalStream, target: RpcMethod, message: bytes
@@ -171,6 +189,16 @@ class Gateway:
             return None
         limit = self._operations_max
         return (await read_messages_async(kind, body, is_stream=False, operations_max=limit))[0]
+
+
+def _open_call(
+    exchange: Exchange, client: LocalClient, target: RpcMethod, deadline_s: float | None
+) -> LocalStream | None:
+    """Start the gRPC call, unless the client has just left: nothing would cancel it then."""
+    if exchange.is_done:
+        return None
+    exchange.is_audited = True  # as the gRPC call
+    return client.open_raw(target.path, metadata=_metadata_of(exchange, deadline_s))
 
 
 async def _is_auth_enabled(port: InProcessServer) -> bool:

@@ -42,6 +42,10 @@ class CallSlots:
             exchange.responder = None
         return None
 
+    async def wait(self) -> None:
+        """Acquire a slot, in a task that is cancelled when its call ends."""
+        await self._free.acquire()
+
     def release(self) -> None:
         """Release a slot after its call has ended."""
         self._free.release()

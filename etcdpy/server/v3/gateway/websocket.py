@@ -11,8 +11,10 @@ from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.client_call import Status
 from etcdpy.http.grpc.local_call import LocalStream
+from etcdpy.http.large_requests import SMALL_BYTES_MAX, Account, Claim
 from etcdpy.http.wire import TEXT_TYPE, Response
 from etcdpy.server.v3.gateway.json_codec import write_stream_error
+from etcdpy.server.v3.gateway.slots import CallSlots
 from etcdpy.server.v3.gateway.streaming import Splitter, control_flow
 
 _BAD_ORIGIN: Final = Response(403, TEXT_TYPE, b"Access from this origin is not allowed\n")
@@ -22,6 +24,11 @@ _WAITING_BYTES_MAX: Final = 1 << 20
 _HANDSHAKE: Final = ("Upgrade", "Connection", "Sec-WebSocket-Key", "Sec-WebSocket-Version")
 _SUBPROTOCOL: Final = "Sec-WebSocket-Protocol"
 _BEARER: Final = "Bearer"
+#: The first byte of a frame that is a whole text or binary message.
+_WHOLE_MESSAGE: Final = (b"\x81", b"\x82")
+#: The header of a client's frame with the longest length field, and with the shortest.
+_HEADER_BYTES_MAX: Final = 14
+_HEADER_BYTES_MIN: Final = 6
 
 
 def is_upgrade_request(exchange: Exchange) -> bool:
@@ -45,7 +52,7 @@ def preload() -> None:
 
 
 def accept(
-    exchange: Exchange, stream: LocalStream, text_bytes_max: int
+    exchange: Exchange, stream: LocalStream, text_bytes_max: int, request: "UnaryRequest | None"
 ) -> "WebSocketClient | None":
     """Complete the handshake and take over the connection; return None if it is rejected."""
     headers, socket = exchange.head.fields.headers, exchange.connection.find_transport()
@@ -77,12 +84,95 @@ def accept(
     if _BEARER in map(str.strip, exchange.header(_SUBPROTOCOL).split(",")):
         response.headers[_SUBPROTOCOL] = _BEARER  # a browser fails the handshake without it
     protocol.send_response(response)
-    return WebSocketClient(exchange, stream, protocol, socket, text_bytes_max)
+    return WebSocketClient(exchange, stream, protocol, socket, text_bytes_max, request=request)
 
 
 def _discard(instance: object) -> None:
     """Clear a `websockets` object, to break its reference cycles with its parser and errors."""
     vars(instance).clear()
+
+
+def _find_message_bytes(start: bytes) -> int:
+    """Return the size of the frame with this header if it is a whole message, or else 0.
+
+    The library reports a frame only once it has buffered all of it.
+    """
+    if len(start) < _HEADER_BYTES_MAX or not start.startswith(_WHOLE_MESSAGE):
+        return 0
+    field_bytes = {126: 2, 127: 8}.get(start[1] & 0x7F, 0)
+    size = int.from_bytes(start[2 : 2 + field_bytes]) if field_bytes else start[1] & 0x7F
+    return _HEADER_BYTES_MIN + field_bytes + size
+
+
+class UnaryRequest:
+    """What a unary call holds until `close`: memory for a large request, and then a call slot.
+
+    A POST takes them in the same order. Otherwise each could wait for what the other holds.
+    """
+
+    def __init__(self, exchange: Exchange, slots: CallSlots) -> None:
+        self.is_incomplete = True
+        self._exchange = exchange
+        self._memory = exchange.connection.server.large_requests
+        self._slots = slots
+        self._has_slot = False
+        self._start = b""  # the header of the first frame
+        self._arrived_bytes = 0
+        self._claim: Claim | None = None
+        self._resumed = asyncio.Event()
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the request waits for memory, so that its socket must not be read."""
+        return self._claim is not None and self._claim.is_waiting
+
+    def add(self, data: bytes, control_bytes: int, bytes_max: int) -> None:
+        """Claim memory for bytes from the socket, of which `control_bytes` are not kept."""
+        self._start += data[: _HEADER_BYTES_MAX - len(self._start)]
+        self._arrived_bytes += len(data) - control_bytes
+        if self._arrived_bytes <= SMALL_BYTES_MAX:
+            return
+        size = _find_message_bytes(self._start)
+        if self._arrived_bytes > size:  # the request has further frames
+            size = bytes_max if self.is_incomplete else self._arrived_bytes
+        size = min(size, bytes_max)
+        if self._claim is None or (size > self._claim.size_bytes and self.is_incomplete):
+            self._release()
+            self._claim = Claim(Account(), self, size)
+            self._memory.request(self._claim, self._exchange.client)
+        self._memory.hold(self._claim, self._arrived_bytes)
+
+    async def admit(self) -> None:
+        """Wait until the complete request may be parsed and forwarded."""
+        while self.is_held:
+            self._resumed.clear()
+            await self._resumed.wait()
+        await self._slots.wait()
+        self._has_slot = True
+
+    def on_turn(self) -> None:
+        """Continue, because there is memory for the request."""
+        self._resumed.set()
+        socket = self._exchange.connection.find_transport()
+        if socket is not None and not socket.is_closing():
+            socket.resume_reading()
+
+    def on_stall(self) -> None:
+        """Close the connection, because its request delays others."""
+        self._release()
+        self._exchange.abort()
+
+    def close(self) -> None:
+        """Give back the memory and the slot."""
+        self.is_incomplete = False
+        self._release()
+        if self._has_slot:
+            self._slots.release()
+
+    def _release(self) -> None:
+        claim, self._claim = self._claim, None
+        if claim is not None:
+            self._memory.release(claim)
 
 
 class WebSocketClient(asyncio.Protocol):
@@ -95,8 +185,11 @@ class WebSocketClient(asyncio.Protocol):
         protocol: Any,
         socket: asyncio.Transport,
         text_bytes_max: int,
+        *,
+        request: UnaryRequest | None,
     ) -> None:
         """`protocol` is the `websockets` protocol, with the handshake response queued."""
+        self._request = request  # None for a stream
         self.is_short_and_complete = False
         self._flow_control = control_flow(exchange, stream)
         self._protocol = protocol
@@ -118,16 +211,23 @@ class WebSocketClient(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Process incoming frames. The library handles pings and protocol violations."""
         self._protocol.receive_data(data)
-        parts = []
+        parts, control_bytes = [], 0
         for frame in self._protocol.events_received():
             if frame.opcode.name in ("TEXT", "BINARY", "CONT"):
                 parts.append(frame.data)
             elif frame.opcode.name == "CLOSE":
                 self._is_closed = True
+            else:
+                control_bytes += _HEADER_BYTES_MIN + len(frame.data)
         self._text += self._splitter.feed(b"".join(parts))
         self._flush()
         self._has_input.set()
-        if len(self._text) > _WAITING_BYTES_MAX or self._is_too_long:
+        request, is_held = self._request, False
+        if request is not None and request.is_incomplete and not self._is_closed:
+            request.is_incomplete = not self._text
+            request.add(data, control_bytes, self._text_bytes_max)
+            is_held = request.is_held
+        if is_held or len(self._text) > _WAITING_BYTES_MAX or self._is_too_long:
             self._socket.pause_reading()
 
     def eof_received(self) -> bool:
@@ -168,6 +268,8 @@ class WebSocketClient(asyncio.Protocol):
                 raise BodyError(b"http: request body too large")
             self._has_input.clear()
             await self._has_input.wait()
+        if self._request is not None and self._text:
+            await self._request.admit()
         text, self._text = self._text, b""
         self._socket.resume_reading()
         return text or None
