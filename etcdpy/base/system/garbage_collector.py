@@ -32,7 +32,7 @@ _BLOCK_S = 2e-7
 
 class _Collector:
     is_claimed = False  # process-wide, like the collector itself
-    has_frozen = False  # since the last full collection
+    has_frozen = False  # since `collect_all` or `freeze_baseline`
     untrack: Callable[[object], object] | None = None
 
 
@@ -96,23 +96,35 @@ def collect_unfrozen(cpu_clock: Callable[[], float]) -> None:
         _freeze()
 
 
+def freeze_baseline() -> int:
+    """Free the cycles that are not frozen, and return how many objects that were.
+
+    The rest is frozen, and no longer counts for `has_frozen_since_full`.
+    """
+    count = gc.collect()
+    gc.freeze()
+    _Collector.has_frozen = False
+    return count
+
+
 def has_frozen_since_full() -> bool:
-    """Return whether objects were frozen since `collect_all`, some of which may be garbage now."""
+    """Return whether objects were frozen since the baseline, some of which may be garbage now."""
     return _Collector.has_frozen
 
 
-def estimate_full_pause_s() -> float:
-    """Return how long `collect_all` takes at most, or infinity if that is unknown."""
-    return sys.getallocatedblocks() * _BLOCK_S or float("inf")
+def estimate_full_pause_s(untracked_count: int) -> float:
+    """Return how long `collect_all` takes at most, or infinity if that is unknown.
+
+    `untracked_count` is the number of items in `untracked` lists, which are never visited.
+    """
+    block_count = sys.getallocatedblocks() - untracked_count
+    return block_count * _BLOCK_S if block_count > 0 else float("inf")
 
 
 def collect_all() -> int:
     """Free all cycles, also of frozen objects. Freeze the rest, and return how many were freed."""
     gc.unfreeze()
-    count = gc.collect()
-    gc.freeze()
-    _Collector.has_frozen = False
-    return count
+    return freeze_baseline()
 
 
 @contextmanager

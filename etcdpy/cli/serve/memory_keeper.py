@@ -41,6 +41,9 @@ class Server(Protocol):
     def estimate_data_bytes(self) -> int:
         """Return about how much memory its keys, leases and watches need."""
 
+    def count_untracked_objects(self) -> int:
+        """Return how many of its objects the garbage collector never visits."""
+
     async def prepare_pause(self, pause_s: float) -> bool:
         """Return whether the process may stand still for this long now."""
 
@@ -58,6 +61,7 @@ class MemoryKeeper:
         self._find_resident = find_resident
         self._clock = clock
         self._server: Server | None = None
+        self._is_starting = True  # until the first check of a server
         self._collected_s = clock()
         self._young_count = garbage_collector.count_collections()
         self._data_peak_bytes = 0  # since the last trim
@@ -67,6 +71,7 @@ class MemoryKeeper:
     def attach(self, server: Server | None) -> None:
         """Count the data of this member from now on."""
         self._server, self._usual_bytes, self._full_due_s = server, None, None
+        self._is_starting = server is not None
 
     async def run(self) -> None:
         """Check forever."""
@@ -79,6 +84,10 @@ class MemoryKeeper:
         now_s, young_count = self._clock(), garbage_collector.count_collections()
         if not garbage_collector.may_collect():
             return
+        if self._is_starting:
+            # What start-up has frozen is part of the usual size, and cannot explain any growth.
+            self._is_starting = False
+            garbage_collector.freeze_baseline()
         is_late = now_s - self._collected_s >= COLLECT_S
         if is_late or young_count - self._young_count >= YOUNG_COLLECTIONS_MAX:
             garbage_collector.collect_unfrozen(thread_time)
@@ -108,8 +117,10 @@ class MemoryKeeper:
             self._collect_all(growth_bytes)
 
     async def _may_pause(self) -> bool:
-        pause_s = garbage_collector.estimate_full_pause_s()
-        is_ready = self._server is None or await self._server.prepare_pause(pause_s)
+        server = self._server
+        is_ready = server is None or await server.prepare_pause(
+            garbage_collector.estimate_full_pause_s(server.count_untracked_objects())
+        )
         return is_ready and garbage_collector.may_collect()  # a snapshot may be loading by now
 
     def _collect_all(self, growth_bytes: int) -> None:

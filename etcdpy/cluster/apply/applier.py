@@ -17,6 +17,7 @@ from etcdpy.base.levels import DISK_SAFETY
 from etcdpy.base.logs import fields
 from etcdpy.base.machine import UNFINISHED, Commands, EntryPosition, Machine
 from etcdpy.base.system.garbage_collector import freeze_existing_objects
+from etcdpy.base.system.processors import thread_time
 from etcdpy.cluster.apply import entries as envelopes
 from etcdpy.cluster.apply.level import NUMBER as LEVEL_MACHINE
 from etcdpy.cluster.apply.level import Level, encode_no_op
@@ -64,7 +65,7 @@ _Pending = tuple[Commands[Any], Any, Outcome, float, int]
 #: An entry from a peer that has been decoded for validation: its data, state machine and command.
 _Decoded = tuple[bytes, Commands[Any], Any]
 
-#: About the time for changing 10,000 keys. Waiting for the disk adds almost nothing to it.
+#: About the CPU time for changing 10,000 keys. Waiting for a CPU or the GIL does not count.
 LONG_COMMAND_S: Final = 0.02
 
 
@@ -74,7 +75,7 @@ class _InProgress(NamedTuple):
     machine: Commands[Any]
     command: Any
     position: EntryPosition
-    spent_s: float  # in its steps after the first
+    spent_s: float  # CPU time, in its steps after the first
 
 
 class EntryApplier:
@@ -312,10 +313,10 @@ class EntryApplier:
             raise FatalError(f"entry {index} can't be read: {error}") from error
 
     def _count_step(self) -> float:
-        """Return the time that the unfinished command has used. A long one freezes its objects."""
+        """Return the unfinished command's CPU time so far. A long one freezes its objects."""
         if self._in_progress is None:
             return 0.0
-        spent_s = self._in_progress.spent_s + time.perf_counter() - self._step_began_s
+        spent_s = self._in_progress.spent_s + thread_time() - self._step_began_s
         if spent_s > LONG_COMMAND_S:  # it may be changing a million keys
             freeze_existing_objects()
         return spent_s
@@ -330,7 +331,7 @@ class EntryApplier:
             self._decoded_bytes -= len(data) + _COMMAND_BYTES
         if self._in_progress is not None:
             machine, command, position, _ = self._in_progress
-            self._step_began_s = time.perf_counter()
+            self._step_began_s = thread_time()
         elif waiting is not None:  # our own proposal needs no decoding
             machine, command, position.is_awaited = waiting[0], waiting[1], True
         elif decoded is not None:

@@ -145,6 +145,11 @@ class ClusterManager:
         """Return about how much memory the member's keys, leases and watches need."""
         return estimate_data_bytes(self._replica)
 
+    def count_untracked_objects(self) -> int:
+        """Return the number of v3 index entries, which the garbage collector never visits."""
+        store = self._replica.kv_machine.store
+        return len(store.live) + len(store.tombstones)
+
     async def prepare_pause(self, pause_s: float) -> bool:
         """Return whether the process can stand still for this long now without an election."""
         return await prepare_pause(

@@ -17,7 +17,7 @@ _WATCH_BYTES: Final = 2000
 
 
 def estimate_data_bytes(replica: Replica) -> int:
-    """Return about how much memory the keys, cached values, leases and watches need."""
+    """Return about how much memory the keys, cached values, log, leases and watches need."""
     tree, store = replica.tree, replica.kv_machine.store
     watch_count = tree.hub.count + replica.kv_machine.metrics.watches_count
     return (
@@ -26,6 +26,7 @@ def estimate_data_bytes(replica: Replica) -> int:
         + _estimate_index_bytes(store.live)
         + _estimate_index_bytes(store.tombstones)
         + store.engine.cache.size_bytes
+        + replica.storage.memory_bytes()
         + len(store.leases) * _LEASE_BYTES
         + watch_count * _WATCH_BYTES
     )

@@ -33,7 +33,8 @@ class Process:
             may_collect=lambda: self.is_enabled,
             count_collections=lambda: self.young_count,
             has_frozen_since_full=lambda: self.has_frozen,
-            estimate_full_pause_s=lambda: 0.7,
+            estimate_full_pause_s=lambda untracked_count: 0.7,
+            freeze_baseline=lambda: None,
             collect_unfrozen=self._collect_unfrozen,
             collect_all=self._collect_all,
         )
@@ -52,6 +53,9 @@ class Process:
 
     def estimate_data_bytes(self):
         return self.data
+
+    def count_untracked_objects(self):
+        return 0
 
     async def prepare_pause(self, pause_s):
         assert pause_s == 0.7
