@@ -1,6 +1,7 @@
 """Builds and runs the Go program that has the bystanders, the noisy clients and the loaders."""
 
 import contextlib
+import hashlib
 import json
 import select
 import subprocess
@@ -12,16 +13,16 @@ from tests.harness import go
 from tests.harness.certificates import Pair
 from tests.harness.process import ROOT, Member, ServerError, tied_to_parent
 
-PROGRAM = ROOT / "build" / "overload-clients"
+_SOURCES = sorted(Path(__file__).parent.glob("*.go"))
+_DIGEST = hashlib.sha256(b"".join(source.read_bytes() for source in _SOURCES)).hexdigest()
+#: Named after its sources: a program from another commit would ignore the fields that it lacks.
+PROGRAM = ROOT / "build" / f"overload-clients-{_DIGEST[:12]}"
 
 
 def build() -> None:
-    """Compile the program, unless it is newer than its sources."""
-    first, *others = sources = sorted(Path(__file__).parent.glob("*.go"))
-    changed_s = max(source.stat().st_mtime for source in sources)
-    if not PROGRAM.exists() or PROGRAM.stat().st_mtime < changed_s:
-        go.build(first, PROGRAM, *others)
-        PROGRAM.touch()  # Go leaves the file alone if its content would be the same
+    """Compile the program, unless it exists."""
+    if not PROGRAM.exists():
+        go.build(_SOURCES[0], PROGRAM, *_SOURCES[1:])
 
 
 class Client(contextlib.AbstractContextManager["Client"]):
