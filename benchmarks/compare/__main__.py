@@ -21,7 +21,7 @@ import pytest
 
 from benchmarks.compare import cases, verdicts
 from benchmarks.compare.deployments import Deployment, limited
-from benchmarks.compare.verdicts import Comparison
+from benchmarks.compare.verdicts import RUN_MAX_S, Comparison
 from benchmarks.overload import clients
 from tests.harness import go
 from tests.harness.process import ROOT
@@ -40,6 +40,7 @@ def parse() -> argparse.Namespace:
     add("--against", action="append", help=f"a commit or directory; repeatable ({FORMAT_9})")
     add("--candidate", default=str(ROOT), help="a commit or directory (default: this checkout)")
     add("--case", type=int, action="append", help="run only this case of the seed; repeatable")
+    add("--seconds", type=float, default=RUN_MAX_S, help="stop a run after this time (default: 15)")
     options = parser.parse_args()
     options.against = options.against or [FORMAT_9]
     return options
@@ -73,7 +74,9 @@ def run(options: argparse.Namespace, candidate: Deployment, *releases: Deploymen
             case = cases.draw(options.seed, number)
             print(f"case {number}: {case}", flush=True)
             runners = [partial(release.run, case) for release in releases]
-            found = verdicts.compare(partial(candidate.run, case), runners, restart)
+            found = verdicts.compare(
+                partial(candidate.run, case), runners, restart, options.seconds
+            )
             results[number] = dict(zip(options.against, found, strict=True))
             for name, comparison in results[number].items():
                 print(f"    against {name}: {comparison}", flush=True)

@@ -102,7 +102,10 @@ class Comparison:
 
 
 def compare(
-    candidate: Runner, releases: Sequence[Runner], restart: Callable[[], None]
+    candidate: Runner,
+    releases: Sequence[Runner],
+    restart: Callable[[], None],
+    run_max_s: float = RUN_MAX_S,
 ) -> list[Comparison]:
     """Return a comparison for each release. `restart` replaces the servers of all versions."""
     own: list[Run] = []
@@ -113,9 +116,9 @@ def compare(
         if len(own) == ROUNDS_MIN:
             restart()  # a small difference may be due to the cases that ran before
         for n in suspects:
-            others[n].append(releases[n](RUN_MAX_S))
+            others[n].append(releases[n](run_max_s))
         slowest_s = max(run.seconds for n in suspects for run in others[n])
-        own.append(candidate(min(RUN_MAX_S, (CLEAR_RATIO + 1) * slowest_s + 1)))
+        own.append(candidate(min(run_max_s, (CLEAR_RATIO + 1) * slowest_s + 1)))
         for n in suspects:
             comparisons[n] = Comparison(tuple(own), tuple(others[n]))
         suspects = [n for n in suspects if _needs_another_round(comparisons[n])]

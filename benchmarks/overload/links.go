@@ -1,14 +1,18 @@
 package main
 
 // Links between a client and a server. They are simulated here, and not by the harness's proxy for
-// peers, because a Python process would take too much CPU time from the members.
+// peers, because a Python process would take too much CPU time from the members. The kernel's
+// netem is often missing, and would lose different packets in each run.
 
 import (
 	"flag"
 	"fmt"
+	"math/rand"
 	"net"
 	"net/url"
+	"os"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -16,19 +20,48 @@ const (
 	chunkBytes      = 32 << 10
 	chunksInFlight  = 128 // like a TCP window of 4 MiB
 	narrowBytesPerS = 1_250_000
+	packetBytes     = 1448
+	retransmitMin   = 200 * time.Millisecond // Linux's shortest retransmission timeout
 )
 
 var roundTrip = flag.Duration("round-trip", 0, "of the role link")
 
+// A bottleneck has one queue in each direction. Several links may share it.
+type bottleneck struct {
+	bytesPerS int
+	// A connection queues this much, and then waits until that has passed, like TCP with its
+	// congestion window. So its data arrives in bursts, which are the queue's delay apart.
+	windowBytes int
+
+	lock   sync.Mutex
+	freeAt [2]time.Time
+}
+
+func narrow() *bottleneck { return &bottleneck{bytesPerS: narrowBytesPerS} }
+
+// reserve returns the time at which `size` more bytes will have passed.
+func (b *bottleneck) reserve(direction, size int) time.Time {
+	b.lock.Lock()
+	defer b.lock.Unlock()
+	if now := time.Now(); b.freeAt[direction].Before(now) {
+		b.freeAt[direction] = now
+	}
+	span := time.Duration(size) * time.Second / time.Duration(b.bytesPerS)
+	b.freeAt[direction] = b.freeAt[direction].Add(span)
+	return b.freeAt[direction]
+}
+
 // A link carries all connections of one client. Its zero value is a direct connection.
 type link struct {
 	roundTrip   time.Duration
-	bytesPerS   int // in each direction; 0 is unlimited
-	silentAfter int // the bytes after which the client sends no more; 0 is never
+	through     *bottleneck   // nil is unlimited
+	lossPercent int           // of the packets
+	losses      [2]*rand.Rand // for each direction, if there are any
+	silentAfter int           // the bytes after which the client sends no more; 0 is never
+	running     *sync.RWMutex // if the client may stop; locked meanwhile
 	source      net.IP
 
 	lock        sync.Mutex
-	freeAt      [2]time.Time // for each direction
 	sentBytes   int
 	connections []net.Conn
 	isClosed    bool
@@ -36,16 +69,31 @@ type link struct {
 
 const up, down = 0, 1
 
+// A stoppable is neither read nor written while its client is stopped. The kernel still sends and
+// acknowledges data, as it does for a stopped process.
+type stoppable struct {
+	net.Conn
+	running *sync.RWMutex
+}
+
+func (s stoppable) wait() { s.running.RLock(); s.running.RUnlock() }
+
+func (s stoppable) Read(data []byte) (int, error)  { defer s.wait(); return s.Conn.Read(data) }
+func (s stoppable) Write(data []byte) (int, error) { s.wait(); return s.Conn.Write(data) }
+
 func (l *link) dial(address string) (net.Conn, error) {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: l.source}}
 	connection, err := dialer.Dial("tcp", address)
 	if err != nil {
 		return nil, err
 	}
-	if l.roundTrip > 0 || l.bytesPerS > 0 {
-		near, far := net.Pipe()
+	if l.roundTrip > 0 || l.through != nil {
+		near, far := socketPair()
 		l.join(far, connection)
 		connection = near
+	}
+	if l.running != nil {
+		connection = stoppable{connection, l.running}
 	}
 	l.lock.Lock()
 	defer l.lock.Unlock()
@@ -55,6 +103,21 @@ func (l *link) dial(address string) (net.Conn, error) {
 	}
 	l.connections = append(l.connections, connection)
 	return connection, nil
+}
+
+// socketPair stands for the client's send buffer. Without one, as with net.Pipe, a client would obey
+// a smaller HTTP/2 window at once, while a real one has already written much more.
+func socketPair() (near, far net.Conn) {
+	descriptors, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+	must(err)
+	open := func(descriptor int) net.Conn {
+		file := os.NewFile(uintptr(descriptor), "link")
+		defer file.Close()
+		connection, err := net.FileConn(file)
+		must(err)
+		return connection
+	}
+	return open(descriptors[0]), open(descriptors[1])
 }
 
 // close ends the connections as the exit of the client's process would, without cancelling calls.
@@ -86,18 +149,31 @@ func (l *link) carry(direction int, from, to net.Conn) {
 			to.Write(next.data) // after a failure, the other direction closes `from`
 		}
 	}()
-	for buffer := make([]byte, chunkBytes); ; {
+	buffer, queuedBytes := make([]byte, chunkBytes), 0
+	if l.through != nil && l.through.windowBytes > 0 && l.through.windowBytes < chunkBytes {
+		buffer = buffer[:l.through.windowBytes]
+	}
+	for {
 		size, err := from.Read(buffer)
 		if err != nil {
 			return
 		}
-		time.Sleep(l.reserve(direction, size))
-		inFlight <- chunk{append([]byte(nil), buffer[:size]...), time.Now().Add(l.roundTrip / 2)}
+		time.Sleep(l.silence(direction, size))
+		passed := time.Now()
+		if l.through != nil {
+			passed = l.through.reserve(direction, size)
+			if queuedBytes += size; queuedBytes >= l.through.windowBytes {
+				queuedBytes = 0
+				time.Sleep(time.Until(passed))
+			}
+		}
+		inFlight <- chunk{append([]byte(nil), buffer[:size]...), passed.Add(l.roundTrip / 2)}
 	}
 }
 
-// reserve returns how long it takes until the link has accepted `size` more bytes.
-func (l *link) reserve(direction, size int) time.Duration {
+// silence returns how long a connection is held up before its next `size` bytes. A lost packet
+// costs a round trip, and each loss of its retransmission a timeout that doubles.
+func (l *link) silence(direction, size int) (span time.Duration) {
 	l.lock.Lock()
 	defer l.lock.Unlock()
 	if direction == up && l.silentAfter > 0 {
@@ -105,15 +181,13 @@ func (l *link) reserve(direction, size int) time.Duration {
 			return time.Hour
 		}
 	}
-	if l.bytesPerS == 0 {
-		return 0
+	for ; l.lossPercent > 0 && size > 0; size -= packetBytes {
+		delay, timeout := l.roundTrip, l.roundTrip+retransmitMin
+		for ; l.losses[direction].Intn(100) < l.lossPercent; delay, timeout = timeout, 2*timeout {
+			span += delay
+		}
 	}
-	if now := time.Now(); l.freeAt[direction].Before(now) {
-		l.freeAt[direction] = now
-	}
-	span := time.Duration(size) * time.Second / time.Duration(l.bytesPerS)
-	l.freeAt[direction] = l.freeAt[direction].Add(span)
-	return time.Until(l.freeAt[direction])
+	return span
 }
 
 func hostOf(address string) string {

@@ -2,6 +2,7 @@
 
 import itertools
 from dataclasses import replace
+from statistics import mean
 
 import pytest
 
@@ -30,7 +31,7 @@ def test_a_seed_and_a_number_determine_a_case():
 
 
 def test_the_cases_of_a_run_cover_every_dimension_and_describe_themselves():
-    drawn = [cases.draw(0, n) for n in range(200)]
+    drawn = [cases.draw(0, n) for n in range(1000)]
     sizes = {(request, size) for request, its in cases.SIZES.items() for size in its}
     assert {(case.request, case.size) for case in drawn} == sizes
     for name, values in {
@@ -39,12 +40,42 @@ def test_the_cases_of_a_run_cover_every_dimension_and_describe_themselves():
         "link": cases.PROXY_LINKS,
         "pace": cases.PACES,
         "beside": cases.BESIDE,
+        "crowd": (0, *cases.CROWDS),
+        "loss_percent": (0, *cases.LOSS_PERCENTS),
+        "bytes_per_s": (0, *cases.BYTES_PER_S),
+        "queue_ms": (0, *cases.QUEUES_MS),
+        "stop_s": cases.STOPS_S,
         "is_leader": (False, True),
-        "identities": (1, cases.IDENTITIES_MAX),
+        "identities": (1, 2, cases.IDENTITIES_MAX),
     }.items():
         assert {getattr(case, name) for case in drawn} == set(values)
     assert len({case.setup for case in drawn}) == 4
     assert len(set(map(str, drawn))) == len(set(drawn))
+
+
+def test_long_cases_are_rare():
+    drawn = [cases.draw(0, n) for n in range(5000)]
+    assert 0.1 < mean(bool(case.bytes_per_s or case.stop_s) for case in drawn) < 0.2
+
+
+def test_a_deadline_leaves_time_for_the_link_and_the_stop():
+    for case in (cases.draw(0, n) for n in range(5000)):
+        needed_s = case.stop_s
+        if case.link == "congested" and case.request == "put":
+            calls = case.clients * (case.calls if case.pace == "bursts" else 1)
+            needed_s += calls * case.size / case.bytes_per_s
+        assert case.deadline_s >= cases.DEADLINE_S + needed_s, case
+
+
+def test_a_run_may_be_given_more_time():
+    limits_s = []
+
+    def version(limit_s):
+        limits_s.append(limit_s)
+        return taking(80)
+
+    verdicts.compare(version, [version], lambda: None, 120)
+    assert limits_s == [120, 120]
 
 
 @pytest.mark.parametrize(
