@@ -24,9 +24,9 @@ PUT = json.dumps({"key": "YQ==", "value": b64encode(bytes(1_000_000)).decode()})
 PIECES = [PUT[at : at + 128 * 1024] for at in range(0, len(PUT), 128 * 1024)]
 
 
-def start(directory: Path, *flags: str) -> Member:
+def start(directory: Path, *flags: str, stall_s: int = 120) -> Member:
     member = Member(Kind.ETCDPY, directory, *flags)
-    member.constants = LITTLE_MEMORY
+    member.constants = {**LITTLE_MEMORY, "etcdpy.http.large_requests.STALL_S": stall_s}
     return member.start()
 
 
@@ -101,5 +101,5 @@ def test_a_stalled_upload_does_not_block_other_requests(tmp_path):
         await put(member, [PUT])  # it may have to wait until the stalled one is disconnected
         stalled.transport.abort()
 
-    with start(tmp_path) as member:
+    with start(tmp_path, stall_s=3) as member:
         run_all(main())
