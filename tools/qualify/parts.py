@@ -180,8 +180,12 @@ _NAMED_STAGES = (
         _soak("manual", 9, "tests/style", jobs=2),
         _simulate("undo", 9, "tests.integration.undo --first 1000 --time 240", "seeds"),
     ),
-    # Alone, because it compares times. Its last case may be repeated after the ten minutes.
-    (Part("compare", 12, "make compare", count_pattern=r"^(\d+) cases, 0 failed"),),
+    # Alone, because it compares times. Repeating a long last case takes up to four minutes.
+    (
+        Part(
+            "compare", 12, "make compare ARGS=--minutes=8", count_pattern=r"^(\d+) cases, 0 failed"
+        ),
+    ),
 )
 _SERVER_TESTS = ("tests/server", "tests/store", "tests/integration")
 _TOOL_TESTS = ("tests/cli", "tests/client")
