@@ -26,7 +26,10 @@ PIECES = [PUT[at : at + 128 * 1024] for at in range(0, len(PUT), 128 * 1024)]
 
 def start(directory: Path, *flags: str, stall_s: int = 120) -> Member:
     member = Member(Kind.ETCDPY, directory, *flags)
-    member.constants = {**LITTLE_MEMORY, "etcdpy.http.large_requests.STALL_S": stall_s}
+    member.constants = {
+        **LITTLE_MEMORY,
+        "etcdpy.http.large_requests.STALLED_CHECKS_MAX": 4 * stall_s,
+    }
     return member.start()
 
 
