@@ -52,6 +52,7 @@ OWN = {
     "cluster-size",
     "discovery-service",
     "enable-console",
+    "console-keep-cors",
     "console-read-only",
     "join",
     "max-feature-level",
@@ -247,7 +248,7 @@ def test_invalid_configurations_get_etcds_startup_errors(
         found = io.StringIO()
         with contextlib.redirect_stderr(found):
             assert main.main([flag, *places]) == 1, flag
-        ours = found.getvalue().splitlines()[-1]
+        ours = [line for line in found.getvalue().splitlines() if " hint: " not in line][-1]
         assert ours.partition(" | ")[2] == output.partition(" | ")[2], flag
         assert " C | " in ours
 
