@@ -80,6 +80,8 @@ AFTER_DEFECTS = {
 }
 #: A seed with v2 clients, a short history and a long pause.
 V2_SEED = "7203"
+#: A seed whose history of five events is shorter than the pauses of its watchers.
+SHORT_HISTORY_SEED = "9"
 #: A seed with v2 clients, in which the leader is cut off.
 AFTER_SEED = "33"
 #: A seed with a past, after which two members boot from old copies and the third is damaged.
@@ -146,7 +148,7 @@ def test_the_checker_notices_two_holders_and_a_repeated_write():
 @pytest.mark.parametrize("violation", V2_DEFECTS)
 def test_the_checker_notices_wrong_v2_watches_and_ttls(violation):
     defect = f"from etcdpy.tree import expiry, history, marks, outages; {V2_DEFECTS[violation]}"
-    run = simulate(V2_SEED, program=("-c", BROKEN.format(defect)))
+    run = simulate(V2_SEED, SHORT_HISTORY_SEED, program=("-c", BROKEN.format(defect)))
     assert violation in run.stdout, run
 
 
