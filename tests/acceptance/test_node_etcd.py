@@ -1,5 +1,6 @@
 """The npm package node-etcd gets the same result for each call from etcdpy and the real etcd."""
 
+import json
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
@@ -8,6 +9,7 @@ import pytest
 
 from tests.acceptance.environment import plain_environment
 from tests.acceptance.libraries.catalog import NODE
+from tests.conformance.corrections import NOT_FOUND, NOT_FOUND_WITH_HINT
 from tests.harness.process import Kind, Member
 
 pytestmark = [pytest.mark.acceptance, pytest.mark.timeout(400)]
@@ -39,4 +41,6 @@ def test_every_call_has_the_same_result(
     command = NODE(tmp_path_factory.getbasetemp(), SCRIPT)
     ours, theirs = (outcome(command, kind, tmp_path) for kind in Kind)
     assert ours[-1] == "end"
-    assert ours == theirs
+    # The one intended difference: a 404 for an unknown path names the right ones.
+    plain, hinted = json.dumps(NOT_FOUND), json.dumps(NOT_FOUND_WITH_HINT)
+    assert ours == [line.replace(plain, hinted) for line in theirs]
