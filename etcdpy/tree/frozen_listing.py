@@ -116,12 +116,15 @@ class FrozenListing:
                     continue
                 node = children.get(name)
                 if node is not None and node.children is None and node.modified_index <= index:
-                    if node.expiration_ns is not None:
+                    ends_ns = node.expiration_ns
+                    ttl = 0 if ends_ns is None else ttl_s(ends_ns, now_ns)
+                    if ends_ns is None or ttl > 0:
+                        # The common case inlines `view`, which saves a fifth of a listing's time.
+                        key, modified = prefix + name, node.modified_index
+                        row = (key, node.value, False, ends_ns, ttl, modified, node.created_index)
+                        yield new_view(row), False
+                    else:
                         yield view(node, prefix + name, now_ns), False
-                        continue
-                    # The common case inlines `view`, which saves a fifth of a listing's time.
-                    value, modified, created = node.value, node.modified_index, node.created_index
-                    yield new_view((prefix + name, value, False, None, 0, modified, created)), False
                     continue
                 shown, directory = self._resolve(node, above, name)
                 if shown is None:
