@@ -1,0 +1,35 @@
+"""A value that is too large for a form is written through `/v2/raw`, with the same errors."""
+
+from urllib.request import urlopen
+
+import pytest
+
+from etcdpy.base.http_defaults import BODY_BYTES_MAX
+from etcdpy.cli.etcdctl.errors import CtlError
+from etcdpy.cli.etcdctl.v2.client import Client, RequestError
+from etcdpy.cli.etcdctl.v2.values import put_once
+from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
+
+pytest_plugins = ("tests.harness.plugin",)
+pytestmark = LEAVES_SOCKETS
+
+LARGE = b"\xff" * (BODY_BYTES_MAX // 3 + 1)
+IF_NEW = {"prevExist": "false"}
+
+
+@pytest.fixture
+def client(member):
+    return Client([member.client_url], None, "", 60.0, is_verbose=False)
+
+
+def test_a_conflict_is_reported_and_keeps_the_value(member, client):
+    put_once(client, "/large", LARGE, 0, IF_NEW)
+    with pytest.raises(RequestError, match=r"^105: Key already exists"):
+        put_once(client, "/large", LARGE + b"other", 0, IF_NEW)
+    with urlopen(f"{member.client_url}/v2/raw/large") as response:
+        assert response.read() == LARGE
+
+
+def test_a_value_over_the_limit_is_named(client):
+    with pytest.raises(CtlError, match="the value of /huge is too large for this server"):
+        put_once(client, "/huge", b"\xff" * (BODY_BYTES_MAX + 1), 0, IF_NEW)
