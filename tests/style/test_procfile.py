@@ -93,7 +93,8 @@ def test_the_members_serve_the_console_and_pages_of_any_origin() -> None:
 )
 def test_make_run_adds_the_console_unless_the_user_decides(variable: str, expected: str) -> None:
     command = ["make", "--dry-run", "--no-print-directory", "run", variable]
-    output = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout
+    alone = {"PATH": os.environ["PATH"]}  # `make test ARGS=...` exports its own variables
+    output = subprocess.check_output(command, cwd=ROOT, env=alone, text=True)
     assert output.rpartition("bin/etcdpy")[2].split() == expected.split()
 
 
