@@ -63,8 +63,6 @@ class WriteQueue:
         self._soon = soon
         self._timeout_s = timeout_s
         self._bytes_max = bytes_max
-        #: Slow uploads have memory of their own and may all end at once, so they extend the limit.
-        self.count_slow_bytes: Callable[[], int] = lambda: 0
         self.window = WriteWindow()
         self.waiting: Turns[_Queued] = Turns()
         self.waiting_count = 0  # cheaper to read than the length of `waiting`
@@ -105,7 +103,7 @@ class WriteQueue:
             QUEUED_COUNT_MAX, applier.pending_max - applier.pending_count
         )
         if (is_full and waiting.is_long(client, connection)) or (
-            self._waiting_bytes > self._bytes_max + self.count_slow_bytes()
+            self._waiting_bytes > self._bytes_max
             and (not is_small or waiting.is_long(client, connection))
         ):
             self._reject(write)

@@ -164,7 +164,6 @@ class Member:
         self.v2.monitor = self.monitor = self._make_telemetry(disk)
         self._versions = self._make_version_monitor()
         self._servers = self._make_servers(others_max, idle_time)
-        replica.writes.count_slow_bytes = self._servers.clients.large_requests.count_slow_bytes
         for attach in self._list_observers():
             attach()
 

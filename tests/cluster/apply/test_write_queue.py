@@ -53,14 +53,6 @@ def test_small_writes_pass_large_ones_which_are_limited_by_size() -> None:
     assert count_timely(small) == len(small)
 
 
-def test_slow_uploads_extend_the_limit_by_their_size() -> None:
-    plain, extended = Member(), Member()
-    extended.queue.count_slow_bytes = lambda: 20 * MB
-    for member in (plain, extended):
-        member.flood(100, size=MB)
-    assert extended.queue.waiting_count == plain.queue.waiting_count + 20
-
-
 @pytest.mark.parametrize("is_slow_at_first", [True, False])
 def test_the_window_grows_with_the_round_trip(is_slow_at_first: bool) -> None:
     member = Member(rate=100_000, delay_s=0.2 if is_slow_at_first else STEP_S)
