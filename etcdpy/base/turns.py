@@ -109,13 +109,7 @@ class Turns(Generic[_T]):
 
     def pop(self) -> _T:
         """Remove and return the next item. The queue must not be empty."""
-        return self._pop_from(self._all.choose())
-
-    def pop_of(self, client: Hashable) -> _T:
-        """Remove and return the next item of a client that has one, out of turn."""
-        return self._pop_from(self._all.parts[client])
-
-    def _pop_from(self, of_client: _Share[_T]) -> _T:
+        of_client = self._all.choose()
         of_connection = of_client.choose()
         self._last = self._all, of_client, of_connection
         self._count(of_client, of_connection, -1)
@@ -157,19 +151,10 @@ class Turns(Generic[_T]):
             share = part
         return True
 
-    def count_of(self, client: Hashable) -> int:
-        """Return how many items of a client wait."""
-        share = self._all.parts.get(client)
-        return 0 if share is None else share.count
-
     def has(self, client: Hashable, connection: Hashable) -> bool:
         """Return whether an item of a connection waits."""
         share = self._all.parts.get(client)
         return share is not None and connection in share.parts and share.parts[connection].count > 0
-
-    def list_clients(self) -> list[Hashable]:
-        """Return the clients that wait."""
-        return [one.key for one in self._all.parts.values() if one.count]
 
     def list_waits(self) -> list[Wait]:
         """Return the clients that wait, for monitoring."""

@@ -36,7 +36,7 @@ def test_a_client_with_one_costly_item_at_a_time_is_not_new_each_time():
     for _ in range(2000):
         turns.add("small", None, "small")
     for _ in range(1000):
-        if not turns.count_of("large"):
+        if all(wait.client != "large" for wait in turns.list_waits()):
             turns.add("large", None, "large")
         served.update(serve(turns, 1, costs.get))
     assert served["large"] <= 11

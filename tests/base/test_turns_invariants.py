@@ -46,12 +46,6 @@ class Model:
         self.of_clients.charge(client, cost)
         self.of_connections[client].charge(connection, cost)
 
-    def serve_out_of_turn(self):
-        client = self.chance.choice(self.turns.list_clients())
-        item = self.turns.pop_of(client)
-        assert item[0] == client
-        self.remove_first(item)
-
     def reject(self):
         client, connection, _ = item = self.turns.pop_excess()
         queues = self.queues[client]
@@ -71,7 +65,7 @@ class Model:
 
     def monitor(self):
         before_s, waits, after_s = monotonic(), self.turns.list_waits(), monotonic()
-        assert [wait.client for wait in waits] == self.turns.list_clients()
+        assert sorted(wait.client for wait in waits) == list(filter(self.count_of, CLIENTS))
         for client, count, longest_s in waits:
             first_s = min(self.arrivals_s[one[0]] for one in self.queues[client].values() if one)
             assert count == self.count_of(client)
@@ -80,9 +74,9 @@ class Model:
     def check(self, client, connection):
         turns, counts = self.turns, {one: self.count_of(one) for one in CLIENTS}
         waiting = [one for one in CLIENTS if counts[one]]
-        assert (len(turns), sorted(turns.list_clients())) == (sum(counts.values()), waiting)
+        assert len(turns) == sum(counts.values())
         own, count = len(self.queues[client][connection]), counts[client]
-        assert (turns.count_of(client), turns.has(client, connection)) == (count, own > 0)
+        assert turns.has(client, connection) == (own > 0)
         self.of_clients.set_waiting(waiting)
         for one, queues in self.queues.items():
             self.of_connections[one].set_waiting([key for key in queues if queues[key]])
@@ -102,7 +96,7 @@ def test_order_counts_and_fairness_hold_while_clients_come_and_go(seed):
     model = Model(seed)
     chance, turns = model.chance, model.turns
     keys = [(client, connection) for client in CLIENTS for connection in CONNECTIONS]
-    steps = [model.serve, model.serve_out_of_turn, model.reject, model.sweep, model.monitor]
+    steps = [model.serve, model.reject, model.sweep, model.monitor]
     for _ in range(30):
         senders = chance.sample(keys, chance.randint(1, 7))
         model.costs = {key: chance.choice((0, 1, 3, COST_MAX, COST_MAX)) for key in keys}
@@ -111,7 +105,7 @@ def test_order_counts_and_fairness_hold_while_clients_come_and_go(seed):
             if not turns or chance.random() < adding:
                 model.add(*chance.choice(senders))
             else:
-                chance.choices(steps, (40, 1, 2, 1, 1))[0]()
+                chance.choices(steps, (40, 2, 1, 1))[0]()
             model.check(*chance.choice(keys))
 
 
