@@ -151,11 +151,6 @@ class Turns(Generic[_T]):
             share = part
         return True
 
-    def has(self, client: Hashable, connection: Hashable) -> bool:
-        """Return whether an item of a connection waits."""
-        share = self._all.parts.get(client)
-        return share is not None and connection in share.parts and share.parts[connection].count > 0
-
     def list_waits(self) -> list[Wait]:
         """Return the clients that wait, for monitoring."""
         now_s = monotonic()

@@ -76,7 +76,6 @@ class Model:
         waiting = [one for one in CLIENTS if counts[one]]
         assert len(turns) == sum(counts.values())
         own, count = len(self.queues[client][connection]), counts[client]
-        assert turns.has(client, connection) == (own > 0)
         self.of_clients.set_waiting(waiting)
         for one, queues in self.queues.items():
             self.of_connections[one].set_waiting([key for key in queues if queues[key]])

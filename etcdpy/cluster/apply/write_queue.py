@@ -15,10 +15,8 @@ from etcdpy.cluster.apply.applier import EntryApplier
 from etcdpy.cluster.apply.write_window import WRITE_BYTES, WriteWindow
 
 QUEUED_COUNT_MAX: Final = 16_384
-#: A write up to this size may pass a full window, and is queued even if others use all the memory.
+#: A write up to this size is queued even if others use all the memory.
 SMALL_BYTES_MAX: Final = 16 * 1024
-#: How far the writes that pass may exceed the window.
-PASSING_BYTES_MAX: Final = 256 * WRITE_BYTES
 #: Writes that leave the queue in one event loop iteration: a few milliseconds.
 RELEASED_COUNT_MAX: Final = 512
 #: The part of its time that a write may spend waiting. The rest is for the round trip, and for the
@@ -68,7 +66,6 @@ class WriteQueue:
         self.waiting_count = 0  # cheaper to read than the length of `waiting`
         self.is_active = True  # `advance` has work; without load, it only samples the round trip
         self._waiting_bytes = 0
-        self._passed: set[Hashable] = set()  # the clients that have passed in this round trip
         self._measured_bytes = 1  # `applier.proposed_bytes` with the write that is being timed
         self._was_full = False  # when that write was proposed
         self._moved_s = 0.0  # when a write last left the queue, or entered the empty one
@@ -90,14 +87,10 @@ class WriteQueue:
         size_bytes: int,
         deadline: tuple[float, float] | None = None,
     ) -> None:
-        """Start, queue or reject a write. `deadline` is the client's timeout and the time used."""
+        """Queue or reject a write. `deadline` is the client's timeout and the time used."""
         if not self._was_full:  # the first writes of a burst say nothing about the window's effect
             self._measure_last()
         is_small = size_bytes <= SMALL_BYTES_MAX
-        if is_small and self._may_pass(client, connection):
-            self._passed.add(client)
-            write.start()
-            return
         waiting, applier = self.waiting, self._applier
         is_full = self.waiting_count >= min(
             QUEUED_COUNT_MAX, applier.pending_max - applier.pending_count
@@ -123,12 +116,6 @@ class WriteQueue:
         if is_full:
             self._reject(self._take(waiting.pop_excess()))
 
-    def _may_pass(self, client: Hashable, connection: Hashable) -> bool:
-        """Let one write of each client pass in a round trip, unless that would reorder it."""
-        if client in self._passed or self.waiting.has(client, connection):
-            return False
-        return self._count_free_bytes() + PASSING_BYTES_MAX > 0
-
     def advance(self) -> None:
         """Handle applied entries, if `is_active`: measure the round trip and refill the window."""
         applier = self._applier
@@ -137,7 +124,6 @@ class WriteQueue:
             self.window.adapt(self._now_s() - proposed_s, was_full=self._was_full)
             self._measured_bytes = applier.proposed_bytes + 1
             self.is_active = self._was_full = False
-            self._passed.clear()
         if self.waiting_count:
             if not self._is_release_due:
                 self._release()
@@ -156,7 +142,6 @@ class WriteQueue:
     def tick(self) -> None:
         """Reject the writes that cannot wait any longer, and use the room of expired proposals."""
         self.is_active = True
-        self._passed.clear()
         if not self.waiting_count:
             return
         now_s = self._now_s()

@@ -12,7 +12,7 @@ WRITE_BYTES: Final = 4096
 WINDOW_BYTES_MIN: Final = 64 * WRITE_BYTES
 #: The window of a member with little load: one full batch.
 WINDOW_BYTES: Final = 1024 * WRITE_BYTES
-#: With `write_queue.PASSING_BYTES_MAX`, this stays below the limits of the driver's queue.
+#: This stays below the limits of the driver's queue.
 WINDOW_BYTES_MAX: Final = 12 * WINDOW_BYTES
 
 #: Under load, a write also waits for the previous batch on the leader's and on a follower's disk.

@@ -6,7 +6,7 @@ from collections import defaultdict, deque
 import pytest
 
 from etcdpy.base.error_texts import STOPPED, TOO_MANY_REQUESTS
-from etcdpy.cluster.apply.write_queue import PASSING_BYTES_MAX, RELEASED_COUNT_MAX, SMALL_BYTES_MAX
+from etcdpy.cluster.apply.write_queue import RELEASED_COUNT_MAX, SMALL_BYTES_MAX
 from etcdpy.cluster.apply.write_window import (
     WINDOW_BYTES,
     WINDOW_BYTES_MAX,
@@ -44,7 +44,7 @@ class Observed(Write):
         super().start()
 
     def reject(self, error):
-        assert not self.is_cancelled
+        assert not self.is_cancelled or error.cause == STOPPED
         super().reject(error)
         model = self.model
         if error.cause != STOPPED:
@@ -65,8 +65,6 @@ class Model(Member):
         self.queues = defaultdict(deque)
         self.fairness = Fairness(WRITE_BYTES + max(SIZES), len(CLIENTS))
         self.count = self.bytes = self.rejected_count = 0
-        self.passed = {}  # by client: its last write that passed since the last tick
-        self.just_passed = set()  # the clients that passed since the last tick or result
         self.moved_s = 0.0
         self.is_adding = self.is_ticking = False
 
@@ -112,24 +110,14 @@ class Model(Member):
 
     def add(self, write):
         key, is_small = write.key, write.size <= SMALL_BYTES_MAX
-        has_room = is_small and not self.queues[key] and self.free_bytes > -PASSING_BYTES_MAX
-        last = self.passed.get(key[0])
         is_long = self.queue.waiting.is_long(*key)
         is_full = self.count + self.applier.pending_count >= PENDING_MAX
         is_excess = (is_full and is_long) or (self.bytes > BYTES_MAX and (is_long or not is_small))
-        if is_full and has_room:
-            return  # if it passed, the applier would reject a later one
         deadline, before = self.draw_deadline(write), self.count
         self.is_adding = True
         self.queue.add(*key, write, write.size, deadline)
         self.is_adding = False
-        if write.is_started:
-            assert has_room
-            assert key[0] not in self.just_passed
-            self.passed[key[0]] = write
-            self.just_passed.add(key[0])
-            return
-        assert not has_room or (last is not None and last.took_s is None)
+        assert not write.is_started
         assert write.error or not is_excess
         assert not write.error or is_excess or is_full
         if not write.error:
@@ -150,14 +138,12 @@ class Model(Member):
     def tick(self):
         self.is_ticking, count = True, self.count
         super().tick()
-        self.is_ticking, self.passed, self.just_passed = False, {}, set()
+        self.is_ticking = False
         assert not (self.count and self.is_stalled) or self.count < count
 
     def step(self):
-        applied, round_trip_s = self.applier.applied, self.queue.window.round_trip_s
+        round_trip_s = self.queue.window.round_trip_s
         self.run(STEP_S)
-        if self.applier.applied > applied:
-            self.just_passed.clear()
         if self.queue.window.round_trip_s != round_trip_s:
             assert self.queue.window.round_trip_s == pytest.approx(self.last_round_trip_s)
         assert self.queue.waiting_count == len(self.queue.waiting) == self.count
@@ -236,12 +222,12 @@ def test_the_window_settles_at_three_round_trips_whatever_came_before():
             assert window.round_trip_s == pytest.approx(target_s, rel=0.01)
 
 
-def test_each_round_trip_is_measured_and_lets_a_client_pass_again():
+def test_each_round_trip_is_measured():
     member = Member(rate=10**6)
-    for _ in range(2):  # before the first tick, which would also let it pass
+    for _ in range(2):
         while member.queue.is_open(NOTE):
             member.write("noisy", size=63 * WRITE_BYTES)
-        assert [member.write("quiet", one).is_started for one in range(2)] == [True, False]
+        assert not member.write("quiet").is_started
         size_bytes = member.queue.window.size_bytes
         member.run(STEP_S)
         assert member.queue.window.size_bytes == 2 * size_bytes
