@@ -140,10 +140,6 @@ class TaskHolder:
         """Wake the task."""
         self._granted.set()
 
-    def pins_history(self) -> bool:
-        """Return False: only the v3 store has a history."""
-        return False
-
     def find_stall(self) -> Hashable:
         """See `Reader`."""
         raise NotImplementedError

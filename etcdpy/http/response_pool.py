@@ -16,17 +16,12 @@ log = logging.getLogger("etcdpy.etcdserver.api.v2http")
 #: many connections therefore leave room for other clients, and for its own smaller reads.
 RESERVE_DIVISOR: Final = 8
 CHECK_INTERVAL_S: Final = 1.0
-#: A response is reset if its client reads nothing for this many checks while the pool is full,
+#: A response is reset if its client reads nothing for this many checks while the pool is full.
 STALLED_CHECKS_MAX: Final = 5
-#: or for this many while it keeps compacted history from being freed.
-PINNING_CHECKS_MAX: Final = 60
 
 
 class Holder(Reader, Protocol):
     """The response that a claim is for. Its methods must not raise."""
-
-    def pins_history(self) -> bool:
-        """Return whether it keeps versions that could otherwise be freed."""
 
     def reset(self) -> None:
         """End the response with an error, and release the claim."""
@@ -267,6 +262,4 @@ class Pool:
         before, claim.stall = claim.stall, claim.holder.find_stall()
         is_stalled = before is not None and before == claim.stall
         claim.stalled_count = claim.stalled_count + 1 if is_stalled else 0
-        if claim.stalled_count >= PINNING_CHECKS_MAX and claim.holder.pins_history():
-            return True
         return self._next is not None and claim.stalled_count >= STALLED_CHECKS_MAX

@@ -39,7 +39,6 @@ class Response:
         self.model, self.key, self.size = model, key, size
         self.part = self.claim = self.stall = self.checked_stall = None
         self.stalled_count = 0
-        self.is_pinning = model.chance.random() < 0.5
 
     def on_granted(self):
         assert self in self.model.list_firsts()
@@ -48,9 +47,6 @@ class Response:
 
     def find_stall(self):
         return self.stall
-
-    def pins_history(self):
-        return self.is_pinning
 
     def reset(self):
         self.model.end(self)
@@ -139,8 +135,7 @@ class Responses:
                 one.stalled_count = one.stalled_count + 1 if is_stalled else 0
                 one.checked_stall = one.stall
                 is_late = is_full and one.stalled_count >= response_pool.STALLED_CHECKS_MAX
-                is_old = one.is_pinning and one.stalled_count >= response_pool.PINNING_CHECKS_MAX
-                kept += [] if is_late or is_old else [one]
+                kept += [] if is_late else [one]
             assert len(self.timers) == 1 or not (self.timers or self.granted)
             if self.timers:
                 self.timers.pop()()

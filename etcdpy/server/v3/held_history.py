@@ -1,19 +1,21 @@
 """Limits the compacted history that is kept for slow readers, which the quota does not count.
 
 A reader that makes progress is reset only as a last resort: if writes are rejected for lack of the
-disk space that it holds, or before the history's index could use up the memory.
+disk space that it holds, or before the history's index could use up the memory. One that has
+stopped is also reset after `PAUSE_S_MAX`.
 """
 
 import logging
+from collections.abc import Hashable
 from typing import Final, Protocol
 
+from etcdpy.http.stalls import CHECK_S, STALL_S, Stall
 from etcdpy.server.v3.backend import Backend
 
 log = logging.getLogger("etcdpy.etcdserver")
 
-POLL_S: Final = 1.0
-#: Readers get this many polls to finish, so that a fast backup survives a compaction.
-POLLS_MAX: Final = 10
+#: A backup that is piped into another program may pause for minutes.
+PAUSE_S_MAX: Final = 300.0
 #: Releasing less would not help a full disk.
 USEFUL_BYTES_MIN: Final = 1024 * 1024
 #: Readers may hold twice the quota, so that emptying a full store resets none, and at least this.
@@ -26,36 +28,41 @@ class Reader(Protocol):
     def pins_history(self) -> bool:
         """Return whether it keeps versions that could otherwise be freed."""
 
-    def reset(self) -> None:
+    def find_stall(self) -> Hashable:
+        """Return None unless it waits for its client; then a value that changes as that reads."""
+
+    def abort(self, reason: str) -> None:
         """End the response with an error, and unpin the revision."""
 
 
 class HeldHistory:
-    """Resets the `readers` that hold compacted history, if the member needs its space."""
+    """Resets the `readers` that hold compacted history, if they stall or the member needs space."""
 
     def __init__(self, backend: Backend) -> None:
-        self.readers: set[Reader] = set()
+        self.readers: dict[Reader, Stall] = {}
         self._backend = backend
-        self._polls_count = 0  # of the most recent polls that found the space needed
+        self._needed_s = 0.0  # for how long the space has been needed
 
     def start(self) -> None:
         """Check regularly."""
-        self._backend.repeat(POLL_S, self._poll)
+        self._backend.repeat(CHECK_S, self._check)
 
-    def _is_needed(self, held_bytes: int) -> bool:
+    def _is_needed(self) -> bool:
+        held_bytes = self._backend.kv_machine.sweeper.held_bytes
         size, quota = self._backend.size, self._backend.limits.keys_bytes
         if size.is_disk_full and size.is_own_disk_full:
             return held_bytes >= USEFUL_BYTES_MIN
         return quota > 0 and held_bytes > max(2 * quota, ALLOWED_BYTES_MIN)
 
-    def _poll(self) -> None:
-        held_bytes = self._backend.kv_machine.sweeper.held_bytes
-        self._polls_count = self._polls_count + 1 if self._is_needed(held_bytes) else 0
-        if self._polls_count < POLLS_MAX:
-            return
-        self._polls_count = 0
-        if readers := [reader for reader in self.readers if reader.pins_history()]:
-            text = "resetting %d slow responses to release %d bytes of compacted history"
-            log.warning(text, len(readers), held_bytes)
-            for reader in readers:
-                reader.reset()
+    def _check(self) -> None:
+        self._needed_s = self._needed_s + CHECK_S if self._is_needed() else 0.0
+        readers = [one for one in self.readers if one.pins_history()]
+        if self._needed_s >= STALL_S:  # not at once, so that a fast backup survives a compaction
+            self._needed_s, reason = 0.0, "the member needs the space of the compacted history"
+        else:
+            readers = [r for r in readers if self.readers[r].check(r.find_stall()) >= PAUSE_S_MAX]
+            reason = "the client stopped reading, which delayed a compaction"
+        if readers:
+            log.warning("resetting %d slow responses because %s", len(readers), reason)
+        for reader in readers:
+            reader.abort(reason)

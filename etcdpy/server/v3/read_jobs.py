@@ -15,7 +15,7 @@ from etcdpy.base.histograms import Histogram
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.http2.frames import INTERNAL_ERROR
 from etcdpy.http.response_memory import MEDIUM_BYTES_MAX, Grant
-from etcdpy.http.stalls import find_call_stall
+from etcdpy.http.stalls import Stall, find_call_stall
 from etcdpy.mvcc.fetching import load_values, may_evict_for
 from etcdpy.mvcc.reading import ReadOperation, estimate_cost, sorts_by_value
 from etcdpy.mvcc.results import Result
@@ -76,7 +76,7 @@ class ReadJob:
     def start(self) -> None:
         """Run the first step, now or when it is the client's turn."""
         self._steps = self.run()
-        self.context.held_history.readers.add(self)
+        self.context.held_history.readers[self] = Stall()
         self.call.producer = self
         self.context.scheduler.add(self, self._client, self.call.sender)
 
@@ -136,7 +136,7 @@ class ReadJob:
     def release(self) -> None:
         """Free everything, because the call has ended."""
         self._steps = self.call.producer = None
-        self.context.held_history.readers.discard(self)
+        self.context.held_history.readers.pop(self, None)
         self.unpin()
         self.grant.release()
 
@@ -151,6 +151,10 @@ class ReadJob:
     def reset(self) -> None:
         """End the call, whose client has stopped reading."""
         self.call.reset(INTERNAL_ERROR)
+
+    def abort(self, reason: str) -> None:
+        """Like `reset`, because a status with the reason cannot follow half a message."""
+        self.reset()
 
 
 def start_read(context: ServiceContext, call: Call, request: Request) -> None:

@@ -69,5 +69,5 @@ def methods_of(
         **lease_methods(context, lessor, times, leader_monitor),
         **cluster_methods(context, times),
         **auth_methods(context),
-        **maintenance_methods(context, loop),
+        **maintenance_methods(context),
     }

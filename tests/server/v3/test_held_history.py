@@ -2,6 +2,7 @@
 
 import pytest
 
+from etcdpy.http.stalls import STALL_S
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3 import held_history
 from tests.server.v3.caller import Caller
@@ -75,10 +76,10 @@ def test_a_slow_reader_is_reset_only_if_its_space_is_needed(
     else:
         member.backend.size.is_disk_full = True
         member.backend.size.is_own_disk_full = shortage == "own disk"
-    read_slowly(member, reader, stream, 2 * held_history.POLLS_MAX)
+    read_slowly(member, reader, stream, 2 * int(STALL_S))
     free_space(member)
     assert member.store.readers_count == 1
-    read_slowly(member, reader, stream, held_history.POLLS_MAX)
+    read_slowly(member, reader, stream, int(STALL_S))
     assert member.store.readers_count == (shortage == "other disks")
 
 

@@ -7,8 +7,9 @@ import pytest
 from etcdpy.base.system import memory as system_memory
 from etcdpy.http.grpc.server import BULK_BYTES_MAX
 from etcdpy.http.read_slots import LONG_BYTES_PER_S, SLOTS_MAX
-from etcdpy.http.response_pool import CHECK_INTERVAL_S, PINNING_CHECKS_MAX, STALLED_CHECKS_MAX
+from etcdpy.http.response_pool import CHECK_INTERVAL_S, STALLED_CHECKS_MAX
 from etcdpy.pb import rpc_pb2 as rpc
+from etcdpy.server.v3.held_history import PAUSE_S_MAX
 from tests.server.v3.slow_readers import (
     ALL,
     KEY_COUNT,
@@ -98,7 +99,7 @@ def test_a_response_larger_than_the_bound_finishes(monkeypatch, fields) -> None:
 def test_a_stalled_reader_is_reset_only_if_others_wait() -> None:
     member = Member()
     ((caller, stream),) = member.stall(1)
-    member.crowd.pass_time(2 * PINNING_CHECKS_MAX * CHECK_INTERVAL_S)
+    member.crowd.pass_time(2 * PAUSE_S_MAX)
     assert not caller.was_reset
     member.stall_until_full()
     member.crowd.pass_time(STALLED_CHECKS_MAX * CHECK_INTERVAL_S)
@@ -183,7 +184,7 @@ def test_a_stalled_reader_does_not_keep_compacted_history() -> None:
     member = Member()
     ((caller, stream),) = member.stall(1)
     member.overwrite_and_compact()
-    member.crowd.pass_time((PINNING_CHECKS_MAX + 1) * CHECK_INTERVAL_S)
+    member.crowd.pass_time(PAUSE_S_MAX + 2)
     assert stream in caller.was_reset
     assert not member.store.readers_count
 

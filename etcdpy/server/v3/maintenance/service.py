@@ -13,7 +13,6 @@ from time import perf_counter_ns
 from etcdpy.base.go.durations import format_duration
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.logs import fields
-from etcdpy.base.loop_protocol import Loop
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method, RpcError
 from etcdpy.mvcc.alarms import AlarmRequest, format_alarm
@@ -31,7 +30,7 @@ from etcdpy.server.v3.messages import parse
 log = logging.getLogger("etcdpy.v3rpc")
 
 
-def maintenance_methods(context: ServiceContext, loop: Loop) -> dict[bytes, Method]:
+def maintenance_methods(context: ServiceContext) -> dict[bytes, Method]:
     """Return the service's methods by gRPC path."""
     return {
         b"/etcdserverpb.Maintenance/Alarm": Alarm(context),
@@ -39,7 +38,7 @@ def maintenance_methods(context: ServiceContext, loop: Loop) -> dict[bytes, Meth
         b"/etcdserverpb.Maintenance/Downgrade": Downgrade(context),
         b"/etcdserverpb.Maintenance/Hash": Hash(context),
         b"/etcdserverpb.Maintenance/HashKV": HashKV(context),
-        b"/etcdserverpb.Maintenance/Snapshot": Snapshot(context, loop),
+        b"/etcdserverpb.Maintenance/Snapshot": Snapshot(context),
         b"/etcdserverpb.Maintenance/Status": Status(context),
     }
 

@@ -10,7 +10,7 @@ Source: spec/v3/cluster-maintenance.md, "Snapshot"; spec/v3/snapshot-file.md.
 import asyncio
 import hashlib
 import logging
-from collections.abc import Generator, Iterable
+from collections.abc import Generator, Hashable, Iterable
 from time import perf_counter_ns
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -18,11 +18,11 @@ from etcdpy.base.errors import EtcdError, UnreadableVersionError
 from etcdpy.base.go.durations import format_duration
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.logs import fields
-from etcdpy.base.loop_protocol import Loop, Timer
 from etcdpy.base.tasks import spawn
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.grpc.request_head import GZIP
+from etcdpy.http.stalls import Stall, find_call_stall
 from etcdpy.mvcc.store import Store
 from etcdpy.pb import tags
 from etcdpy.pb.generated import rpc_pb2
@@ -44,12 +44,7 @@ log = logging.getLogger("etcdpy.v3rpc")
 MESSAGE_BYTES: Final = 32 * 1024
 #: Generation pauses once this much is waiting for the client. Less would mean more, smaller writes.
 WAITING_BYTES_MAX: Final = 256 * 1024
-#: A transfer is aborted if its client has not read the waiting data within this time, and the
-#: history that it pins could otherwise be freed.
-STALL_S: Final = 300.0
 
-_STALLED: Final = "snapshot aborted: the client stopped reading, which delayed a compaction"
-_IN_THE_WAY: Final = "snapshot aborted: the member needs the space of the compacted history"
 _V2_OMITTED: Final = (
     "the snapshot omits the v2 keys and users, because v2 authentication is enabled and the client"
     " did not authenticate as a root user of the v2 API"
@@ -75,9 +70,8 @@ class Snapshot(Method):
 
     is_endless = True  # shutdown does not wait for the transfer to finish
 
-    def __init__(self, context: ServiceContext, loop: Loop) -> None:
+    def __init__(self, context: ServiceContext) -> None:
         self._context = context
-        self._loop = loop
         #: Set before serving, by a member that has a v2 store.
         self.v2: V2Source | None = None
 
@@ -88,7 +82,7 @@ class Snapshot(Method):
         except MalformedError as error:
             raise decode_error(error) from None
         self._context.admit(call, is_for_learners=True)
-        call.state = _SnapshotJob(self._context, self._loop, call, self.v2)
+        call.state = _SnapshotJob(self._context, call, self.v2)
         try:
             as_admin(self._context, call, call.state.start)
         except EtcdError as error:
@@ -110,9 +104,7 @@ class Snapshot(Method):
 class _SnapshotJob:
     """A job that generates and sends one snapshot. While `is_blocked`, it waits for its client."""
 
-    def __init__(
-        self, context: ServiceContext, loop: Loop, call: Call, v2: V2Source | None
-    ) -> None:
+    def __init__(self, context: ServiceContext, call: Call, v2: V2Source | None) -> None:
         self.is_blocked = False
         self._scheduler = context.scheduler
         self._readers = context.held_history.readers
@@ -121,15 +113,12 @@ class _SnapshotJob:
         self._is_v2_root = False
         self._v2_bucket: V2Bucket | None = None
         self._v2_content = b""  # sent in the first response only
-        self._loop = loop
         self._call = call
         reported = context.backend.reported
         # The version is sent in the responses, but is not stored in the file.
         self._version = b""
         if reported.has_3_6:
             self._version = length_delimited(tags.SNAPSHOT_RESPONSE_VERSION, reported.line.encode())
-        self._timer: Timer | None = None
-        self._blocked_s = 0.0  # when the job last became blocked
         self._store: Store | None = None  # the store whose changes are pinned
         self._pinned = 0
         self._began_ns = perf_counter_ns()
@@ -168,33 +157,21 @@ class _SnapshotJob:
             else:
                 self._call.fail_with_error(error)
             return False
-        if self._call.waiting_bytes < WAITING_BYTES_MAX:
-            return True
-        self.is_blocked, self._blocked_s = True, self._loop.time()
-        if self._timer is None:
-            self._timer = self._loop.call_later(STALL_S, self._check_progress)
-        return False
+        self.is_blocked = self._call.waiting_bytes >= WAITING_BYTES_MAX
+        return not self.is_blocked
 
-    def _check_progress(self) -> None:
-        """Abort the call if its client has stalled while the store waits to free history."""
-        self._timer = None
-        if self._store is None or not self.is_blocked:
-            return
-        left_s = self._blocked_s + STALL_S - self._loop.time()
-        if left_s > 0 or not self.pins_history():
-            self._timer = self._loop.call_later(max(left_s, STALL_S / 10), self._check_progress)
-            return
-        log.warning("%s", _STALLED)
-        self._call.abort(Code.ABORTED, _STALLED)
+    def find_stall(self) -> Hashable:
+        """Return None unless the call waits for its client; then a measure of the progress."""
+        return find_call_stall(self._call)
 
     def pins_history(self) -> bool:
         """Return whether the snapshot keeps versions that could otherwise be freed."""
         store = self._store
         return store is not None and (store.is_replaced or store.compacted > store.swept)
 
-    def reset(self) -> None:
-        """Abort the call, because the member needs the space of that history."""
-        self._call.abort(Code.ABORTED, _IN_THE_WAY)
+    def abort(self, reason: str) -> None:
+        """End the call, so that its history can be freed."""
+        self._call.abort(Code.ABORTED, f"snapshot aborted: {reason}")
 
     def close(self) -> None:
         """Stop generating the file and unpin the history."""
@@ -206,12 +183,9 @@ class _SnapshotJob:
         if self._v2_bucket is not None:
             self._v2_bucket.close()
             self._v2_bucket = None
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
         if self._store is not None:
             self._store.unpin(self._pinned)
-            self._readers.discard(self)
+            self._readers.pop(self, None)
             self._store = None
 
     def _run(self, context: ServiceContext) -> Generator[None, None, None]:
@@ -219,7 +193,7 @@ class _SnapshotJob:
         yield from kv_machine.end_sweep()
         self._store = kv_machine.store
         self._pinned = kv_machine.store.pin_changes()
-        self._readers.add(self)
+        self._readers[self] = Stall()
         buckets, sizes = (
             dict(snapshot_file.buckets_of(context.backend)),
             snapshot_file.sizes_of(context.backend),

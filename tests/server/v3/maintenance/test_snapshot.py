@@ -13,7 +13,7 @@ from etcdpy.mvcc.compaction import compact
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import KEYS_PER_SLICE
-from etcdpy.server.v3.maintenance.snapshot import STALL_S
+from etcdpy.server.v3.held_history import PAUSE_S_MAX
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
 
@@ -86,7 +86,7 @@ def test_a_stalled_backup_is_aborted_once_it_keeps_history_from_being_freed(
     keys, caller, stream = stalled_backup()
     store = keys.store
     disturb(keys)
-    caller.pass_time(STALL_S - 1)
+    caller.pass_time(PAUSE_S_MAX - 1)
     assert store.readers_count == 1
     caller.pass_time(2)
     assert store.readers_count == 0
@@ -99,11 +99,11 @@ def test_a_stalled_backup_is_aborted_once_it_keeps_history_from_being_freed(
 def test_a_backup_may_stall_without_a_compaction_and_be_slow_with_one() -> None:
     keys, caller, stream = stalled_backup()
     for _ in range(3):
-        caller.pass_time(STALL_S)
+        caller.pass_time(PAUSE_S_MAX)
     resume_reading(caller, stream, 400_000)
     forget(keys)
     while stream not in caller.ended:
-        caller.pass_time(STALL_S - 1)
+        caller.pass_time(PAUSE_S_MAX - 1)
         resume_reading(caller, stream, 400_000)
     assert caller.status(stream) == (0, "")
     assert keys.store.readers_count == 0
