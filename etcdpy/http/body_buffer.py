@@ -8,7 +8,13 @@ size of a body is a setting, and is not enforced here.
 import asyncio
 from collections.abc import Callable, Hashable
 
-from etcdpy.http.large_requests import SMALL_BYTES_MAX, Account, Claim, LargeRequests
+from etcdpy.http.large_requests import (
+    SMALL_BYTES_MAX,
+    UNKNOWN_BYTES,
+    Account,
+    Claim,
+    LargeRequests,
+)
 from etcdpy.http.receiver import BodyPart
 from etcdpy.http.request_head import CHUNKED
 
@@ -32,12 +38,11 @@ class Body:
     """
 
     __slots__ = (
-        "_abort",
         "_claim",
-        "_large_requests",
         "_on_change",
         "_on_over",
         "_parts",
+        "_reject",
         "_waiter",
         "account",
         "buffered_bytes",
@@ -45,7 +50,6 @@ class Body:
         "expects_continue",
         "is_awaited",
         "is_chunked",
-        "is_delayed",
         "is_over",
         "left_bytes",
     )
@@ -60,10 +64,8 @@ class Body:
         "100 Continue".
         """
         self._claim: Claim | None = None
-        self._large_requests: LargeRequests | None = None
-        self._abort: Callable[[], None] | None = None
+        self._reject: Callable[[], None] | None = None
         self.account: Account | None = None  # of a connection that has other requests too
-        self.is_delayed = False  # the next part waits for the server, not for the client
         self._on_change = on_change
         self._on_over: Callable[[], None] | None = None
         self._parts: list[bytes | memoryview] = []
@@ -84,7 +86,7 @@ class Body:
     @property
     def is_incomplete(self) -> bool:
         """Whether the body waits for its client."""
-        return not (self.is_over or self.is_delayed)
+        return not self.is_over
 
     @property
     def is_full(self) -> bool:
@@ -100,14 +102,14 @@ class Body:
 
     def feed(self, part: BodyPart) -> None:
         """Add a received part of the body."""
-        data, self.is_delayed = part.data, False
+        data, claim = part.data, self._claim
         if data:
             self._parts.append(data)
             self.buffered_bytes += len(data)
             if not self.is_chunked:
                 self.left_bytes -= len(data)
-            if self._claim is not None and self._large_requests is not None:
-                self._large_requests.hold(self._claim, self._claim.arrived_bytes + len(data))
+            if claim is not None and not claim.hold(claim.arrived_bytes + len(data)):
+                asyncio.get_running_loop().call_soon(self.on_stall)  # the connection is reading
         if part.is_last or part.error_text:
             self.end(part.error_text)
         else:
@@ -132,41 +134,43 @@ class Body:
 
     def release(self) -> None:
         """Give back the memory that `claim` has obtained."""
-        claim, self._claim, self._abort = self._claim, None, None
-        if claim is not None and self._large_requests is not None:
-            self._large_requests.release(claim)
+        claim, self._claim, self._reject = self._claim, None, None
+        if claim is not None:
+            claim.release()
             self._wake()
 
-    def on_turn(self) -> None:
+    def on_granted(self) -> None:
         """Continue, because there is memory for the body."""
         self._wake()
 
     def on_stall(self) -> None:
-        """Abort the request, because it delays others."""
-        if self._abort is not None:
-            self._abort()
+        """Reject the request, because others need its memory."""
+        if self._reject is not None:
+            self._reject()
 
     # Called by the handler
 
     async def claim(
-        self, memory: LargeRequests, client: Hashable, bytes_max: int, abort: Callable[[], None]
+        self, memory: LargeRequests, client: Hashable, bytes_max: int, reject: Callable[[], None]
     ) -> None:
-        """Wait until the server has memory for the body, unless it turns out to be small."""
+        """Wait until the server has memory to receive the body, unless it turns out to be small."""
         if self.is_chunked:
             self._want()
             while not self.is_over and self.buffered_bytes <= min(SMALL_BYTES_MAX, bytes_max):
                 await self._change()
-        size = self.buffered_bytes + self.left_bytes
-        size = bytes_max if self.is_chunked and not self.is_over else min(size, bytes_max)
+        is_unknown = self.is_chunked and not self.is_over
+        size = min(
+            UNKNOWN_BYTES if is_unknown else self.buffered_bytes + self.left_bytes, bytes_max
+        )
         if size <= SMALL_BYTES_MAX or self.error_text:
             return
-        claim = Claim(self.account or Account(), self, size)
-        self._claim, self._large_requests, self._abort = claim, memory, abort
-        if memory.request(claim, client):
-            return
-        memory.hold(claim, self.buffered_bytes)
+        claim = self._claim = Claim(memory, self, client, self.account)
+        self._reject = reject
+        if not self.is_over:
+            claim.receive(size)
+        claim.hold(self.buffered_bytes)
         self._on_change()
-        while claim.is_waiting and not self.error_text:
+        while claim.is_waiting and not self.is_over:
             await self._change()
         self._on_change()
 
@@ -197,6 +201,8 @@ class Body:
             size += len(parts[-1])
         if self.error_text and size <= bytes_max:
             raise BodyError(self.error_text)
+        while size <= bytes_max and self._claim is not None and not self._claim.serve():
+            await self._change()
         return b"".join(parts)
 
     async def readexactly(self, count: int) -> bytes:

@@ -111,8 +111,6 @@ class Connection(Channel):
     def _wait_for_turn(self) -> None:
         if not self._is_turn_due:
             self._is_turn_due = self._is_processing = True
-            if self._exchange is not None and self._exchange.body is not None:
-                self._exchange.body.is_delayed = True
             client = self.origin.http_client(self._authorization)
             self.server.read_budget.wait(client, self, self._take_turn)
 

@@ -13,6 +13,7 @@ Source: RFC 9112.
 
 import asyncio
 from collections.abc import Callable, Hashable
+from functools import partial
 from time import monotonic_ns
 from typing import Any, Protocol
 
@@ -278,7 +279,7 @@ class Exchange:
         try:
             if not self.is_done:  # otherwise nothing would release the claim
                 memory, client = connection.server.large_requests, connection.origin.account.client
-                await self.body.claim(memory, client, bytes_max, self.abort)
+                await self.body.claim(memory, client, bytes_max, partial(self.reject, 429))
             return await self.body.read(bytes_max)
         finally:
             if self.is_done:

@@ -14,6 +14,7 @@ from etcdpy.base.system import request_memory
 from etcdpy.base.turns import Wait
 from etcdpy.http.read_slots import ReadSlots, Slot
 from etcdpy.http.response_pool import Claim, Holder, Pool
+from etcdpy.http.stalls import Resets
 
 #: The largest claim that belongs in the pool for small responses.
 SMALL_BYTES_MAX: Final = 256 * 1024
@@ -30,9 +31,10 @@ class ResponseMemory:
 
     def __init__(self, loop: Loop) -> None:
         eighth = request_memory.find_shares().response_bytes // 8
-        self.small = Pool(loop, eighth)
-        self.medium = Pool(loop, 2 * eighth)
-        self.large = Pool(loop, 5 * eighth)
+        self.resets = Resets("response")
+        self.small = Pool(loop, eighth, self.resets)
+        self.medium = Pool(loop, 2 * eighth, self.resets)
+        self.large = Pool(loop, 5 * eighth, self.resets)
         self.pools = (self.small, self.medium, self.large)
         self.slots = ReadSlots(loop)
 

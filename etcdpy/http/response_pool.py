@@ -1,6 +1,5 @@
-"""A pool of memory for responses. `response_memory` chooses the pool for each read."""
+"""A pool of memory that clients share fairly. `response_memory` and `large_requests` use it."""
 
-import logging
 from collections import OrderedDict
 from collections.abc import Hashable
 from time import monotonic
@@ -9,28 +8,24 @@ from typing import Final, Protocol
 from etcdpy.base.loop_protocol import Loop
 from etcdpy.base.turns import Turns, Wait
 from etcdpy.http.read_slots import Reader
-
-log = logging.getLogger("etcdpy.etcdserver.api.v2http")
+from etcdpy.http.stalls import CHECK_S, STALL_S, Resets, Stall
 
 #: A client that holds memory already gets at most this fraction of what is left of a reserve. Its
 #: many connections therefore leave room for other clients, and for its own smaller reads.
 RESERVE_DIVISOR: Final = 8
-CHECK_INTERVAL_S: Final = 1.0
-#: A response is reset if its client reads nothing for this many checks while the pool is full.
-STALLED_CHECKS_MAX: Final = 5
 
 
 class Holder(Reader, Protocol):
-    """The response that a claim is for. Its methods must not raise."""
+    """The request or response that a claim is for. Its methods must not raise."""
 
     def reset(self) -> None:
-        """End the response with an error, and release the claim."""
+        """End it with an error, and release the claim."""
 
 
 class Claim:
-    """The memory of one response. Call `release` when the response ends, granted or not."""
+    """The memory of one holder. Call `release` when that ends, granted or not."""
 
-    __slots__ = ("account", "client", "holder", "part", "pool", "size", "stall", "stalled_count")
+    __slots__ = ("account", "client", "holder", "part", "pool", "size", "stall")
 
     def __init__(
         self, pool: "Pool", holder: Holder, client: Hashable, account: "_Account", size: int
@@ -41,8 +36,7 @@ class Claim:
         self.account = account
         self.size = size
         self.part: _Part | None = None  # that it was granted from
-        self.stall: Hashable = None  # at the last check
-        self.stalled_count = 0  # the most recent checks that found no progress
+        self.stall = Stall()
 
     @property
     def is_granted(self) -> bool:
@@ -84,18 +78,23 @@ class _Account:
 
 
 class Pool:
-    """The memory for one class of reads.
+    """The memory for one class of requests or responses.
 
     A connection holds at most half of it, or one claim. A quarter is reserved for connections that
     hold nothing. Clients take turns at the rest, as do the connections of one client.
     """
 
-    def __init__(self, loop: Loop, bytes_max: int) -> None:
+    def __init__(
+        self, loop: Loop, bytes_max: int, resets: Resets, connection_bytes_max: int = 1 << 62
+    ) -> None:
+        """`connection_bytes_max` can lower the half."""
         self.bytes_max = bytes_max
         self.used_bytes = 0
         self.waiting_count = 0
         self._loop = loop
+        self._resets = resets
         self._half_bytes = bytes_max // 2
+        self._connection_bytes_max = min(self._half_bytes, connection_bytes_max)
         self._shared = _Part(bytes_max - bytes_max // 4)
         self._reserve = _Part(bytes_max // 4)
         self._granted: dict[Claim, None] = {}
@@ -104,8 +103,8 @@ class Pool:
         self._changed: dict[_Account, None] = {}  # their first waiting claim may fit now
         self._turns: Turns[_Account] = Turns()
         self._next: _Account | None = None  # its turn has come, but its claim does not fit yet
-        self._is_serve_due = False
-        self._is_check_due = False
+        self._offers_reserve = False  # to all that wait
+        self._is_serve_due = self._is_check_due = False
 
     def try_claim(
         self, holder: Holder, client: Hashable, connection: Hashable, size: int
@@ -113,7 +112,7 @@ class Pool:
         """Return a granted claim, or None if it would have to wait."""
         account = self._accounts.get(connection) or _Account(connection)
         claim = Claim(self, holder, client, account, size)
-        if account.waiting or not self._is_within_half(claim):
+        if account.waiting or not self._fits_connection(claim):
             return None
         if self._next is None and not self._turns and self._fits_shared(claim):
             self._grant(claim, self._shared)
@@ -150,6 +149,7 @@ class Pool:
             del account.waiting[claim]
         else:
             self._count(claim, -claim.size)
+            self._offers_reserve |= claim.part is self._reserve
             account.granted_count -= 1
             del self._granted[claim]
             self._counts[claim.client] -= 1
@@ -165,9 +165,9 @@ class Pool:
         waiting = (item for one in self._accounts.values() for item in one.waiting.items())
         return [Wait(claim.client, 1, now_s - since_s) for claim, since_s in waiting]
 
-    def _is_within_half(self, claim: Claim) -> bool:
-        account = claim.account
-        return not account.granted_count or account.held_bytes + claim.size <= self._half_bytes
+    def _fits_connection(self, claim: Claim) -> bool:
+        held_bytes = claim.account.held_bytes + claim.size
+        return not claim.account.granted_count or held_bytes <= self._connection_bytes_max
 
     def _fits_shared(self, claim: Claim) -> bool:
         """A claim of any size needs only half of the pool. Two such claims never fit together."""
@@ -202,7 +202,7 @@ class Pool:
     def _find_first(self, account: _Account) -> Claim | None:
         """Return the oldest claim that waits, unless its connection holds enough."""
         claim = next(iter(account.waiting), None)
-        return claim if claim is not None and self._is_within_half(claim) else None
+        return claim if claim is not None and self._fits_connection(claim) else None
 
     def _queue(self, account: _Account) -> None:
         claim = self._find_first(account)
@@ -221,6 +221,9 @@ class Pool:
     def _serve(self) -> None:
         self._is_serve_due = False
         changed, self._changed = self._changed, {}
+        if self._offers_reserve:
+            self._offers_reserve = False
+            changed = {one: None for one in self._accounts.values() if one.waiting}
         for account in changed:
             self._queue(account)
         while self._next is not None or self._turns:
@@ -241,25 +244,20 @@ class Pool:
     def _check_later(self) -> None:
         if self._granted and not self._is_check_due:
             self._is_check_due = True
-            self._loop.call_later(CHECK_INTERVAL_S, self._check)
+            self._loop.call_later(CHECK_S, self._check)
 
     def _check(self) -> None:
-        """Keep stalled readers from blocking others, and offer the reserve to all that wait."""
+        """Keep stalled clients from blocking others, and offer the reserve to all that wait."""
         self._is_check_due = False
-        stalled = [claim for claim in self._granted if self._is_in_the_way(claim)]
-        if stalled:
-            log.warning("resetting %d responses that their clients do not read", len(stalled))
-        for claim in stalled:
-            if claim.holder is not None:
-                claim.holder.reset()
+        # Measure all first, because a reset can look like progress of its connection.
+        stalled = [
+            one.holder
+            for one in self._granted
+            if one.holder is not None and one.stall.check(one.holder.find_stall()) >= STALL_S
+        ]
+        for holder in stalled if self._next is not None else ():
+            self._resets.add()
+            holder.reset()
         for account in self._accounts.values():
             self._serve_soon(account)
         self._check_later()
-
-    def _is_in_the_way(self, claim: Claim) -> bool:
-        """Record a reader's progress, and return whether to reset it."""
-        assert claim.holder is not None
-        before, claim.stall = claim.stall, claim.holder.find_stall()
-        is_stalled = before is not None and before == claim.stall
-        claim.stalled_count = claim.stalled_count + 1 if is_stalled else 0
-        return self._next is not None and claim.stalled_count >= STALLED_CHECKS_MAX

@@ -6,9 +6,10 @@ import pytest
 
 from etcdpy.http.body_buffer import Body
 from etcdpy.http.large_requests import SMALL_BYTES_MAX as SMALL
-from etcdpy.http.large_requests import Account, Claim, LargeRequests
+from etcdpy.http.large_requests import UNKNOWN_BYTES, Claim, LargeRequests
 from etcdpy.http.receiver import BodyPart
 from etcdpy.http.request_head import CHUNKED
+from etcdpy.http.stalls import STALL_S
 from tests.http.grpc.client import Loop
 
 LIMIT = 4 * SMALL
@@ -23,6 +24,16 @@ def new_memory():
     return LargeRequests(asyncio.get_running_loop(), 32 * SMALL)
 
 
+def count_held(memory):
+    return memory.receiving.used_bytes + memory.serving.used_bytes + memory.early_bytes
+
+
+def claim_receiving(memory, size):
+    claim = Claim(memory, Body(0, pytest.fail), "client", None)
+    claim.receive(size)
+    return claim
+
+
 @pytest.mark.parametrize(
     ("size", "part", "claimed"),
     [
@@ -32,7 +43,7 @@ def new_memory():
         (LIMIT, BodyPart(bytes(2 * SMALL), False, b"unexpected EOF"), 0),
         (CHUNKED, BodyPart(bytes(SMALL), False), None),
         (CHUNKED, BodyPart(bytes(SMALL), True), 0),
-        (CHUNKED, BodyPart(bytes(SMALL + 1), True), SMALL + 1),
+        (CHUNKED, BodyPart(bytes(SMALL + 1), True), 0),
         (CHUNKED, BodyPart(bytes(SMALL + 1), False), LIMIT),
     ],
     ids=range(8),
@@ -43,12 +54,12 @@ def test_a_body_claims_the_most_that_it_can_need(size, part, claimed):
         body.feed(part)
         claiming = asyncio.create_task(body.claim(memory, "client", LIMIT, pytest.fail))
         await settle()
-        assert (memory.held_bytes if claiming.done() else None) == claimed
+        assert (count_held(memory) if claiming.done() else None) == claimed
         assert body.is_awaited == (size == CHUNKED and not part.is_last)
-        assert (body.is_held, body.is_full, memory.held_bytes) == (False, False, claimed or 0)
+        assert (body.is_held, body.is_full, count_held(memory)) == (False, False, claimed or 0)
         body.abort(b"gone")
         await claiming
-        assert memory.held_bytes == 0
+        assert count_held(memory) == 0
 
     asyncio.run(run())
 
@@ -57,8 +68,7 @@ def test_a_body_claims_the_most_that_it_can_need(size, part, claimed):
 def test_a_waiting_body_buffers_little(end):
     async def run():
         memory, changes = new_memory(), []
-        earlier = Claim(Account(), Body(0, pytest.fail), memory.shared_bytes_max)
-        assert memory.request(earlier, None)
+        earlier = claim_receiving(memory, memory.receiving.bytes_max)
         body = Body(LIMIT, lambda: changes.append(body.is_held))
         claiming = asyncio.create_task(body.claim(memory, "client", LIMIT, pytest.fail))
         await settle()
@@ -67,36 +77,86 @@ def test_a_waiting_body_buffers_little(end):
             await settle()
             assert (body.is_full, changes) == (is_full, [True])
         if end == "turn":
-            memory.release(earlier)
+            earlier.release()
         elif end == "arrival":
             body.feed(BodyPart(bytes(body.left_bytes), True))
-            memory.release(earlier)
+            await settle()
+            assert len(await body.read(LIMIT)) == LIMIT
         else:
             body.abort(b"gone")
         await settle()
-        assert (claiming.done(), body.is_full, changes) == (True, False, [True, False])
-        memory.release(earlier)
-        assert memory.held_bytes == (0 if end == "disconnection" else LIMIT)
+        assert (claiming.done(), body.is_full, changes[0]) == (True, False, True)
+        if end != "turn":
+            earlier.release()
+        assert count_held(memory) == (0 if end == "disconnection" else LIMIT)
         body.release()
-        assert memory.held_bytes == 0
+        assert count_held(memory) == 0
 
     asyncio.run(run())
 
 
-@pytest.mark.parametrize("state", ["silent", "slow", "delayed"])
-def test_only_a_silent_body_is_aborted_while_others_wait(state):
+def test_a_complete_body_waits_for_the_memory_to_serve_it():
     async def run():
-        loop, aborted = Loop(), []
+        memory = new_memory()
+        bodies = [Body(LIMIT, lambda: None) for _ in range(2)]
+        reads = [asyncio.create_task(read(memory, body, LIMIT)) for body in bodies]
+        await settle()
+        for body in bodies:
+            body.feed(BodyPart(bytes(LIMIT), True))
+        await settle()
+        assert [one.done() for one in reads] == [True, False]
+        assert (memory.receiving.used_bytes, memory.serving.used_bytes) == (LIMIT, LIMIT)
+        bodies[0].release()
+        assert await asyncio.gather(*reads) == [bytes(LIMIT)] * 2
+        assert (memory.receiving.used_bytes, memory.serving.used_bytes) == (0, LIMIT)
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize("is_silent", [True, False])
+def test_only_a_silent_body_is_rejected_while_others_wait(is_silent):
+    async def run():
+        loop, rejected = Loop(), []
         memory, body = LargeRequests(loop, 8 * SMALL), Body(LIMIT, lambda: None)
-        await body.claim(memory, "client", LIMIT, lambda: aborted.append(body.abort(b"reset")))
-        body.is_delayed = state == "delayed"
-        other = Claim(Account(), Body(0, pytest.fail), LIMIT)
-        assert not memory.request(other, "client")
-        for _ in range(3):
+        await body.claim(memory, "client", LIMIT, lambda: rejected.append(body.abort(b"reset")))
+        other = claim_receiving(memory, LIMIT)
+        loop.turn()
+        for _ in range(int(STALL_S) + 1):
+            assert not rejected
             loop.pass_time(1)
-            if state == "slow":
+            if not is_silent:
                 body.feed(BodyPart(b"x", False))
         loop.turn()
-        assert bool(aborted) == other.is_granted == (state == "silent")
+        assert bool(rejected) == is_silent != other.is_waiting
+
+    asyncio.run(run())
+
+
+async def read(memory, body, bytes_max):
+    await body.claim(memory, "client", bytes_max, lambda: body.abort(b"rejected"))
+    return await body.read(bytes_max)
+
+
+@pytest.mark.parametrize(("count", "parts", "is_served"), [(20, 2, 1), (4, 18, 1), (20, 18, 0)])
+def test_chunked_bodies_arrive_together_unless_many_outgrow_their_claims(count, parts, is_served):
+    async def run():
+        memory = LargeRequests(asyncio.get_running_loop(), 42 * UNKNOWN_BYTES)  # as with 1 GiB
+        part = bytes(UNKNOWN_BYTES // 4)
+        bodies = [Body(CHUNKED, lambda: None) for _ in range(count)]
+        reads = [asyncio.create_task(read(memory, body, 5 * UNKNOWN_BYTES)) for body in bodies]
+        for number in range(1, parts + 1):
+            for body in bodies:
+                if not body.is_over:
+                    assert not body.is_held
+                    body.feed(BodyPart(part, number == parts))
+                await settle()
+                assert memory.early_bytes <= memory.early_bytes_max
+        for body, reading in zip(bodies, reads, strict=True):
+            reading.add_done_callback(lambda _, body=body: body.release())
+        found = await asyncio.gather(*reads, return_exceptions=True)
+        assert part * parts in found
+        assert all(one == part * parts for one in found) == is_served
+        await settle()
+        assert count_held(memory) == 0
 
     asyncio.run(run())

@@ -4,7 +4,6 @@ import asyncio
 import random
 from types import SimpleNamespace
 
-from etcdpy.http import response_pool
 from etcdpy.http.read_slots import SLOTS_MAX, ReadSlots
 from etcdpy.http.response_memory import (
     MEDIUM_BYTES_MAX,
@@ -14,6 +13,7 @@ from etcdpy.http.response_memory import (
     TaskHolder,
 )
 from etcdpy.http.response_pool import Pool
+from etcdpy.http.stalls import STALL_S, Resets
 from tests.base.fairness import Fairness
 
 CLIENTS = "abcdefghij"
@@ -62,7 +62,7 @@ class Responses:
         loop = SimpleNamespace(
             call_soon=self.due.append, call_later=lambda _, callback: self.timers.append(callback)
         )
-        self.pool = Pool(loop, self.SHARED + self.RESERVE)
+        self.pool = Pool(loop, self.SHARED + self.RESERVE, Resets("response"))
         self.waiting, self.granted = [], []
 
     def count_used(self, part):
@@ -128,13 +128,13 @@ class Responses:
 
     def wait(self, *_):
         self.iterate()
-        for _ in range(self.chance.choices((1, 6, 61), (20, 6, 1))[0]):
+        for _ in range(self.chance.choices((1, 6, 16), (20, 6, 3))[0]):
             is_full, kept = self.list_firsts(), []
             for one in self.granted:
                 is_stalled = one.stall is not None and one.stall == one.checked_stall
                 one.stalled_count = one.stalled_count + 1 if is_stalled else 0
                 one.checked_stall = one.stall
-                is_late = is_full and one.stalled_count >= response_pool.STALLED_CHECKS_MAX
+                is_late = is_full and one.stalled_count >= STALL_S
                 kept += [] if is_late else [one]
             assert len(self.timers) == 1 or not (self.timers or self.granted)
             if self.timers:
@@ -162,7 +162,7 @@ def test_a_response_waits_only_for_memory_that_is_in_use_and_only_stalled_ones_a
 
 def test_clients_that_keep_a_pool_full_get_equal_amounts_of_memory():
     chance, due, granted = random.Random(1), [], []
-    pool = Pool(SimpleNamespace(call_soon=due.append, call_later=lambda *_: None), 3)
+    pool = Pool(SimpleNamespace(call_soon=due.append, call_later=lambda *_: None), 3, None)
     sizes, fairness = {"a": 3, "b": 10, "c": 40}, Fairness(40, 3)
 
     def claim(client):

@@ -6,14 +6,14 @@ Three mechanisms limit the memory that a connection uses.
 response has been written. Further calls wait in one queue per method. Streams and calls that may
 block on other clients, such as locks, are never charged or delayed, because that could deadlock.
 
-*Throttling.* Streams start with a large window, so that a large request needs no round trip. But
-clients interleave their streams, so a burst arrives as many incomplete messages. Withholding the
-connection's window would then deadlock, because no message could complete. Instead, a SETTINGS
-frame shrinks the windows of all streams, and messages are granted a window in order, a few at a
-time. Small requests, keep-alives and control frames are not affected.
+*Claims.* A stream's window starts at one frame. A longer message gets its window when the server's
+`LargeRequests` has granted its memory. That costs a round trip, so a connection that has sent such
+a message gets wide windows, as far as the server has room for what they allow.
 
-*Claims.* A message of several frames also needs a share of the server's `LargeRequests`. While it
-waits for that, its connection is throttled and its stream gets no window.
+*Throttling.* Thousands of streams can fill the memory with one frame each. Withholding the
+connection's window would then deadlock, because clients interleave their streams and no message
+could complete. Instead, a SETTINGS frame shrinks the windows of all streams, so that nearly every
+message needs a claim. Keep-alives and control frames are not affected.
 
 This class keeps no reference to the sender, because that would be a reference cycle.
 
@@ -26,13 +26,19 @@ from typing import TYPE_CHECKING, Final
 
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.http2 import frames
-from etcdpy.http.large_requests import Account, Claim, LargeRequests, Request
+from etcdpy.http.large_requests import (
+    CONNECTION_BYTES_MAX,
+    SMALL_BYTES_MAX,
+    Account,
+    Claim,
+    LargeRequests,
+)
 
 if TYPE_CHECKING:
     from etcdpy.http.grpc.calls import Call
     from etcdpy.http.grpc.sender import Sender
 
-#: The initial stream window, which fits a whole message of the default maximum size.
+#: The widest stream window, which fits a whole message of the default maximum size.
 STREAM_WINDOW: Final = 4 * 1024 * 1024
 #: Messages of one client that are dispatched in one event loop iteration: a few milliseconds.
 CONCURRENT_MESSAGES_MAX: Final = 100
@@ -43,19 +49,14 @@ ACTIVE_BYTES_MAX: Final = 32 * 1024 * 1024
 #: member copies. The budget then allows 1,024 small calls: one full batch of proposals.
 CALL_BYTES: Final = 32 * 1024
 
-#: A connection is throttled once this much of its requests is incomplete or queued.
-THROTTLE_BYTES: Final = 16 * 1024 * 1024
-_UNTHROTTLE_BYTES: Final = THROTTLE_BYTES // 4
 #: The initial stream window while throttled: enough for a small request, and 25 MB for all streams.
 THROTTLED_WINDOW: Final = 256
 #: The flow-control window of a streaming call, such as LeaseKeepAlive, while throttled.
 _STREAMING_WINDOW: Final = 64 * 1024
-#: New windows are granted only while the granted, undispatched messages total less than this.
-GRANTED_BYTES_MAX: Final = 6 * 1024 * 1024
 #: A client with more undispatched bytes than this plus one message is ignoring flow control, and
-#: its call is rejected. The limit covers `THROTTLE_BYTES`, one connection window in flight, the
-#: grants and all throttled windows.
-UNREAD_BYTES_MAX: Final = 64 * 1024 * 1024
+#: its call is rejected. The limit covers what arrives before throttling, one connection window in
+#: flight, the grants for large and for small messages, and all throttled windows.
+UNREAD_BYTES_MAX: Final = 6 * CONNECTION_BYTES_MAX
 
 
 def may_be_delayed(method: Method) -> bool:
@@ -63,29 +64,49 @@ def may_be_delayed(method: Method) -> bool:
     return not (method.is_stream or method.is_endless or method.may_block)
 
 
+class WideWindows:
+    """The connections of a server that have wide windows, the least recently used first."""
+
+    def __init__(self) -> None:
+        self._expected: dict[Sender, int] = {}  # what each may send at once, to judge by its past
+        self._total_bytes = 0
+
+    def add(self, sender: "Sender", expected_bytes: int, bytes_max: int) -> None:
+        """Make room for a connection, by narrowing the windows of others."""
+        self.discard(sender)
+        while self._expected and self._total_bytes + expected_bytes > bytes_max:
+            oldest = next(iter(self._expected))
+            oldest.admission.set_window(oldest, SMALL_BYTES_MAX)
+        self._expected[sender] = expected_bytes
+        self._total_bytes += expected_bytes
+
+    def discard(self, sender: "Sender") -> None:
+        """Forget a connection, if it has wide windows."""
+        self._total_bytes -= self._expected.pop(sender, 0)
+
+
 class Admission:
     """The queues and budgets of one connection."""
 
     __slots__ = (
-        "_extra", "_granted", "_granted_bytes", "_is_due", "_large_requests", "_queues",
-        "_ungranted", "account", "active_bytes", "claims", "is_busy", "is_throttled",
+        "_extra", "_is_due", "_queues", "_wide", "_wide_count", "account", "active_bytes",
+        "claims", "is_busy", "memory", "window",
     )  # fmt: skip
 
-    def __init__(self, large_requests: LargeRequests | None) -> None:
-        self._large_requests = large_requests
+    def __init__(self, memory: LargeRequests | None, wide: WideWindows) -> None:
+        self.memory = memory
+        self._wide = wide
+        self._wide_count = 0  # of concurrent large requests that `_wide` expects
         self.account = Account()
         self.claims: dict[Call, Claim] = {}
         self.active_bytes = 0
         self.is_busy = False  # the budget is used up or calls are queued; call `admit`
-        self.is_throttled = False
+        self.window = SMALL_BYTES_MAX  # the initial window of the streams
         self._is_due = False
         self._queues: dict[Method, OrderedDict[Call, None]] = {}  # never holds an empty queue
         # Each method may run one call beyond the budget. So a health check is served even while
         # a burst of writes waits for a leader.
         self._extra: dict[Method, Call] = {}
-        self._ungranted: OrderedDict[Call, int] = OrderedDict()  # with the bytes that are missing
-        self._granted: dict[Call, int] = {}
-        self._granted_bytes = 0
 
     # Delayed dispatch
 
@@ -132,9 +153,7 @@ class Admission:
             del queue[call]
             if not queue:
                 del self._queues[call.method]
-        if self.is_throttled:
-            self._ungranted.pop(call, None)
-            self._granted_bytes -= self._granted.pop(call, 0)
+        if self.window == THROTTLED_WINDOW:
             self._serve_soon(call.sender)
 
     def _serve_soon(self, sender: "Sender") -> None:
@@ -156,7 +175,6 @@ class Admission:
         else:
             self._serve_soon(sender)
         self.is_busy = bool(self._queues) or self.active_bytes >= ACTIVE_BYTES_MAX
-        self._grant()
         self.regulate(sender)
 
     def _find_next(self) -> "Call | None":
@@ -167,83 +185,63 @@ class Admission:
                 return next(iter(queue))
         return None
 
-    # Claims
-
-    def claim(self, call: "Call", request: Request, size: int, arrived_bytes: int) -> bool:
-        """Claim the memory for a large message; return whether it has been granted."""
-        large_requests, sender = self._large_requests, call.sender
-        if large_requests is None:
-            return True
-        claim = self.claims.get(call)
-        if claim is None:
-            claim = self.claims[call] = Claim(self.account, request, size)
-            if not large_requests.request(claim, sender.origin.v3_client(call.head.token)):
-                self.throttle(sender)
-        large_requests.hold(claim, arrived_bytes)
-        return claim.is_granted
+    # Windows
 
     def release_claim(self, call: "Call") -> None:
         """Release the claim of a call, if it has one."""
         claim = self.claims.pop(call, None)
-        if claim is not None and self._large_requests is not None:
-            self._large_requests.release(claim)
+        if claim is not None:
+            claim.release()
+            self.widen(call.sender, claim.arrived_bytes)
 
-    def _lacks_memory(self, call: "Call") -> bool:
-        return call in self.claims and not self.claims[call].is_granted
+    def widen(self, sender: "Sender", size: int) -> None:
+        """Let further requests of this size arrive without a round trip, if memory is plentiful."""
+        memory = self.memory
+        if memory is None or memory.is_busy or not self.window >= SMALL_BYTES_MAX < size:
+            return
+        if sender.transport is not None:
+            window = min(max(self.window, 1 << size.bit_length()), STREAM_WINDOW)
+            self._wide_count = self.account.peak_count
+            expected_bytes = min(window * self._wide_count, CONNECTION_BYTES_MAX)
+            self._wide.add(sender, expected_bytes, memory.early_bytes_max // 2)
+            self.set_window(sender, window)
 
-    # Throttling
+    def on_waiting(self, sender: "Sender") -> None:
+        """Narrow the windows if a request waits for memory, and more come than were expected."""
+        if self.window > SMALL_BYTES_MAX and self.account.claim_count > self._wide_count:
+            self.set_window(sender, SMALL_BYTES_MAX)
 
     def regulate(self, sender: "Sender") -> None:
         """Start or stop throttling, according to the bytes that are not dispatched."""
-        if self.is_throttled:
-            is_scarce = self._large_requests is not None and self._large_requests.is_busy
-            if sender.unread_bytes < _UNTHROTTLE_BYTES and not (self._ungranted or is_scarce):
-                self.is_throttled = False
-                self._granted, self._granted_bytes = {}, 0
-                sender.put(frames.settings({frames.INITIAL_WINDOW_SIZE: STREAM_WINDOW}))
-        elif sender.unread_bytes > THROTTLE_BYTES:
-            self.throttle(sender)
+        if sender.unread_bytes > CONNECTION_BYTES_MAX:
+            self.set_window(sender, THROTTLED_WINDOW)
+        elif self.window == THROTTLED_WINDOW and sender.unread_bytes < CONNECTION_BYTES_MAX // 4:
+            self.set_window(sender, SMALL_BYTES_MAX)
 
-    def throttle(self, sender: "Sender") -> None:
-        """Shrink the windows of all streams, until `regulate` finds that there is room again."""
-        if not self.is_throttled:
-            self.is_throttled = True
-            sender.put(frames.settings({frames.INITIAL_WINDOW_SIZE: THROTTLED_WINDOW}))
+    def set_window(self, sender: "Sender", window: int) -> None:
+        """Change the initial window, which also changes that of every open stream."""
+        before, self.window = self.window, window
+        if window != before:
+            sender.put(frames.settings({frames.INITIAL_WINDOW_SIZE: window}))
+        if window < before:
+            self._wide.discard(sender)
             for call in list(sender.calls.values()):
-                if call.received_bytes - call.opened_bytes >= THROTTLED_WINDOW:
-                    # This stream has used up its smaller window, so no DATA frame will arrive to
-                    # trigger a window update.
+                if self.find_left(call) <= 0:  # no DATA frame will trigger a window update
                     call.grant_receive_window()
 
+    def find_left(self, call: "Call") -> int:
+        """Return what is left of a stream's window."""
+        return self.window + call.opened_bytes - call.received_bytes
+
     def open_window(self, call: "Call", missing_bytes: int) -> None:
-        """Let the client send more on a stream that is ready for it, now or when it is granted.
+        """Let the client send more on a stream that is ready for it.
 
         `missing_bytes` is the size of the rest of a request that is buffered as a whole. It is 0
         for a stream whose data is consumed as it arrives.
         """
-        if self.claims and self._lacks_memory(call):
-            return
-        size = STREAM_WINDOW
-        left = call.opened_bytes - call.received_bytes
-        left += THROTTLED_WINDOW if self.is_throttled else STREAM_WINDOW
-        if self.is_throttled and call not in self._granted:
-            if missing_bytes:
-                if missing_bytes > left:
-                    self._ungranted[call] = missing_bytes
-                    self._serve_soon(call.sender)
-                return
-            size = _STREAMING_WINDOW
-        if left <= size // 2:
+        left = self.find_left(call)
+        size = _STREAMING_WINDOW if self.window == THROTTLED_WINDOW else STREAM_WINDOW
+        size = min(missing_bytes, STREAM_WINDOW) or size
+        if left < (min(size, STREAM_WINDOW // 2) if missing_bytes else size // 2):
             call.opened_bytes += size - left
             call.sender.put(frames.window_update(call.stream, size - left))
-
-    def is_waiting(self, call: "Call") -> bool:
-        """Return whether a call's client cannot send because it was not granted a window yet."""
-        return call in self._ungranted or self._lacks_memory(call)
-
-    def _grant(self) -> None:
-        while self._ungranted and self._granted_bytes < GRANTED_BYTES_MAX:
-            call, size = self._ungranted.popitem(last=False)
-            self._granted[call] = size
-            self._granted_bytes += size
-            call.grant_receive_window()

@@ -311,6 +311,8 @@ class Call:
             self._ending = block
             if not self.waiting_bytes:
                 self._close()
+            elif self.sender.admission.claims:  # a slow download must not hold up requests
+                self.sender.admission.release_claim(self)
 
     def _close(self) -> None:
         """Send the trailers, and release the call."""

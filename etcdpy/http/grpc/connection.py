@@ -17,15 +17,15 @@ from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.system.tcp_options import limit_unsent
 from etcdpy.http.acceptor import ConnectionInfo
-from etcdpy.http.grpc.admission import STREAM_WINDOW
 from etcdpy.http.grpc.calls import Call
-from etcdpy.http.grpc.overtaking import Overtaking, is_renewal
+from etcdpy.http.grpc.overtaking import Overtaking
 from etcdpy.http.grpc.reader import CONNECTION_WINDOW, DRAIN_PAYLOAD, FrameReader
 from etcdpy.http.grpc.sender import Sender
 from etcdpy.http.grpc.server import GrpcServer
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.frames import NO_STREAM, Http2ConnectionError
 from etcdpy.http.http2.hpack import FIELDS_BYTES_MAX
+from etcdpy.http.large_requests import SMALL_BYTES_MAX
 from etcdpy.http.read_budget import QUIET_BYTES_MAX, Backlog
 from etcdpy.http.send_timeout import SendTimeout
 from etcdpy.http.usage.origin import NO_ORIGIN, Origin
@@ -52,7 +52,6 @@ class Connection:
     """One client's HTTP/2 connection."""
 
     __slots__ = (
-        "_account",
         "_backlog",
         "_budget",
         "_is_ended",
@@ -81,7 +80,6 @@ class Connection:
         self._budget = server.read_budget
         self._backlog: Backlog | None = None  # while input waits for this connection's turn
         self._overtaking: Overtaking | None = None  # once the backlog has input
-        self._account = self._sender.admission.account
         self._is_turn_due = False
         self._unread = b""
         self._read_bytes = 0  # since the connection last yielded
@@ -103,7 +101,7 @@ class Connection:
             limit_unsent(sock, UNSENT_BYTES_MAX)
         settings = {
             frames.MAX_CONCURRENT_STREAMS: self._server.limits.streams_max,
-            frames.INITIAL_WINDOW_SIZE: STREAM_WINDOW,
+            frames.INITIAL_WINDOW_SIZE: SMALL_BYTES_MAX,
             frames.MAX_HEADER_LIST_SIZE: FIELDS_BYTES_MAX,
         }
         more = frames.window_update(NO_STREAM, CONNECTION_WINDOW - frames.WINDOW_DEFAULT)
@@ -145,7 +143,7 @@ class Connection:
     def _wait_for_turn(self, size: int = READ_BYTES_MAX) -> Backlog:
         if self._backlog is None:
             self._backlog = Backlog(self._budget)
-        self._sender.has_unprocessed_frames = self._account.is_delayed = True
+        self._sender.has_unprocessed_frames = True
         if not self._is_turn_due:
             self._is_turn_due = True
             self._sender.in_turn(self._reader.token, self._take_turn, size)
@@ -155,7 +153,7 @@ class Connection:
         """Handle the oldest frames that wait, unless the client has left."""
         self._is_turn_due = False
         backlog, reader, sender = self._backlog, self._reader, self._sender
-        if backlog is None or sender.is_writing_paused or self._account.on_resume is not None:
+        if backlog is None or sender.is_writing_paused:
             return  # resuming asks for another turn
         data = b"" if reader.has_more else backlog.take()
         reader.waited_ns = int((self._budget.clock() - backlog.arrival_s) * NS_PER_S)
@@ -193,7 +191,8 @@ class Connection:
             if sender.is_draining:
                 sender.flush_soon()
             if sender.unread_bytes:
-                self._watch_partial_messages()
+                sender.admission.account.read_count += 1
+                server.watch_partial_messages()
         except Http2ConnectionError as error:
             self._end(error)
         if (self._reader.has_more or self._read_bytes >= READ_BYTES_MAX) and not self._is_ended:
@@ -207,17 +206,6 @@ class Connection:
             self._resume_reading()
         elif server.busy_wait.is_first_read_after_poll:
             sender.write_gathered()  # a lone client gets its response without batching
-
-    def _watch_partial_messages(self) -> None:
-        """Report their progress, and stop reading if there is no memory for more of them."""
-        self._server.watch_partial_messages()
-        account = self._account
-        if self._unread:  # a frame can take seconds on a narrow link
-            account.has_progress = True
-        if account.must_pause and account.on_resume is None:
-            account.on_resume = self._wait_for_turn
-            account.is_urgent = any(is_renewal(call) for call in self._sender.calls.values())
-            self._pause_reading()
 
     def eof_received(self) -> bool:
         """Keep the sending side open while a response is pending, if the transport supports
@@ -233,6 +221,7 @@ class Connection:
         """Cancel all calls, and unregister from the server."""
         self._is_ended = True
         self._sender.transport = None
+        self._server.wide_windows.discard(self._sender)
         self._drop_backlog()
         if self._send_timeout is not None:
             self._send_timeout.stop()
@@ -243,7 +232,6 @@ class Connection:
         if self._backlog is not None:
             self._backlog.clear()
             self._backlog = self._overtaking = None
-            self._account.is_delayed = False
 
     def _cancel_calls(self, calls: list[Call]) -> None:
         """Cancel the calls of a lost connection in batches, because there can be 100,000."""
@@ -284,8 +272,7 @@ class Connection:
     def _resume_reading(self) -> None:
         """Resume reading from the socket, unless writing is still paused or too much waits."""
         transport = self._sender.transport
-        is_full = self._backlog is not None and self._backlog.is_full
-        if is_full or self._account.on_resume is not None:
+        if self._backlog is not None and self._backlog.is_full:
             return
         if self._sender.is_writing_paused or transport is None or transport.is_closing():
             return

@@ -13,7 +13,7 @@ from typing import Final
 
 from etcdpy.http.body_buffer import Body
 from etcdpy.http.chunks import TRUNCATED
-from etcdpy.http.grpc.admission import STREAM_WINDOW, UNREAD_BYTES_MAX
+from etcdpy.http.grpc.admission import UNREAD_BYTES_MAX
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.messages import pack
 from etcdpy.http.grpc.methods import Method
@@ -22,6 +22,7 @@ from etcdpy.http.grpc.request_head import Head
 from etcdpy.http.grpc.sender import Sender
 from etcdpy.http.grpc.server import GrpcServer
 from etcdpy.http.http2 import frames
+from etcdpy.http.large_requests import SMALL_BYTES_MAX
 from etcdpy.http.limit_tracking import Limit
 from etcdpy.http.receiver import BodyPart
 
@@ -122,8 +123,8 @@ class HttpCall(Call):
             sender.admission.forget(self)
         elif sender.unread_bytes > size_max:  # the client ignores flow control
             self.reset(frames.ENHANCE_YOUR_CALM)
-        elif body.is_held and not self.is_over:
-            sender.admission.throttle(sender)
+        elif body.is_held:
+            sender.admission.on_waiting(sender)
 
     def grant_receive_window(self) -> None:
         """Let the client send more, if the handler is ready for it."""
@@ -143,13 +144,13 @@ class HttpCall(Call):
         self._count(self._body_bytes if is_collected else body.buffered_bytes)
         if self._handler is not None:  # a delayed request gets no more window, and no timeout
             return
-        admission = self.sender.admission
-        if not (body.is_full or self.is_input_over or self.waiting_bytes):
-            missing_bytes = body.left_bytes or STREAM_WINDOW  # a guess if the length is unknown
-            admission.open_window(self, missing_bytes if is_collected else 0)
+        is_ready = not body.is_full if is_collected else not body.buffered_bytes
+        if is_ready and not (body.is_held or self.is_input_over or self.waiting_bytes):
+            # If the length is unknown, the window grows with the body.
+            missing_bytes = body.left_bytes or max(self._body_bytes, SMALL_BYTES_MAX)
+            self.sender.admission.open_window(self, missing_bytes if is_collected else 0)
         body_timeout_s = self._server.owner.limits.body_timeout_s
-        body.is_delayed = admission.is_waiting(self)
-        if not is_collected or body.is_full or body.is_delayed:
+        if not is_collected or body.is_full or body.is_held:
             self._stop_body_timer()
         elif self._body_timer is None and body_timeout_s is not None:
             self._body_timer = self._server.loop.call_later(body_timeout_s, self._time_out_body)
@@ -165,6 +166,7 @@ class HttpCall(Call):
             self.sender.admission.forget(self)
             self._stop_body_timer()
             body.abort(TRUNCATED)
+            self.sender.admission.widen(self.sender, self._body_bytes)
 
     # The response
 

@@ -13,13 +13,15 @@ from etcdpy.http.grpc.admission import (
     CALL_BYTES,
     CONCURRENT_MESSAGES_MAX,
     STREAM_WINDOW,
+    THROTTLED_WINDOW,
     UNREAD_BYTES_MAX,
     may_be_delayed,
 )
+from etcdpy.http.grpc.errors import RpcError
 from etcdpy.http.grpc.messages import PREFIX_BYTES, MessageReader, unpack_prefix
 from etcdpy.http.grpc.request_head import GZIP
 from etcdpy.http.http2.frames import INTERNAL_ERROR, REFUSED_STREAM
-from etcdpy.http.large_requests import SMALL_BYTES_MAX
+from etcdpy.http.large_requests import SMALL_BYTES_MAX, Claim
 
 if TYPE_CHECKING:
     from etcdpy.http.grpc.calls import Call
@@ -51,9 +53,13 @@ class ReceiveQueue:
         """Whether a message is incomplete, and the server is not the one delaying it."""
         call = self._call
         is_begun = self._is_waiting_for_data and self._reader.unread_bytes > 0
-        return is_begun and not call.waiting_bytes and not call.sender.admission.is_waiting(call)
+        return is_begun and not call.waiting_bytes and not self._lacks_memory()
 
-    def on_turn(self) -> None:
+    def _lacks_memory(self) -> bool:
+        claim = self._call.sender.admission.claims.get(self._call)
+        return claim is not None and claim.is_waiting
+
+    def on_granted(self) -> None:
         """Continue with a message whose claim was granted, unless too little time is left."""
         call, timeout_ns = self._call, self._call.head.timeout_ns
         if self._reader.missing_bytes <= 0:
@@ -64,12 +70,8 @@ class ReceiveQueue:
             self.grant_receive_window()
 
     def on_stall(self) -> None:
-        """End a call whose message has stopped arriving, or delays its connection's renewals."""
-        call = self._call
-        if call.sender.admission.is_waiting(call):
-            call.abort(Code.RESOURCE_EXHAUSTED, TOO_MANY.decode())
-        else:  # the client may repeat the call only if it has had no effect
-            call.reset(INTERNAL_ERROR if call.has_message else REFUSED_STREAM)
+        """End a call whose message has stopped arriving. It may be repeated if it had no effect."""
+        self._call.reset(INTERNAL_ERROR if self._call.has_message else REFUSED_STREAM)
 
     def feed(self, data: bytes) -> None:
         """Add the payload of a DATA frame."""
@@ -94,7 +96,7 @@ class ReceiveQueue:
             or self.is_reading_paused
             or call.waiting_bytes
             or call.is_input_over
-            or sender.admission.is_throttled
+            or sender.admission.window == THROTTLED_WINDOW
             or not 0 <= size <= sender.message_bytes_max
             or unpack_prefix(data) != (0, size)
             or not (meter is None or meter.admit_to_stream(call))
@@ -113,7 +115,7 @@ class ReceiveQueue:
         self._is_waiting_for_data = not (
             self._is_closed or call.waiting_bytes > 0 or self.is_reading_paused
         )
-        if call.received_bytes - call.opened_bytes >= STREAM_WINDOW // 2:
+        if sender.admission.find_left(call) < STREAM_WINDOW // 2:
             self.grant_receive_window()
         return True
 
@@ -127,11 +129,8 @@ class ReceiveQueue:
                 if call.sender.dispatched_count >= enough:
                     call.sender.in_turn(call.head.token, self.drain)
                     break
-                reader = self._reader
-                is_whole = reader.is_whole()
-                has_memory = reader.needed_bytes <= SMALL_BYTES_MAX or call.sender.admission.claim(
-                    call, self, reader.needed_bytes, reader.unread_bytes
-                )
+                is_whole = self._reader.is_whole()
+                has_memory = self._claim(is_whole)
                 if not is_whole:
                     self._wait_for_data()
                     break
@@ -141,6 +140,32 @@ class ReceiveQueue:
             call.abort_with_error(error)
         if not self._is_closed:
             self._count(self._reader.unread_bytes)
+
+    def _claim(self, is_whole: bool) -> bool:
+        """Claim the memory for the next message, if it needs a claim; return whether it has it.
+
+        Raises: RpcError if it has arrived early, and does not fit.
+        """
+        call, sender, size = self._call, self._call.sender, self._reader.needed_bytes
+        admission = sender.admission
+        claim = admission.claims.get(call)
+        if claim is None:
+            is_streaming = call.has_message or call.method.is_stream
+            fits = is_whole or is_streaming or size <= admission.window
+            if admission.memory is None or (size <= SMALL_BYTES_MAX and fits):
+                return True
+            client = sender.origin.v3_client(call.head.token)
+            claim = Claim(admission.memory, self, client, admission.account)
+            admission.claims[call] = claim
+        if not is_whole:
+            claim.receive(size)
+        has_room = claim.hold(min(self._reader.unread_bytes, size))
+        if (is_whole and claim.serve()) or (has_room and not claim.is_waiting):
+            return True
+        if not has_room:
+            raise RpcError(Code.RESOURCE_EXHAUSTED, TOO_MANY.decode())
+        admission.on_waiting(sender)
+        return False
 
     def _dispatch_next(self, is_admitted: bool) -> bool:
         """Pass the next message to the method; return False if it has to wait in a queue."""
@@ -187,11 +212,11 @@ class ReceiveQueue:
     def grant_receive_window(self) -> None:
         """Open the stream's window, if all complete messages have been dispatched."""
         call = self._call
-        if self._is_waiting_for_data and not call.is_input_over and not call.waiting_bytes:
-            is_streaming = call.has_message or call.method.is_stream
-            call.sender.admission.open_window(
-                call, 0 if is_streaming else self._reader.missing_bytes
-            )
+        if not self._is_waiting_for_data or call.is_input_over or call.waiting_bytes:
+            return
+        if (call.method.is_stream or not call.has_message) and not self._lacks_memory():
+            missing_bytes = 0 if call.method.is_stream else self._reader.missing_bytes
+            call.sender.admission.open_window(call, missing_bytes)
 
     def close(self) -> None:
         """Release this call's share of the connection's budgets."""

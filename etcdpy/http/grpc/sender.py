@@ -15,7 +15,7 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final
 
 from etcdpy.http.acceptor import ConnectionInfo
-from etcdpy.http.grpc.admission import Admission
+from etcdpy.http.grpc.admission import Admission, WideWindows
 from etcdpy.http.grpc.messages import PREFIX_BYTES
 from etcdpy.http.grpc.ping_policy import BANDWIDTH_PAYLOAD, LATE_SAMPLE_SHARE_MAX
 from etcdpy.http.http2 import frames
@@ -67,7 +67,9 @@ _BANDWIDTH_ACK: Final = frames.PING_ACK + BANDWIDTH_PAYLOAD
 class SenderGroup:
     """What the senders of one port share: the base class of `server.GrpcServer`."""
 
-    __slots__ = ("large_requests", "message_bytes_max", "read_budget", "sent_bytes", "soon")
+    __slots__ = (
+        "large_requests", "message_bytes_max", "read_budget", "sent_bytes", "soon", "wide_windows",
+    )  # fmt: skip
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, clock: Callable[[], float], message_bytes_max: int
@@ -76,6 +78,7 @@ class SenderGroup:
         self.read_budget = ReadBudget(loop.call_soon, clock)
         self.message_bytes_max = message_bytes_max
         self.large_requests: LargeRequests | None = None  # in-process calls have claimed already
+        self.wide_windows = WideWindows()
         self.sent_bytes = 0
 
     def flush_soon(self, sender: "Sender") -> None:
@@ -142,7 +145,7 @@ class Sender:
         self.ready: OrderedDict[bytes, Call] = OrderedDict()
         # The calls in `ready` that have queued a short stream message, such as a watch event.
         self._urgent: OrderedDict[bytes, None] = OrderedDict()
-        self.admission = Admission(server.large_requests)
+        self.admission = Admission(server.large_requests, server.wide_windows)
         self.is_writing_paused = False  # the client has stopped reading
         self.is_waiting_for_turn = False  # the server sends its queued data later
         self.is_draining = False  # close once no response is pending

@@ -19,7 +19,11 @@ QUEUES: Final[dict[str, Callable[[MetricSources], list[Queue]]]] = {
     "handshakes": lambda m: [s.handshakes.waiting for s in m.servers.values() if s.handshakes],
     "input": lambda m: [server.read_budget.waiting for server in m.servers.values()],
     "logins": lambda m: [m.authorizer.passwords.waiting, m.v3_passwords.waiting],
-    "request-memory": lambda m: [server.large_requests.waiting for server in m.servers.values()],
+    "request-memory": lambda m: [
+        pool
+        for server in m.servers.values()
+        for pool in (server.large_requests.receiving, server.large_requests.serving)
+    ],
     "writes": lambda m: [m.writes.waiting],
     "reads": lambda m: [one.context.scheduler.turns for one in m.v3_queues],
     "response-memory": lambda m: [one.context.response_memory for one in m.v3_queues],

@@ -150,7 +150,7 @@ def test_chunks_that_are_not_read_count_as_memory_for_responses(tmp_path: Path) 
         before = process.memory_info().rss
         for _ in range(40):
             stack.enter_context(open_watch(member, create))
-        member.wait_for_log("responses that their clients do not read", deadline_s=DEADLINE_S)
+        member.wait_for_log("resetting a stalled response", deadline_s=DEADLINE_S)
         assert process.memory_info().rss - before < 400_000_000
         wait_until(lambda: len(process.net_connections()) < 40, DEADLINE_S, "the disconnects")
         stack.close()

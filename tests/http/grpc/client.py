@@ -14,10 +14,14 @@ import h2.connection
 import h2.events
 
 from etcdpy.base.idle_time import IdleTime
+from etcdpy.base.system.request_memory import TOTAL_BYTES_MAX
 from etcdpy.http.acceptor import PLAIN, ConnectionInfo
 from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.grpc.connection import Connection
+from etcdpy.http.grpc.messages import pack
 from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS, GrpcConfig, GrpcLimits, GrpcServer
+from etcdpy.http.http2.frames import FRAME_BYTES_MAX
+from etcdpy.http.large_requests import LargeRequests
 from etcdpy.http.limit_tracking import LimitCounts, Limits
 from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 from tests.http.grpc.services import Services
@@ -149,6 +153,7 @@ class Client:
         is_strict: bool = True,
         origin: Origin = NO_ORIGIN,
         beside: "Client | None" = None,
+        memory_bytes: int = TOTAL_BYTES_MAX // 3,
     ) -> None:
         """With `step_bytes`, the server receives data in pieces of that size.
 
@@ -167,6 +172,7 @@ class Client:
         server = self.grpc = GrpcServer(
             self.port, GrpcConfig(self.methods, limits), loop, busy_wait, clock=clock
         )
+        server.large_requests = LargeRequests(loop, memory_bytes)
         if beside is not None:
             self.loop, self.port, self.methods = beside.loop, beside.port, beside.methods
             server = self.grpc = beside.grpc
@@ -289,6 +295,32 @@ class Client:
         assert isinstance(event, h2.events.ConnectionTerminated)
         assert self.wire.is_closed
         return int(event.error_code or 0), (event.additional_data or b"").decode()
+
+
+class Uploads:
+    """Sends one frame of each request in turn as far as the windows allow, as Go's client does."""
+
+    def __init__(self, client: Client, path: str, count: int, size: int) -> None:
+        self.client = client
+        data = memoryview(pack(b"v" * size))
+        self.left = {client.begin(path): data for _ in range(count)}
+        self.peak_bytes = 0
+
+    def run(self) -> None:
+        """Send until all is sent or no window is open."""
+        client, is_moving = self.client, True
+        while is_moving:
+            is_moving = False
+            for stream, data in list(self.left.items()):
+                room = min(client.h2.local_flow_control_window(stream), FRAME_BYTES_MAX)
+                if room > 0:
+                    is_moving, is_last = True, len(data) <= room
+                    client.h2.send_data(stream, bytes(data[:room]), end_stream=is_last)
+                    self.left[stream] = data[room:]
+                    if is_last:
+                        del self.left[stream]
+            client.turn()
+            self.peak_bytes = max(self.peak_bytes, client.server._sender.unread_bytes)
 
 
 def _texts(headers: Any) -> dict[str, str]:

@@ -10,13 +10,12 @@ from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.grpc import admission
 from etcdpy.http.grpc.admission import ACTIVE_BYTES_MAX, CALL_BYTES, STREAM_WINDOW
 from etcdpy.http.grpc.connection import READ_BYTES_MAX
-from etcdpy.http.grpc.messages import pack
-from etcdpy.http.grpc.reader import CONNECTION_WINDOW
 from etcdpy.http.grpc.server import GrpcLimits
 from etcdpy.http.http2 import frames
-from etcdpy.http.http2.frames import FRAME_BYTES_MAX, NO_STREAM, frame
+from etcdpy.http.http2.frames import NO_STREAM, frame
 from etcdpy.http.http2.rate_limit import FRAMES_MAX, FRAMES_PER_STREAM
-from tests.http.grpc.client import Client
+from etcdpy.http.large_requests import CONNECTION_BYTES_MAX, SMALL_BYTES_MAX
+from tests.http.grpc.client import Client, Uploads
 from tests.http.grpc.flooding import CALM, flood, head_of, open_windows
 from tests.http.grpc.services import CHAT, ECHO, LARGE, LATE
 
@@ -29,32 +28,6 @@ FEW = 4  # calls that `small_budget` allows; one more of each method may run
 @pytest.fixture
 def small_budget(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(admission, "ACTIVE_BYTES_MAX", FEW * CALL_BYTES)
-
-
-class Uploads:
-    """Sends one frame of each request in turn as far as the windows allow, as Go's client does."""
-
-    def __init__(self, client: Client, path: str, count: int, size: int) -> None:
-        self.client = client
-        data = memoryview(pack(b"v" * size))
-        self.left = {client.begin(path): data for _ in range(count)}
-        self.peak_bytes = 0
-
-    def run(self) -> None:
-        """Send until all is sent or no window is open."""
-        client, is_moving = self.client, True
-        while is_moving:
-            is_moving = False
-            for stream, data in list(self.left.items()):
-                room = min(client.h2.local_flow_control_window(stream), FRAME_BYTES_MAX)
-                if room > 0:
-                    is_moving, is_last = True, len(data) <= room
-                    client.h2.send_data(stream, bytes(data[:room]), end_stream=is_last)
-                    self.left[stream] = data[room:]
-                    if is_last:
-                        del self.left[stream]
-            client.turn()
-            self.peak_bytes = max(self.peak_bytes, client.server._sender.unread_bytes)
 
 
 def answer_all(client: Client) -> None:
@@ -79,24 +52,35 @@ def test_100_requests_of_a_megabyte_complete_in_bounded_memory() -> None:
     client.turn()
     assert len(client.messages(chat)) == 2
     assert any(isinstance(event, h2.events.PingAckReceived) for event in client.events)
-    for _ in range(4):
+    for _ in range(5):
         answer_all(client)
         uploads.run()
     assert [len(message) for message in client.services.late.messages] == [MB] * 100
-    assert uploads.peak_bytes < admission.THROTTLE_BYTES + CONNECTION_WINDOW
-    assert client.h2.remote_settings.initial_window_size == STREAM_WINDOW
+    assert uploads.peak_bytes < CONNECTION_BYTES_MAX + 100 * SMALL_BYTES_MAX
+    assert client.h2.remote_settings.initial_window_size >= SMALL_BYTES_MAX
     assert not client.was_reset
 
 
 @pytest.fixture
 def throttled(small_budget: None, monkeypatch: pytest.MonkeyPatch) -> Uploads:
     """Requests of which some are dispatched, some queued, and some wait for a window."""
-    monkeypatch.setattr(admission, "THROTTLE_BYTES", 100_000)
-    monkeypatch.setattr(admission, "GRANTED_BYTES_MAX", 100_000)
-    uploads = Uploads(Client(), LATE, 20, 60_000)
+    monkeypatch.setattr(admission, "CONNECTION_BYTES_MAX", 100_000)
+    uploads = Uploads(Client(memory_bytes=MB), LATE, 20, 60_000)
     uploads.run()
     assert uploads.left
     return uploads
+
+
+def test_a_burst_of_small_requests_waits_for_windows_too(throttled: Uploads) -> None:
+    client = throttled.client
+    uploads = Uploads(client, LATE, 200, SMALL_BYTES_MAX - 100)
+    uploads.run()
+    assert uploads.peak_bytes < throttled.peak_bytes + 200 * admission.THROTTLED_WINDOW + MB // 2
+    for _ in range(60):
+        answer_all(client)
+        uploads.run()
+        throttled.run()
+    assert len(client.services.late.messages) == 220
 
 
 def test_cancelled_requests_give_their_windows_to_others(throttled: Uploads) -> None:
@@ -117,11 +101,10 @@ def test_the_body_timeout_spares_requests_that_the_server_delays(throttled: Uplo
 
 
 def test_a_message_may_be_larger_than_all_budgets(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(admission, "THROTTLE_BYTES", MB)
-    monkeypatch.setattr(admission, "GRANTED_BYTES_MAX", MB)
+    monkeypatch.setattr(admission, "CONNECTION_BYTES_MAX", MB)
     monkeypatch.setattr("etcdpy.http.grpc.receive_queue.UNREAD_BYTES_MAX", 2 * MB)
     size = 2 * STREAM_WINDOW
-    client = Client(limits=GrpcLimits(message_bytes_max=size))
+    client = Client(limits=GrpcLimits(message_bytes_max=size), memory_bytes=MB)
     Uploads(client, LATE, 1, size).run()
     assert [len(message) for message in client.services.late.messages] == [size]
 

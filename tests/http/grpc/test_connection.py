@@ -11,7 +11,7 @@ from etcdpy.http.grpc.admission import CONCURRENT_MESSAGES_MAX, STREAM_WINDOW, U
 from etcdpy.http.grpc.reader import CONNECTION_WINDOW
 from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS, GrpcLimits
 from etcdpy.http.http2 import frames
-from tests.http.grpc.client import SLICE_BYTES, Client
+from tests.http.grpc.client import Client, Uploads
 from tests.http.grpc.services import BROKEN, CHAT, ECHO, LARGE, LATE
 
 MESSAGE_BYTES_MAX = DEFAULT_GRPC_LIMITS.message_bytes_max
@@ -120,16 +120,12 @@ def test_a_thousand_interleaved_streams() -> None:
     assert [client.status(stream) for stream in streams] == [(0, "")] * 1000
 
 
-def test_interleaved_large_uploads_do_not_wait_for_each_other() -> None:
-    client, count = Client(), 64
-    data = pack(b"v" * 300_000)
-    streams = [client.begin(ECHO) for _ in range(count)]
-    assert count * len(data) > client.h2.outbound_flow_control_window
-    for at in range(0, len(data), SLICE_BYTES):
-        for stream in streams:
-            is_last = at + SLICE_BYTES >= len(data)
-            client.h2.send_data(stream, data[at : at + SLICE_BYTES], end_stream=is_last)
-        client.turn()
+def test_interleaved_large_uploads_may_exceed_the_window_of_the_connection() -> None:
+    client, count, size = Client(), 64, 300_000
+    assert count * size > client.h2.outbound_flow_control_window
+    uploads = Uploads(client, ECHO, count, size)
+    streams = list(uploads.left)
+    uploads.run()
     assert [client.status(stream) for stream in streams] == [(0, "")] * count
 
 

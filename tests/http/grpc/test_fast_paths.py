@@ -103,7 +103,9 @@ def test_a_stream_is_served_alike_however_its_messages_are_split_into_frames() -
     for split_share in (0, 0.5, 1):
         client = client_with_windows(1 << 24)
         chat = client.begin(CHAT)
-        for data in map(pack, messages):
+        client.send(chat, messages[0], is_last=False)  # a new stream's window is one frame
+        client.turn()
+        for data in map(pack, messages[1:]):
             at = random.randrange(1, len(data)) if random.random() < split_share else 0
             for part in filter(None, (data[:at], data[at:])):
                 client.h2.send_data(chat, part)  # raises unless the window was reopened in time

@@ -1,38 +1,33 @@
 """All connections of a server share one bound on the memory for large requests."""
 
-import asyncio
 from collections import Counter
 
 import pytest
 
-from etcdpy.http.body_buffer import Body
 from etcdpy.http.grpc import receive_queue
 from etcdpy.http.grpc.messages import pack
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX, INTERNAL_ERROR, REFUSED_STREAM
-from etcdpy.http.large_requests import SMALL_BYTES_MAX, Account, Claim, LargeRequests
-from etcdpy.http.receiver import BodyPart
-from etcdpy.http.request_head import CHUNKED
+from etcdpy.http.large_requests import SMALL_BYTES_MAX
+from etcdpy.http.stalls import STALL_S
 from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 from tests.http.grpc.client import Client
 from tests.http.grpc.services import CHAT, ECHO, LATE
 
 SIZE = 50_000
-MEMORY_BYTES = 32 * SIZE  # six requests are granted; the reserve is for smaller ones
-RENEW = "/etcdserverpb.Lease/LeaseKeepAlive"
+#: Apart from the reserves, 18 requests are received and 6 are served. Six windows are wide.
+MEMORY_BYTES = 33 * SIZE
 TOO_MANY = ("8", "etcdserver: too many requests")
 
 
 class Server:
     """Connections that send one frame of each request in turn, as far as the windows allow."""
 
-    def __init__(self, memory_bytes: int = MEMORY_BYTES) -> None:
-        self.first = Client()
-        self.loop = self.first.loop
-        self.memory = self.first.grpc.large_requests = LargeRequests(self.loop, memory_bytes)
+    def __init__(self) -> None:
+        self.first = Client(memory_bytes=MEMORY_BYTES)
+        self.loop, self.memory = self.first.loop, self.first.grpc.large_requests
         self.clients: list[Client] = []
         self.left: dict[tuple[Client, int], bytes] = {}
         self.peak_bytes = 0
-        self.first.methods[RENEW.encode()] = self.first.services.chat
 
     def connect(self, address: str = "noisy") -> Client:
         origin = Origin(address, "", NO_ORIGIN.v2_users, NO_ORIGIN.v3_users)
@@ -83,7 +78,9 @@ class Server:
             for call in served:
                 call.reply(b"")
             self.send()
-        assert (self.left, self.memory.held_bytes, self.memory.is_busy) == ({}, 0, False)
+        memory = self.memory
+        held_bytes = memory.receiving.used_bytes + memory.serving.used_bytes + memory.early_bytes
+        assert (self.left, held_bytes, memory.is_busy) == ({}, 0, False)
         return Counter(
             (tail.get("grpc-status", ""), tail.get("grpc-message", ""))
             for client in self.clients
@@ -91,48 +88,79 @@ class Server:
         )
 
 
-@pytest.mark.parametrize(("connection_count", "stream_count"), [(2, 15), (6, 5), (60, 1)])
+@pytest.mark.parametrize("is_waiting", [True, False])
+@pytest.mark.parametrize(("connection_count", "stream_count"), [(2, 30), (8, 8), (60, 1)])
 def test_interleaved_requests_all_complete_in_bounded_memory(
-    connection_count: int, stream_count: int
-) -> None:
-    server = Server()
+    connection_count, stream_count, is_waiting
+):
+    server, count = Server(), connection_count * stream_count
     for _ in range(connection_count):
         client = server.connect()
         for _ in range(stream_count):
             server.put(client)
-    server.send()
+    server.send(is_waiting=is_waiting)
     assert len(server.list_served()) == 6
-    assert server.finish() == {("0", ""): connection_count * stream_count}
-    assert server.peak_bytes <= 12 * SIZE + connection_count * SMALL_BYTES_MAX
+    assert server.finish() == {("0", ""): count}
+    assert server.peak_bytes <= MEMORY_BYTES + count * SMALL_BYTES_MAX
 
 
-@pytest.mark.parametrize(("connection_count", "stream_count"), [(30, 1), (8, 8)])
-def test_data_on_its_way_is_accepted_in_bounded_memory(connection_count, stream_count):
+def window_of(client):
+    return client.h2.remote_settings.initial_window_size
+
+
+def warm_up(server, client, count=1):
+    for _ in range(count):
+        server.put(client, ECHO)
+    server.send()
+
+
+def test_only_the_first_large_request_of_a_connection_needs_a_round_trip():
     server = Server()
-    for _ in range(connection_count):
-        client = server.connect()
-        for _ in range(stream_count):
-            server.put(client)
-    server.send(is_waiting=False)
-    assert server.finish() == {("0", ""): connection_count * stream_count}
-    count = connection_count * stream_count
-    assert server.peak_bytes <= (10 + stream_count) * SIZE + 2 * count * SMALL_BYTES_MAX
-
-
-def test_renewals_do_not_wait_long_behind_data_that_does_not_fit():
-    server = Server()
-    for _ in range(20):
-        server.put(server.connect())
     client = server.connect()
-    renewals = client.begin(RENEW)
-    stream = server.put(client)
+    client.echo(bytes(SMALL_BYTES_MAX - 5))
+    assert window_of(client) == SMALL_BYTES_MAX
+    warm_up(server, client)
+    assert SIZE + 5 <= window_of(client) < 2 * SIZE
+
+
+def test_the_most_recent_connections_have_wide_windows_and_a_burst_counts_more():
+    server = Server()
+    clients = [server.connect() for _ in range(10)]
+    for client in clients:
+        warm_up(server, client)
+    assert [window_of(one) > SIZE for one in clients] == [False] * 4 + [True] * 6
+    warm_up(server, clients[0], 4)
+    assert [window_of(one) > SIZE for one in clients] == [True] + [False] * 7 + [True] * 2
+    clients[0].server.connection_lost(None)
+    server.clients.remove(clients[0])
+    for client in clients[1:5]:
+        warm_up(server, client)
+    assert sum(window_of(one) > SIZE for one in clients[1:]) == 6
+
+
+def test_repeated_bursts_of_many_connections_are_never_rejected():
+    server = Server()
+    clients = [server.connect() for _ in range(20)]
+    for round_number in range(1, 4):
+        for client in clients * 5:
+            server.put(client)
+        server.send(is_waiting=False)
+        assert server.finish() == {("0", ""): 100 * round_number}
+
+
+def test_what_arrives_unexpectedly_and_does_not_fit_is_rejected():
+    server = Server()
+    clients = [server.connect() for _ in range(6)]
+    for client in clients:
+        warm_up(server, client)
+    for client in clients * 20:
+        server.put(client)
     server.send(is_waiting=False)
-    assert client.wire.is_held
-    client.send(renewals, b"renew", is_last=False)
-    server.loop.pass_time(2.5)
-    client.turn()
-    assert (client.messages(renewals), client.status(stream)[0]) == ([b"renew"], 8)
-    assert server.finish() == {("0", ""): 20, TOO_MANY: 1, ("", ""): 1}
+    outcomes = server.finish()
+    assert set(outcomes) == {("0", ""), TOO_MANY}
+    assert outcomes["0", ""] >= 6 + 24
+    assert server.peak_bytes <= MEMORY_BYTES * 3 // 2 + 120 * SMALL_BYTES_MAX
+    assert all(window_of(one) < 2 * SIZE for one in clients)
 
 
 def begin_puts(server, client, count, path=LATE):
@@ -155,21 +183,23 @@ def test_small_requests_and_other_connections_of_its_user_pass_a_silent_loader()
 
 
 @pytest.mark.parametrize("is_dispatched", [False, True])
-def test_silent_streams_are_reset_only_while_others_wait(is_dispatched):
+def test_silent_streams_are_reset_only_while_others_wait(is_dispatched, caplog):
     server = Server()
-    server.memory._slow_bytes_max = 0  # as if other slow uploads had filled that part
-    loader, other = server.connect(), server.connect()
-    streams = [loader.begin(CHAT if is_dispatched else LATE) for _ in range(6)]
+    loader, second, other = server.connect(), server.connect(), server.connect()
+    streams = [loader.begin(CHAT if is_dispatched else LATE) for _ in range(12)]
     for stream in streams:
         loader.h2.send_data(stream, pack(b"first") * is_dispatched + pack(bytes(SIZE))[:100])
     loader.turn()
     server.loop.pass_time(30)
+    begin_puts(server, second, 6)
     loader.turn()
     assert not loader.was_reset
     stream = server.put(other, ECHO)
     server.send()
-    server.loop.pass_time(2.5)
+    server.loop.pass_time(1)
     server.send()
+    assert (second.was_reset, server.memory.resets.count) == ({}, 12)
+    assert "resetting a stalled request because others need its memory" in caplog.text
     assert other.status(stream) == (0, "")
     code = INTERNAL_ERROR if is_dispatched else REFUSED_STREAM
     assert loader.was_reset == dict.fromkeys(streams, code)
@@ -180,21 +210,31 @@ def test_a_slow_connection_is_not_reset_while_its_streams_take_turns():
     server = Server()
     slow = server.connect()
     left = begin_puts(server, slow, 6)
-    server.put(server.connect())
-    server.send()
+    trickle(server, 20, 1)
     for stream, data in left.items():
         slow.h2.send_data(stream, data[:1000])
         frame = slow.h2.data_to_send()
         for at in range(0, len(frame), 200):
             slow.raw(frame[at : at + 200])
-            server.loop.pass_time(1)
+            trickle(server, 10, 2)
+            assert server.memory.is_busy
     assert not slow.was_reset
+
+
+def test_a_loader_may_stop_for_less_than_the_stall_time():
+    server = Server()
+    left = [begin_puts(server, server.connect(), 30) for _ in range(2)]
+    server.loop.pass_time(STALL_S - 1)
+    for client, streams in zip(server.clients, left, strict=True):
+        server.left.update({(client, stream): data for stream, data in streams.items()})
+    server.send()
+    assert server.finish() == {("0", ""): 60}
 
 
 def test_a_lost_connection_frees_its_memory_and_its_places() -> None:
     server = Server()
     lost, other = server.connect(), server.connect()
-    for client in [lost] * 8 + [other]:
+    for client in [lost] * 40 + [other]:
         server.put(client)
     server.send()
     server.left = {key: data for key, data in server.left.items() if key[0] is other}
@@ -208,51 +248,13 @@ def test_a_lost_connection_frees_its_memory_and_its_places() -> None:
 def test_a_request_that_has_waited_too_long_is_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
     server = Server()
     client = server.connect()
-    for _ in range(8):
+    for _ in range(18):
         stream = client.begin(LATE, ("grpc-timeout", "1H"))
         server.left[client, stream] = pack(bytes(SIZE))
     server.send()
     later_ns = receive_queue.perf_counter_ns() + 1801 * 10**9
     monkeypatch.setattr(receive_queue, "perf_counter_ns", lambda: later_ns)
-    assert server.finish() == {("0", ""): 6, TOO_MANY: 2}
-
-
-@pytest.mark.parametrize("size", [SIZE, CHUNKED])
-@pytest.mark.parametrize("is_aborted", [False, True])
-def test_an_http_body_is_not_read_until_there_is_memory(size: int, is_aborted: bool) -> None:
-    async def main() -> None:
-        memory = LargeRequests(asyncio.get_running_loop(), MEMORY_BYTES)
-        first = Claim(Account(), Body(0, pytest.fail), 6 * SIZE)
-        assert memory.request(first, "noisy")
-        body = Body(size, lambda: None)
-        body.feed(BodyPart(bytes(SMALL_BYTES_MAX + 1), False))
-        claiming = asyncio.create_task(body.claim(memory, "noisy", SIZE, pytest.fail))
-        await asyncio.sleep(0)
-        assert body.is_full
-        assert not claiming.done()
-        if is_aborted:
-            body.abort(b"unexpected EOF")
-        memory.release(first)
-        await claiming
-        assert (body.is_full, memory.held_bytes) == (False, 0 if is_aborted else SIZE)
-        body.release()
-        assert memory.held_bytes == 0
-
-    asyncio.run(main())
-
-
-def test_a_request_that_has_arrived_does_not_wait_for_slow_uploads() -> None:
-    server = Server()
-    for _ in range(8):
-        slow = server.connect()
-        slow.h2.send_data(slow.begin(LATE), pack(bytes(SIZE))[:100])
-        slow.turn()
-    assert server.memory.is_busy
-    for _ in range(3):
-        client = server.connect()
-        stream = server.put(client, ECHO)
-        server.send(is_waiting=False)
-        assert client.status(stream) == (0, "")
+    assert server.finish() == {("0", ""): 16, TOO_MANY: 2}
 
 
 def trickle(server: Server, count: int, seconds: int) -> None:
@@ -266,21 +268,53 @@ def trickle(server: Server, count: int, seconds: int) -> None:
     server.send()
 
 
-def test_slow_uploads_leave_their_places_to_other_connections_of_their_user() -> None:
+def test_slow_uploads_leave_the_memory_for_serving_to_others() -> None:
     server = Server()
     trickle(server, 15, 2)
     for _ in range(20):
         server.put(server.connect())
     server.send()
     assert len(server.list_served()) == 6
-    assert server.memory.held_bytes <= (15 + 6) * (SIZE + 5) + 14 * SMALL_BYTES_MAX
+
+
+def test_slow_uploads_do_not_stop_the_other_calls_of_a_connection_whose_requests_wait():
+    server = Server()
+    trickle(server, 40, 2)
+    client = server.connect()
+    chat = client.begin(CHAT)
+    for _ in range(20):
+        server.put(client)
+    server.send(is_waiting=False)
+    assert (server.list_served(), client.ended, client.wire.is_held) == ([], set(), False)
+    client.send(chat, b"renew", is_last=False)
+    client.echo()
+    assert client.messages(chat) == [b"renew"]
+
+
+def test_a_connection_with_a_wide_window_passes_any_number_of_slow_uploads() -> None:
+    server = Server()
+    client = server.connect()
+    warm_up(server, client)
+    trickle(server, 40, 2)
+    for _ in range(3):
+        stream = server.put(client, ECHO)
+        server.send()
+        assert client.status(stream) == (0, "")
+
+
+def test_a_slow_download_does_not_keep_the_memory_of_its_request() -> None:
+    server = Server()
+    client = server.connect()
+    client.is_reading = False
+    warm_up(server, client, 10)
+    assert len(client.ended) < 2
+    assert (server.left, server.memory.serving.used_bytes) == ({}, 0)
 
 
 def test_another_user_passes_any_number_of_slow_uploads() -> None:
     server = Server()
     trickle(server, 40, 2)
     assert server.memory.is_busy
-    assert server.memory.held_bytes <= MEMORY_BYTES
     client = server.connect("bystander")
     stream = server.put(client, ECHO)
     server.send()

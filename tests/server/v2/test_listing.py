@@ -221,7 +221,7 @@ def test_a_listing_in_progress_counts_as_one_request() -> None:
 def test_listings_take_turns_and_stalled_readers_are_aborted(
     server: ServerThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(response_pool, "CHECK_INTERVAL_S", 0.02)
+    monkeypatch.setattr(response_pool, "CHECK_S", 0.02)
     pool = server.call(lambda: server.backend.response_memory.large)
     pool._shared.free_bytes, pool._reserve.free_bytes = 400_000, 0  # room for one listing
     for number in range(16):  # more than the sockets buffer

@@ -7,7 +7,7 @@ import pytest
 from etcdpy.base.system import memory as system_memory
 from etcdpy.http.grpc.server import BULK_BYTES_MAX
 from etcdpy.http.read_slots import LONG_BYTES_PER_S, SLOTS_MAX
-from etcdpy.http.response_pool import CHECK_INTERVAL_S, STALLED_CHECKS_MAX
+from etcdpy.http.stalls import CHECK_S, STALL_S
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.held_history import PAUSE_S_MAX
 from tests.server.v3.slow_readers import (
@@ -37,7 +37,7 @@ def small_limit(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_the_values_loaded_do_not_grow_with_the_clients(noisy_count, method, request_) -> None:
     member = Member()
     member.stall(noisy_count, method, request_)
-    member.crowd.pass_time(STALLED_CHECKS_MAX * CHECK_INTERVAL_S)
+    member.crowd.pass_time(STALL_S)
     assert 0 < member.disk.read_count * VALUE_BYTES <= member.memory.used_bytes <= 43 * MIB
 
 
@@ -102,19 +102,19 @@ def test_a_stalled_reader_is_reset_only_if_others_wait() -> None:
     member.crowd.pass_time(2 * PAUSE_S_MAX)
     assert not caller.was_reset
     member.stall_until_full()
-    member.crowd.pass_time(STALLED_CHECKS_MAX * CHECK_INTERVAL_S)
+    member.crowd.pass_time(STALL_S)
     assert stream in caller.was_reset
 
 
 def test_a_slow_reader_is_not_reset() -> None:
     member = Member()
     ((caller, stream),) = member.stall(1)
-    for _ in range(3 * STALLED_CHECKS_MAX):
+    for _ in range(3 * int(STALL_S)):
         member.stall_until_full()
         caller.h2.increment_flow_control_window(2_000, stream)
         caller.h2.increment_flow_control_window(2_000)
         caller.turn()
-        member.crowd.pass_time(CHECK_INTERVAL_S)
+        member.crowd.pass_time(CHECK_S)
     assert not caller.was_reset
 
 
@@ -168,14 +168,14 @@ def test_no_response_is_reset_while_its_connection_makes_progress() -> None:
     caller.is_reading = False
     page = rpc.RangeRequest(key=b"k", range_end=b"l", limit=8)
     streams = [caller.open("KV/Range", page) for _ in range(200)]
-    for _ in range(3 * STALLED_CHECKS_MAX):
+    for _ in range(3 * int(STALL_S)):
         while member.memory.small._next is None:
             member.stall(1, request=rpc.RangeRequest(key=b"k", range_end=b"l", limit=50))
         caller.h2.increment_flow_control_window(20_000)
         caller.turn()
-        member.crowd.pass_time(CHECK_INTERVAL_S)
+        member.crowd.pass_time(CHECK_S)
     caller.h2.increment_flow_control_window(100 * MIB)
-    member.crowd.pass_time(2 * STALLED_CHECKS_MAX * CHECK_INTERVAL_S)
+    member.crowd.pass_time(2 * STALL_S)
     caller.turn()
     assert all(caller.status(stream) == (0, "") for stream in streams)
 

@@ -11,7 +11,7 @@ from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.client_call import Status
 from etcdpy.http.grpc.local_call import LocalStream
-from etcdpy.http.large_requests import SMALL_BYTES_MAX, Account, Claim
+from etcdpy.http.large_requests import SMALL_BYTES_MAX, UNKNOWN_BYTES, Claim
 from etcdpy.http.wire import TEXT_TYPE, Response
 from etcdpy.server.v3.gateway.json_codec import write_stream_error
 from etcdpy.server.v3.gateway.slots import CallSlots
@@ -132,25 +132,24 @@ class UnaryRequest:
         self._arrived_bytes += len(data) - control_bytes
         if self._arrived_bytes <= SMALL_BYTES_MAX:
             return
-        size = _find_message_bytes(self._start)
-        if self._arrived_bytes > size:  # the request has further frames
-            size = bytes_max if self.is_incomplete else self._arrived_bytes
-        size = min(size, bytes_max)
-        if self._claim is None or (size > self._claim.size_bytes and self.is_incomplete):
-            self._release()
-            self._claim = Claim(Account(), self, size)
-            self._memory.request(self._claim, self._exchange.client)
-        self._memory.hold(self._claim, self._arrived_bytes)
+        if self._claim is None:
+            self._claim = Claim(self._memory, self, self._exchange.client, None)
+        if self.is_incomplete:
+            size = _find_message_bytes(self._start)
+            has_further_frames = self._arrived_bytes > size
+            self._claim.receive(min(UNKNOWN_BYTES if has_further_frames else size, bytes_max))
+        if not self._claim.hold(self._arrived_bytes):
+            self.on_stall()
 
     async def admit(self) -> None:
         """Wait until the complete request may be parsed and forwarded."""
-        while self.is_held:
+        while self._claim is not None and not self._claim.serve():
             self._resumed.clear()
             await self._resumed.wait()
         await self._slots.wait()
         self._has_slot = True
 
-    def on_turn(self) -> None:
+    def on_granted(self) -> None:
         """Continue, because there is memory for the request."""
         self._resumed.set()
         socket = self._exchange.connection.find_transport()
@@ -158,7 +157,7 @@ class UnaryRequest:
             socket.resume_reading()
 
     def on_stall(self) -> None:
-        """Close the connection, because its request delays others."""
+        """Close the connection, because others need its memory."""
         self._release()
         self._exchange.abort()
 
@@ -172,7 +171,7 @@ class UnaryRequest:
     def _release(self) -> None:
         claim, self._claim = self._claim, None
         if claim is not None:
-            self._memory.release(claim)
+            claim.release()
 
 
 class WebSocketClient(asyncio.Protocol):

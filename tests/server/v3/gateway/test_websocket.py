@@ -28,7 +28,7 @@ def start(directory: Path, *flags: str, stall_s: int = 120) -> Member:
     member = Member(Kind.ETCDPY, directory, *flags)
     member.constants = {
         **LITTLE_MEMORY,
-        "etcdpy.http.large_requests.STALLED_CHECKS_MAX": 4 * stall_s,
+        "etcdpy.http.response_pool.STALL_S": stall_s,
     }
     return member.start()
 
