@@ -11,7 +11,9 @@ from etcdpy.http.read_slots import Reader
 from etcdpy.http.stalls import CHECK_S, STALL_S, Resets, Stall
 
 #: A client that holds memory already gets at most this fraction of what is left of a reserve. Its
-#: many connections therefore leave room for other clients, and for its own smaller reads.
+#: many connections therefore leave room for other clients, and for its own smaller claims. It gets
+#: twice as much if all that it holds was claimed at other times: a crowd on a slow link may have
+#: the same identity as a near client.
 RESERVE_DIVISOR: Final = 8
 
 
@@ -25,7 +27,7 @@ class Holder(Reader, Protocol):
 class Claim:
     """The memory of one holder. Call `release` when that ends, granted or not."""
 
-    __slots__ = ("account", "client", "holder", "part", "pool", "size", "stall")
+    __slots__ = ("account", "client", "holder", "part", "pool", "size", "stall", "wave")
 
     def __init__(
         self, pool: "Pool", holder: Holder, client: Hashable, account: "_Account", size: int
@@ -33,6 +35,7 @@ class Claim:
         self.pool = pool
         self.holder: Holder | None = holder  # None once it is released
         self.client = client
+        self.wave = (client, pool.check_count)  # its client's claims between two checks
         self.account = account
         self.size = size
         self.part: _Part | None = None  # that it was granted from
@@ -90,7 +93,7 @@ class Pool:
         """`connection_bytes_max` can lower the half."""
         self.bytes_max = bytes_max
         self.used_bytes = 0
-        self.waiting_count = 0
+        self.waiting_count = self.check_count = 0
         self._loop = loop
         self._resets = resets
         self._half_bytes = bytes_max // 2
@@ -98,7 +101,7 @@ class Pool:
         self._shared = _Part(bytes_max - bytes_max // 4)
         self._reserve = _Part(bytes_max // 4)
         self._granted: dict[Claim, None] = {}
-        self._counts: dict[Hashable, int] = {}  # of granted claims, by client
+        self._counts: dict[Hashable, int] = {}  # of granted claims, by client and by wave
         self._accounts: dict[Hashable, _Account] = {}  # by connection
         self._changed: dict[_Account, None] = {}  # their first waiting claim may fit now
         self._turns: Turns[_Account] = Turns()
@@ -152,9 +155,9 @@ class Pool:
             self._offers_reserve |= claim.part is self._reserve
             account.granted_count -= 1
             del self._granted[claim]
-            self._counts[claim.client] -= 1
-            if not self._counts[claim.client]:
-                del self._counts[claim.client]
+            for key in (claim.client, claim.wave):
+                if count := self._counts.pop(key) - 1:
+                    self._counts[key] = count
         if not (account.granted_count or account.waiting):
             del self._accounts[account.connection]
         self._serve_soon(account)
@@ -174,7 +177,8 @@ class Pool:
         return min(claim.size, self._half_bytes) <= self._shared.free_bytes
 
     def _fits_reserve(self, claim: Claim) -> bool:
-        divisor = RESERVE_DIVISOR if claim.client in self._counts else 1
+        divisor = RESERVE_DIVISOR // (1 if claim.wave in self._counts else 2)
+        divisor = divisor if claim.client in self._counts else 1
         return not claim.account.granted_count and claim.size <= self._reserve.free_bytes // divisor
 
     def _count(self, claim: Claim, size: int) -> None:
@@ -188,7 +192,8 @@ class Pool:
         self._count(claim, claim.size)
         claim.account.granted_count += 1
         self._granted[claim] = None
-        self._counts[claim.client] = self._counts.get(claim.client, 0) + 1
+        for key in (claim.client, claim.wave):
+            self._counts[key] = self._counts.get(key, 0) + 1
         self._check_later()
 
     def _grant_waiting(self, claim: Claim, part: _Part) -> None:
@@ -248,7 +253,7 @@ class Pool:
 
     def _check(self) -> None:
         """Keep stalled clients from blocking others, and offer the reserve to all that wait."""
-        self._is_check_due = False
+        self._is_check_due, self.check_count = False, self.check_count + 1
         # Measure all first, because a reset can look like progress of its connection.
         stalled = [
             one.holder

@@ -38,7 +38,7 @@ class Response:
     def __init__(self, model, key, size):
         self.model, self.key, self.size = model, key, size
         self.part = self.claim = self.stall = self.checked_stall = None
-        self.stalled_count = 0
+        self.stalled_count, self.wave = 0, model.pool.check_count
 
     def on_granted(self):
         assert self in self.model.list_firsts()
@@ -77,7 +77,8 @@ class Responses:
 
     def fits_reserve(self, response):
         keys = [one.key for one in self.granted]
-        factor = 8 if any(client == response.key[0] for client, _ in keys) else 1
+        waves = [one.wave for one in self.granted if one.key[0] == response.key[0]]
+        factor = 8 if response.wave in waves else 4 if waves else 1
         free = self.RESERVE - self.count_used("reserve")
         return response.key not in keys and response.size * factor <= free
 

@@ -22,8 +22,8 @@ TOO_MANY = ("8", "etcdserver: too many requests")
 class Server:
     """Connections that send one frame of each request in turn, as far as the windows allow."""
 
-    def __init__(self) -> None:
-        self.first = Client(memory_bytes=MEMORY_BYTES)
+    def __init__(self, memory_bytes: int = MEMORY_BYTES) -> None:
+        self.first = Client(memory_bytes=memory_bytes)
         self.loop, self.memory = self.first.loop, self.first.grpc.large_requests
         self.clients: list[Client] = []
         self.left: dict[tuple[Client, int], bytes] = {}
@@ -285,7 +285,7 @@ def test_slow_uploads_do_not_stop_the_other_calls_of_a_connection_whose_requests
     for _ in range(20):
         server.put(client)
     server.send(is_waiting=False)
-    assert (server.list_served(), client.ended, client.wire.is_held) == ([], set(), False)
+    assert (bool(server.left), client.ended, client.wire.is_held) == (True, set(), False)
     client.send(chat, b"renew", is_last=False)
     client.echo()
     assert client.messages(chat) == [b"renew"]
@@ -309,6 +309,16 @@ def test_a_slow_download_does_not_keep_the_memory_of_its_request() -> None:
     warm_up(server, client, 10)
     assert len(client.ended) < 2
     assert (server.left, server.memory.serving.used_bytes) == ({}, 0)
+
+
+def test_a_later_burst_passes_a_crowd_of_slow_uploads_of_the_same_user() -> None:
+    server = Server(3 * MEMORY_BYTES)
+    trickle(server, 100, 2)
+    clients = [server.connect() for _ in range(3)]
+    streams = {client: {server.put(client, ECHO) for _ in range(4)} for client in clients}
+    server.send()
+    assert server.memory.is_busy
+    assert {client: client.ended for client in clients} == streams
 
 
 def test_another_user_passes_any_number_of_slow_uploads() -> None:
