@@ -33,7 +33,6 @@ from etcdpy.server.v3.watch.ticker import Ticker
 
 #: A stream is blocked while more than this many bytes are unsent. The limit allows for a few small
 #: responses, which may be waiting only because other streams on the connection are sent first.
-#: `may_queue` makes the same allowance for large responses.
 WAITING_BYTES_MAX: Final = 4 * 1024
 #: A stream buffers no further events beyond this size, which equals one batch of history.
 HELD_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -152,13 +151,6 @@ class BlockedWatches:
         """Stop waiting for ticks; the stream removes its watches itself."""
         self.memory.close()
         self._ticker.remove(self)
-
-    def may_queue(self, size_bytes: int) -> bool:
-        """Return whether a watch may send events although the stream has unsent data.
-
-        That is far cheaper than rereading the history, but must not starve the blocked watches.
-        """
-        return not (self._buffered or self._awaiting_resume) and self.memory.may_queue(size_bytes)
 
     def add(self, watch: BlockedWatch, delivery: Delivery) -> None:
         """Buffer a delivery that a watch cannot send now; suspend the watch if there is no room."""

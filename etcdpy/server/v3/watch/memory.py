@@ -43,9 +43,6 @@ PIECE_BYTES_MIN: Final = 64 * 1024
 PIECE_BYTES_MAX: Final = 1024 * 1024
 #: Every stream may queue this much without being counted, so small events are never delayed.
 UNCOUNTED_BYTES: Final = 8 * 1024
-#: While memory is plentiful, this many responses of this total size may queue behind a large one.
-BACKLOG_COUNT_MAX: Final = 32
-BACKLOG_BYTES_MAX: Final = 1024 * 1024
 #: While memory is short, streams are checked at this interval.
 CHECK_S: Final = 1.0
 #: A stream that makes no progress in this many checks is reset if others need its memory.
@@ -200,17 +197,6 @@ class StreamMemory:
         self._memory.waiting[self] = None
         self._memory.check_later()
         return True
-
-    def may_queue(self, size_bytes: int) -> bool:
-        """Return whether events may queue behind a large response that is still being sent.
-
-        Such a response often waits briefly for a window update or for its turn on the connection.
-        """
-        return (
-            0 < len(self._sending) < BACKLOG_COUNT_MAX
-            and self._call.waiting_bytes + size_bytes <= BACKLOG_BYTES_MAX
-            and not self.exceeds(0.25)
-        )
 
     def sendable_count(self, events: list[bytes], size_bytes: int) -> int:
         """Return how many of the events to send now: all, or whole revisions that fill a piece."""

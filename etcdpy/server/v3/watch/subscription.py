@@ -181,7 +181,7 @@ class Subscription:
         size_bytes = batch.size_bytes
         if (
             self._is_buffering
-            or (self._call.waiting_bytes > WAITING_BYTES_MAX and not blocked.may_queue(size_bytes))
+            or self._call.waiting_bytes > WAITING_BYTES_MAX
             or (size_bytes > WAITING_BYTES_MAX and blocked.memory.must_wait(size_bytes))
         ):
             blocked.add(self, delivery)

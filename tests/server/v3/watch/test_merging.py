@@ -12,10 +12,9 @@ from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.watch.synced import MERGED_BYTES_MAX
 from etcdpy.pb.requests import DeleteRangeRequest, PutRequest
 from etcdpy.server.v3.watch.dispatcher import CROWD_MIN, PAUSE_MAX_S
-from etcdpy.server.v3.watch.memory import BACKLOG_BYTES_MAX
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
-from tests.server.v3.watch.streams import Watching, put, send_creates
+from tests.server.v3.watch.streams import Watching, compact, put, send_creates
 
 
 def apply(backend: SmallBackend, change: Command) -> None:
@@ -117,19 +116,18 @@ def test_no_other_watch_and_no_progress_request_waits_for_a_pause() -> None:
     assert stream.receive_revisions()[-2:] == [(CROWD_MIN - 1, [3]), (-1, [])]
 
 
-def test_large_events_queue_up_to_a_limit_before_the_watch_is_blocked() -> None:
+def test_events_behind_a_large_response_are_buffered_without_reading_the_history() -> None:
     backend = SmallBackend()
     caller = Caller(backend)
     stream = Watching(caller)
     stream.create()
     stream.receive()
     caller.is_reading = False
-    put(backend, *[b"a"] * 5, value=b"v" * 100_000)
-    assert backend.kv_machine.metrics.blocked_count == 0
-    put(backend, *[b"a"] * 10, value=b"v" * 100_000)
+    put(backend, *[b"a"] * 15, value=b"v" * 100_000)
     (call,) = caller.server._sender.calls.values()
     assert backend.kv_machine.metrics.blocked_count == 1
-    assert call.waiting_bytes <= BACKLOG_BYTES_MAX + 100  # and the last response's header
+    assert call.waiting_bytes < 2 * 100_000
+    compact(backend, 16)
     caller.is_reading = True
     stream.open_window(10_000_000)
     assert [revision for _, each in stream.receive_revisions() for revision in each] == list(
