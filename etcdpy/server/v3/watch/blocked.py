@@ -5,8 +5,8 @@ events. A compaction therefore does not affect a client that is briefly busy. Wh
 resumes reading, the watches take turns to send their buffered events, several revisions at a time.
 
 Beyond `HELD_BYTES_MAX`, watches are suspended and read their events from the history later. They
-resume together and share one pass. Only as many watches reread at a time as fit into that limit, so
-an event is normally read at most twice. `memory.py` limits the total for all streams.
+resume together and share one pass. A pass collects only twice that limit before it sends, so little
+is read in vain. `memory.py` limits the total for all streams.
 
 A client that reconnects recreates its watches in a burst, often waiting for each create response
 before it sends the next request. Such watches are delayed briefly and started as a batch, so that
@@ -85,7 +85,6 @@ class BlockedWatches:
         "_holders",
         "_is_in_burst",
         "_is_scheduled",
-        "_rereading_bytes",
         "_rounds",
         "_scheduler",
         "_seen_count",
@@ -93,7 +92,6 @@ class BlockedWatches:
         "call",
         "lane",
         "memory",
-        "rereading",
     )
 
     def __init__(
@@ -108,12 +106,9 @@ class BlockedWatches:
         self._buffered: OrderedDict[BlockedWatch, list[Delivery]] = OrderedDict()
         self._holders: dict[Delivery, int] = {}  # shared events count once in `_buffered_bytes`
         self._buffered_bytes = 0
-        # watch -> bytes of its dropped events
-        self._awaiting_resume: OrderedDict[BlockedWatch, int] = OrderedDict()
+        self._awaiting_resume: OrderedDict[BlockedWatch, None] = OrderedDict()
         # How much is sent from the buffer before they resume. New events must not starve them.
         self._ahead_bytes = 0
-        self.rereading: dict[BlockedWatch, int] = {}  # resumed, and rereading the dropped events
-        self._rereading_bytes = 0
         self._is_scheduled = False
         self._delayed_starts: dict[BlockedWatch, None] = {}  # new watches that `gather` has delayed
         self._is_in_burst = False
@@ -141,7 +136,7 @@ class BlockedWatches:
         self._rounds += 1
         if not is_growing or self._rounds >= GATHER_ROUNDS_MAX:
             for watch in self._delayed_starts:
-                self._await_resume(watch, 0)
+                self._await_resume(watch)
             self._delayed_starts, self._rounds = {}, 0
             self.resume()
         self._seen_count = len(self._delayed_starts)
@@ -156,18 +151,19 @@ class BlockedWatches:
         """Buffer a delivery that a watch cannot send now; suspend the watch if there is no room."""
         batch = delivery.batch
         if not self._hold(delivery):
-            self._suspend(watch, batch.since, batch.size_bytes)
+            self._suspend(watch, batch.since)
             return
         self._backlog_of(watch).append(delivery)
         if self._buffered_bytes >= HELD_BYTES_MAX:  # its next events would be read in vain
-            self._suspend(watch, batch.until, 0)
+            self._suspend(watch, batch.until)
 
     def put_back(self, watch: BlockedWatch, rest: Delivery) -> None:
         """Buffer the rest of a delivery that was partly sent, before the watch's later events."""
         if self._hold(rest):
             self._backlog_of(watch).insert(0, rest)
         else:
-            self._suspend(watch, rest.batch.since, rest.batch.size_bytes + self._discard(watch))
+            self._discard(watch)
+            self._suspend(watch, rest.batch.since)
 
     def _backlog_of(self, watch: BlockedWatch) -> list[Delivery]:
         backlog = self._buffered.get(watch)
@@ -176,45 +172,33 @@ class BlockedWatches:
             watch.set_buffering(True)
         return backlog
 
-    def _suspend(self, watch: BlockedWatch, since: int, dropped_bytes: int) -> None:
+    def _suspend(self, watch: BlockedWatch, since: int) -> None:
         watch.suspend(since)
-        self._await_resume(watch, dropped_bytes)
-        self.end_rereading(watch)
+        self._await_resume(watch)
 
-    def _await_resume(self, watch: BlockedWatch, dropped_bytes: int) -> None:
+    def _await_resume(self, watch: BlockedWatch) -> None:
         if not self._awaiting_resume:
             self._ahead_bytes = self._buffered_bytes
-        self._awaiting_resume[watch] = dropped_bytes
+        self._awaiting_resume[watch] = None
 
     def _drop_buffered(self) -> None:
         """Drop the buffered events. They will be read from the history again."""
         while self._buffered:
             watch, backlog = next(iter(self._buffered.items()))
-            self._suspend(watch, backlog[0].batch.since, self._discard(watch))
+            self._discard(watch)
+            self._suspend(watch, backlog[0].batch.since)
 
-    def _discard(self, watch: BlockedWatch) -> int:
-        """Drop a watch's buffered events, and return their size."""
-        backlog = self._buffered.pop(watch, None)
-        if backlog is None:
-            return 0
-        watch.set_buffering(False)
-        for delivery in backlog:
+    def _discard(self, watch: BlockedWatch) -> None:
+        """Drop a watch's buffered events."""
+        for delivery in self._buffered.pop(watch, []):
             self._release(delivery)
-        return sum(delivery.batch.size_bytes for delivery in backlog)
+        watch.set_buffering(False)
 
     def remove(self, watch: BlockedWatch) -> None:
         """Remove a watch that has ended."""
         self._discard(watch)
         self._awaiting_resume.pop(watch, None)
         self._delayed_starts.pop(watch, None)
-        self.end_rereading(watch)
-
-    def end_rereading(self, watch: BlockedWatch) -> None:
-        """Record that a watch is no longer rereading dropped events."""
-        if watch in self.rereading:
-            self._rereading_bytes -= self.rereading.pop(watch)
-            if not self.rereading:
-                self.resume()
 
     def resume(self) -> None:
         """Serve the blocked watches for as long as the client keeps up."""
@@ -229,14 +213,15 @@ class BlockedWatches:
         while left > 0:
             if not self._has_work:
                 self._is_scheduled = False
-                self._check_balances()
+                check_balance(bool(self._buffered) == bool(self._holders), "the buffered events")
                 return False
-            is_resuming = self._may_resume and self._ahead_bytes <= 0
+            is_resuming = bool(self._awaiting_resume) and self._ahead_bytes <= 0
             watch = next(iter(self._awaiting_resume if is_resuming else self._buffered))
             left -= 1
             try:
                 if is_resuming:
-                    self._resume_watch(watch)
+                    del self._awaiting_resume[watch]
+                    watch.resume()
                 else:
                     left -= self._send_buffered(watch) // _DELIVERIES_PER_WATCH
             # an error must not affect the other streams on the scheduler
@@ -244,28 +229,13 @@ class BlockedWatches:
                 watch.fail_with_error(error)
         return True
 
-    def _check_balances(self) -> None:
-        check_balance(bool(self._buffered) == bool(self._buffered_bytes), "the buffered events")
-        check_balance(bool(self.rereading) == bool(self._rereading_bytes), "the reread events")
-
     @property
     def _has_work(self) -> bool:
         if self.call.is_over or self.call.waiting_bytes > WAITING_BYTES_MAX:
             return False
-        if not self._buffered and not self._may_resume:
+        if not self._buffered and not self._awaiting_resume:
             return False
         return not self.memory.must_wait(UNCOUNTED_BYTES + 1)
-
-    @property
-    def _may_resume(self) -> bool:
-        return bool(self._awaiting_resume) and self._rereading_bytes < HELD_BYTES_MAX
-
-    def _resume_watch(self, watch: BlockedWatch) -> None:
-        dropped_bytes = self._awaiting_resume.pop(watch)
-        if dropped_bytes:
-            self.rereading[watch] = dropped_bytes
-            self._rereading_bytes += dropped_bytes
-        watch.resume()
 
     def _send_buffered(self, watch: BlockedWatch) -> int:
         """Send a watch's oldest deliveries as one, and return their number."""

@@ -191,8 +191,6 @@ class Subscription:
             if not delivery.header:
                 delivery.header = self._context.headers.at(batch.revision)
             self._send_events(delivery, delivery.header)
-        if blocked.rereading:
-            blocked.end_rereading(self)
 
     def fall_behind(self, batch: EventBatch) -> None:
         """Drop this batch, and read it and all later events from the history instead."""

@@ -218,7 +218,6 @@ def check_accounts(memory: WatchMemory, streams: list[blocked.BlockedWatches]) -
         deliveries = {each for backlog in stream._buffered.values() for each in backlog}
         sizes = [[one.size_bytes for one in blocked._allocations_of(each)] for each in deliveries]
         assert stream._buffered_bytes == sum(map(sum, sizes))
-        assert stream._rereading_bytes == sum(stream.rereading.values())
         assert (stream.memory in memory.users) == bool(deliveries or stream.memory._sending)
         held.update(one for each in deliveries for one in blocked._allocations_of(each))
         holder_count += sum(map(len, sizes))
