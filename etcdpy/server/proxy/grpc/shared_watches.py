@@ -102,7 +102,7 @@ class Watcher:
         size_bytes = sum(map(len, events))
         # A member reads many such responses at once, and would read them again for a new watch.
         is_slow = self.call.waiting_bytes > WAITING_BYTES_MAX and not (
-            is_history and size_bytes > PIECE_BYTES and not self.memory.exceeds(0.25)
+            is_history and size_bytes > PIECE_BYTES and not self.memory.is_short
         )
         if is_slow or self.memory.must_wait(size_bytes):
             self.since = max(self.since, response.first)
@@ -113,7 +113,7 @@ class Watcher:
         if size_bytes <= PIECE_BYTES:
             self.memory.send(response.header + self.id_field, events)
             return True
-        count = self.memory.sendable_count(events, size_bytes)
+        count = self.memory.sendable_count(events)
         is_whole = count == len(events)
         if not is_whole:
             self.since, events = event_revision(events[count]), events[:count]

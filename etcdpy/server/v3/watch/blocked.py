@@ -36,7 +36,7 @@ from etcdpy.server.v3.watch.ticker import Ticker
 WAITING_BYTES_MAX: Final = 4 * 1024
 #: A stream buffers no further events beyond this size, which equals one batch of history.
 HELD_BYTES_MAX: Final = 16 * 1024 * 1024
-#: Watches that are served, resumed or closed in one step, which takes about a millisecond.
+#: Deliveries that are sent, or watches that are resumed or closed, in a step of about 1 ms.
 WATCHES_PER_SLICE: Final = 200
 #: A watch that starts fewer revisions back than this is cheap to serve, and is never delayed.
 NEAR_REVISIONS: Final = 50
@@ -50,8 +50,6 @@ GATHER_ROUNDS_MAX: Final = 20
 _DELIVERY_BYTES: Final = 512
 _EVENT_BYTES: Final = 48
 _WATCHER_BYTES: Final = 16
-#: Joining this many buffered deliveries takes about as long as serving one more watch.
-_DELIVERIES_PER_WATCH: Final = 4
 
 
 class BlockedWatch(Protocol):
@@ -80,7 +78,6 @@ class BlockedWatches:
         "_ahead_bytes",
         "_awaiting_resume",
         "_buffered",
-        "_buffered_bytes",
         "_delayed_starts",
         "_holders",
         "_is_in_burst",
@@ -98,14 +95,13 @@ class BlockedWatches:
         self, call: Call, scheduler: Scheduler, ticker: Ticker, memory: WatchMemory
     ) -> None:
         self.memory = StreamMemory(memory, call)
-        self.memory.on_room, self.memory.on_stall = self.resume, self._drop_buffered
+        self.memory.on_room, self.memory.drop_held = self.resume, self._drop_buffered
         self._ticker = ticker
         self.call = call
         self.lane = Lane(call.sender.origin.v3_client(call.head.token), call.sender)
         self._scheduler = scheduler
         self._buffered: OrderedDict[BlockedWatch, list[Delivery]] = OrderedDict()
-        self._holders: dict[Delivery, int] = {}  # shared events count once in `_buffered_bytes`
-        self._buffered_bytes = 0
+        self._holders: dict[Delivery, int] = {}  # shared events are held once
         self._awaiting_resume: OrderedDict[BlockedWatch, None] = OrderedDict()
         # How much is sent from the buffer before they resume. New events must not starve them.
         self._ahead_bytes = 0
@@ -154,7 +150,7 @@ class BlockedWatches:
             self._suspend(watch, batch.since)
             return
         self._backlog_of(watch).append(delivery)
-        if self._buffered_bytes >= HELD_BYTES_MAX:  # its next events would be read in vain
+        if self.memory.held_bytes >= HELD_BYTES_MAX:  # its next events would be read in vain
             self._suspend(watch, batch.until)
 
     def put_back(self, watch: BlockedWatch, rest: Delivery) -> None:
@@ -178,7 +174,7 @@ class BlockedWatches:
 
     def _await_resume(self, watch: BlockedWatch) -> None:
         if not self._awaiting_resume:
-            self._ahead_bytes = self._buffered_bytes
+            self._ahead_bytes = self.memory.held_bytes
         self._awaiting_resume[watch] = None
 
     def _drop_buffered(self) -> None:
@@ -223,7 +219,7 @@ class BlockedWatches:
                     del self._awaiting_resume[watch]
                     watch.resume()
                 else:
-                    left -= self._send_buffered(watch) // _DELIVERIES_PER_WATCH
+                    left -= self._send_buffered(watch) - 1
             # an error must not affect the other streams on the scheduler
             except Exception as error:
                 watch.fail_with_error(error)
@@ -258,9 +254,8 @@ class BlockedWatches:
         count = self._holders.get(delivery, 0)
         if not count:
             allocations = _allocations_of(delivery)
-            if self._buffered_bytes >= HELD_BYTES_MAX or not self.memory.hold(allocations):
+            if self.memory.held_bytes >= HELD_BYTES_MAX or not self.memory.hold(allocations):
                 return False
-            self._buffered_bytes += sum(each.size_bytes for each in allocations)
         self._holders[delivery] = count + 1
         return True
 
@@ -270,9 +265,7 @@ class BlockedWatches:
             self._holders[delivery] = count
             return
         allocations = _allocations_of(delivery)
-        size_bytes = sum(each.size_bytes for each in allocations)
-        self._buffered_bytes -= size_bytes
-        self._ahead_bytes -= size_bytes
+        self._ahead_bytes -= sum(each.size_bytes for each in allocations)
         self.memory.release(allocations)
 
 

@@ -242,7 +242,7 @@ class Subscription:
     def _send_shared(self, delivery: Delivery) -> None:
         """Send large events without copying them, as fast as the client reads."""
         batch, memory = delivery.batch, self._blocked.memory
-        count = memory.sendable_count(batch.events, batch.size_bytes)
+        count = memory.sendable_count(batch.events)
         is_whole = count == len(batch.events)
         events, revision = (
             (batch.events, batch.revision) if is_whole else (batch.events[:count], None)

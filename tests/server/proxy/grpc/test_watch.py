@@ -272,7 +272,7 @@ def test_the_large_responses_of_etcd_are_split(
     is_memory_short: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if is_memory_short:
-        monkeypatch.setattr(memory.StreamMemory, "exceeds", lambda _, share: share < 0.5)
+        monkeypatch.setattr(memory.StreamMemory, "is_short", True)
     # The member sends each batch as one response, as etcd does.
     monkeypatch.setattr(
         "etcdpy.server.v3.watch.subscription.Subscription._can_send_at_once", lambda *_: True
@@ -322,7 +322,7 @@ def test_slow_clients_share_a_memory_limit_and_miss_nothing(
         clients = [Watching(MemoryClient(proxied.port)) for _ in range(3)]
         for client in clients:
             await client.begin(b"a", start_revision=2)
-        await until(lambda: proxied.shared.watches.memory.total.sending.size_bytes > 0)
+        await until(lambda: proxied.shared.watches.memory.sending.size_bytes > 0)
         for client in clients:
             assert await client.events(30) == [f"a={value}" for value in values]
         await until(lambda: not proxied.shared.watches.memory.users)

@@ -8,14 +8,16 @@ from random import Random
 import pytest
 
 from etcdpy.http.http2 import frames
+from etcdpy.http.stalls import CHECK_S, STALL_S
 from etcdpy.mvcc.watch import unsynced
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.backend import RequestLimits
+from etcdpy.server.v3.responses import PIECE_BYTES
 from etcdpy.server.v3.watch import blocked
 from etcdpy.server.v3.watch import memory as watch_memory
 from etcdpy.server.v3.watch.blocked import FAR_REVISIONS
 from etcdpy.server.v3.watch.dispatcher import GATHER_S
-from etcdpy.server.v3.watch.memory import CHECK_S, STALLED_CHECKS_MAX, WatchMemory
+from etcdpy.server.v3.watch.memory import WatchMemory
 from etcdpy.server.v3.watch.service import Watch
 from tests.server.v3.backend import SmallBackend
 from tests.server.v3.caller import Caller
@@ -26,7 +28,6 @@ pytestmark = pytest.mark.interpreted  # the limits are replaced
 KB = 1000
 REVISIONS = list(range(2, 22))
 BATCH_BYTES = len(REVISIONS) * 40 * KB
-SCOPES = pytest.mark.parametrize("scope", ["CONNECTION", "TOTAL"])
 
 
 def stalled_caller() -> tuple[SmallBackend, Caller, WatchMemory]:
@@ -52,29 +53,27 @@ def read_all(stream: Watching) -> list[int]:
     return [revision for _, revisions in stream.receive_revisions() for revision in revisions]
 
 
-@SCOPES
 def test_stalled_streams_share_a_limit_and_miss_nothing(
-    scope: str, monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(watch_memory, f"{scope}_SENDING_BYTES_MAX", 3 * BATCH_BYTES)
-    monkeypatch.setattr(watch_memory, f"{scope}_HELD_BYTES_MAX", BATCH_BYTES)
+    monkeypatch.setattr(watch_memory, "TOTAL_SENDING_BYTES_MAX", 3 * BATCH_BYTES)
+    monkeypatch.setattr(watch_memory, "TOTAL_HELD_BYTES_MAX", BATCH_BYTES)
     backend, caller, memory = stalled_caller()
     streams = [watch_history(caller) for _ in range(10)]
-    assert memory.total.sending.size_bytes < 2 * BATCH_BYTES
-    assert 0 < memory.total.held.size_bytes < 2 * BATCH_BYTES
+    assert memory.sending.size_bytes < 2 * BATCH_BYTES
+    assert 0 < memory.held.size_bytes < 2 * BATCH_BYTES
     assert read_all(watch_history(caller)) == REVISIONS  # without any delay
     caller.pass_time(2 * CHECK_S)
-    assert memory.total.held.size_bytes == 0
+    assert memory.held.size_bytes == 0
     assert [read_all(stream) for stream in streams] == [REVISIONS] * 10
-    assert (memory.total.sending.size_bytes, memory.connections, memory.users) == (0, {}, {})
+    assert (memory.sending.size_bytes, memory.users) == (0, {})
     assert backend.kv_machine.metrics.blocked_count == 0
 
 
-@SCOPES
 def test_a_stalled_stream_is_reset_only_when_others_need_its_memory(
-    scope: str, monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(watch_memory, f"{scope}_SENDING_BYTES_MAX", BATCH_BYTES)
+    monkeypatch.setattr(watch_memory, "TOTAL_SENDING_BYTES_MAX", BATCH_BYTES)
     backend, caller, memory = stalled_caller()
     stalled, small = watch_history(caller), Watching(caller)
     caller.pass_time(60)
@@ -84,10 +83,29 @@ def test_a_stalled_stream_is_reset_only_when_others_need_its_memory(
     put(backend, b"b")
     assert small.receive_revisions()[-1] == (0, [REVISIONS[-1] + 1])
     assert read_all(waiting) == []
-    caller.pass_time((STALLED_CHECKS_MAX + 2) * CHECK_S)
+    caller.pass_time(STALL_S - CHECK_S)
+    assert not caller.was_reset
+    caller.pass_time(3 * CHECK_S)
+    assert memory.resets.count == 1
     assert caller.was_reset == {stalled.number: frames.INTERNAL_ERROR}
     assert read_all(waiting) == REVISIONS
-    assert (memory.total.sending.size_bytes, memory.connections, memory.waiting) == (0, {}, {})
+    assert (memory.sending.size_bytes, memory.users, memory.waiting) == (0, {}, {})
+
+
+def test_an_abandoned_stream_is_reset_although_its_connection_is_read(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(watch_memory, "TOTAL_SENDING_BYTES_MAX", BATCH_BYTES)
+    _, caller, _ = stalled_caller()
+    slow, abandoned, waiting = Watching(caller), Watching(caller), Watching(caller)
+    slow.create(start_revision=REVISIONS[-3])
+    abandoned.create(start_revision=REVISIONS[0])
+    waiting.create(start_revision=REVISIONS[0])
+    for _ in range(int(STALL_S / CHECK_S) + 2):
+        slow.open_window(KB)
+        caller.pass_time(CHECK_S)
+    assert caller.was_reset == {abandoned.number: frames.INTERNAL_ERROR}
+    assert read_all(waiting) == REVISIONS
 
 
 def test_a_piece_never_ends_within_a_revision(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -101,7 +119,7 @@ def test_a_piece_never_ends_within_a_revision(monkeypatch: pytest.MonkeyPatch) -
     for operations in (puts, deletion, puts):
         caller.call("KV/Txn", rpc.TxnRequest(success=operations), rpc.TxnResponse)
     stream, first = Watching(caller), REVISIONS[-1] + 1
-    caller.is_reading = True  # small windows, and so small pieces
+    caller.is_reading = True
     stream.create(b"b", range_end=b"c", start_revision=first, prev_kv=True)
     assert [
         (each.header.revision, [event.kv.mod_revision for event in each.events])
@@ -126,7 +144,7 @@ def test_a_busy_client_gets_the_events_that_are_compacted_meanwhile(watch_count:
     for id_, revisions in stream.receive_revisions():
         received.setdefault(id_, []).extend(revisions)
     assert received == {id_: list(range(first, first + 101)) for id_ in range(watch_count)}
-    assert (memory.total.held.size_bytes, memory.connections, memory.users) == (0, {}, {})
+    assert (memory.held.size_bytes, memory.users) == (0, {})
     assert backend.kv_machine.metrics.blocked_count == 0
 
 
@@ -147,10 +165,10 @@ def test_progress_does_not_overtake_buffered_events() -> None:
     assert last == REVISIONS[-1] + 200
 
 
-def test_a_connection_at_its_limit_costs_no_other_its_buffer(
+def test_a_stream_that_fills_the_memory_costs_no_other_its_buffer(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(watch_memory, "CONNECTION_HELD_BYTES_MAX", BATCH_BYTES)
+    monkeypatch.setattr(watch_memory, "TOTAL_HELD_BYTES_MAX", 2 * BATCH_BYTES)
     backend, caller, memory = stalled_caller()
     other = Caller(backend)
     other.is_reading = False
@@ -161,7 +179,7 @@ def test_a_connection_at_its_limit_costs_no_other_its_buffer(
     put(backend, *[b"a"] * 100, *[b"b"] * 600, value=b"v" * 4 * KB)
     compact(backend, first + 100)
     caller.pass_time(10 * CHECK_S)
-    assert 0 < memory.total.held.size_bytes < BATCH_BYTES
+    assert 0 < memory.held.size_bytes < BATCH_BYTES
     modest.open_window(BATCH_BYTES)
     assert read_all(modest) == list(range(first, first + 100))
 
@@ -217,24 +235,24 @@ def check_accounts(memory: WatchMemory, streams: list[blocked.BlockedWatches]) -
     for stream in streams:
         deliveries = {each for backlog in stream._buffered.values() for each in backlog}
         sizes = [[one.size_bytes for one in blocked._allocations_of(each)] for each in deliveries]
-        assert stream._buffered_bytes == sum(map(sum, sizes))
+        assert stream.memory.held_bytes == sum(map(sum, sizes))
         assert (stream.memory in memory.users) == bool(deliveries or stream.memory._sending)
         held.update(one for each in deliveries for one in blocked._allocations_of(each))
         holder_count += sum(map(len, sizes))
     overhead_bytes = holder_count * watch_memory._HOLDER_BYTES
-    assert memory.total.held.size_bytes == sum(one.size_bytes for one in held) + overhead_bytes
+    assert memory.held.size_bytes == sum(one.size_bytes for one in held) + overhead_bytes
     sending = {one for stream in streams for one, _ in stream.memory._sending}
-    assert memory.total.sending.size_bytes == sum(one.size_bytes for one in sending)
+    assert memory.sending.size_bytes == sum(one.size_bytes for one in sending)
 
 
-@pytest.mark.parametrize(("scope", "stream_bytes"), [("TOTAL", 400 * KB), ("CONNECTION", 20 * KB)])
+@pytest.mark.parametrize("stream_bytes", [400 * KB, 20 * KB])
 def test_slow_clients_miss_nothing_and_all_memory_is_counted_and_returned(
-    scope: str, stream_bytes: int, monkeypatch: pytest.MonkeyPatch
+    stream_bytes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(watch_memory, f"{scope}_SENDING_BYTES_MAX", 150 * KB)
-    monkeypatch.setattr(watch_memory, f"{scope}_HELD_BYTES_MAX", 200 * KB)
-    monkeypatch.setattr(watch_memory, "STALLED_CHECKS_MAX", 1_000)
-    monkeypatch.setattr(watch_memory, "PIECE_BYTES_MIN", 4 * KB)
+    monkeypatch.setattr(watch_memory, "TOTAL_SENDING_BYTES_MAX", 150 * KB)
+    monkeypatch.setattr(watch_memory, "TOTAL_HELD_BYTES_MAX", 200 * KB)
+    monkeypatch.setattr(watch_memory, "STALL_S", 1_000)
+    monkeypatch.setattr(watch_memory, "PIECE_BYTES_MIN", PIECE_BYTES + 1)
     monkeypatch.setattr(blocked, "HELD_BYTES_MAX", stream_bytes)
     monkeypatch.setattr(unsynced, "REVISIONS_MAX", 8)
     owners: list[blocked.BlockedWatches] = []
@@ -269,7 +287,7 @@ def test_slow_clients_miss_nothing_and_all_memory_is_counted_and_returned(
         check_accounts(memory, owners)
         if step % 100 == 0:  # the clients catch up, and then stall again
             catch_up(caller, streams, owners)
-            assert (memory.connections, memory.users, memory.waiting) == ({}, {}, {})
+            assert (memory.users, memory.waiting) == ({}, {})
             assert backend.kv_machine.metrics.blocked_count == 0
             for stream in streams:
                 responses[stream] += [one for one in stream.receive() if not one.created]
@@ -288,19 +306,18 @@ def test_an_event_that_streams_share_counts_once() -> None:
         stream.create()
     put(backend, b"a", value=b"v" * 200 * KB)
     caller.turn()
-    assert 200 * KB < memory.total.sending.size_bytes < 201 * KB
+    assert 200 * KB < memory.sending.size_bytes < 201 * KB
     for stream in streams:
         stream.cancel()
-    assert (memory.total.sending.size_bytes, memory.connections, memory.users) == (0, {}, {})
+    assert (memory.sending.size_bytes, memory.users) == (0, {})
 
 
-@SCOPES
-def test_the_limits_shrink_with_the_memory_limit(scope, monkeypatch):
+def test_the_limits_shrink_with_the_memory_limit(monkeypatch):
     monkeypatch.setattr("etcdpy.base.system.memory.find_usable_bytes", lambda: 1 << 28)
-    monkeypatch.setattr(watch_memory, f"{scope}_SENDING_BYTES_MAX", 8 * 3 * BATCH_BYTES)
-    monkeypatch.setattr(watch_memory, f"{scope}_HELD_BYTES_MAX", 8 * BATCH_BYTES)
+    monkeypatch.setattr(watch_memory, "TOTAL_SENDING_BYTES_MAX", 8 * 3 * BATCH_BYTES)
+    monkeypatch.setattr(watch_memory, "TOTAL_HELD_BYTES_MAX", 8 * BATCH_BYTES)
     _, caller, memory = stalled_caller()
     streams = [watch_history(caller) for _ in range(10)]
-    assert memory.total.sending.size_bytes < 2 * BATCH_BYTES
-    assert memory.total.held.size_bytes < 2 * BATCH_BYTES
+    assert memory.sending.size_bytes < 2 * BATCH_BYTES
+    assert memory.held.size_bytes < 2 * BATCH_BYTES
     assert [read_all(stream) for stream in streams] == [REVISIONS] * 10
