@@ -197,9 +197,9 @@ class Admission:
     def widen(self, sender: "Sender", size: int) -> None:
         """Let further requests of this size arrive without a round trip, if memory is plentiful."""
         memory = self.memory
-        if memory is None or memory.is_busy or not self.window >= SMALL_BYTES_MAX < size:
+        if size <= SMALL_BYTES_MAX or self.window == THROTTLED_WINDOW or sender.transport is None:
             return
-        if sender.transport is not None:
+        if memory is not None and not memory.is_busy:
             window = min(max(self.window, 1 << size.bit_length()), STREAM_WINDOW)
             self._wide_count = self.account.peak_count
             expected_bytes = min(window * self._wide_count, CONNECTION_BYTES_MAX)

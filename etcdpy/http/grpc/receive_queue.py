@@ -147,11 +147,12 @@ class ReceiveQueue:
         Raises: RpcError if it has arrived early, and does not fit.
         """
         call, sender, size = self._call, self._call.sender, self._reader.needed_bytes
+        if call.has_message and not call.method.is_stream:  # it is ignored, and gets no window
+            return True
         admission = sender.admission
         claim = admission.claims.get(call)
         if claim is None:
-            is_streaming = call.has_message or call.method.is_stream
-            fits = is_whole or is_streaming or size <= admission.window
+            fits = is_whole or call.method.is_stream or size <= admission.window
             if admission.memory is None or (size <= SMALL_BYTES_MAX and fits):
                 return True
             client = sender.origin.v3_client(call.head.token)

@@ -114,12 +114,15 @@ def warm_up(server, client, count=1):
     server.send()
 
 
-def test_only_the_first_large_request_of_a_connection_needs_a_round_trip():
+@pytest.mark.parametrize("path", [ECHO, LATE, CHAT])
+def test_only_the_first_large_request_of_a_connection_needs_a_round_trip(path):
     server = Server()
     client = server.connect()
     client.echo(bytes(SMALL_BYTES_MAX - 5))
     assert window_of(client) == SMALL_BYTES_MAX
-    warm_up(server, client)
+    server.put(client, path)
+    server.send()
+    server.finish()
     assert SIZE + 5 <= window_of(client) < 2 * SIZE
 
 
