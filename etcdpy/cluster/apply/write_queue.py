@@ -15,8 +15,6 @@ from etcdpy.cluster.apply.applier import EntryApplier
 from etcdpy.cluster.apply.write_window import WRITE_BYTES, WriteWindow
 
 QUEUED_COUNT_MAX: Final = 16_384
-#: A write up to this size is queued even if others use all the memory.
-SMALL_BYTES_MAX: Final = 16 * 1024
 #: Writes that leave the queue in one event loop iteration: a few milliseconds.
 RELEASED_COUNT_MAX: Final = 512
 #: The part of its time that a write may spend waiting. The rest is for the round trip, and for the
@@ -90,15 +88,10 @@ class WriteQueue:
         """Queue or reject a write. `deadline` is the client's timeout and the time used."""
         if not self._was_full:  # the first writes of a burst say nothing about the window's effect
             self._measure_last()
-        is_small = size_bytes <= SMALL_BYTES_MAX
         waiting, applier = self.waiting, self._applier
-        is_full = self.waiting_count >= min(
-            QUEUED_COUNT_MAX, applier.pending_max - applier.pending_count
-        )
-        if (is_full and waiting.is_long(client, connection)) or (
-            self._waiting_bytes > self._bytes_max
-            and (not is_small or waiting.is_long(client, connection))
-        ):
+        count_max = min(QUEUED_COUNT_MAX, applier.pending_max - applier.pending_count)
+        is_full = self.waiting_count >= count_max or self._waiting_bytes > self._bytes_max
+        if is_full and waiting.is_long(client, connection):
             self._reject(write)
             return
         patience_s = self._timeout_s
@@ -113,7 +106,7 @@ class WriteQueue:
         waiting.add(client, connection, (write, size_bytes, now_s + patience_s))
         self.waiting_count += 1
         self._waiting_bytes += size_bytes
-        if is_full:
+        if is_full:  # the longest queue pays, so that a busy client locks no other out
             self._reject(self._take(waiting.pop_excess()))
 
     def advance(self) -> None:

@@ -6,7 +6,7 @@ from collections import defaultdict, deque
 import pytest
 
 from etcdpy.base.error_texts import STOPPED, TOO_MANY_REQUESTS
-from etcdpy.cluster.apply.write_queue import RELEASED_COUNT_MAX, SMALL_BYTES_MAX
+from etcdpy.cluster.apply.write_queue import RELEASED_COUNT_MAX
 from etcdpy.cluster.apply.write_window import (
     WINDOW_BYTES,
     WINDOW_BYTES_MAX,
@@ -18,8 +18,8 @@ from tests.base.fairness import Fairness
 from tests.cluster.apply.slow_log import NOTE, STEP_S, TIMEOUT_S, WINDOW_COUNT, Member, Write
 
 CLIENTS = "abcd"
-SIZES = (0, SMALL_BYTES_MAX, SMALL_BYTES_MAX + 1, 4 * SMALL_BYTES_MAX)
-BYTES_MAX = 100 * SMALL_BYTES_MAX
+SIZES = (0, 4 * WRITE_BYTES, 4 * WRITE_BYTES + 1, 16 * WRITE_BYTES)
+BYTES_MAX = 400 * WRITE_BYTES
 PENDING_MAX = 300
 
 
@@ -109,10 +109,10 @@ class Model(Member):
             self.add(write)
 
     def add(self, write):
-        key, is_small = write.key, write.size <= SMALL_BYTES_MAX
+        key = write.key
         is_long = self.queue.waiting.is_long(*key)
-        is_full = self.count + self.applier.pending_count >= PENDING_MAX
-        is_excess = (is_full and is_long) or (self.bytes > BYTES_MAX and (is_long or not is_small))
+        is_full = self.count + self.applier.pending_count >= PENDING_MAX or self.bytes > BYTES_MAX
+        is_excess = is_full and is_long
         deadline, before = self.draw_deadline(write), self.count
         self.is_adding = True
         self.queue.add(*key, write, write.size, deadline)
