@@ -15,8 +15,6 @@ from etcdpy.cluster.apply.applier import EntryApplier
 from etcdpy.cluster.apply.write_window import WRITE_BYTES, WriteWindow
 
 QUEUED_COUNT_MAX: Final = 16_384
-#: Writes that leave the queue in one event loop iteration: a few milliseconds.
-RELEASED_COUNT_MAX: Final = 512
 #: The part of its time that a write may spend waiting. The rest is for the round trip, and for the
 #: delays that the member cannot see. Without it, all writes would end too late under overload.
 _WAITING_SHARE: Final = 0.75
@@ -67,7 +65,6 @@ class WriteQueue:
         self._measured_bytes = 1  # `applier.proposed_bytes` with the write that is being timed
         self._was_full = False  # when that write was proposed
         self._moved_s = 0.0  # when a write last left the queue, or entered the empty one
-        self._is_release_due = False
 
     def is_open(self, command: Any) -> bool:
         """Return whether a client's command need not wait."""
@@ -118,8 +115,7 @@ class WriteQueue:
             self._measured_bytes = applier.proposed_bytes + 1
             self.is_active = self._was_full = False
         if self.waiting_count:
-            if not self._is_release_due:
-                self._release()
+            self._release()
             if not self._was_full:
                 self._measure_last()
 
@@ -130,7 +126,7 @@ class WriteQueue:
     def reopen(self) -> None:
         """Empty the window, because its proposals may have been lost with the previous leader."""
         self._applier.settled_bytes = self._applier.proposed_bytes
-        self._release_soon()
+        self._soon(self._release)  # the caller is in the middle of Raft's update
 
     def tick(self) -> None:
         """Reject the writes that cannot wait any longer, and use the room of expired proposals."""
@@ -143,30 +139,19 @@ class WriteQueue:
         # Forwarded proposals can be lost. The result of a later one then frees their room.
         if self.waiting_count and now_s - self._moved_s > _STALL_S + 2 * self.window.round_trip_s:
             self._release_next(now_s)
-        self._release_soon()
+        self._release()
 
     def fail_all(self, cause: bytes) -> None:
         """Fail all waiting writes, because the member is stopping."""
         while self.waiting_count:
             self._take(self.waiting.pop()).reject(EtcdError(RAFT_INTERNAL, cause))
 
-    def _count_free_bytes(self) -> int:
-        applier = self._applier
-        return self.window.size_bytes - applier.proposed_bytes + applier.settled_bytes
-
-    def _release_soon(self) -> None:
-        if self.waiting_count and not self._is_release_due:
-            self._is_release_due = True
-            self._soon(self._release)
-
     def _release(self) -> None:
-        self._is_release_due = False
-        now_s = self._now_s()
-        for _ in range(RELEASED_COUNT_MAX):
-            if not self.waiting_count or self._count_free_bytes() <= 0:
-                return
+        applier, now_s = self._applier, self._now_s()
+        while self.waiting_count and (
+            applier.proposed_bytes - applier.settled_bytes < self.window.size_bytes
+        ):
             self._release_next(now_s)
-        self._release_soon()
 
     def _release_next(self, now_s: float) -> None:
         queued = self.waiting.pop()

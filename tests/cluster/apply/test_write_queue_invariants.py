@@ -6,7 +6,6 @@ from collections import defaultdict, deque
 import pytest
 
 from etcdpy.base.error_texts import STOPPED, TOO_MANY_REQUESTS
-from etcdpy.cluster.apply.write_queue import RELEASED_COUNT_MAX
 from etcdpy.cluster.apply.write_window import (
     WINDOW_BYTES,
     WINDOW_BYTES_MAX,
@@ -180,22 +179,6 @@ def test_every_burst_is_served_in_order_and_fairly_and_rejected_only_at_a_limit(
             model.step()
     model.queue.fail_all(STOPPED)
     assert model.count == model.queue.waiting_count == 0
-
-
-def test_a_long_queue_is_released_over_several_loop_iterations():
-    member = Member(rate=0)
-    member.flood(3 * WINDOW_COUNT)
-    for _ in range(2):
-        member.queue.reopen()
-        member.queue.reopen()
-        counts = []
-        while member.due:
-            before = len(member.started)
-            member.due.pop()()
-            counts.append(len(member.started) - before)
-            assert not counts[-1] or len(member.due) <= 1
-        assert counts[0] == RELEASED_COUNT_MAX
-        assert sum(counts) == pytest.approx(WINDOW_COUNT, rel=0.05)
 
 
 def test_the_window_settles_at_three_round_trips_whatever_came_before():
