@@ -7,6 +7,7 @@ if one client's CPU is the bottleneck, all of its reads would otherwise begin, a
 """
 
 from collections.abc import Hashable
+from functools import partial
 from heapq import heappop, heappush
 from time import monotonic
 from typing import Final, Protocol
@@ -20,7 +21,6 @@ SLOTS_MAX: Final = 4
 #: rate. Such responses therefore begin about as fast as the server could finish them.
 LONG_BYTES_MIN: Final = 16 * 1024 * 1024
 LONG_BYTES_PER_S: Final = 100 * 1024 * 1024
-_POLL_S: Final = 0.005
 
 
 class Reader(Protocol):
@@ -36,14 +36,15 @@ class Reader(Protocol):
 class Slot:
     """The place of one read in the order of all large reads."""
 
-    __slots__ = ("client", "is_waiting", "kept_until_s", "number", "reader", "since_s")
+    __slots__ = ("client", "is_kept", "is_waiting", "number", "reader", "since_s")
 
     def __init__(self, reader: Reader, client: Hashable, number: int) -> None:
         self.reader: Reader | None = reader  # None once it has left
         self.client = client
         self.number = number
         self.is_waiting = False
-        self.since_s = self.kept_until_s = 0.0
+        self.is_kept = False  # even while the read waits for its client
+        self.since_s = 0.0
 
 
 class ReadSlots:
@@ -54,7 +55,7 @@ class ReadSlots:
         self._entered_count = 0
         self._working: dict[Slot, Reader] = {}
         self._waiting: dict[Hashable, list[tuple[int, Slot]]] = {}  # a heap for each client
-        self._is_serve_due = self._is_poll_due = False
+        self._is_serve_due = False
 
     def enter(self, reader: Reader, client: Hashable) -> Slot:
         """Return the place of a new read. Call `leave` when it ends."""
@@ -75,7 +76,12 @@ class ReadSlots:
     def begin_response(self, slot: Slot, size: int) -> None:
         """Note that a read begins to send a response of this size."""
         if size >= LONG_BYTES_MIN:
-            slot.kept_until_s = self._loop.time() + size / LONG_BYTES_PER_S
+            slot.is_kept = True
+            self._loop.call_later(size / LONG_BYTES_PER_S, partial(self._stop_keeping, slot))
+
+    def _stop_keeping(self, slot: Slot) -> None:
+        slot.is_kept = False
+        self._serve_soon()
 
     def leave(self, slot: Slot) -> None:
         """Forget a read, whether it works or waits."""
@@ -96,10 +102,8 @@ class ReadSlots:
 
     def _serve(self) -> None:
         self._is_serve_due = False
-        stalled = [one for one, its in self._working.items() if its.find_stall() is not None]
-        kept = [one for one in stalled if one.kept_until_s and one.kept_until_s > self._loop.time()]
-        for slot in stalled:
-            if slot not in kept:
+        for slot, reader in list(self._working.items()):
+            if not slot.is_kept and reader.find_stall() is not None:
                 del self._working[slot]
         granted = []
         while (chosen := self._pop_next()) is not None:
@@ -110,15 +114,9 @@ class ReadSlots:
             slot.is_waiting = False
             if slot.reader is not None:
                 slot.reader.on_granted()
-        if len(self._working) > len(kept):  # while reads work, the loop does not sleep anyway
+        # A read may stall at any time. While it works, the loop does not sleep anyway.
+        if not all(slot.is_kept for slot in self._working):
             self._serve_soon()
-        elif self._waiting and not self._is_poll_due:
-            self._is_poll_due = True
-            self._loop.call_later(_POLL_S, self._poll)
-
-    def _poll(self) -> None:
-        self._is_poll_due = False
-        self._serve_soon()
 
     def _pop_next(self) -> Slot | None:
         """Remove and return the oldest read of the clients without a slot, or else of all."""
