@@ -9,11 +9,13 @@ from collections import deque
 from collections.abc import Callable, Hashable
 from heapq import heappop, heappush, heapreplace
 from time import monotonic
-from typing import Generic, NamedTuple, TypeVar
+from typing import Final, Generic, NamedTuple, TypeVar
 
 from etcdpy.base.balances import check_balance
 
 _T = TypeVar("_T")
+#: The least that a turn is charged, because a clock may be too coarse to measure it.
+_COST_MIN: Final = 0.000_01
 
 
 class Wait(NamedTuple):
@@ -118,7 +120,7 @@ class Turns(Generic[_T]):
     def charge(self, cost: float) -> None:
         """Count what the last item from `pop` has used, in a unit such as seconds or bytes."""
         for share in self._last:
-            share.charge(cost)
+            share.charge(max(cost, _COST_MIN))
 
     def pop_excess(self) -> _T:
         """Remove and return the newest item of the longest queue, to reject it.

@@ -10,6 +10,7 @@ uncontended request costs only one reading of the clock.
 
 from collections import deque
 from collections.abc import Callable, Hashable
+from math import inf
 from time import perf_counter
 from typing import Final
 
@@ -24,12 +25,9 @@ READ_AHEAD_BYTES_MAX: Final = 32 * 1024 * 1024
 #: A connection that begins to wait with more input than this is busy.
 QUIET_BYTES_MAX: Final = 2 * 1024
 
-#: The least that a turn is charged, because a clock may be too coarse to measure it.
-_TURN_MIN_S: Final = 0.000_01
 #: Input that arrives within this time is handled together, up to `_BATCH_BYTES_MAX`.
 _BATCH_S: Final = 0.1
 _BATCH_BYTES_MAX: Final = 256 * 1024
-_NEVER_S: Final = float("-inf")
 
 
 class ReadBudget:
@@ -59,8 +57,8 @@ class ReadBudget:
         self.cpu_clock: Callable[[], float] = thread_time
         self.waiting: Turns[Callable[[], None]] = Turns()
         self.held_bytes = 0  # in all backlogs
-        self._end_s = _NEVER_S
-        self.until_s = _NEVER_S  # `_end_s`, unless others wait
+        self._end_s = -inf
+        self.until_s = -inf  # `_end_s`, unless others wait
         self._is_due = False  # `_run` is scheduled or running
 
     def renew(self) -> bool:
@@ -81,7 +79,7 @@ class ReadBudget:
     ) -> None:
         """Call `work` in a later iteration, when it is this connection's turn to handle `size`."""
         self.waiting.add(client, connection, work, size <= QUIET_BYTES_MAX)
-        self.until_s = _NEVER_S
+        self.until_s = -inf
         if not self._is_due:
             self._is_due = True
             self._soon(self._run)
@@ -105,7 +103,7 @@ class ReadBudget:
             except Exception as error:  # the other connections must still be served
                 report("failed to handle a client's requests", error)
             before_s, used_s = used_s, self.cpu_clock()
-            self.waiting.charge(max(used_s - before_s, _TURN_MIN_S))
+            self.waiting.charge(used_s - before_s)
             if self.clock() >= self._end_s:
                 return
 

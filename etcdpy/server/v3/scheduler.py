@@ -12,8 +12,6 @@ from etcdpy.base.turns import Turns
 
 #: The time budget per event loop iteration. A single step of a job can exceed it.
 ITERATION_BUDGET_S: Final = 0.001
-#: Charged for each step, so that jobs alternate even if the clock is too coarse to measure one.
-_STEP_S: Final = 1e-6
 
 
 class Job(Protocol):
@@ -81,7 +79,7 @@ class Scheduler:
             has_more = job.step()
             took_s = self._clock() - began_s
             self._left_s -= took_s
-            turns.charge(took_s + _STEP_S)
+            turns.charge(took_s)
             if has_more:
                 turns.add(client, connection, item)
         self._schedule()
