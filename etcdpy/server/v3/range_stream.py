@@ -11,6 +11,7 @@ from typing import Final
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import RpcError
+from etcdpy.http.response_memory import MEDIUM_BYTES_MAX
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.range_cursor import RangeCursor
 from etcdpy.mvcc.reading import estimate_cost
@@ -18,7 +19,7 @@ from etcdpy.pb import tags
 from etcdpy.pb.requests import BY_KEY, SORT_ASCEND, SORT_NONE, RangeRequest, read_range
 from etcdpy.pb.wire import number_field, varint
 from etcdpy.server.v3.context import ServiceContext, Unary
-from etcdpy.server.v3.read_jobs import LOADED_BYTES_MAX, SMALL_KEYS_MAX, ReadJob, Steps
+from etcdpy.server.v3.read_jobs import SMALL_KEYS_MAX, ReadJob, Steps
 from etcdpy.server.v3.reads import check_sorting
 from etcdpy.server.v3.responses import PIECE_BYTES, KvList, ResponseBody
 
@@ -85,8 +86,8 @@ class _Stream(ReadJob):
         key_count, _ = estimate_cost(context.kv_machine.store, self._request)
         is_large = key_count > SMALL_KEYS_MAX
         # Until the sizes are known, allow for two parts that each end with a large value.
-        if is_large or not grant.try_claim_whole(LOADED_BYTES_MAX):
-            grant.claim(LOADED_BYTES_MAX)
+        if is_large or not grant.try_claim_whole(MEDIUM_BYTES_MAX):
+            grant.claim(MEDIUM_BYTES_MAX)
             yield from self.wait()
         if is_large:
             yield from self.take_turn()

@@ -33,9 +33,6 @@ from etcdpy.server.v3.responses import (
     maybe_encode_short,
 )
 
-#: A response of up to this size is loaded before it begins, if there is room. Others hold one
-#: batch, which this also covers until the sizes of the values are known.
-LOADED_BYTES_MAX: Final = MEDIUM_BYTES_MAX
 #: A read that visits more keys is large. A page of Kubernetes' default size is not.
 SMALL_KEYS_MAX: Final = 1024
 #: A short response needs no claim while its connection has at most this much queued.
@@ -247,7 +244,7 @@ class SlicedRead(ReadJob):
         if not is_selected:
             key_count, held_bytes = estimate_cost(reading.store, request)
             if key_count > SMALL_KEYS_MAX:
-                self.grant.claim(held_bytes + LOADED_BYTES_MAX)
+                self.grant.claim(held_bytes + MEDIUM_BYTES_MAX)  # the sizes are not known yet
                 yield from self.wait()
                 yield from self.take_turn()
             elif is_by_value:
@@ -276,7 +273,7 @@ class SlicedRead(ReadJob):
             batch_bytes = min(size, max(BATCH_BYTES, *map(_size_of, rest)))
             grant.claim(held_bytes + batch_bytes, is_large=size > BATCH_BYTES)
             yield from self.wait()
-            if size > LOADED_BYTES_MAX and not is_large:
+            if size > MEDIUM_BYTES_MAX and not is_large:
                 is_large = True
                 yield from self.take_turn()
         batch = yield from _load(reading, rest, batch_bytes, may_evict)
