@@ -12,7 +12,7 @@ from typing import Final
 from etcdpy.base.loop_protocol import Loop
 from etcdpy.base.system import request_memory
 from etcdpy.base.turns import Wait
-from etcdpy.http.read_slots import ReadSlots, Slot
+from etcdpy.http.read_slots import ReadSlots
 from etcdpy.http.response_pool import Claim, Holder, Pool
 from etcdpy.http.stalls import Resets
 
@@ -51,7 +51,7 @@ class ResponseMemory:
 class Grant:
     """The claim and the slot of one response. Call `release` when the response ends."""
 
-    __slots__ = ("_claim", "_client", "_connection", "_holder", "_memory", "_slot")
+    __slots__ = ("_claim", "_client", "_connection", "_holder", "_memory")
 
     def __init__(
         self, memory: ResponseMemory, holder: Holder, client: Hashable, connection: Hashable
@@ -61,15 +61,13 @@ class Grant:
         self._client = client
         self._connection = connection
         self._claim: Claim | None = None
-        self._slot: Slot | None = None
 
     @property
     def is_waiting(self) -> bool:
         """Whether the response must wait for its holder's `on_granted`."""
-        claim, slot = self._claim, self._slot
-        return (claim is not None and not claim.is_granted) or (
-            slot is not None and slot.is_waiting
-        )
+        if self._claim is not None and not self._claim.is_granted:
+            return True
+        return self._holder in self._memory.slots.waiting
 
     def try_claim_whole(self, size: int) -> bool:
         """Replace the claim and the slot by memory for a whole response, if there is room now."""
@@ -104,25 +102,24 @@ class Grant:
     def take_turn(self) -> None:
         """Ask for a slot for the next piece of work. An older read may get the current one."""
         if self._holder is not None:
-            self._slot = self._slot or self._memory.slots.enter(self._holder, self._client)
-            self._memory.slots.request(self._slot)
+            self._memory.slots.request(self._holder, self._client)
 
     def begin_response(self, size: int) -> None:
         """Note that a response of this size begins."""
-        if self._slot is not None:
-            self._memory.slots.begin_response(self._slot, size)
+        if self._holder is not None:
+            self._memory.slots.begin_response(self._holder, size)
 
     def release(self) -> None:
         """Return everything, or stop waiting. It is safe to call this more than once."""
-        self._holder = None
         self._give_back()
+        self._holder = None
 
     def _give_back(self) -> None:
-        claim, slot, self._claim, self._slot = self._claim, self._slot, None, None
+        claim, self._claim = self._claim, None
         if claim is not None:
             claim.release()
-        if slot is not None:
-            self._memory.slots.leave(slot)
+        if self._holder is not None:
+            self._memory.slots.leave(self._holder)
 
 
 class TaskHolder:

@@ -183,6 +183,12 @@ def test_clients_that_keep_a_pool_full_get_equal_amounts_of_memory():
         run_all(due)
 
 
+class Read(SimpleNamespace):
+    """A `Reader`, which is equal only to itself."""
+
+    __eq__, __hash__ = object.__eq__, object.__hash__
+
+
 class Reads:
     """Large reads, each of which works, waits for a slot, or waits for its client."""
 
@@ -194,22 +200,21 @@ class Reads:
         return [one for one in self.reads if one.state == state]
 
     def enter(self, client, _):
-        read = SimpleNamespace(client=client, state="waits")
+        read = Read(client=client, state="waits")
         read.find_stall = lambda: 0 if read.state == "stalls" else None
         read.on_granted = lambda: self.grant(read)
-        read.slot = self.slots.enter(read, client)
         self.reads.append(read)
         self.request(read)
 
     def request(self, read):
         read.state = "waits"
-        self.slots.request(read.slot)
-        if not read.slot.is_waiting:
+        self.slots.request(read, read.client)
+        if read not in self.slots.waiting:
             assert self.having("waits") == [read]
             self.grant(read)
 
     def grant(self, read):
-        assert not read.slot.is_waiting
+        assert read not in self.slots.waiting
         served = [one.client for one in self.having("works")]
         assert len(served) < (SLOTS_MAX if read.client in served else 2 * SLOTS_MAX)
         assert read is min(self.having("waits"), key=lambda one: one.client in served)
@@ -225,7 +230,7 @@ class Reads:
 
     def leave(self, *_):
         if self.reads:
-            self.slots.leave(self.reads.pop(self.chance.randrange(len(self.reads))).slot)
+            self.slots.leave(self.reads.pop(self.chance.randrange(len(self.reads))))
 
     def iterate(self, *_):
         assert len(self.due) <= 1
@@ -253,7 +258,7 @@ def test_a_response_uses_the_pool_for_its_size_and_the_large_one_if_the_medium_o
 
     def claim(size):
         before = [pool.used_bytes for pool in memory.pools]
-        Grant(memory, SimpleNamespace(), "a", 0).claim_whole(size)
+        Grant(memory, Read(), "a", 0).claim_whole(size)
         return [
             pool.used_bytes - used == size for pool, used in zip(memory.pools, before, strict=True)
         ].index(True)
