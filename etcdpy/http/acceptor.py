@@ -19,7 +19,7 @@ import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import NamedTuple, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from etcdpy.base.go.addresses import canonical_ip, join_host_port
 from etcdpy.base.log_thinning import LogThinner
@@ -29,7 +29,10 @@ from etcdpy.base.tasks import report, spawn
 from etcdpy.base.tracebacks import drop_tracebacks
 from etcdpy.http.handshakes import HandshakeQueue
 from etcdpy.http.tls.contexts import HTTP2, ServerTls
-from etcdpy.http.tls.lazy import alerts, verification
+from etcdpy.http.tls.lazy import transport, verification
+
+if TYPE_CHECKING:
+    from etcdpy.http.tls.checked import CheckedObject
 
 #: Connections accepted per event loop iteration, so that a flood does not starve existing clients.
 ACCEPTS_PER_ITERATION_MAX = 64
@@ -281,29 +284,24 @@ class Acceptor:
         """
         assert self._tls is not None
         await self.handshakes.wait(accepted, host)
-        gate = _PendingProtocol()
-        alerts.set_alert_socket(accepted)
-        left_s = max(
-            HANDSHAKE_TIMEOUT_S - silent_s, 0.001
-        )  # the event loop requires a positive timeout
         tls = self._tls.preferring_http1 if self.prefers_http1 else self._tls
-        transport, _ = await self._loop.connect_accepted_socket(
-            lambda: gate, accepted, ssl=tls.context(), ssl_handshake_timeout=left_s
-        )
-        session = transport.get_extra_info("ssl_object")
+        secured = transport.TlsTransport(accepted, tls.context())
+        await self._loop.connect_accepted_socket(lambda: cast(asyncio.Protocol, secured), accepted)
         try:
-            names = await self._tls.verify_client(session, host)
-        except BaseException:
-            transport.abort()
+            await secured.finish_handshake(HANDSHAKE_TIMEOUT_S - silent_s)
+            names = await self._tls.verify_client(cast("CheckedObject", secured.session), host)
+            if secured.is_closing() or self._is_closed:
+                secured.abort()
+                return False
+            is_http2 = secured.session.selected_alpn_protocol() == HTTP2
+            protocol = self._make_protocol(ConnectionInfo(True, is_http2, names))
+        except verification.CertificateRejectedError:
+            secured.reject()
             raise
-        if gate.is_lost or self._is_closed:
-            transport.abort()
-            return False
-        is_http2 = session.selected_alpn_protocol() == HTTP2
-        protocol = self._make_protocol(ConnectionInfo(True, is_http2, names))
-        transport.set_protocol(protocol)
-        protocol.connection_made(transport)
-        transport.resume_reading()
+        except BaseException:
+            secured.abort()
+            raise
+        secured.start(protocol)
         return True
 
     async def _peek(self, accepted: socket.socket) -> bytes:
@@ -327,18 +325,3 @@ def host_of(address: object) -> str:
 def format_remote_address(address: object) -> str:
     """Return a connection's remote address, formatted as in etcd's log."""
     return join_host_port(host_of(address), address[1]) if isinstance(address, tuple) else "@"
-
-
-class _PendingProtocol(asyncio.Protocol):
-    """A placeholder protocol from the TLS handshake until the client is verified."""
-
-    def __init__(self) -> None:
-        self.is_lost = False
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Pause reading until the real protocol is attached."""
-        cast(asyncio.ReadTransport, transport).pause_reading()
-
-    def connection_lost(self, exc: BaseException | None) -> None:
-        """Record that the client disconnected before it was verified."""
-        self.is_lost = True

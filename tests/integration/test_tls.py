@@ -3,7 +3,9 @@
 Source: spec/v2/tls.md sections 4 and 5.
 """
 
+import mmap
 import threading
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -99,3 +101,22 @@ def test_members_connect_over_unix_sockets(tmp_path: Path, scheme: str) -> None:
         assert cluster.members[0].request("PUT", "/v2/keys/a", {"value": "1"}).status == 201
         cluster.wait_agreed("/a", "1")
         assert {f"localhost:{n}" for n in (1, 2, 3)} <= {path.name for path in tmp_path.iterdir()}
+
+
+@pytest.mark.skipif(not Path("/proc/self/statm").exists(), reason="needs /proc")
+def test_an_idle_connection_keeps_little_memory_after_a_large_request(tmp_path: Path) -> None:
+    def resident_bytes_after(connection_count: int) -> int:
+        for _ in range(connection_count):
+            connection = stack.enter_context(member.connect())
+            assert connection.request("GET", "/v2/keys/large").status == 200
+            # The comparison fails, so that the store does not grow.
+            path = "/v2/keys/missing?prevExist=true"
+            assert connection.request("PUT", path, value).status == 404
+        return int(Path(f"/proc/{member.pid}/statm").read_text().split()[1]) * mmap.PAGESIZE
+
+    files, value = Files.make(tmp_path / "files"), {"value": "v" * 1_000_000}
+    member = SecureMember(Kind.ETCDPY, tmp_path, *files.flags(), tls=files.context())
+    with member.start(), ExitStack() as stack:
+        assert member.request("PUT", "/v2/keys/large", value).status == 201
+        before_bytes = resident_bytes_after(50)  # these fill the cache of the newest log entries
+        assert (resident_bytes_after(100) - before_bytes) / 100 < 300_000

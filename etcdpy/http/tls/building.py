@@ -6,7 +6,6 @@ from importlib.util import find_spec
 
 from etcdpy.base.go.gotext import go_strings
 from etcdpy.base.go.os_errors import describe_error
-from etcdpy.http.tls.alerts import AlertingContext
 from etcdpy.http.tls.ciphers import limit_versions, to_openssl
 from etcdpy.http.tls.pem import (
     decode_authorities,
@@ -45,7 +44,7 @@ def _check_pair(settings: TlsSettings) -> None:
 def server_context(settings: TlsSettings, protocols: list[str]) -> ssl.SSLContext:
     """Build a server context. Raises: TlsError."""
     _check_pair(settings)
-    kind = VerifyingContext if settings.verifies_clients else AlertingContext
+    kind = VerifyingContext if settings.verifies_clients else ssl.SSLContext
     context = kind(ssl.PROTOCOL_TLS_SERVER)
     context.set_alpn_protocols(protocols)
     if isinstance(context, VerifyingContext):

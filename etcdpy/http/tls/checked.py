@@ -4,18 +4,21 @@ OpenSSL still proves that the other side has the key of its certificate. Rule fo
 module: a handshake succeeds only if the verifier has accepted the chain, whatever OpenSSL reports.
 """
 
-import contextlib
 import ssl
 from collections.abc import Sequence
+from typing import Any, Final
 
-from etcdpy.http.tls.alerts import AlertingContext, AlertingObject, send_alert
 from etcdpy.http.tls.chains import Verified
 from etcdpy.http.tls.libssl import CHAIN_CHECK
 from etcdpy.http.tls.rejections import RejectionReason, rejection
+from etcdpy.http.tls.transport import RECORD_BYTES_MAX
 from etcdpy.http.tls.verifier import Verifier
 
+#: Every record is read with this, and `super` and `min` would double the overhead.
+_read: Final = ssl.SSLObject.read
 
-class CheckedObject(AlertingObject):
+
+class CheckedObject(ssl.SSLObject):
     """One end of a connection."""
 
     verifier: Verifier
@@ -50,14 +53,20 @@ class CheckedObject(AlertingObject):
             return getattr(error, "verify_code", RejectionReason.MALFORMED)
         return 0
 
-    def send_close_notify(self) -> None:
-        """Send close_notify at once, just before the connection is aborted."""
-        with contextlib.suppress(ssl.SSLError):
-            self.unwrap()
-        send_alert(self.route, self.outgoing.read())
+    def read(self, len: int = 1024, buffer: Any = None) -> bytes:
+        """Return decrypted bytes, or their number if they go into `buffer`.
+
+        For a dialled connection, uvloop asks for 256 kB, which `ssl` would allocate with `mmap`
+        each time, although a call never returns more than one record.
+        """
+        return _read(self, RECORD_BYTES_MAX if len > RECORD_BYTES_MAX else len, buffer)
+
+    def getpeercert(self, binary_form: bool = False) -> Any:
+        """Return the DER certificate, or None: event loops only store the decoded form."""
+        return super().getpeercert(True) if binary_form else None
 
 
-class CheckedContext(AlertingContext):
+class CheckedContext(ssl.SSLContext):
     """A context that `Libssl.create_context` has created. Set `verifier` first."""
 
     sslobject_class = CheckedObject

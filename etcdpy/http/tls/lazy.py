@@ -5,11 +5,11 @@ from typing import TYPE_CHECKING
 from etcdpy.base.lazy import LazyModule
 
 if TYPE_CHECKING:
-    from etcdpy.http.tls import alerts, building, source_check, verification
+    from etcdpy.http.tls import building, source_check, transport, verification
 else:
-    alerts = LazyModule("etcdpy.http.tls.alerts")
     building = LazyModule("etcdpy.http.tls.building")
     source_check = LazyModule("etcdpy.http.tls.source_check")
+    transport = LazyModule("etcdpy.http.tls.transport")
     verification = LazyModule("etcdpy.http.tls.verification")
 
-__all__ = ["alerts", "building", "source_check", "verification"]
+__all__ = ["building", "source_check", "transport", "verification"]

@@ -12,8 +12,8 @@ from typing import Final
 
 from OpenSSL import SSL
 
-from etcdpy.http.tls.alerts import RECORD_BYTES_MAX
 from etcdpy.http.tls.engine import reason_of
+from etcdpy.http.tls.transport import RECORD_BYTES_MAX
 
 HEADER_BYTES: Final = 5
 #: The most that the header and the encryption of any TLS version add to a record.

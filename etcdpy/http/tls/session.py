@@ -3,19 +3,17 @@
 Nothing can be read or written before the engine has verified the other side's chain.
 """
 
-import contextlib
-import socket
 import ssl
 from collections.abc import Sequence
 
 from OpenSSL import SSL
 
 from etcdpy.base.go.addresses import is_ip
-from etcdpy.http.tls.alerts import RECORD_BYTES_MAX, find_alert_socket, send_alert
 from etcdpy.http.tls.chains import Verified
 from etcdpy.http.tls.engine import Engine, VerifyResult, der_of, reason_of
 from etcdpy.http.tls.records import Records, drain, failure, record_end_offset
 from etcdpy.http.tls.rejections import RejectionReason, rejection
+from etcdpy.http.tls.transport import RECORD_BYTES_MAX
 
 
 class Session:
@@ -45,9 +43,7 @@ class Session:
         self._is_closed = False  # we have sent close_notify
         self._protocol = ""
         self._cipher: tuple[str | None, str | None, int | None] = (None, None, None)
-        self.route: socket.socket | None = None  # where the alert of a failed handshake is sent
         if engine.verifier.is_server:
-            self.route = find_alert_socket()
             connection.set_accept_state()
             return
         connection.set_connect_state()
@@ -89,7 +85,7 @@ class Session:
         except SSL.Error as error:
             self._connection = None
             reason, code = reason_of(error), self._verify_result.verify_code
-            send_alert(self.route, self._outgoing.read() + drain(connection), reason)
+            self._outgoing.write(drain(connection))  # the alert
             raise (rejection(code) if code else failure(reason)) from None
         return True
 
@@ -152,12 +148,6 @@ class Session:
             self._outgoing.write(self._established().close())
         while self.read(RECORD_BYTES_MAX):
             pass
-
-    def send_close_notify(self) -> None:
-        """Send close_notify at once, just before the connection is aborted."""
-        with contextlib.suppress(ssl.SSLError):
-            self.unwrap()
-        send_alert(self.route, self._outgoing.read())
 
     def selected_alpn_protocol(self) -> str | None:
         """Return the protocol that was agreed by ALPN."""

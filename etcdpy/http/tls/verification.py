@@ -80,7 +80,6 @@ class ClientVerifier:
             error_text = await describe_source_mismatch(leaf, source)
         error_text = error_text or self._restrictions.describe_revocation(presented)
         if error_text:
-            session.send_close_notify()
             raise CertificateRejectedError(error_text, leaf)
         return tuple(each.names.common_name for each in chain) if settings.client_cert_auth else ()
 

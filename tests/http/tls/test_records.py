@@ -8,9 +8,9 @@ import subprocess
 
 import pytest
 
-from etcdpy.http.tls.alerts import RECORD_BYTES_MAX
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
+from etcdpy.http.tls.transport import RECORD_BYTES_MAX
 from tests.harness.secure import Files
 from tests.http.server import ServerThread
 
