@@ -29,7 +29,7 @@ from etcdpy.base.tasks import report, spawn
 from etcdpy.base.tracebacks import drop_tracebacks
 from etcdpy.http.handshakes import HandshakeQueue
 from etcdpy.http.tls.contexts import HTTP2, ServerTls
-from etcdpy.http.tls.lazy import transport, verification
+from etcdpy.http.tls.lazy import verification
 
 if TYPE_CHECKING:
     from etcdpy.http.tls.checked import CheckedObject
@@ -246,10 +246,8 @@ class Acceptor:
         Raises: ProbeError, NoTlsError.
         """
         try:
-            async with asyncio.timeout(
-                FIRST_BYTE_TIMEOUT_S if listener.is_plain else HANDSHAKE_TIMEOUT_S
-            ):
-                first = await self._peek(accepted)
+            timeout_s = FIRST_BYTE_TIMEOUT_S if listener.is_plain else HANDSHAKE_TIMEOUT_S
+            first = await self._peek(accepted, self._loop.time() + timeout_s)
         except OSError as error:  # a reset, or the timeout
             raise ProbeError(verification.describe_handshake_error(error)) from None
         if not first:
@@ -285,7 +283,7 @@ class Acceptor:
         assert self._tls is not None
         await self.handshakes.wait(accepted, host)
         tls = self._tls.preferring_http1 if self.prefers_http1 else self._tls
-        secured = transport.TlsTransport(accepted, tls.context())
+        secured = self._tls.make_transport(accepted, tls.context())
         await self._loop.connect_accepted_socket(lambda: cast(asyncio.Protocol, secured), accepted)
         try:
             await secured.finish_handshake(HANDSHAKE_TIMEOUT_S - silent_s)
@@ -304,22 +302,27 @@ class Acceptor:
         secured.start(protocol)
         return True
 
-    async def _peek(self, accepted: socket.socket) -> bytes:
-        """Return the client's first byte without consuming it, or no bytes at EOF."""
+    async def _peek(self, accepted: socket.socket, deadline_s: float) -> bytes:
+        """Return the client's first byte without consuming it, or no bytes at EOF.
+
+        Raises: OSError, which includes TimeoutError.
+        """
         while True:
             with suppress(BlockingIOError):
                 return accepted.recv(1, socket.MSG_PEEK)
             arrived = asyncio.Event()
             self._loop.add_reader(accepted, arrived.set)
             try:
-                await arrived.wait()
+                async with asyncio.timeout_at(deadline_s):
+                    await arrived.wait()
             finally:
                 self._loop.remove_reader(accepted)
 
 
 def host_of(address: object) -> str:
     """Return the host of a socket's address, empty for a unix socket."""
-    return canonical_ip(address[0]) if isinstance(address, tuple) else ""
+    host: str = address[0] if isinstance(address, tuple) else ""
+    return canonical_ip(host) if ":" in host else host  # the kernel's IPv4 form is canonical
 
 
 def format_remote_address(address: object) -> str:

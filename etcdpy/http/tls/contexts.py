@@ -11,7 +11,7 @@ import logging
 import ssl
 from collections.abc import Callable
 
-from etcdpy.http.tls.lazy import building, verification
+from etcdpy.http.tls.lazy import building, transport, verification
 from etcdpy.http.tls.reloading import ReloadingValue
 from etcdpy.http.tls.settings import NO_SETTINGS, TlsError, TlsSettings
 
@@ -69,6 +69,8 @@ class ServerTls(_Tls):
         #: Returns a client's common names, if they identify users.
         #: Raises: CertificateRejectedError.
         self.verify_client = verification.ClientVerifier(settings).verify_client
+        #: Returns the transport of an accepted socket. Each use of a lazy module costs an import.
+        self.make_transport = transport.TlsTransport
 
 
 class ClientTls(_Tls):
