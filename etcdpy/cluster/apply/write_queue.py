@@ -15,6 +15,8 @@ from etcdpy.cluster.apply.applier import EntryApplier
 from etcdpy.cluster.apply.write_window import WRITE_BYTES, WriteWindow
 
 QUEUED_COUNT_MAX: Final = 16_384
+#: A write up to this size goes before the larger ones of its client's other connections.
+SMALL_BYTES_MAX: Final = 16 * 1024
 #: The part of its time that a write may spend waiting. The rest is for the round trip, and for the
 #: delays that the member cannot see. Without it, all writes would end too late under overload.
 _WAITING_SHARE: Final = 0.75
@@ -100,7 +102,8 @@ class WriteQueue:
         now_s = self._now_s()
         if not self.waiting_count:
             self._moved_s = now_s
-        waiting.add(client, connection, (write, size_bytes, now_s + patience_s))
+        queued = write, size_bytes, now_s + patience_s
+        waiting.add(client, connection, queued, is_quiet=size_bytes <= SMALL_BYTES_MAX)
         self.waiting_count += 1
         self._waiting_bytes += size_bytes
         if is_full:  # the longest queue pays, so that a busy client locks no other out
