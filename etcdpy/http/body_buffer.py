@@ -8,6 +8,7 @@ size of a body is a setting, and is not enforced here.
 import asyncio
 from collections.abc import Callable, Hashable
 
+from etcdpy.base.loops import running_loop
 from etcdpy.http.large_requests import (
     SMALL_BYTES_MAX,
     UNKNOWN_BYTES,
@@ -109,7 +110,7 @@ class Body:
             if not self.is_chunked:
                 self.left_bytes -= len(data)
             if claim is not None and not claim.hold(claim.arrived_bytes + len(data)):
-                asyncio.get_running_loop().call_soon(self.on_stall)  # the connection is reading
+                running_loop().call_soon(self.on_stall)  # the connection is reading
         if part.is_last or part.error_text:
             self.end(part.error_text)
         else:

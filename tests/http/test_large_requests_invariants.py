@@ -5,7 +5,7 @@ import random
 import pytest
 
 from etcdpy.http.large_requests import SMALL_BYTES_MAX
-from tests.http.grpc.test_large_requests import MEMORY_BYTES, SIZE, TOO_MANY, Server
+from tests.http.grpc.uploaders import MEMORY_BYTES, SIZE, TOO_MANY, Server
 
 SIZES = [100, SMALL_BYTES_MAX - 5, SMALL_BYTES_MAX - 4, SIZE, SIZE, 4 * SIZE]
 

@@ -5,6 +5,7 @@ import re
 from etcdpy.http.grpc import admission, ping_policy, reader
 from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS as DEFAULTS
 from etcdpy.http.http2 import header_blocks, hpack, rate_limit
+from etcdpy.http.large_requests import CONNECTION_BYTES_MAX, SMALL_BYTES_MAX
 from etcdpy.http.limit_tracking import DEFAULT_LIMITS
 from etcdpy.server.proxy.grpc import keep_alives, shared_watches, watch
 from etcdpy.server.v3.lease import service
@@ -19,14 +20,9 @@ ROWS = {
     "request message": [DEFAULTS.message_bytes_max],
     "request metadata": [hpack.FIELDS_BYTES_MAX, header_blocks.CONTINUATIONS_MAX],
     "open streams": [DEFAULTS.streams_max],
-    "request data in flight": [admission.STREAM_WINDOW, reader.CONNECTION_WINDOW],
-    "unary calls being served": [
-        admission.ACTIVE_BYTES_MAX,
-        admission.CALL_BYTES,
-        admission.ACTIVE_BYTES_MAX // admission.CALL_BYTES,
-    ],
-    "incomplete and queued requests": [admission.THROTTLE_BYTES],
-    "request data while throttled": [admission.THROTTLED_WINDOW, admission.GRANTED_BYTES_MAX],
+    "request data in flight": [SMALL_BYTES_MAX, admission.STREAM_WINDOW, reader.CONNECTION_WINDOW],
+    "unary calls being served": [admission.ACTIVE_BYTES_MAX, admission.CALL_BYTES],
+    "incomplete and queued requests": [CONNECTION_BYTES_MAX],
     "buffered requests": [admission.UNREAD_BYTES_MAX],
     "unread responses of streams": [reader.BUFFERED_BYTES_MAX],
     "a stalled request": [DEFAULT_LIMITS.body_timeout_s],
@@ -53,26 +49,9 @@ ROWS = {
         keep_alives.REQUESTS_MAX,
         watch.REQUESTS_MAX,
     ],
-    "watch events being sent": [
-        memory.CONNECTION_SENDING_BYTES_MAX,
-        memory.TOTAL_SENDING_BYTES_MAX,
-        memory.UNCOUNTED_BYTES,
-    ],
-    "one watch response": [splitting.RESPONSE_BYTES_MAX],
-    "one response in a large batch of watch events": [
-        memory.PIECE_BYTES_MIN,
-        memory.PIECE_BYTES_MAX,
-    ],
-    "watch responses queued behind a large one": [
-        memory.BACKLOG_COUNT_MAX,
-        memory.BACKLOG_BYTES_MAX,
-    ],
-    "a stalled watch stream": [memory.STALLED_CHECKS_MAX * memory.CHECK_S],
-    "watch events buffered for a blocked stream": [
-        blocked.HELD_BYTES_MAX,
-        memory.CONNECTION_HELD_BYTES_MAX,
-        memory.TOTAL_HELD_BYTES_MAX,
-    ],
+    "watch events being sent": [memory.TOTAL_SENDING_BYTES_MAX, memory.UNCOUNTED_BYTES],
+    "one watch response": [splitting.RESPONSE_BYTES_MAX, memory.PIECE_BYTES_MIN],
+    "buffered watch events": [blocked.HELD_BYTES_MAX, memory.TOTAL_HELD_BYTES_MAX],
     "unread watch events in the gRPC proxy": [shared_watches.WAITING_BYTES_MAX],
 }
 

@@ -162,6 +162,7 @@ def test_each_of_our_default_metrics_is_on_the_dashboard_or_listed_as_a_detail()
         "etcdpy_disk_reserve_bytes",
         "etcdpy_expiring_keys",
         "etcdpy_scrub_read_bytes_total",
+        "etcdpy_stalled_resets_total",
         "etcdpy_store_index",
         "etcdpy_peer_streams_opened_total",
         "etcdpy_peer_streams_accepted_total",

@@ -25,7 +25,8 @@ from etcdpy.server.v3.quota_alarm import QuotaAlarm, start_disarming
 from etcdpy.server.v3.require_leader import LeaderMonitor
 from etcdpy.server.v3.scheduler import Scheduler
 from etcdpy.server.v3.watch.dispatcher import Dispatcher, Schedulers
-from etcdpy.server.v3.watch.service import watch_methods
+from etcdpy.server.v3.watch.memory import WatchMemory
+from etcdpy.server.v3.watch.service import Watch
 
 
 class Queues(NamedTuple):
@@ -33,6 +34,7 @@ class Queues(NamedTuple):
 
     context: ServiceContext
     dispatcher: Dispatcher
+    watch_memory: WatchMemory
 
 
 def methods_of(
@@ -57,15 +59,16 @@ def methods_of(
     leader_monitor = leader_monitor or LeaderMonitor(backend, loop)
     lessor = lessor or Lessor(backend, loop)
     times = LeaderQueries(backend, lessor, loop, boot=secrets.randbits(63))
+    watch = Watch(context, dispatcher, leader_monitor, loop)
     if on_queues is not None:
-        on_queues(Queues(context, dispatcher))
+        on_queues(Queues(context, dispatcher, watch.memory))
     start_compactor(backend, loop)
     backend.size.on_applied = QuotaAlarm(backend).check
     start_disarming(backend, loop)
     context.held_history.start()
     return {
         **kv_methods(context),
-        **watch_methods(context, dispatcher, leader_monitor, loop),
+        b"/etcdserverpb.Watch/Watch": watch,
         **lease_methods(context, lessor, times, leader_monitor),
         **cluster_methods(context, times),
         **auth_methods(context),

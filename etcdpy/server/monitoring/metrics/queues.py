@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from etcdpy.base.turns import Wait
-from etcdpy.server.monitoring.metrics.exposition import Metric, Read, gauge
+from etcdpy.server.monitoring.metrics.exposition import Metric, Read, counter, gauge
 from etcdpy.server.monitoring.metrics.sources import MetricSources
 from etcdpy.server.monitoring.queues import QUEUES, list_waits
 
@@ -12,7 +12,22 @@ def _by_queue(read: Callable[[list[Wait]], float]) -> Read[MetricSources]:
     return lambda member: {name: read(list_waits(member, name)) for name in QUEUES}
 
 
+def _count_resets(member: MetricSources) -> dict[str, float]:
+    return {
+        "request": sum(server.large_requests.resets.count for server in member.servers.values()),
+        "response": sum(one.context.response_memory.resets.count for one in member.v3_queues),
+        "watch": sum(one.watch_memory.resets.count for one in member.v3_queues),
+    }
+
+
 WAITING: tuple[Metric[MetricSources], ...] = (
+    counter(
+        "etcdpy_stalled_resets_total",
+        "Requests, responses and watch streams that were reset because their clients made no "
+        "progress while others waited for their memory.",
+        _count_resets,
+        "kind",
+    ),
     gauge(
         "etcdpy_waiting_clients",
         "Number of clients that wait for their turn, by queue.",

@@ -15,7 +15,6 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.grpc_codes import Code, describe_status
 from etcdpy.base.loop_protocol import Loop, Timer
 from etcdpy.http.grpc.calls import Call
-from etcdpy.http.grpc.methods import Method
 from etcdpy.http.grpc.stream_method import StreamMethod
 from etcdpy.mvcc.watch.groups import Watcher
 from etcdpy.pb import tags
@@ -41,13 +40,6 @@ PROGRESS_JITTER: Final = 0.1
 
 DUPLICATE: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 EMPTY_RANGE: Final = "mvcc: watcher range is empty"
-
-
-def watch_methods(
-    context: ServiceContext, dispatcher: Dispatcher, leader_monitor: LeaderMonitor, loop: Loop
-) -> dict[bytes, Method]:
-    """Return the service's methods by gRPC path."""
-    return {b"/etcdserverpb.Watch/Watch": Watch(context, dispatcher, leader_monitor, loop)}
 
 
 class Watch(StreamMethod):

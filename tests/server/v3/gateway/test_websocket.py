@@ -12,6 +12,7 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.frames import Frame, Opcode
 
+from tests.harness.metrics import metrics
 from tests.harness.process import Kind, Member
 
 pytestmark = pytest.mark.interpreted
@@ -98,11 +99,15 @@ def test_clients_that_disconnect_leave_nothing_claimed(tmp_path, sent_bytes):
 
 def test_a_stalled_upload_does_not_block_other_requests(tmp_path):
     async def main() -> None:
-        stalled = await open_socket(member)
-        stalled.transport.write(Frame(Opcode.TEXT, PUT.encode()).serialize(mask=True)[:-1])
+        stalled = [await open_socket(member) for _ in range(2)]
+        for one in stalled:
+            one.transport.write(Frame(Opcode.TEXT, PUT.encode()).serialize(mask=True)[:-1])
         await put(member, ['{"key": "YQ=="}'])
-        await put(member, [PUT])  # it may have to wait until the stalled one is disconnected
-        stalled.transport.abort()
+        await put(member, [PUT])  # it has to wait until a stalled one is disconnected
+        for one in stalled:
+            one.transport.abort()
 
     with start(tmp_path, stall_s=3) as member:
         run_all(main())
+        found = metrics(f"http://127.0.0.1:{member.client_port}")
+        assert found["etcdpy_stalled_resets_total", "request"] in (1, 2)
