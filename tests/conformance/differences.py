@@ -28,7 +28,7 @@ def expected(steps: list[Step], first_entries: int = 0) -> list[Step]:
     """
     quorum_reads = 0
     changed = []
-    for step in _without_erasure(_with_watch_guarantees(steps)):
+    for step in _without_erasure(_with_watch_guarantees(_without_collision(steps))):
         quorum_reads += _is_quorum_read(step)
         changed.append(_with_raft_index(_with_hint(step), first_entries - quorum_reads))
     return changed
@@ -41,6 +41,13 @@ def _with_hint(step: Step) -> Step:
         return step
     headers = response["headers"] | {"Content-Length": str(len(body))}
     return step | {"response": response | {"headers": headers, "body": body}}
+
+
+def _without_collision(steps: list[Step]) -> list[Step]:
+    """A POST skips a taken name. On etcd it fails twice, until another write uses up the index."""
+    if steps[0]["scenario"] != "post_collision":
+        return steps
+    return [steps[0], *(_with_raft_index(step, -1) for step in steps[4:])]
 
 
 def _with_watch_guarantees(steps: list[Step]) -> list[Step]:
