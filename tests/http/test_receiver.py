@@ -1,5 +1,7 @@
 """The request parser produces the same events however the bytes are split."""
 
+import gc
+
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
@@ -129,3 +131,11 @@ def test_stray_line_ends_are_skipped_after_a_post_only() -> None:
         assert len(receive(post + b"\r\n\r\n" + GET, portion)) == 3
         assert isinstance(receive(post + b"\r\n\r\n\n" + GET, portion)[2], Rejection)
         assert isinstance(receive(PUT + b"\r\n" + GET, portion)[2], Rejection)
+
+
+def test_the_last_read_of_a_long_body_is_not_kept() -> None:
+    receiver, data = new_receiver(), put(b"/a", bytes(300_000), is_last=False)
+    for part in (data[:1000], last := data[1000:]):
+        receiver.feed(part)
+        drain(receiver)
+    assert last not in gc.get_referents(receiver)
