@@ -58,7 +58,8 @@ def running(server: str, directory: Path) -> Iterator[Player]:
 @pytest.mark.parametrize(("scenario", "server"), CASES)
 def test_scenario(scenario: str, server: str, tmp_path: Path) -> None:
     steps = SCENARIOS[scenario]
-    if server != "etcd":
+    # Only a member skips the taken names of a POST. Its tree rejects them, as recorded.
+    if server != "etcd" and (scenario, server) != ("post_collision", "faces"):
         first_entries = differences.FIRST_ENTRIES if server == "etcdpy" else 0
         steps = differences.expected(steps, first_entries)
     else:
