@@ -19,16 +19,17 @@ END = b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
 FIRST_ENTRIES = 1
 
 
-def expected(steps: list[Step], first_entries: int = 0) -> list[Step]:
+def expected(steps: list[Step], first_entries: int = 0, *, is_member: bool = True) -> list[Step]:
     """Return the recorded steps with the responses that etcdpy should send.
 
     etcd appends quorum reads to its log and etcdpy does not, so each earlier quorum read makes the
     recorded Raft index one higher than ours. For a new member, pass FIRST_ENTRIES as
-    `first_entries`.
+    `first_entries`. Unless `is_member`, the server has a bare tree, which cannot repeat a write.
     """
+    steps = _without_collision(steps) if is_member else steps
     quorum_reads = 0
     changed = []
-    for step in _without_erasure(_with_watch_guarantees(_without_collision(steps))):
+    for step in _without_erasure(_with_watch_guarantees(steps)):
         quorum_reads += _is_quorum_read(step)
         changed.append(_with_raft_index(_with_hint(step), first_entries - quorum_reads))
     return changed

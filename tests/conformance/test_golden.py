@@ -58,10 +58,9 @@ def running(server: str, directory: Path) -> Iterator[Player]:
 @pytest.mark.parametrize(("scenario", "server"), CASES)
 def test_scenario(scenario: str, server: str, tmp_path: Path) -> None:
     steps = SCENARIOS[scenario]
-    # Only a member skips the taken names of a POST. Its tree rejects them, as recorded.
-    if server != "etcd" and (scenario, server) != ("post_collision", "faces"):
+    if server != "etcd":
         first_entries = differences.FIRST_ENTRIES if server == "etcdpy" else 0
-        steps = differences.expected(steps, first_entries)
+        steps = differences.expected(steps, first_entries, is_member=server == "etcdpy")
     else:
         steps = of_this_etcd(steps)
     with running(server, tmp_path) as player:

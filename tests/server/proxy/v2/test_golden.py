@@ -36,7 +36,7 @@ CASES = [
 
 @pytest.mark.parametrize(("scenario", "is_coalescing"), CASES)
 def test_scenario(scenario: str, is_coalescing: bool) -> None:
-    steps = differences.expected(SCENARIOS[scenario])
+    steps = differences.expected(SCENARIOS[scenario], is_member=False)
     with (
         ServerThread() as member,
         ProxyThread([url_of(member.port)], proxy_coalesce=is_coalescing) as proxy,
