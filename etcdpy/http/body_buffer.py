@@ -165,11 +165,14 @@ class Body:
         )
         if size <= SMALL_BYTES_MAX or self.error_text:
             return
-        claim = self._claim = Claim(memory, self, client, self.account)
-        self._reject = reject
+        self._claim, self._reject = Claim(memory, self, client, self.account), reject
+        await self._receive(self._claim, size, self.buffered_bytes)
+
+    async def _receive(self, claim: Claim, size: int, arrived_bytes: int) -> None:
         if not self.is_over:
             claim.receive(size)
-        claim.hold(self.buffered_bytes)
+        if not claim.hold(arrived_bytes):
+            self.on_stall()
         self._on_change()
         while claim.is_waiting and not self.is_over:
             await self._change()
@@ -200,6 +203,9 @@ class Body:
             await self.wait_readable()
             parts.append(self.read_available())
             size += len(parts[-1])
+            has_outgrown = self.is_chunked and size - len(parts[-1]) <= UNKNOWN_BYTES < size
+            if has_outgrown and self._claim is not None:
+                await self._receive(self._claim, bytes_max, size)
         if self.error_text and size <= bytes_max:
             raise BodyError(self.error_text)
         while size <= bytes_max and self._claim is not None and not self._claim.serve():

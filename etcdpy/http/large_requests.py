@@ -19,7 +19,7 @@ from etcdpy.http.stalls import Resets
 
 #: A request up to this size, one HTTP/2 frame, needs no claim.
 SMALL_BYTES_MAX: Final = 16 * 1024
-#: The claim for a request of unknown size, which fits the largest v3 request in JSON.
+#: The first claim for a request of unknown size, which fits the largest v3 request in JSON.
 UNKNOWN_BYTES: Final = 2 * 1024 * 1024
 #: A connection receives at most this much at a time.
 CONNECTION_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -132,7 +132,7 @@ class Claim:
         if receiving and serving and (is_served or not receiving.is_granted):
             receiving.release()
         if self._request is not None and not is_served:
-            allowed_bytes = SMALL_BYTES_MAX if self._account else UNKNOWN_BYTES
+            allowed_bytes = SMALL_BYTES_MAX if self._account else UNKNOWN_BYTES // 2  # a few reads
             if receiving is not None and receiving.is_granted:
                 allowed_bytes = receiving.size
             early_bytes = max(0, self.arrived_bytes - allowed_bytes)

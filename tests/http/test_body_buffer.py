@@ -1,10 +1,11 @@
 """A large body claims memory, and its client is stopped until the claim is granted."""
 
 import asyncio
+from contextlib import suppress
 
 import pytest
 
-from etcdpy.http.body_buffer import Body
+from etcdpy.http.body_buffer import Body, BodyError
 from etcdpy.http.large_requests import SMALL_BYTES_MAX as SMALL
 from etcdpy.http.large_requests import UNKNOWN_BYTES, Claim, LargeRequests
 from etcdpy.http.receiver import BodyPart
@@ -137,26 +138,33 @@ async def read(memory, body, bytes_max):
     return await body.read(bytes_max)
 
 
-@pytest.mark.parametrize(("count", "parts", "is_served"), [(20, 2, 1), (4, 18, 1), (20, 18, 0)])
-def test_chunked_bodies_arrive_together_unless_many_outgrow_their_claims(count, parts, is_served):
+@pytest.mark.parametrize(("count", "parts", "is_served"), [(20, 2, 1), (24, 18, 1), (200, 18, 0)])
+def test_chunked_bodies_wait_if_they_outgrow_their_claims_unless_too_many_do(
+    count, parts, is_served
+):
     async def run():
         memory = LargeRequests(asyncio.get_running_loop(), 42 * UNKNOWN_BYTES)  # as with 1 GiB
-        part = bytes(UNKNOWN_BYTES // 4)
-        bodies = [Body(CHUNKED, lambda: None) for _ in range(count)]
-        reads = [asyncio.create_task(read(memory, body, 5 * UNKNOWN_BYTES)) for body in bodies]
-        for number in range(1, parts + 1):
-            for body in bodies:
-                if not body.is_over:
-                    assert not body.is_held
-                    body.feed(BodyPart(part, number == parts))
-                await settle()
-                assert memory.early_bytes <= memory.early_bytes_max
-        for body, reading in zip(bodies, reads, strict=True):
-            reading.add_done_callback(lambda _, body=body: body.release())
-        found = await asyncio.gather(*reads, return_exceptions=True)
-        assert part * parts in found
-        assert all(one == part * parts for one in found) == is_served
-        await settle()
-        assert count_held(memory) == 0
+        part, outcomes = bytes(UNKNOWN_BYTES // 4), []
+        left = {Body(CHUNKED, lambda: None): parts for _ in range(count)}
+        arrived = dict.fromkeys(left, 0)
+
+        async def serve(body):
+            with suppress(BodyError):
+                outcomes.append(len(await read(memory, body, 5 * UNKNOWN_BYTES)))
+            body.release()
+            del arrived[body]
+
+        serving = asyncio.gather(*map(serve, left))
+        while not serving.done():
+            for body in list(arrived):
+                assert parts > 4 or not body.is_held
+                if not (body.is_over or body.is_full):
+                    left[body] -= 1
+                    arrived[body] += len(part)
+                    body.feed(BodyPart(part, not left[body]))
+            await settle()
+            assert sum(arrived.values()) <= 84 * UNKNOWN_BYTES + count * UNKNOWN_BYTES // 2
+        assert set(outcomes) == {parts * len(part)}
+        assert (len(outcomes) == count, count_held(memory)) == (is_served, 0)
 
     asyncio.run(run())
