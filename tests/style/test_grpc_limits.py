@@ -49,9 +49,17 @@ ROWS = {
         keep_alives.REQUESTS_MAX,
         watch.REQUESTS_MAX,
     ],
-    "watch events being sent": [memory.TOTAL_SENDING_BYTES_MAX, memory.UNCOUNTED_BYTES],
+    "watch events being sent": [
+        memory.CONNECTION_SENDING_BYTES_MAX,
+        memory.TOTAL_SENDING_BYTES_MAX,
+        memory.UNCOUNTED_BYTES,
+    ],
     "one watch response": [splitting.RESPONSE_BYTES_MAX, memory.PIECE_BYTES_MIN],
-    "buffered watch events": [blocked.HELD_BYTES_MAX, memory.TOTAL_HELD_BYTES_MAX],
+    "buffered watch events": [
+        blocked.HELD_BYTES_MAX,
+        memory.CONNECTION_HELD_BYTES_MAX,
+        memory.TOTAL_HELD_BYTES_MAX,
+    ],
     "unread watch events in the gRPC proxy": [shared_watches.WAITING_BYTES_MAX],
 }
 

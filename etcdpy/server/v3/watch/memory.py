@@ -1,9 +1,10 @@
 """Limits the memory of the events that are queued for all slow watch clients of a process.
 
-Queued events are either *held* or *being sent*, and each kind has one limit.
+Queued events are either *held* or *being sent*, and each kind has a total limit. One
+connection gets only a part of each, so a single frozen client affects no other.
 
 Held events can be read from the history again, unless it is compacted. At their limit, the streams
-that hold the most drop theirs.
+that hold the most drop theirs. At a connection's limit, its stalled streams do.
 
 Events being sent cannot be dropped, because their message has begun. When their memory is short,
 batches are sent in pieces. At their limit, streams wait before they send anything large, and
@@ -13,7 +14,7 @@ No measure loses an event. Events that several streams share are counted once.
 """
 
 from bisect import bisect_right
-from collections import OrderedDict, deque
+from collections import deque
 from collections.abc import Callable
 from itertools import accumulate
 from typing import Final, NamedTuple
@@ -21,6 +22,7 @@ from typing import Final, NamedTuple
 from etcdpy.base.balances import check_balance
 from etcdpy.base.system import request_memory
 from etcdpy.http.grpc.calls import Call
+from etcdpy.http.grpc.sender import Sender
 from etcdpy.http.http2.frames import INTERNAL_ERROR
 from etcdpy.http.stalls import CHECK_S, STALL_S, Resets, Stall, find_call_stall
 from etcdpy.mvcc.watch.events import event_revision
@@ -29,6 +31,8 @@ from etcdpy.server.v3.responses import PIECE_BYTES, KvList, ResponseBody
 #: The limits on held events and on events being sent.
 TOTAL_HELD_BYTES_MAX: Final = 64 * 1024 * 1024
 TOTAL_SENDING_BYTES_MAX: Final = 192 * 1024 * 1024
+CONNECTION_HELD_BYTES_MAX: Final = 32 * 1024 * 1024
+CONNECTION_SENDING_BYTES_MAX: Final = 64 * 1024 * 1024
 #: What it takes to count an allocation that a stream holds. Streams do not share this.
 _HOLDER_BYTES: Final = 256
 #: While memory is short, a batch is sent in pieces that end with the revision that reaches this
@@ -82,6 +86,27 @@ class _Account:
             self.size_bytes += step * allocation.size_bytes
 
 
+class _Total(_Account):
+    """The account of all connections, with a part for each one that uses it."""
+
+    __slots__ = ("_part_bytes_max", "parts")
+
+    def __init__(self, limit_bytes: int, part_bytes_max: int, user_bytes: int) -> None:
+        super().__init__(limit_bytes, user_bytes)
+        self._part_bytes_max = part_bytes_max
+        self.parts: dict[Sender, _Account] = {}
+
+    def count(self, sender: Sender, allocation: Allocation, step: int) -> None:
+        """Like `change`, for a stream of this connection."""
+        part = self.parts.get(sender)
+        if part is None:
+            part = self.parts[sender] = _Account(self._part_bytes_max, self._user_bytes)
+        part.change(allocation, step)
+        self.change(allocation, step)
+        if not part.counts:
+            del self.parts[sender]
+
+
 class WatchMemory:
     """Accounts for the watch memory of one member or proxy."""
 
@@ -91,10 +116,14 @@ class WatchMemory:
         self._is_check_due = False
         # The limits shrink with those for requests and responses, if the process has little memory.
         scale = sum(request_memory.find_shares()) / request_memory.TOTAL_BYTES_MAX
-        self.held = _Account(int(scale * TOTAL_HELD_BYTES_MAX), _HOLDER_BYTES)
-        self.sending = _Account(int(scale * TOTAL_SENDING_BYTES_MAX), 0)
+        self.held = _Total(
+            int(scale * TOTAL_HELD_BYTES_MAX), int(scale * CONNECTION_HELD_BYTES_MAX), _HOLDER_BYTES
+        )
+        self.sending = _Total(
+            int(scale * TOTAL_SENDING_BYTES_MAX), int(scale * CONNECTION_SENDING_BYTES_MAX), 0
+        )
         self.users: dict[StreamMemory, None] = {}
-        self.waiting: OrderedDict[StreamMemory, None] = OrderedDict()
+        self.waiting: dict[StreamMemory, None] = {}
         self.resets = Resets("watch stream")
 
     def check_later(self) -> None:
@@ -114,13 +143,15 @@ class WatchMemory:
         for stream in list(self.users):
             stream.check_progress()
         self.wake()
-        if self.waiting:
+        if self.waiting or any(part.is_full for part in self.held.parts.values()):
             self.check_later()
 
     def wake(self) -> None:
-        """Resume the streams that wait for memory, as long as there is any."""
-        while self.waiting and not self.sending.is_full:
-            self.waiting.popitem(last=False)[0].on_room()
+        """Resume the streams that wait for memory, if there is any for them."""
+        for stream in list(self.waiting):
+            if stream in self.waiting and not stream.has_reached(1.0):
+                del self.waiting[stream]
+                stream.on_room()
 
 
 class StreamMemory:
@@ -150,12 +181,19 @@ class StreamMemory:
     @property
     def is_short(self) -> bool:
         """Whether the rest of the memory for sending is saved for pieces of batches."""
-        return self._memory.sending.size_bytes >= self._memory.sending.limit_bytes // 4
+        return self.has_reached(0.25)
+
+    def has_reached(self, share: float) -> bool:
+        """Return whether the events being sent fill this share of either of their limits."""
+        total, own = self._memory.sending, self._memory.sending.parts.get(self._call.sender)
+        return total.size_bytes >= share * total.limit_bytes or (
+            own is not None and own.size_bytes >= share * own.limit_bytes
+        )
 
     def must_wait(self, size_bytes: int) -> bool:
         """Return whether sending events must wait for memory; if so, `on_room` is called later."""
         memory = self._memory
-        if size_bytes + self._call.waiting_bytes <= UNCOUNTED_BYTES or not memory.sending.is_full:
+        if size_bytes + self._call.waiting_bytes <= UNCOUNTED_BYTES or not self.has_reached(1.0):
             return False
         memory.waiting[self] = None
         memory.check_later()
@@ -196,7 +234,7 @@ class StreamMemory:
         self._sent_count += 1
         self._sending.append((allocation, last_event))
         self._sending_bytes += allocation.size_bytes
-        self._memory.sending.change(allocation, 1)
+        self._memory.sending.count(self._call.sender, allocation, 1)
         self._memory.users[self] = None
         self._release_down_to(self._call.waiting_bytes)
 
@@ -204,8 +242,7 @@ class StreamMemory:
         """Release the events that have been sent, and resume streams that wait for memory."""
         if self._sending:
             self._release_down_to(self._call.waiting_bytes)
-            sending = self._memory.sending
-            if sending.size_bytes < sending.limit_bytes * 3 // 4:  # wake streams in bulk
+            if self._memory.waiting and not self.has_reached(0.75):  # wake streams in bulk
                 self._memory.wake()
 
     def _release_down_to(self, waiting_bytes: int) -> None:
@@ -213,7 +250,7 @@ class StreamMemory:
         while sending and self._sending_bytes - sending[0][0].size_bytes >= waiting_bytes:
             allocation = sending.popleft()[0]
             self._sending_bytes -= allocation.size_bytes
-            self._memory.sending.change(allocation, -1)
+            self._memory.sending.count(self._call.sender, allocation, -1)
         if not sending and not self.held_bytes:
             self._memory.users.pop(self, None)
 
@@ -223,12 +260,13 @@ class StreamMemory:
         At the limit, a stream that holds nothing may still share the first of the allocations.
         """
         memory = self._memory
-        if memory.held.is_full and (self.held_bytes or allocations[0] not in memory.held.counts):
-            memory.check_later()
-            return False
+        for each in (memory.held, memory.held.parts.get(self._call.sender)):
+            if each and each.is_full and (self.held_bytes or allocations[0] not in each.counts):
+                memory.check_later()
+                return False
         for allocation in allocations:
             self.held_bytes += allocation.size_bytes
-            memory.held.change(allocation, 1)
+            memory.held.count(self._call.sender, allocation, 1)
         memory.users[self] = None
         return True
 
@@ -236,18 +274,20 @@ class StreamMemory:
         """Stop counting held events."""
         for allocation in allocations:
             self.held_bytes -= allocation.size_bytes
-            self._memory.held.change(allocation, -1)
+            self._memory.held.count(self._call.sender, allocation, -1)
         self._release_down_to(self._call.waiting_bytes)
 
     def check_progress(self) -> None:
-        """Reset the stream if its client has stalled while others wait for its memory."""
+        """Drop the held events or reset the stream, if it is stalled and the memory is needed."""
         call, memory = self._call, self._memory
         self._release_down_to(call.waiting_bytes)
         # A client may abandon one stream and go on using the connection, which must not excuse it.
         own_progress = (self._sent_count, call.waiting_bytes)
         progress = find_call_stall(call) if call.window > 0 else own_progress
-        is_stalled = self._stall.check(progress) >= STALL_S
-        if is_stalled and self._sending and memory.waiting and memory.sending.is_full:
+        stalled_s, held = self._stall.check(progress), memory.held.parts.get(call.sender)
+        if stalled_s and held is not None and held.is_full:
+            self.drop_held()
+        if stalled_s >= STALL_S and self._sending and memory.waiting and self.has_reached(1.0):
             memory.resets.add("other streams need its memory")
             call.reset(INTERNAL_ERROR)  # clients resume after this code, as after UNAVAILABLE
 

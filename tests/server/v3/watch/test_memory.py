@@ -108,6 +108,23 @@ def test_an_abandoned_stream_is_reset_although_its_connection_is_read(
     assert read_all(waiting) == REVISIONS
 
 
+def test_one_stalled_connection_delays_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watch_memory, "TOTAL_SENDING_BYTES_MAX", 3 * BATCH_BYTES)
+    monkeypatch.setattr(watch_memory, "CONNECTION_SENDING_BYTES_MAX", BATCH_BYTES)
+    backend, caller, memory = stalled_caller()
+    streams = [watch_history(caller) for _ in range(30)]
+    other = Caller(backend)
+    other.methods.update(caller.methods)
+    healthy = Watching(other)
+    healthy.create(b"b")
+    put(backend, b"b", value=b"v" * 20 * KB)
+    caller.turn()
+    assert read_all(healthy) == [REVISIONS[-1] + 1]
+    received = [read_all(stream) for stream in streams]
+    assert received == [REVISIONS] * len(streams)
+    assert (memory.sending.size_bytes, memory.sending.parts, memory.waiting) == (0, {}, {})
+
+
 def test_a_piece_never_ends_within_a_revision(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch_memory, "TOTAL_SENDING_BYTES_MAX", 3 * BATCH_BYTES)
     backend, caller, _ = stalled_caller()
@@ -180,6 +197,27 @@ def test_a_stream_that_fills_the_memory_costs_no_other_its_buffer(
     compact(backend, first + 100)
     caller.pass_time(10 * CHECK_S)
     assert 0 < memory.held.size_bytes < BATCH_BYTES
+    modest.open_window(BATCH_BYTES)
+    assert read_all(modest) == list(range(first, first + 100))
+
+
+def test_one_stalled_connection_leaves_room_for_the_buffer_of_another(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(watch_memory, "CONNECTION_HELD_BYTES_MAX", BATCH_BYTES)
+    monkeypatch.setattr(watch_memory, "TOTAL_HELD_BYTES_MAX", 2 * BATCH_BYTES)
+    backend, caller, memory = stalled_caller()
+    other = Caller(backend)
+    other.is_reading = False
+    other.methods.update(caller.methods)
+    greedy, modest, first = Watching(caller), Watching(other), REVISIONS[-1] + 601
+    greedy.create(b"b")
+    modest.create()
+    put(backend, *[b"b"] * 600, *[b"a"] * 100, value=b"v" * 4 * KB)
+    compact(backend, first + 99)
+    caller.turn()
+    caller.pass_time(10 * CHECK_S)
+    assert memory.held.size_bytes < BATCH_BYTES
     modest.open_window(BATCH_BYTES)
     assert read_all(modest) == list(range(first, first + 100))
 
