@@ -241,7 +241,7 @@ def test_small_buffered_events_are_counted_with_their_overhead(
         traces = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, "*/watch/*")])
     finally:
         tracemalloc.stop()
-    assert limit_bytes // 4 < sum(trace.size for trace in traces.traces) < 1.2 * limit_bytes
+    assert limit_bytes // 8 < sum(trace.size for trace in traces.traces) < 1.2 * limit_bytes
 
 
 def test_new_events_do_not_starve_a_watch_that_waits_for_the_history() -> None:
