@@ -13,8 +13,8 @@ from collections.abc import Hashable
 from typing import Final, Protocol
 
 from etcdpy.base.loop_protocol import Loop
-from etcdpy.http import response_pool
-from etcdpy.http.response_pool import Pool
+from etcdpy.http import memory_pool
+from etcdpy.http.memory_pool import Pool
 from etcdpy.http.stalls import Resets
 
 #: A request up to this size, one HTTP/2 frame, needs no claim.
@@ -75,8 +75,8 @@ class Claim:
         self._request: Request | None = request
         self._client = client
         self._account = account
-        self._receiving: response_pool.Claim | None = None
-        self._serving: response_pool.Claim | None = None
+        self._receiving: memory_pool.Claim | None = None
+        self._serving: memory_pool.Claim | None = None
         self.arrived_bytes = 0
         self._early_bytes = 0
         if account is not None:
@@ -121,7 +121,7 @@ class Claim:
                 claim.release()
         self._count_early()
 
-    def _claim(self, pool: Pool, size: int) -> response_pool.Claim:
+    def _claim(self, pool: Pool, size: int) -> memory_pool.Claim:
         # The small requests of a throttled connection do not wait for its large ones.
         return pool.claim(self, self._client, (self._account or self, size > SMALL_BYTES_MAX), size)
 

@@ -12,8 +12,8 @@ from typing import Final
 from etcdpy.base.loop_protocol import Loop
 from etcdpy.base.system import request_memory
 from etcdpy.base.turns import Wait
+from etcdpy.http.memory_pool import Claim, Holder, Pool
 from etcdpy.http.read_slots import ReadSlots
-from etcdpy.http.response_pool import Claim, Holder, Pool
 from etcdpy.http.stalls import Resets
 
 #: The largest claim that belongs in the pool for small responses.

@@ -4,6 +4,7 @@ import asyncio
 import random
 from types import SimpleNamespace
 
+from etcdpy.http.memory_pool import Pool
 from etcdpy.http.read_slots import SLOTS_MAX, ReadSlots
 from etcdpy.http.response_memory import (
     MEDIUM_BYTES_MAX,
@@ -12,7 +13,6 @@ from etcdpy.http.response_memory import (
     ResponseMemory,
     TaskHolder,
 )
-from etcdpy.http.response_pool import Pool
 from etcdpy.http.stalls import STALL_S, Resets
 from tests.base.fairness import Fairness
 

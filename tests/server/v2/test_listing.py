@@ -10,7 +10,7 @@ from itertools import product
 
 import pytest
 
-from etcdpy.http import response_pool
+from etcdpy.http import memory_pool
 from etcdpy.server.v2.listing_body import INLINE_LISTING_NODES_MAX
 from etcdpy.tree import old_values
 from tests.harness.loop_thread import DEADLINE_S
@@ -221,7 +221,7 @@ def test_a_listing_in_progress_counts_as_one_request() -> None:
 def test_listings_take_turns_and_stalled_readers_are_aborted(
     server: ServerThread, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(response_pool, "CHECK_S", 0.02)
+    monkeypatch.setattr(memory_pool, "CHECK_S", 0.02)
     pool = server.call(lambda: server.backend.response_memory.large)
     pool._shared.free_bytes, pool._reserve.free_bytes = 400_000, 0  # room for one listing
     for number in range(16):  # more than the sockets buffer

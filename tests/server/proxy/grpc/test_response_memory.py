@@ -8,7 +8,7 @@ from etcdpy import Client
 from etcdpy.base.system import memory as system_memory
 from etcdpy.client.core.aio import AsyncChannel
 from etcdpy.client.core.options import ChannelOptions
-from etcdpy.http import response_pool
+from etcdpy.http import memory_pool
 from etcdpy.http.grpc.local import InProcessServer
 from etcdpy.http.grpc.server import GrpcLimits
 from etcdpy.pb import rpc_pb2
@@ -34,7 +34,7 @@ def member(tmp_path_factory):
 def test_unread_lists_stay_at_the_member_and_all_arrive_in_the_end(member, monkeypatch, limit):
     monkeypatch.setattr(system_memory, "find_usable_bytes", lambda: 192 * MIB)  # 32 MiB for reads
     # The lists stay unread until the last has begun, however long that takes.
-    monkeypatch.setattr(response_pool, "STALL_S", 1_000)
+    monkeypatch.setattr(memory_pool, "STALL_S", 1_000)
     request = rpc_pb2.RangeRequest(key=b"k", range_end=b"l", limit=limit).SerializeToString()
 
     async def main():
