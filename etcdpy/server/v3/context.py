@@ -69,7 +69,7 @@ class ServiceContext:
     def __init__(self, backend: Backend, scheduler: Scheduler, memory: ResponseMemory) -> None:
         self.backend = backend
         self.headers = ResponseHeaders(backend)
-        self.held_history = HeldHistory(backend)
+        self.held_history = HeldHistory(backend, memory.resets)
         self.kv_machine = backend.kv_machine
         self.scheduler = scheduler
         self.response_memory = memory

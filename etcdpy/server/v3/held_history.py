@@ -9,7 +9,7 @@ import logging
 from collections.abc import Hashable
 from typing import Final, Protocol
 
-from etcdpy.http.stalls import CHECK_S, STALL_S, Stall
+from etcdpy.http.stalls import CHECK_S, STALL_S, Resets, Stall
 from etcdpy.server.v3.backend import Backend
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -38,9 +38,10 @@ class Reader(Protocol):
 class HeldHistory:
     """Resets the `readers` that hold compacted history, if they stall or the member needs space."""
 
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Backend, resets: Resets) -> None:
         self.readers: dict[Reader, Stall] = {}
         self._backend = backend
+        self._resets = resets
         self._needed_s = 0.0  # for how long the space has been needed
 
     def start(self) -> None:
@@ -59,10 +60,12 @@ class HeldHistory:
         readers = [one for one in self.readers if one.pins_history()]
         if self._needed_s >= STALL_S:  # not at once, so that a fast backup survives a compaction
             self._needed_s, reason = 0.0, "the member needs the space of the compacted history"
+            if readers:
+                log.warning("resetting %d slow responses because %s", len(readers), reason)
         else:
             readers = [r for r in readers if self.readers[r].check(r.find_stall()) >= PAUSE_S_MAX]
             reason = "the client stopped reading, which delayed a compaction"
-        if readers:
-            log.warning("resetting %d slow responses because %s", len(readers), reason)
+            for _ in readers:
+                self._resets.add("it delays a compaction")
         for reader in readers:
             reader.abort(reason)
