@@ -147,7 +147,7 @@ bench: $(DEV_STAMP) $(BUILT)
 compare: $(DEV_STAMP)
 	$(BIN)/python -m benchmarks.compare $(ARGS)
 
-# Takes about 75 minutes after the compilation, and needs an idle machine.
+# Takes about 80 minutes after the compilation, and needs an idle machine.
 # Repeat it to resume after a failure.
 figures: $(DEV_STAMP) $(COPY)/.ready
 	cp -rfT tests $(COPY)/tests && cp -rfT benchmarks $(COPY)/benchmarks

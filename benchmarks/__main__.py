@@ -14,11 +14,12 @@ from benchmarks import (
     authenticated,
     catchup,
     close_races,
+    curl,
     failover,
     headline_tables,
     history,
     kept,
-    million,
+    key_exchange,
     proxy,
     repair,
     replication,
@@ -177,14 +178,6 @@ def run_watchers(plan: Plan) -> Iterator[Sample]:
             yield from watchers.measure(members, count, plan.seconds, plan.rounds)
 
 
-def run_million(plan: Plan) -> Iterator[Sample]:
-    for kind in plan.kinds:
-        print(f"  {plan.keys:,} keys on {kind}", file=sys.stderr, flush=True)
-        kinds = (kind,) * len(million.stages(plan.keys))
-        with running(plan, kinds) as (member, *smaller):
-            yield from million.measure(member, smaller, plan.keys, plan.seconds, plan.rounds)
-
-
 def run_versions(plan: Plan) -> Iterator[Sample]:
     with running(plan, plan.kinds) as members:
         yield from versions.measure(members, plan.keys, plan.rounds)
@@ -290,6 +283,7 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
     "puts": close_races.measure_puts,
     "bulk": close_races.measure_bulk,
     "v2-clients": close_races.measure_v2_clients,
+    "curl": curl.measure,
     "throughput": run_throughput,
     "values": run_values,
     "calls": run_calls,
@@ -299,7 +293,7 @@ RUN: dict[str, Callable[[Plan], Iterator[Sample]]] = {
     "growth": run_growth,
     "starts": run_starts,
     "watchers": run_watchers,
-    "million": run_million,
+    "million": close_races.measure_million,
     "versions": run_versions,
     "listings": run_listings,
     "pauses": run_pauses,
@@ -321,6 +315,7 @@ LOADED_BY = {
     "activity": "",
     "applications": "",
     "backup": "",
+    "curl": "",
     "failover": "",
     "kubernetes": "",
     "listings": "",
@@ -377,6 +372,7 @@ def main(arguments: list[str]) -> int:
 
 
 if __name__ == "__main__":
+    key_exchange.restart_with_defaults()
     # SIGTERM unwinds like Ctrl-C, so that the data directories are removed.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     sys.exit(main(sys.argv[1:]))

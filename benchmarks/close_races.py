@@ -1,7 +1,8 @@
 """The loads in which etcd is strongest, with both builds beside it in alternating rounds.
 
 The part `puts` has single writes, and the part `bulk` has the work that grows with the store.
-The part `v2-clients` has the requests that applications send to the v2 API.
+The part `v2-clients` has the requests that applications send to the v2 API, and `million` has a
+large v2 store.
 """
 
 import contextlib
@@ -12,7 +13,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from benchmarks import throughput, v2_clients
+from benchmarks import million, throughput, v2_clients
 from benchmarks.contenders import Contender
 from benchmarks.plan import Plan
 from benchmarks.samples import Sample
@@ -24,6 +25,7 @@ from tests.harness.process import Member
 
 #: One round on one member.
 Round = Callable[[Member], Iterable[Sample]]
+_V2_PUT = "v2 PUT"
 _UNITS = ("req/s", "cpu us each", "keys/s", "s to ready", "cpu ms", "errors")
 
 
@@ -33,13 +35,13 @@ def measure_puts(plan: Plan) -> Iterator[Sample]:
     v3_cases = [*go_puts, calls.again("Put", calls.MANY, "Put", calls.PUT)]
     with contextlib.ExitStack() as stack:
         members = {one.name: stack.enter_context(_member(plan, one)) for one in plan.contenders}
-        for case in v3_cases:
+        for case in (one for one in v3_cases if plan.selects(one.name)):
             yield from _alternate(plan, members, partial(_call, plan, case))
-        for count in (1, calls.MANY):
+        for count in (1, calls.MANY) if plan.selects(_V2_PUT) else ():
             yield from _alternate(plan, members, partial(_put_v2, plan, count))
     with contextlib.ExitStack() as stack:
         leaders = {one.name: stack.enter_context(_leader(plan, one)) for one in plan.contenders}
-        for case in go_puts[:1]:
+        for case in (one for one in go_puts[:1] if plan.selects(one.name)):
             of_three = replace(case, name=f"{case.name}, 3 members")
             yield from _alternate(plan, leaders, partial(_call, plan, of_three))
     yield from _select(kubernetes.measure(plan, sizes=(3,), modes=("paced",)), ("cpu us each",))
@@ -66,13 +68,25 @@ def measure_bulk(plan: Plan) -> Iterator[Sample]:
 
 def measure_v2_clients(plan: Plan) -> Iterator[Sample]:
     """Measure each request on new members, so that none pays for another's keys or snapshots."""
-    for case in v2_clients.CASES:
+    for case in (one for one in v2_clients.CASES if plan.selects(one.name)):
         print(f"  {case}", file=sys.stderr, flush=True)
         with contextlib.ExitStack() as stack:
             members = {one.name: stack.enter_context(_member(plan, one)) for one in plan.contenders}
             for member in members.values():
                 v2_clients.prepare(member, case)
             yield from _alternate(plan, members, partial(v2_clients.measure, case, plan.seconds))
+
+
+def measure_million(plan: Plan) -> Iterator[Sample]:
+    """Measure one server after another, because each needs the machine's memory."""
+    for one in plan.contenders:
+        print(f"  {plan.keys:,} keys on {one.name}", file=sys.stderr, flush=True)
+        with contextlib.ExitStack() as stack:
+            member, *smaller = (
+                stack.enter_context(_member(plan, one)) for _ in million.stages(plan.keys)
+            )
+            for sample in million.measure(member, smaller, plan.keys, plan.seconds, plan.rounds):
+                yield replace(sample, server=one.name)
 
 
 def _alternate(plan: Plan, members: Mapping[str, Member], run: Round) -> Iterator[Sample]:
@@ -94,7 +108,7 @@ def _call(plan: Plan, case: calls.Case, member: Member) -> Iterator[Sample]:
 
 
 def _put_v2(plan: Plan, connections: int, member: Member) -> Iterator[Sample]:
-    case = throughput.Case("v2 PUT", throughput.PUT_MANY, connections)
+    case = throughput.Case(_V2_PUT, throughput.PUT_MANY, connections)
     return throughput.measure(throughput.targets([member]), case, plan.seconds, 1)
 
 

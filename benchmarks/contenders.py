@@ -1,4 +1,4 @@
-"""The servers that a run compares: etcdpy, optionally its compiled build, and etcd."""
+"""The servers that a run compares: etcdpy, etcd, and optionally a compiled build or release."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -6,6 +6,7 @@ from pathlib import Path
 from tests.harness.process import ROOT, Kind
 
 COMPILED = "compiled"
+RELEASE = "release"
 
 
 @dataclass(frozen=True, slots=True)
@@ -15,3 +16,8 @@ class Contender:
     name: str
     kind: Kind
     sources: Path = ROOT  # the directory from which etcdpy is imported
+
+    @property
+    def is_checkout(self) -> bool:
+        """Whether it is a build of today's sources."""
+        return self.kind is Kind.ETCDPY and self.name != RELEASE

@@ -37,6 +37,9 @@ V2_CLIENTS = Group(
     "--only v2-clients --rounds 5 --seconds 2",
     has_both_builds=True,
 )
+CURL = Group(
+    "curl", "Requests of curl", 270, "--only curl --rounds 5 --seconds 2", has_both_builds=True
+)
 APPLICATIONS = Group(
     "applications",
     "Requests of real programs",
@@ -81,6 +84,7 @@ GROUPS = (
     Group("v2-auth", "v2 authentication", 30, "--only auth --rounds 1"),
     Group("etcdctl", "etcdctl", 25, "--only listings --keys 200000"),
     *STORM_GROUPS,
+    CURL,
     V2_CLIENTS,
     APPLICATIONS,
 )

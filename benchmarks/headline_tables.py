@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from statistics import median
 
-from benchmarks import v2_clients
+from benchmarks import curl, v2_clients
 from benchmarks.applications.cases import CASES
-from benchmarks.contenders import COMPILED
+from benchmarks.contenders import COMPILED, RELEASE
 from benchmarks.groups import COMPILED_TITLE, PURE_TITLE
 from benchmarks.samples import Row, markdown, number
 from benchmarks.summary import Selection, is_rate
@@ -25,6 +25,9 @@ README: Selection = {
     ("Kubernetes, busy, 3 members", "req/s"): "v3: Kubernetes, busy, 3 members",
 }
 V2_CLIENTS: Selection = {(str(case), "cpu us each"): case.name for case in v2_clients.CASES}
+CURL: Selection = {
+    (case.name, "cpu us each"): case.name.removeprefix("curl: ") for case in curl.CASES
+}
 APPLICATIONS: Selection = {(case.name, "cpu us each"): case.name for case in CASES}
 
 _MEASURES = {
@@ -34,6 +37,8 @@ _MEASURES = {
     "p99 ms": ("p99 latency", " ms"),
     "keys/s": ("Keys a second", ""),
     "s to ready": ("Time until ready", " s"),
+    "s": ("Time", " s"),
+    "s until all are gone": ("Time", " s"),
     "cpu ms": ("CPU time", " ms"),
 }
 
@@ -53,6 +58,7 @@ def compare(rows: Sequence[Row], selection: Selection, build: str) -> str:
     titles = {
         "etcdpy": COMPILED_TITLE if build == COMPILED else PURE_TITLE,
         COMPILED: COMPILED_TITLE,
+        RELEASE: "Release",
     }
     builds = [name for name in titles if any(name in row.values for row in rows)]
     lines = []

@@ -11,6 +11,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Self
 
+from benchmarks import key_exchange
 from benchmarks.plan import Plan
 from benchmarks.samples import Row, Sample, rows
 from etcdpy import __version__
@@ -86,6 +87,7 @@ def machine(beside: str) -> dict[str, Any]:
         "memory_gib": round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30),
         "kernel": platform.release(),
         "python": platform.python_version(),
+        "key_exchange": key_exchange.find_preferred(),
         "build": "compiled" if is_compiled() else "plain Python",
         "version": __version__,
         "commit": _output("git", "-C", str(ROOT), "rev-parse", "--short", "HEAD"),

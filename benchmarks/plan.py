@@ -10,10 +10,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from benchmarks import beside
-from benchmarks.contenders import COMPILED, Contender
+from benchmarks.contenders import COMPILED, RELEASE, Contender
 from benchmarks.overload import storms
 from etcdpy.base.system.process import is_compiled
 from tests.harness.process import Kind
+from tests.harness.releases import unpack_release
 
 PARTS = (
     "kubernetes",
@@ -40,8 +41,8 @@ PARTS = (
     "catchup",
     "repair",
 )
-#: The parts that can measure a compiled build beside pure Python.
-BOTH_BUILDS = ("kubernetes", "applications", "puts", "bulk", "v2-clients")
+#: The parts that can measure a compiled build or a release beside pure Python.
+BOTH_BUILDS = ("kubernetes", "applications", "puts", "bulk", "v2-clients", "curl", "million")
 #: The cases of the part `storage` and their durations at full size, in seconds for each server.
 #: That part needs tens of gigabytes of disk space, so it runs only if `--storage` is given.
 STORAGE_CASES = {
@@ -102,6 +103,8 @@ class Plan:
     scale: float  # multiplies the sizes in repair, storage, backup, activity and overload
     cgroup: Path | None  # the parent of the cgroups that limit a server's memory
     compiled: Path | None  # a compiled build to measure as a third server
+    release: str  # a commit to measure as a further server, in pure Python
+    cases: tuple[str, ...]  # parts of the names of the cases to measure; empty for all
 
     @property
     def contenders(self) -> list[Contender]:
@@ -109,7 +112,13 @@ class Plan:
         found = [Contender(kind, kind) for kind in self.kinds]
         if self.compiled is not None:
             found.insert(1, Contender(COMPILED, Kind.ETCDPY, self.compiled))
+        if self.release:
+            found.append(Contender(RELEASE, Kind.ETCDPY, unpack_release(self.release)))
         return found
+
+    def selects(self, case: str) -> bool:
+        """Return whether `--case` allows a case."""
+        return not self.cases or any(text in case for text in self.cases)
 
 
 def parse(arguments: list[str]) -> Plan:
@@ -157,6 +166,8 @@ def parse(arguments: list[str]) -> Plan:
         scale=found.scale or (QUICK_SCALE if quick else 1.0),
         cgroup=found.cgroup,
         compiled=found.compiled and found.compiled.resolve(),
+        release=found.release,
+        cases=tuple(found.case),
     )
     if problem := _find_compiled_problem(plan):
         parser.error(problem)
@@ -175,10 +186,10 @@ def _select_storms(found: argparse.Namespace) -> storms.Selection:
 
 
 def _find_compiled_problem(plan: Plan) -> str | None:
+    if (plan.compiled or plan.release or plan.cases) and not {*plan.parts} <= {*BOTH_BUILDS}:
+        return f"--compiled, --release and --case need --only with {', '.join(BOTH_BUILDS)}"
     if plan.compiled is None:
         return None
-    if not {*plan.parts} <= {*BOTH_BUILDS}:
-        return "--compiled needs --only with kubernetes, applications, puts, bulk or v2-clients"
     if is_compiled():
         return "--compiled adds a build to a run of pure Python, but this run is compiled"
     if not any((plan.compiled / "etcdpy").rglob("*.so")):
@@ -191,7 +202,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--only",
         action="append",
-        choices=[*PARTS, "puts", "bulk", "v2-clients", "overload"],
+        choices=[*PARTS, "puts", "bulk", "v2-clients", "curl", "overload"],
         help="may be repeated",
     )
     parser.add_argument(
@@ -229,6 +240,13 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--compiled", type=Path, help="also measure this compiled build, such as build/compiled"
+    )
+    parser.add_argument("--release", default="", help="also measure this commit of etcdpy")
+    parser.add_argument(
+        "--case",
+        action="append",
+        default=[],
+        help="measure only the cases with this text in their names; may be repeated",
     )
     parser.add_argument("--quick", action="store_true", help="all parts, small, a few minutes")
     parser.add_argument("--minutes", type=float, default=MINUTES, help="how long all may take")
@@ -297,6 +315,7 @@ def runs_of_wrk(plan: Plan) -> int:
         "applications": 9,
         "puts": 6,
         "v2-clients": 5,
+        "curl": 6,
         "throughput": 4 * usual + 2 * curve,
         "values": 8,
         "calls": 4 * usual + 10,
@@ -323,6 +342,7 @@ def waits_s(plan: Plan) -> float:
         "puts": 15 + 4.5 * plan.rounds,
         "bulk": 25 + 0.025 * thousands * plan.rounds,
         "v2-clients": 15.0,
+        "curl": 25.0,
         "throughput": 3.0,
         "values": 3.0,
         "calls": 50.0,

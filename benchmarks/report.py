@@ -13,7 +13,16 @@ from statistics import median
 
 from benchmarks import conclusions, etcd_ahead, headline_tables, size_table, storm_table
 from benchmarks.contenders import COMPILED
-from benchmarks.groups import APPLICATIONS, GROUPS, KUBERNETES, V2_CLIENTS, Group, Runs, read_runs
+from benchmarks.groups import (
+    APPLICATIONS,
+    CURL,
+    GROUPS,
+    KUBERNETES,
+    V2_CLIENTS,
+    Group,
+    Runs,
+    read_runs,
+)
 from benchmarks.kept import Run
 from benchmarks.samples import markdown, number
 from benchmarks.summary import NOT_MEASURED, SELECTIONS, Selection, marked, summary
@@ -95,6 +104,7 @@ BLOCKS: dict[str, Callable[[Runs], str]] = {
     "kubernetes": partial(_both_builds, KUBERNETES, headline_tables.KUBERNETES),
     "readme": _headline,
     "applications": partial(_both_builds, APPLICATIONS, headline_tables.APPLICATIONS),
+    "curl": partial(_both_builds, CURL, headline_tables.CURL),
     "v2_clients": partial(_both_builds, V2_CLIENTS, headline_tables.V2_CLIENTS),
     **{name: partial(summary, selection) for name, selection in SELECTIONS.items()},
     "etcd_ahead": etcd_ahead.tables,

@@ -32,7 +32,7 @@ _USER = _PASSWORD = "patroni"
 def measure(plan: Plan) -> Iterator[Sample]:
     """A round lasts half of `--seconds`.  Only a trial of one round has fewer than seven."""
     rounds = 1 if plan.rounds == 1 else max(plan.rounds, ROUNDS_MIN)
-    for case in CASES:
+    for case in (one for one in CASES if plan.selects(one.name)):
         print(f"  {case.name}", file=sys.stderr, flush=True)
         with tempfile.TemporaryDirectory(dir=plan.directory) as place:
             yield from measure_case(case, plan.contenders, Path(place), rounds, plan.seconds / 2)

@@ -139,13 +139,16 @@ def measure(
     with tempfile.TemporaryDirectory(dir=plan.directory) as place:
         made = Certificates(Path(place))
         for size in sizes:
+            chosen = [mode for mode in modes if plan.selects(case_name(mode, size))]
+            if not chosen:
+                continue
             with contextlib.ExitStack() as stack:
                 clusters = [
                     stack.enter_context(LoadedCluster(one, size, made)) for one in plan.contenders
                 ]
                 for cluster in clusters:
                     cluster.start()
-                for mode in modes:
+                for mode in chosen:
                     yield from _measure_case(case_name(mode, size), clusters, RATES[mode], plan)
 
 

@@ -64,7 +64,7 @@ def test_a_compiled_build_is_an_additional_contender(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     words = ["--server", "etcdpy", "--compiled", str(tmp_path)]
-    for only, problem in (("calls", "needs --only"), ("kubernetes", "has no compiled build")):
+    for only, problem in (("calls", "need --only"), ("kubernetes", "has no compiled build")):
         with pytest.raises(SystemExit):
             parse([*words, "--only", only])
         assert problem in capsys.readouterr().err

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from tests.harness.certificates import client_context
-from tests.harness.process import READY_DEADLINE_S, Kind, wait_until
+from tests.harness.process import READY_DEADLINE_S, Kind, Member, wait_until
 from tests.harness.secure import Files, SecureCluster, SecureMember
 
 NAME, PASSWORD = "root", "pw"
@@ -51,7 +51,7 @@ class AuthMember(SecureMember):
         return self
 
 
-def enable_v2_auth(member: SecureMember) -> None:
+def enable_v2_auth(member: Member) -> None:
     """Create root, revoke the guest's permissions and enable authentication, unless it is on."""
     with member.connect() as connection:
         if connection.request("GET", "/v2/auth/enable").json()["enabled"]:
