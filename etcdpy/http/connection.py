@@ -16,6 +16,7 @@ from etcdpy.http import wire
 from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.body_buffer import Body
 from etcdpy.http.exchange import Channel, Exchange, ServerState
+from etcdpy.http.http2.frames import PREFACE
 from etcdpy.http.limit_tracking import Limit
 from etcdpy.http.receiver import BodyPart, Receiver, Rejection
 from etcdpy.http.request_head import Head, HeadReader
@@ -47,6 +48,7 @@ class Connection(Channel):
         "_receiver",
         "_send_timeout",
         "_timer",
+        "may_be_http2",
         "transport",
     )
 
@@ -54,6 +56,7 @@ class Connection(Channel):
         super().__init__(server, info, NO_ORIGIN)  # `connection_made` finds the origin
         self._receiver = Receiver(heads, server.limits.head_bytes_max)
         self.transport: asyncio.Transport | None = None
+        self.may_be_http2 = False  # on a port for both protocols, until the first bytes arrive
         self._exchange: Exchange | None = None
         self._timer: asyncio.TimerHandle | None = None  # head, body or linger timeout
         self._send_timeout: SendTimeout | None = None  # created on the first `pause_writing`
@@ -181,6 +184,11 @@ class Connection(Channel):
     def data_received(self, data: bytes) -> None:
         """Handle the received bytes now, or when it is this connection's turn."""
         server = self.server
+        if self.may_be_http2:
+            self.may_be_http2 = False
+            if self.transport is not None and PREFACE.startswith(data[: len(PREFACE)]):
+                server.detect_protocol(self, self.transport, data)
+                return
         server.write_batch.busy_wait.arrivals += 1
         if not self._is_closing:
             self._receiver.feed(data)

@@ -102,6 +102,10 @@ class ServerState:
         """Handle a request, now or later. This must not raise."""
         raise NotImplementedError
 
+    def detect_protocol(self, connection: Any, transport: asyncio.Transport, data: bytes) -> None:
+        """Replace an HTTP/1 connection whose first bytes, `data`, may be the HTTP/2 preface."""
+        raise NotImplementedError
+
     def connection_made(self, connection: Any) -> None:
         """Register a new connection of any protocol."""
         raise NotImplementedError

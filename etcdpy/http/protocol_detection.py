@@ -1,7 +1,8 @@
 """Detects from the first bytes of a connection whether the client speaks HTTP/1 or HTTP/2.
 
 The transport is then handed to the matching protocol, so the check runs once per connection. A TLS
-connection passes through here only if it has negotiated HTTP/2.
+connection passes through here only if it has negotiated HTTP/2. A plain one starts as HTTP/1, and
+comes here only if its first bytes match the preface: changing the protocol costs system calls.
 """
 
 import asyncio

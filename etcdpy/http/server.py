@@ -38,6 +38,8 @@ CONNECTIONS_MAX = 1 << 20
 _FLUSH_S = 0.05
 _DRAIN_INTERVAL_S = 0.01
 
+_AnyConnection = Connection | Http2Connection | ProtocolDetector
+
 
 class Server(ServerState):
     """Serves any number of listening sockets. Create it on the event loop that runs it.
@@ -64,7 +66,7 @@ class Server(ServerState):
         super().__init__(running_loop(), limits, reached, cors, idle_time or IdleTime())
         self._connections_max = connections_max
         # In the order of arrival, because a set would close them in an order that no run repeats.
-        self._connections: dict[Connection | Http2Connection | ProtocolDetector, None] = {}
+        self._connections: dict[_AnyConnection, None] = {}
         self.is_ready = False
         self._heads = {
             is_tls: HeadReader(is_muxed=is_muxed and not is_tls) for is_tls in (False, True)
@@ -182,6 +184,12 @@ class Server(ServerState):
 
     # Called by connections
 
+    def detect_protocol(self, connection: Any, transport: asyncio.Transport, data: bytes) -> None:
+        """Replace an HTTP/1 connection whose first bytes, `data`, may be the HTTP/2 preface."""
+        self._switch(
+            connection, ProtocolDetector(self, self.loop, connection.info), transport, data
+        )
+
     def hand_over(self, connection: ProtocolDetector, data: bytes, *, is_http2: bool) -> None:
         """Switch a connection to its protocol and pass it `data`; HTTP/2 waits for `set_ready`."""
         transport = connection.transport
@@ -191,24 +199,33 @@ class Server(ServerState):
             transport.pause_reading()
             self._waiting_for_ready[connection] = data
             return
-        successor: Connection | Http2Connection
+        successor: _AnyConnection
         if is_http2:
             origin = self.origin_of(transport, connection.info)
             successor = Http2Connection(self._http2, connection.info, origin)
         else:
             successor = self._make_http1(connection.info)
-        self._connections.pop(connection, None)
+        self._switch(connection, successor, transport, data)
+
+    def _switch(
+        self,
+        old: _AnyConnection,
+        successor: _AnyConnection,
+        transport: asyncio.Transport,
+        data: bytes,
+    ) -> None:
+        self._connections.pop(old, None)
         transport.set_protocol(cast(asyncio.BaseProtocol, successor))
         successor.connection_made(transport)
         successor.data_received(data)
 
-    def connection_made(self, connection: Connection | Http2Connection | ProtocolDetector) -> None:
+    def connection_made(self, connection: _AnyConnection) -> None:
         """Register a new connection."""
         self._connections[connection] = None
         if self._is_stopping:  # accepted just before `stop` closed the others
             connection.abort()
 
-    def connection_lost(self, connection: Connection | Http2Connection | ProtocolDetector) -> None:
+    def connection_lost(self, connection: _AnyConnection) -> None:
         """Unregister a closed connection."""
         self._connections.pop(connection, None)
         assert self._acceptor is not None
@@ -216,9 +233,11 @@ class Server(ServerState):
 
     def _make_connection(self, info: ConnectionInfo) -> asyncio.Protocol:
         """Return the protocol of a connection that was just accepted."""
-        if info.is_http2 or (self.grpc is not None and not info.is_tls):
+        if info.is_http2:
             return ProtocolDetector(self, self.loop, info)
-        return cast(asyncio.Protocol, self._make_http1(info))
+        connection = self._make_http1(info)
+        connection.may_be_http2 = self.grpc is not None and not info.is_tls
+        return cast(asyncio.Protocol, connection)
 
     def _make_http1(self, info: ConnectionInfo) -> Connection:
         return Connection(self, info, self._heads[info.is_tls])
