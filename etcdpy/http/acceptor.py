@@ -24,7 +24,6 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 from etcdpy.base.go.addresses import canonical_ip, join_host_port
 from etcdpy.base.log_thinning import LogThinner
 from etcdpy.base.loops import running_loop
-from etcdpy.base.system.tcp_options import enable_keepalive
 from etcdpy.base.tasks import report, spawn
 from etcdpy.base.tracebacks import drop_tracebacks
 from etcdpy.http.handshakes import HandshakeQueue
@@ -213,7 +212,6 @@ class Acceptor:
         is_connected = False
         try:
             accepted.setblocking(False)
-            enable_keepalive(accepted)
             began_s = self._loop.time()
             if listener.is_tls and await self._is_tls_handshake(accepted, listener):
                 silent_s = 0.0 if listener.is_plain else self._loop.time() - began_s

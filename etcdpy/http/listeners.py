@@ -18,6 +18,7 @@ from etcdpy.base.go.addresses import PORT_MAX, canonical_ip, is_ip, join_host_po
 from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.go.urls import TLS_SCHEMES, parse_listen_url
 from etcdpy.base.loops import running_loop
+from etcdpy.base.system.tcp_options import enable_keepalive
 from etcdpy.http.acceptor import Listener, SocketFile
 
 #: The length of the kernel's accept queue; Go's runtime uses this value on a stock Linux.
@@ -149,6 +150,7 @@ def listen_tcp(address: str, *, is_port_reused: bool = False) -> socket.socket:
         if family == socket.AF_INET6:
             is_only_v6 = host not in WILDCARDS
             listener.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, int(is_only_v6))
+        enable_keepalive(listener)  # accepted sockets inherit the options
         listener.bind((bind_host, port))
     return listener
 

@@ -7,6 +7,7 @@ from etcdpy.http import wire
 from etcdpy.http.acceptor import Listener
 from etcdpy.http.grpc.server import GrpcConfig
 from etcdpy.http.limit_tracking import Limits
+from etcdpy.http.listeners import listen_tcp
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
 from etcdpy.server.v2.routes import Routes
@@ -17,10 +18,8 @@ from tests.http.backend import TreeBackend
 
 def listen() -> socket.socket:
     """Return a listening socket on a free loopback port."""
-    sock = socket.socket()
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    sock.bind(("127.0.0.1", 0))
-    sock.listen(1024)
+    sock = listen_tcp("127.0.0.1:0")
+    sock.setblocking(True)
     return sock
 
 
