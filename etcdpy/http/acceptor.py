@@ -16,15 +16,16 @@ import errno
 import logging
 import os
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple, cast
+from functools import partial
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from etcdpy.base.go.addresses import canonical_ip, join_host_port
 from etcdpy.base.log_thinning import LogThinner
 from etcdpy.base.loops import running_loop
-from etcdpy.base.tasks import report, spawn
+from etcdpy.base.tasks import report
 from etcdpy.base.tracebacks import drop_tracebacks
 from etcdpy.http.handshakes import HandshakeQueue
 from etcdpy.http.tls.contexts import HTTP2, ServerTls
@@ -32,6 +33,7 @@ from etcdpy.http.tls.lazy import verification
 
 if TYPE_CHECKING:
     from etcdpy.http.tls.checked import CheckedObject
+    from etcdpy.http.tls.transport import TlsTransport
 
 #: Connections accepted per event loop iteration, so that a flood does not starve existing clients.
 ACCEPTS_PER_ITERATION_MAX = 64
@@ -119,6 +121,7 @@ class Acceptor:
         self._loop = running_loop()
         self._listeners = tuple(listeners)
         self._make_protocol = make_protocol
+        self._make_plain = partial(make_protocol, PLAIN)
         self._connections_max = connections_max
         self._tls = tls
         self.prefers_http1 = False  # in TLS handshakes
@@ -126,8 +129,8 @@ class Acceptor:
         self._rejections = LogThinner(logging.getLogger("etcdpy.embed"))
         self._open_count = 0  # accepted and not yet closed
         self.full_count = 0  # how often the connection limit was reached
-        self._arriving: dict[asyncio.Task[None], socket.socket] = {}
-        self._connecting: set[asyncio.Task[None] | None] = set()  # tasks that must not be cancelled
+        # What each connection waits for until it has its protocol, and where it was accepted.
+        self._arriving: dict[asyncio.Future[Any], Listener] = {}
         self._is_listening = False
         self._is_closed = False
         self._timer: asyncio.TimerHandle | None = None
@@ -149,18 +152,20 @@ class Acceptor:
         self._listen()
 
     async def close(self) -> None:
-        """Stop listening, and close the connections that have no transport yet."""
+        """Stop listening, and close the connections that have no protocol yet."""
         self._is_closed = True
         self._pause()
         if self._timer is not None:
             self._timer.cancel()
         for listener in self._listeners:
             listener.close()
-        arriving = list(self._arriving)
-        for task in arriving:
-            if task not in self._connecting:
-                task.cancel()
-        await asyncio.gather(*arriving, return_exceptions=True)
+        while self._arriving:
+            for awaited, listener in self._arriving.items():
+                # A plain setup never waits for the client. If it were cancelled, uvloop would close
+                # the transport without notifying the protocol that already holds it.
+                if listener.is_tls:
+                    awaited.cancel()
+            await asyncio.wait(list(self._arriving))
 
     def _listen(self) -> None:
         is_full = self._open_count >= self._connections_max
@@ -194,14 +199,27 @@ class Acceptor:
                 self._timer = self._loop.call_later(ACCEPT_RETRY_DELAY_S, self._retry_accept)
                 return
             self._open_count += 1
-            task = spawn(self._connect(accepted, listener, address), "connection setup")
-            self._arriving[task] = accepted
-            task.add_done_callback(self._end_setup)
+            self._resume(self._connect(accepted, listener, address), listener)
 
-    def _end_setup(self, task: "asyncio.Task[None]") -> None:
-        accepted = self._arriving.pop(task)
-        if task.cancelled():  # possibly before it had started, and not only by `close`
-            accepted.close()
+    def _resume(
+        self,
+        setup: Coroutine["asyncio.Future[Any]", None, None],
+        listener: Listener,
+        done: "asyncio.Future[Any] | None" = None,
+    ) -> None:
+        """Run a connection's setup until it awaits the next future.
+
+        A task would start one iteration later, and add a tenth to the CPU time of a plain request
+        on a new connection. Without one, the setup cannot use `asyncio.timeout` or `sleep(0)`.
+        """
+        if done is not None:
+            del self._arriving[done]
+        try:
+            awaited = setup.send(None)
+        except (StopIteration, asyncio.CancelledError):
+            return
+        self._arriving[awaited] = listener
+        awaited.add_done_callback(partial(self._resume, setup, listener))
 
     def _retry_accept(self) -> None:
         self._timer = None
@@ -211,20 +229,16 @@ class Acceptor:
         """Give an accepted socket its transport and its protocol."""
         is_connected = False
         try:
-            accepted.setblocking(False)
-            began_s = self._loop.time()
-            if listener.is_tls and await self._is_tls_handshake(accepted, listener):
-                silent_s = 0.0 if listener.is_plain else self._loop.time() - began_s
-                is_connected = await self._connect_tls(accepted, host_of(address), silent_s)
+            if listener.is_tls:
+                is_connected = await self._connect_tls(accepted, listener, host_of(address))
             else:
-                is_connected = await self._connect_plain(accepted)
+                await self._loop.connect_accepted_socket(self._make_plain, accepted)
+                is_connected = True
         except ProbeError as error:
-            accepted.close()
             verification.log_rejected_connection(
                 format_remote_address(address), error, logging.DEBUG
             )
         except (OSError, NoTlsError, verification.CertificateRejectedError) as error:
-            accepted.close()
             if listener.is_tls:
                 reason = verification.describe_handshake_error(error)
                 subject = f"failed handshakes from {host_of(address) or '@'} ({reason})"
@@ -232,59 +246,31 @@ class Acceptor:
                 verification.log_rejected_connection(format_remote_address(address), error, level)
             drop_tracebacks(error)
         except Exception as error:
-            accepted.close()
             report("failed to set up a connection; closing it", error)
         finally:
             if not is_connected:  # otherwise the protocol reports the close
+                accepted.close()
                 self.connection_closed()
 
-    async def _is_tls_handshake(self, accepted: socket.socket, listener: Listener) -> bool:
-        """Return whether the client's first byte starts a TLS handshake.
+    async def _connect_tls(self, accepted: socket.socket, listener: Listener, host: str) -> bool:
+        """Set up a connection of a TLS listener, and return whether a protocol was attached.
 
-        Raises: ProbeError, NoTlsError.
-        """
-        try:
-            timeout_s = FIRST_BYTE_TIMEOUT_S if listener.is_plain else HANDSHAKE_TIMEOUT_S
-            first = await self._peek(accepted, self._loop.time() + timeout_s)
-        except OSError as error:  # a reset, or the timeout
-            raise ProbeError(verification.describe_handshake_error(error)) from None
-        if not first:
-            raise ProbeError("EOF")
-        if first != _HANDSHAKE_RECORD and not listener.is_plain:
-            raise NoTlsError("tls: first record does not look like a TLS handshake")
-        return first == _HANDSHAKE_RECORD
+        The time before the client's first byte counts against the handshake timeout, unless the
+        listener also serves plain HTTP. The time in our handshake queue does not.
 
-    async def _connect_plain(self, accepted: socket.socket) -> bool:
-        """Set up a plain connection, and return True once its protocol is attached.
-
-        Raises: OSError.
-        """
-        # This step must not be cancelled: uvloop would close the transport without notifying the
-        # protocol that already holds it. It takes one or two event loop iterations and never waits
-        # for the client.
-        task = asyncio.current_task()
-        self._connecting.add(task)
-        try:
-            await self._loop.connect_accepted_socket(lambda: self._make_protocol(PLAIN), accepted)
-        finally:
-            self._connecting.discard(task)
-        return True
-
-    async def _connect_tls(self, accepted: socket.socket, host: str, silent_s: float) -> bool:
-        """Set up a TLS connection, and return whether a protocol was attached.
-
-        `silent_s`, the time before the client's first byte, counts against the handshake timeout.
-        The time in our handshake queue does not.
-
-        Raises: OSError, CertificateRejectedError.
+        Raises: OSError, CertificateRejectedError, NoTlsError, ProbeError.
         """
         assert self._tls is not None
-        await self.handshakes.wait(accepted, host)
-        tls = self._tls.preferring_http1 if self.prefers_http1 else self._tls
-        secured = self._tls.make_transport(accepted, tls.context())
+        secured, began_s = self._tls.make_transport(accepted), self._loop.time()
         await self._loop.connect_accepted_socket(lambda: cast(asyncio.Protocol, secured), accepted)
         try:
-            await secured.finish_handshake(HANDSHAKE_TIMEOUT_S - silent_s)
+            if not await _is_tls_handshake(secured, listener):
+                secured.start(self._make_plain(), is_plain=True)
+                return True
+            silent_s = 0.0 if listener.is_plain else self._loop.time() - began_s
+            await self.handshakes.wait(host)
+            tls = self._tls.preferring_http1 if self.prefers_http1 else self._tls
+            await secured.shake_hands(tls.context, HANDSHAKE_TIMEOUT_S - silent_s)
             names = await self._tls.verify_client(cast("CheckedObject", secured.session), host)
             if secured.is_closing() or self._is_closed:
                 secured.abort()
@@ -300,21 +286,21 @@ class Acceptor:
         secured.start(protocol)
         return True
 
-    async def _peek(self, accepted: socket.socket, deadline_s: float) -> bytes:
-        """Return the client's first byte without consuming it, or no bytes at EOF.
 
-        Raises: OSError, which includes TimeoutError.
-        """
-        while True:
-            with suppress(BlockingIOError):
-                return accepted.recv(1, socket.MSG_PEEK)
-            arrived = asyncio.Event()
-            self._loop.add_reader(accepted, arrived.set)
-            try:
-                async with asyncio.timeout_at(deadline_s):
-                    await arrived.wait()
-            finally:
-                self._loop.remove_reader(accepted)
+async def _is_tls_handshake(secured: "TlsTransport", listener: Listener) -> bool:
+    """Return whether the client's first byte starts a TLS handshake.
+
+    Raises: ProbeError, NoTlsError.
+    """
+    try:
+        first = await secured.peek(
+            FIRST_BYTE_TIMEOUT_S if listener.is_plain else HANDSHAKE_TIMEOUT_S
+        )
+    except OSError as error:  # EOF, a reset, or the timeout
+        raise ProbeError(verification.describe_handshake_error(error)) from None
+    if first != _HANDSHAKE_RECORD and not listener.is_plain:
+        raise NoTlsError("tls: first record does not look like a TLS handshake")
+    return first == _HANDSHAKE_RECORD
 
 
 def host_of(address: object) -> str:

@@ -5,8 +5,6 @@ otherwise block the loop for seconds, and the followers would elect another lead
 """
 
 import asyncio
-import select
-import socket
 
 from etcdpy.base.loops import running_loop
 from etcdpy.base.turns import Turns
@@ -24,36 +22,27 @@ class HandshakeQueue:
 
     def __init__(self) -> None:
         self._loop = running_loop()
-        # non-empty while `_release` is scheduled
         self.waiting: Turns[asyncio.Future[None]] = Turns()
+        self._busy_count = 0  # for how many more iterations `_release` runs
 
-    async def wait(self, accepted: socket.socket, host: str) -> None:
-        """Return when the caller may start its handshake.
-
-        Raises: ConnectionResetError if the client has left in the meantime.
-        """
-        ahead_count = len(self.waiting)
-        if not ahead_count:
+    async def wait(self, host: str) -> None:
+        """Return when the caller may start its handshake; at once if no other has just started."""
+        if not self._busy_count:
+            self._busy_count = 1
             self._loop.call_soon(self._release)
+            return
         turn = self._loop.create_future()
         client = make_client(ADDRESS, (host or UNIX_ADDRESS).encode())
         self.waiting.add(client, self._loop.time() // _WAVE_S, turn)
         await turn
-        if ahead_count >= HANDSHAKES_PER_ITERATION_MAX and _has_closed(accepted):
-            raise ConnectionResetError
 
     def _release(self) -> None:
+        # Released handshakes start in the next iteration, so none may pass until that has ended.
+        self._busy_count = 2 if self.waiting else self._busy_count - 1
         for _ in range(min(len(self.waiting), HANDSHAKES_PER_ITERATION_MAX)):
             turn = self.waiting.pop()
             self.waiting.charge(1)
             if not turn.cancelled():
                 turn.set_result(None)
-        if self.waiting:
+        if self._busy_count:
             self._loop.call_soon(self._release)
-
-
-def _has_closed(accepted: socket.socket) -> bool:
-    """Return whether the client has closed. `recv` would show that only after its hello."""
-    poll = select.poll()
-    poll.register(accepted, getattr(select, "POLLRDHUP", select.POLLHUP))
-    return bool(poll.poll(0))

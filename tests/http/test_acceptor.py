@@ -82,45 +82,31 @@ def test_all_listeners_are_served_and_closed() -> None:
     asyncio.run(test())
 
 
-class RecordingSocket(socket.socket):
-    """A listening socket that records the connections that it accepts."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.accepted_sockets: asyncio.Future[socket.socket] = (
-            asyncio.get_running_loop().create_future()
-        )
-
-    def accept(self) -> tuple[socket.socket, Any]:
-        accepted, address = super().accept()
-        self.accepted_sockets.set_result(accepted)
-        return accepted, address
-
-
-@pytest.mark.parametrize("is_embedded", [False, True])
-def test_a_connection_that_was_only_just_accepted_is_closed_as_well(is_embedded: bool) -> None:
-    """The setup task may be cancelled before it runs, so the acceptor must close the socket."""
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
+def test_closing_waits_until_a_new_connection_has_its_protocol(run: Any) -> None:
+    """Otherwise the server would not know the connection when it closes the others."""
 
     async def test() -> None:
-        with RecordingSocket() as listener, socket.socket() as client:
-            listener.bind(("127.0.0.1", 0))
-            listener.listen()
-            acceptor = await start(1, [listener])
-            client.connect(listener.getsockname())
-            async with asyncio.timeout(DEADLINE_S):
-                accepted = await listener.accepted_sockets
-            if is_embedded:  # such a member cancels all its tasks when it stops
-                (setup,) = asyncio.all_tasks() - {asyncio.current_task()}
-                setup.cancel()
-                await asyncio.wait([setup])
-            await acceptor.close()
-            assert accepted.fileno() == -1
+        transports: list[asyncio.BaseTransport] = []
 
-    asyncio.run(test())
+        class Recorder(asyncio.Protocol):
+            def connection_made(self, transport: asyncio.BaseTransport) -> None:
+                transports.append(transport)
+
+        listener = Listener(bound_socket())
+        acceptor = Acceptor([listener], lambda _: Recorder(), 1, None)
+        acceptor.start()
+        with socket.create_connection(listener.socket.getsockname()):
+            acceptor._accept(listener)
+            await acceptor.close()
+            assert [transport.is_closing() for transport in transports] == [False]
+            transports[0].close()
+
+    run(test())
 
 
 def test_an_established_connection_stays_open_when_the_acceptor_closes() -> None:
-    """uvloop does not notify a protocol when the task that connects it is cancelled."""
+    """uvloop does not notify a protocol when its setup is cancelled."""
 
     async def test() -> None:
         acceptors: list[Acceptor] = []

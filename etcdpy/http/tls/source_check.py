@@ -74,17 +74,16 @@ async def _address_matches_hosts(source: str, hosts: Sequence[str]) -> bool:
     """
     loop, untried = running_loop(), list(hosts)
     pending = {loop.create_task(_has_name(source, hosts))}
+    deadline_s = loop.time() + DNS_TIMEOUT_S  # `asyncio.timeout` needs a task; a handshake has none
     try:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(DNS_TIMEOUT_S):
-                while pending:
-                    done, pending = await asyncio.wait(
-                        pending, timeout=_STAGGER_S, return_when=asyncio.FIRST_COMPLETED
-                    )
-                    if any(task.result() for task in done):
-                        return True
-                    if untried:
-                        pending.add(loop.create_task(_has_address(untried.pop(0), source)))
+        while pending and (left_s := deadline_s - loop.time()) > 0:
+            done, pending = await asyncio.wait(
+                pending, timeout=min(_STAGGER_S, left_s), return_when=asyncio.FIRST_COMPLETED
+            )
+            if any(task.result() for task in done):
+                return True
+            if untried:
+                pending.add(loop.create_task(_has_address(untried.pop(0), source)))
         return False
     finally:
         for task in pending:

@@ -13,6 +13,7 @@ Source: RFC 8446 sections 5 and 6, RFC 5246 section 7.2.
 import asyncio
 import socket
 import ssl
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, cast
 
@@ -36,20 +37,24 @@ _BAD_CERTIFICATE: Final = bytes.fromhex("15 03 03 00 02 02 2a")
 class TlsTransport(asyncio.Transport):
     """The protocol of an accepted socket, and the transport of the protocol that `start` gets.
 
-    Connect it to the socket, await `finish_handshake`, and then call `start` or `reject`. Unlike a
-    plain connection, it closes both directions when the client closes one.
+    Connect it to the socket, await `peek` and `shake_hands`, and then call `start` or `reject`.
+    Unlike a plain connection, it closes both directions when the client closes one.
     """
 
     _raw: asyncio.Transport
+    # These are set by `shake_hands`, so that a silent or queued client costs no memory of OpenSSL.
+    _context: ssl.SSLContext
+    _incoming: ssl.MemoryBIO
+    _outgoing: ssl.MemoryBIO
+    session: ssl.SSLObject
 
-    def __init__(self, accepted: socket.socket, context: ssl.SSLContext) -> None:
+    def __init__(self, accepted: socket.socket) -> None:
         self._loop = running_loop()
         self._socket = accepted
-        self._context = context
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
-        self.session = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
-        self._handshake: asyncio.Future[None] | None = self._loop.create_future()
-        self._early = b""  # arrived together with the end of the handshake
+        accepted.setblocking(False)  # for `_send_alert`
+        self._waiter: asyncio.Future[None] | None = None  # of `peek` or `shake_hands`
+        self._is_shaking_hands = self._is_established = False
+        self._early = b""  # arrived before the handshake, or between its end and `start`
         self._protocol: asyncio.Protocol | None = None  # from `start` until the connection is lost
         self._error: Exception | None = None  # why we have aborted the connection
         self._timer: asyncio.TimerHandle | None = None
@@ -58,26 +63,37 @@ class TlsTransport(asyncio.Transport):
 
     # The handshake
 
-    async def finish_handshake(self, timeout_s: float) -> None:
-        """Wait for the end of the handshake. Reading then pauses until `start`. Raises: OSError."""
-        if self._handshake is not None:
-            timer = self._loop.call_later(timeout_s, self._time_out)
-            try:
-                await self._handshake
-            finally:
-                timer.cancel()
-        if self._error is not None:
-            raise self._take_error()
+    async def peek(self, timeout_s: float) -> bytes:
+        """Return the client's first byte without consuming it. Raises: OSError, also at EOF."""
+        if not self._early or self._is_closing:
+            await self._wait(timeout_s)
+        return self._early[:1]
 
-    def start(self, protocol: asyncio.Protocol) -> None:
-        """Attach the protocol of an accepted client, and pass it what has already arrived."""
-        self._protocol = protocol
-        early, self._early = self._early, b""
-        self._raw.resume_reading()
+    async def shake_hands(
+        self, get_context: Callable[[], ssl.SSLContext], timeout_s: float
+    ) -> None:
+        """Do the handshake, unless the client has left while it was queued. Raises: OSError."""
+        if not self._is_closing:
+            self._context = get_context()
+            self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+            self.session = self._context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+            self._is_shaking_hands = True
+            self._continue_handshake(self._take_early())
+        if not self._is_established:
+            await self._wait(timeout_s)
+
+    def start(self, protocol: asyncio.Protocol, *, is_plain: bool = False) -> None:
+        """Attach the protocol of an accepted client, and pass it what has already arrived.
+
+        If `peek` has shown that the client `is_plain`, the protocol gets the socket's transport.
+        """
+        transport, receiver = (self._raw, protocol) if is_plain else (self, self)
+        transport.set_protocol(protocol)
+        early = self._take_early()
         try:
-            protocol.connection_made(self)
+            protocol.connection_made(transport)
             if early or self.session.pending():
-                self.data_received(early)
+                receiver.data_received(early)
         except Exception as error:  # connection boundary, as in the event loop's own calls
             report("failed to read the first request; closing the connection", error)
             self.abort()
@@ -106,9 +122,9 @@ class TlsTransport(asyncio.Transport):
                 self._fail(error)
                 return
             self._early = self._incoming.read() + data[at + _INPUT_BYTES_MAX :]
-            self._raw.pause_reading()
+            self._is_shaking_hands, self._is_established = False, True
             self._flush()
-            self._end_handshake()
+            self._wake()
             return
 
     def _send_alert(self, alert: bytes) -> None:
@@ -116,10 +132,36 @@ class TlsTransport(asyncio.Transport):
         with suppress(OSError):  # the client may have disconnected
             self._socket.send(alert)
 
-    def _end_handshake(self) -> None:
-        handshake, self._handshake = self._handshake, None
-        if handshake is not None and not handshake.cancelled():
-            handshake.set_result(None)
+    async def _wait(self, timeout_s: float) -> None:
+        """Wait until `_wake` is called or the connection is lost. Raises: OSError."""
+        if not self._is_lost:
+            self._waiter = self._loop.create_future()
+            timer = self._loop.call_later(timeout_s, self._time_out)
+            try:
+                await self._waiter
+            finally:
+                timer.cancel()
+        if self._error is not None:
+            raise self._take_error()
+
+    def _wake(self) -> None:
+        waiter, self._waiter = self._waiter, None
+        if waiter is not None and not waiter.cancelled():
+            waiter.set_result(None)
+
+    def _receive_early(self, data: bytes) -> None:
+        if self._is_shaking_hands:
+            self._continue_handshake(data)
+            return
+        self._early += data
+        if len(self._early) > _INPUT_BYTES_MAX:  # not always, because it costs system calls
+            self._raw.pause_reading()
+        self._wake()
+
+    def _take_early(self) -> bytes:
+        early, self._early = self._early, b""
+        self._raw.resume_reading()
+        return early
 
     # Called by the socket's transport
 
@@ -131,7 +173,7 @@ class TlsTransport(asyncio.Transport):
         """Decrypt all complete records, and pass them to the protocol in one call."""
         protocol = self._protocol
         if protocol is None:
-            self._continue_handshake(data)
+            self._receive_early(data)
             return
         incoming, session = self._incoming, self.session
         pieces, is_ended = [], False
@@ -188,9 +230,9 @@ class TlsTransport(asyncio.Transport):
         protocol, self._protocol = self._protocol, None
         if protocol is not None:
             protocol.connection_lost(self._error or exc)
-        elif self._handshake is not None:
+        elif not self._is_established:
             self._error = self._error or exc or ConnectionResetError()
-            self._end_handshake()
+            self._wake()
 
     # Called by the protocol
 

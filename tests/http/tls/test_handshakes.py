@@ -19,6 +19,7 @@ from tests.harness.certificates import client_context
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, wait_until
 from tests.harness.secure import Files, SecureMember
+from tests.http.rawsocket import read_all
 from tests.http.server import ServerThread
 from tests.http.tls.probe import is_served
 
@@ -75,11 +76,45 @@ def test_a_handshake_times_out_after_ten_seconds(tls, caplog, monkeypatch, sent,
         assert rejections(caplog, 1) == [(level, "i/o timeout")]
 
 
-def test_few_handshakes_start_in_one_iteration_of_the_loop(files, tls, monkeypatch):
-    hello = ssl.MemoryBIO()
+@pytest.fixture
+def hello(files):
+    sent = ssl.MemoryBIO()
     with pytest.raises(ssl.SSLWantReadError):
-        files.context().wrap_bio(ssl.MemoryBIO(), hello, server_hostname="a").do_handshake()
-    hello, context, started, iteration = hello.read(), tls.context(), collections.Counter(), 0
+        files.context().wrap_bio(ssl.MemoryBIO(), sent, server_hostname="a").do_handshake()
+    return sent.read()
+
+
+def test_no_handshake_starts_for_a_client_that_has_left_the_queue(hello, tls, monkeypatch, caplog):
+    caplog.set_level("DEBUG", "etcdpy.embed")
+    context, started = tls.context(), []
+    monkeypatch.setattr(tls, "context", lambda: started.append(None) or context)
+
+    def come_and_go():
+        for _ in range(50):
+            with socket.create_connection(("127.0.0.1", server.port), DEADLINE_S) as sock:
+                sock.sendall(hello)
+
+    with ServerThread(tls=tls, is_plain=False) as server:
+        server.call(come_and_go)
+        assert {error for _, error in rejections(caplog, 10)} == {"EOF"}
+        wait_until(lambda: not server.server.handshakes.waiting, DEADLINE_S, "the queue is empty")
+    assert len(started) <= 3 * HANDSHAKES_PER_ITERATION_MAX
+
+
+def test_stopping_closes_the_connections_that_have_not_finished_their_handshake(hello, tls):
+    with ServerThread(tls=tls) as server, contextlib.ExitStack() as stack:
+        address = ("127.0.0.1", server.port)
+        silent, slow = (stack.enter_context(socket.create_connection(address, 5)) for _ in range(2))
+        slow.sendall(hello)
+        assert slow.recv(1)
+        server.stop()
+        assert read_all(silent) == b""
+        read_all(slow)
+    assert server.errors == []
+
+
+def test_few_handshakes_start_in_one_iteration_of_the_loop(hello, tls, monkeypatch):
+    context, started, iteration = tls.context(), collections.Counter(), 0
     monkeypatch.setattr(tls, "context", lambda: started.update([iteration]) or context)
 
     def count_iterations():
