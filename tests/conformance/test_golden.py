@@ -76,6 +76,7 @@ def test_the_listed_differences_still_exist() -> None:
         "param_query_and_body",
         "param_unknown_and_case",
         "plain_not_found",
+        "post_collision",
         "watch_directory_delete_history",
         "watch_history_ring",
         "watch_stream_from_history_is_dead",
