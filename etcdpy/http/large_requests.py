@@ -123,7 +123,8 @@ class Claim:
 
     def _claim(self, pool: Pool, size: int) -> memory_pool.Claim:
         # The small requests of a throttled connection do not wait for its large ones.
-        return pool.claim(self, self._client, (self._account or self, size > SMALL_BYTES_MAX), size)
+        connection = self._account or id(self), size > SMALL_BYTES_MAX  # no reference cycle
+        return pool.claim(self, self._client, connection, size)
 
     def _count_early(self) -> None:
         """Update the early data, and give back what a complete request no longer needs."""
