@@ -24,12 +24,12 @@ def find_value(tree: Tree, path: bytes) -> Node | None:
     return node
 
 
-def find_file(tree: Tree, path: bytes) -> Node | None:
-    """Return the file at `path`, or None. The read counts as successful if any node exists there.
+def find_file(tree: Tree, names: list[bytes]) -> Node | None:
+    """Return the file that `names` leads to, or None. Any node there counts as a successful read.
 
     The caller must not keep or modify the node.
     """
-    node = tree.find_node(path)
+    node = find_below(tree.root, names)
     if node is None:
         tree.stats.gets_fail += 1
         return None

@@ -48,10 +48,10 @@ def test_other_reads_fall_back_to_get_and_are_not_counted(tree: Tree, path: byte
 
 
 def test_find_file_returns_only_files_and_counts_hits_and_misses(tree: Tree) -> None:
-    found = find_file(tree, b"/1/brief")
+    found = find_file(tree, [b"1", b"brief"])
     assert found is not None
     assert found.value == b"b"
-    assert find_file(tree, b"/1/a") is None
+    assert find_file(tree, [b"1", b"a"]) is None
     assert (tree.stats.gets_success, tree.stats.gets_fail) == (2, 0)
-    assert find_file(tree, b"/1/none") is None
+    assert find_file(tree, [b"1", b"none"]) is None
     assert (tree.stats.gets_success, tree.stats.gets_fail) == (2, 1)

@@ -10,7 +10,6 @@ from etcdpy.http.wire import Caller, Request, Response
 from etcdpy.server.member.route_tables import CLIENT_ROUTES, CLIENT_ROUTES_WITH_DISCOVERY
 from etcdpy.server.v2.discovery_service import SIZE_MAX, TTL_S, make_token
 from etcdpy.tree.command import Command
-from etcdpy.tree.reading import find_file
 from tests.http.backend import TreeBackend
 from tests.http.direct_calls import with_exchange
 from tests.http.rawsocket import exchange, request
@@ -24,7 +23,7 @@ def ask(backend: TreeBackend, query: bytes = b"", host: bytes = b"Host: h:1\r\n"
 
 def size_at(backend: TreeBackend, url: bytes) -> bytes:
     key = b"/1" + url.removeprefix(b"https://h:1/v2/keys")
-    node = find_file(backend.tree, key + b"/_config/size")
+    node = backend.tree.find_node(key + b"/_config/size")
     assert node is not None
     return node.value
 

@@ -25,6 +25,7 @@ from etcdpy.tree.tree import Tree
 
 AUTH_ROOT = b"/2"
 ENABLED_KEY = AUTH_ROOT + b"/enabled"
+_ENABLED_NAMES = ENABLED_KEY[1:].split(b"/")
 USERS = AUTH_ROOT + b"/users"
 ROLES = AUTH_ROOT + b"/roles"
 
@@ -81,7 +82,7 @@ class AuthStore:
 
     def is_enabled(self) -> bool:
         """Return whether auth is enabled."""
-        switch = find_file(self._tree, ENABLED_KEY)
+        switch = find_file(self._tree, _ENABLED_NAMES)
         return switch is not None and switch.value == b"true"
 
     def peek_enabled(self) -> bool:
@@ -154,7 +155,7 @@ class AuthStore:
 
     def _find(self, directory: bytes, name: str) -> Node | None:
         path = (self._path_of if len(name) <= _NAME_KEPT_MAX else path_of)(directory, name)
-        return None if path is None else find_file(self._tree, path)
+        return None if path is None else find_file(self._tree, path[1:].split(b"/"))
 
     def _names(self, directory: bytes) -> list[str]:
         try:

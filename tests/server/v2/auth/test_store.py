@@ -18,7 +18,6 @@ from etcdpy.server.v2.auth.rules import AuthError, Permissions, Role, User
 from etcdpy.server.v2.auth.store import AuthStore
 from etcdpy.tree.command import Command
 from etcdpy.tree.event import Event
-from etcdpy.tree.reading import find_file
 from tests.http.backend import TreeBackend
 
 DIRECTORIES = ["/2", "/2/users", "/2/roles", "/2/enabled"]
@@ -81,7 +80,7 @@ def test_the_first_change_creates_the_directories_once(
         assert backend.tree.index == 3 + 6
 
     asyncio.run(use())
-    switch = find_file(backend.tree, b"/2/enabled")
+    switch = backend.tree.find_node(b"/2/enabled")
     assert switch is not None
     assert switch.value == b"false"
 
