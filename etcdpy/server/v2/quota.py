@@ -71,14 +71,13 @@ class Quota:
         self._tree = tree
         self.keys_max = keys_max
         self.bytes_max = bytes_max
-        self._is_limited = bool(keys_max or bytes_max)
         self.exceeded: tuple[Limit, ...] = ()  # the limits exceeded at the last check
         self.rejected = LimitCounts()
         self.is_disk_full = False  # set by the member
 
     def admit(self, command: Command) -> None:
         """Raise EtcdError QUOTA_EXCEEDED if over quota and the command may add client data."""
-        if not (self._is_limited or self.is_disk_full):
+        if not (self.exceeded or self.is_disk_full or self._is_reached()):
             return
         if command.kind not in _GROWING or command.is_refresh:
             return
@@ -101,15 +100,13 @@ class Quota:
             return command.kind in (CommandKind.SET, CommandKind.CREATE)
         return len(command.value) > len(node.value)
 
+    def _is_reached(self) -> bool:
+        usage = self._tree.usage
+        return 0 < self.keys_max <= usage.keys or 0 < self.bytes_max <= usage.size_bytes
+
     def check(self) -> None:
         """Compare usage with the quota, and log when writes become blocked or unblocked."""
-        if not self._is_limited:
-            return
-        usage = self._tree.usage
-        previous = self.exceeded
-        has_room = not (0 < self.keys_max <= usage.keys or 0 < self.bytes_max <= usage.size_bytes)
-        if has_room and not previous:  # as for nearly every write
-            return
+        usage, previous = self._tree.usage, self.exceeded
         self.exceeded = tuple(
             limit
             for limit, used, used_max in (
