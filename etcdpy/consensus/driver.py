@@ -83,6 +83,8 @@ class Driver:
         Raises: FatalError if the state that `storage` recovered is inconsistent.
         """
         self._config = raft_config
+        limits = self._internal_limits = raft_config.queued_count_max, raft_config.queued_bytes_max
+        self._client_limits = tuple(one - one // INTERNAL_RESERVE_DIVISOR for one in limits)
         self._storage = storage
         self._applier = applier
         self._transport = transport
@@ -147,16 +149,13 @@ class Driver:
         Raises: EtcdError (TOO_MANY_REQUESTS if the queue is full, RAFT_INTERNAL if the member has
             stopped).
         """
-        state, config, inbox = self._core.state, self._config, self._inbox
+        state, inbox = self._core.state, self._inbox
+        count_max, bytes_max = self._internal_limits if is_internal else self._client_limits
         count = len(inbox.proposals) + len(state.queued)
         size_bytes = inbox.proposals_bytes + state.queued_bytes + len(data)
-        if not is_internal:
-            count += config.queued_count_max // INTERNAL_RESERVE_DIVISOR
-            size_bytes += config.queued_bytes_max // INTERNAL_RESERVE_DIVISOR
         # The core has the same limits. It drops a proposal accepted here only if proposals that
         # peers forward in the same batch use up the space.
-        is_full = count >= config.queued_count_max or size_bytes > config.queued_bytes_max
-        if is_full or self._is_stopped:
+        if count >= count_max or size_bytes > bytes_max or self._is_stopped:
             raise self._rejection()
         inbox.proposals.append(data)
         inbox.proposals_bytes += len(data)
