@@ -57,7 +57,7 @@ class Histogram:
                 self.total += value
             return
         slot = ((value - 1) // self._first).bit_length()
-        self.counts[min(slot, self._last)] += 1
+        self.counts[slot if slot < self._last else self._last] += 1  # `min` is five times as slow
         self.total += value
 
     def observe_many(self, value: int, count: int) -> None:

@@ -75,7 +75,7 @@ class ServerState:
     ) -> None:
         self.loop = loop
         self.write_batch = WriteBatch(self.loop, idle_time)
-        self.date = DateLine()
+        self.date = DateLine().current
         self.cors = cors
         self.limits = limits
         self.reached = reached

@@ -211,7 +211,7 @@ class DateLine:
         self._second = -1
         self._line = b""
 
-    def __call__(self) -> bytes:
+    def current(self) -> bytes:
         """Return the header line for the current time."""
         second = int(self._clock())
         if second != self._second:

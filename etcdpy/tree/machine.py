@@ -56,11 +56,13 @@ class TreeMachine:
 
     def apply(self, command: Command, place: object, /) -> Outcome:
         """Apply a command. The result depends only on the tree. Raises: EtcdError."""
-        outcome = APPLY[command.kind](self.tree, command)
-        if command.kind == _SYNC and self.on_sync is not None:
-            self.on_sync(command)
-        if self.on_expired is not None and isinstance(outcome, list):
-            self.on_expired(outcome)
+        kind = command.kind
+        outcome = APPLY[kind](self.tree, command)
+        if kind == _SYNC:
+            if self.on_sync is not None:
+                self.on_sync(command)
+            if self.on_expired is not None and isinstance(outcome, list):
+                self.on_expired(outcome)
         return outcome
 
     def notify_watchers(self) -> None:

@@ -35,7 +35,7 @@ class Marks:
             self.floors[path] = index
         while path:
             marks[path] = index
-            path = path[: path.rfind(b"/")]
+            path, _, _ = path.rpartition(b"/")
         marks[path] = index
         if len(marks) > MARKS_COUNT_MAX:
             self._fold()

@@ -350,13 +350,13 @@ class Tree:
         except that 0 means permanent, as in etcd.
         """
         path, value, now_ns = command.path, command.value, command.now_ns
-        prev = view(node, path, now_ns)
+        prev, is_refresh = view(node, path, now_ns), command.is_refresh
         index = self.index = self.index + 1
-        is_same = command.is_refresh or value == node.value
+        is_same = is_refresh or value == node.value
         self.expiry.move(node, path, command.expiration_ns or None, now_ns if is_same else 0)
         if node.children is None:
             node.modified_index = index
-            if not command.is_refresh:
+            if not is_refresh:
                 grown = len(value) - len(node.value)
                 if grown and path.startswith(_KEYS_PREFIX):
                     self.usage.size_bytes += grown
@@ -364,7 +364,7 @@ class Tree:
         shown = view(node, path, now_ns)
         if node.children is not None:
             shown = shown._replace(modified_index=index)
-        return self._publish(new_event((action, shown, prev, index, command.is_refresh)))
+        return self._publish(new_event((action, shown, prev, index, is_refresh)))
 
     def _remove(
         self, action: str, node: Node, path: bytes, names: list[bytes], now_ns: int

@@ -77,7 +77,7 @@ def parts() -> None:
     status = backend.raft_status()
     body = keys.body_of(event, False)
     response = Response(200, renderer.head_lines(7, status), body)
-    date = wire.DateLine()
+    date = wire.DateLine().current
     microseconds("render an event", lambda: keys.body_of(event, False))
     microseconds("encode a response", lambda: wire.encode(response, wire.PLAIN, date()))
     microseconds(

@@ -104,7 +104,7 @@ def test_dates_have_the_standard_format(second: int) -> None:
 
 def test_the_date_moves_with_the_clock() -> None:
     seconds = iter([0.0, 0.9, 1.0])
-    line = wire.DateLine(lambda: next(seconds))
+    line = wire.DateLine(lambda: next(seconds)).current
     first = line()
     assert line() is first
     assert line() == wire.http_date(1)

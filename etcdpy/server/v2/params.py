@@ -60,21 +60,22 @@ def parse(request: Request) -> Params:
     Raises: EtcdError with index 0. Its code is PREV_VALUE_REQUIRED, TTL_NOT_A_NUMBER,
         INDEX_NOT_A_NUMBER, INVALID_FIELD, INVALID_FORM, REFRESH_WITH_VALUE or REFRESH_WITHOUT_TTL.
     """
+    method = request.method
     values: dict[bytes, bytes] = {}
     error: form.FormError | None = None
-    if request.content_type and request.method != "DELETE":
+    if request.content_type and method != "DELETE":
         error = _read_form(request, values)
     if request.raw_query:
         query_error = form.parse(request.raw_query, values)
         error = error or query_error
     if error is not None:
         raise EtcdError(error_texts.INVALID_FORM, error.cause)
-    if request.method == "DELETE":
+    if method == "DELETE":
         read_conditions(request, values)
-        return convert("DELETE", values)
+        return convert(method, values)
     if b"value" in values or not (request.body or request.has_unread_body):
-        return convert(request.method, values)
-    parsed = convert(request.method, values)
+        return convert(method, values)
+    parsed = convert(method, values)
     if not (parsed.is_dir or parsed.is_refresh) and _has_stray_body(request):
         raise EtcdError(error_texts.INVALID_FORM, _NO_VALUE)
     return parsed

@@ -42,16 +42,6 @@ class KeysResponses:
         self._metering = metering
         self._audit = audit
 
-    def succeed(self, plan: Write, event: Event, exchange: Exchange) -> None:
-        """Respond to a write with its event."""
-        status, method = keys.status_of(event), exchange.head.method
-        if plan.is_raw:
-            body = raw.render_new_key(event.node) if method == "POST" else b""
-            self.respond_raw(status, body, event.node, exchange, method)
-        else:
-            body = keys.body_of(event, plan.is_value_hidden)
-            self.respond(status, event.index, body, exchange, method)
-
     def respond_raw(
         self, status: int, body: bytes, node: NodeView | None, exchange: Exchange, method: str
     ) -> None:
@@ -123,9 +113,15 @@ class PendingWrite:
 
     def set_result(self, event: Event) -> None:
         """Respond with the write's event."""
-        exchange = self._exchange
+        plan, exchange = self._plan, self._exchange
         try:
-            self._responses.succeed(self._plan, event, exchange)
+            status, method = keys.status_of(event), exchange.head.method
+            if plan.is_raw:
+                body = raw.render_new_key(event.node) if method == "POST" else b""
+                self._responses.respond_raw(status, body, event.node, exchange, method)
+            else:
+                body = keys.body_of(event, plan.is_value_hidden)
+                self._responses.respond(status, event.index, body, exchange, method)
         except Exception:  # one failed response must not stop the apply loop
             log.exception(_WRITE_FAILED)
             exchange.abort()
