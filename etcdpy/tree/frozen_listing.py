@@ -9,8 +9,9 @@ from collections.abc import Iterator
 from heapq import merge
 from typing import Final
 
-from etcdpy.tree.event import NodeView, new_view
-from etcdpy.tree.node import Node, ttl_s, view
+from etcdpy.base.go.durations import NS_PER_S
+from etcdpy.tree.event import NodeView, ViewFields
+from etcdpy.tree.node import TTL_S_MAX, Node, ttl_s, view
 from etcdpy.tree.old_values import Layer, OldValue, valid_since
 from etcdpy.tree.tree import Tree
 
@@ -20,7 +21,7 @@ _HIDDEN: Final = ord("_")
 
 _Children = dict[bytes, Node]
 #: One step of a listing: a node, and whether its children follow, terminated by `END`.
-Row = tuple[NodeView | None, bool]
+Row = tuple[ViewFields | None, bool]
 END: Row = (None, False)
 #: A step without output, which lets the caller check whether its time slice is over.
 PAUSE: Row = (None, True)
@@ -88,11 +89,10 @@ class FrozenListing:
             count += len(children)
             if count > nodes_max:
                 return None
-            size += above_bytes * len(children) + sum(map(len, children))
+            size += above_bytes * len(children)
             for name, child in children.items():
-                if child.children is None:
-                    size += len(child.value)
-                elif self._is_recursive:
+                size += len(name) + len(child.value)
+                if child.children and self._is_recursive:
                     todo.append((child.children, above_bytes + len(name) + 1))
         return size
 
@@ -117,12 +117,12 @@ class FrozenListing:
                 node = children.get(name)
                 if node is not None and node.children is None and node.modified_index <= index:
                     ends_ns = node.expiration_ns
-                    ttl = 0 if ends_ns is None else ttl_s(ends_ns, now_ns)
-                    if ends_ns is None or ttl > 0:
+                    ttl = 0 if ends_ns is None else -((now_ns - ends_ns) // NS_PER_S)
+                    if ends_ns is None or 0 < ttl <= TTL_S_MAX:
                         # The common case inlines `view`, which saves a fifth of a listing's time.
                         key, modified = prefix + name, node.modified_index
                         row = (key, node.value, False, ends_ns, ttl, modified, node.created_index)
-                        yield new_view(row), False
+                        yield row, False
                     else:
                         yield view(node, prefix + name, now_ns), False
                     continue

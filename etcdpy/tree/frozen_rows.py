@@ -60,12 +60,12 @@ class FrozenRows:
             if shown is None:
                 depth -= not has_children  # the end of a directory, unless it is a pause
                 continue
+            key, value, _, expiration_ns, _, modified, created = shown
             if depth == 1:
-                is_wanted = shown.key in (KEYS_ROOT, _AUTH_ROOT)
+                is_wanted = key in (KEYS_ROOT, _AUTH_ROOT)
             if is_wanted:
-                name = shown.key.rpartition(b"/")[2]
-                modified, created = shown.modified_index, shown.created_index
-                yield (NODE, depth, name, shown.value, modified, created, shown.expiration_ns)
+                name = key.rpartition(b"/")[2]
+                yield (NODE, depth, name, value, modified, created, expiration_ns)
                 count += 1
             depth += has_children
         for event in self._events:

@@ -68,13 +68,14 @@ class OldValues:
         self.is_wanted = False
         # Maps each open listing's first layer to `_noted_bytes` when it opened; oldest first.
         self._open: dict[Layer, int] = {}
-        self._newest = Layer(0)
+        self._newest: Layer | None = None  # None while no listing is open
         self._noted_bytes = 0
 
     def open(self, index: int) -> Layer:
         """Register a listing at store index `index` and return its first layer."""
         layer = Layer(index)
-        self._newest.next = layer
+        if self._newest is not None:
+            self._newest.next = layer
         self._newest = layer
         self._open[layer] = self._noted_bytes
         self.is_wanted = True
@@ -90,12 +91,13 @@ class OldValues:
         self._open.pop(layer, None)
         if not self._open:
             self.is_wanted = False
-            self._newest = Layer(0)
+            self._newest = None
 
     def add(self, event: Event, removed: Node | None) -> None:
         """Record the value that `event` replaced. `removed` is the node that it removed, if any."""
         if removed is not None and removed.children is None:
             removed = None
+        assert self._newest is not None
         if self._newest.add(event, removed):
             assert event.prev_node is not None
             self._noted_bytes += OLD_VALUE_BYTES + len(event.prev_node.value or b"")

@@ -18,7 +18,7 @@ def rows_of(
 
 def list_below(tree: Tree, path: bytes, **options) -> list[NodeView]:
     """Return the listed descendants, parents first."""
-    return [shown for shown, _ in rows_of(tree, path, **options)[1:] if shown is not None]
+    return [NodeView(*shown) for shown, _ in rows_of(tree, path, **options)[1:] if shown]
 
 
 def render_listing(tree: Tree, path: bytes, **options) -> bytes:

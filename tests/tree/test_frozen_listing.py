@@ -57,8 +57,9 @@ class ListingReader:
                 if self.is_sorted:
                     assert names == sorted(names)
             elif row != PAUSE:
-                shown, is_open = row
-                assert shown is not None
+                fields, is_open = row
+                assert fields is not None
+                shown = NodeView(*fields)
                 if self._above:
                     self._above[-1].append(shown.key)
                 if is_open:
@@ -102,7 +103,7 @@ def test_many_names_are_sorted_in_runs() -> None:
     writes.set_(tree, b"/1/d/_hidden", value=b"v", now_ns=0)
     listing = FrozenListing(tree, b"/1/d", is_recursive=False, is_sorted=True, now_ns=0)
     rows = list(listing.rows())
-    keys = [shown.key for shown, _ in rows if shown is not None]
+    keys = [shown[0] for shown, _ in rows if shown is not None]
     assert keys == [b"/1/d", *sorted(keys[1:])]
     assert len(keys) == 5_001
     assert rows.count(PAUSE) == 3
@@ -125,7 +126,7 @@ def test_the_oldest_listing_is_aborted_when_too_much_has_changed(
         for number in range(5, 11):
             writes.set_(tree, b"/1/k%d" % number, value=b"new", now_ns=0)
     assert (first.is_invalidated, second.is_invalidated) == (True, False)
-    values = [shown.value for shown, _ in second.rows() if shown is not None and shown.value]
+    values = [NodeView(*shown).value for shown, _ in second.rows() if shown]
     assert values.count(b"new") == 5
     second.close()
     assert not tree.old_values.is_wanted

@@ -128,7 +128,7 @@ def test_a_tree_with_an_open_listing_is_not_swept() -> None:
     listing = FrozenListing(tree, b"/1", is_recursive=True, is_sorted=False, now_ns=0)
     replace_state(tree, other)
     tree.usage.sweep(1_000)
-    assert [shown.key for shown, _ in listing.rows() if shown] == [b"/1", b"/1/a"]
+    assert [shown[0] for shown, _ in listing.rows() if shown] == [b"/1", b"/1/a"]
     listing.close()
     tree.usage.sweep(1_000)
     assert not tree.usage.has_garbage

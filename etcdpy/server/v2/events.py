@@ -9,8 +9,8 @@ from typing import Final
 
 from etcdpy.base.error_texts import ERROR_TEXTS
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.go.gojson.writer import encode_time, quote
-from etcdpy.tree.event import ACTIONS, GET, Event, NodeView
+from etcdpy.base.go.gojson.writer import encode_time, escape, quote
+from etcdpy.tree.event import ACTIONS, GET, Event, NodeView, ViewFields
 from etcdpy.tree.frozen_listing import Row
 from etcdpy.tree.paths import KEYS_ROOT
 
@@ -23,10 +23,10 @@ _ERROR_HEADS = {
 _EVENT_HEADS: Final = {
     action: b'{"action":"%b","node":' % action.encode() for action in (GET, *ACTIONS)
 }
-_VALUE = b'{"action":"get","node":{"key":"%b","value":%b,"modifiedIndex":%d,"createdIndex":%d}}\n'
-_FILE: Final = b'{"key":%b,"value":%b,"modifiedIndex":%d,"createdIndex":%d}'
+_VALUE = b'{"action":"get","node":{"key":"%b","value":"%b","modifiedIndex":%d,"createdIndex":%d}}\n'
+_FILE: Final = b'%b{"key":"%b","value":"%b","modifiedIndex":%d,"createdIndex":%d}'
 _EXPIRING_FILE: Final = (
-    b'{"key":%b,"value":%b,"expiration":"%b","ttl":%d,"modifiedIndex":%d,"createdIndex":%d}'
+    b'%b{"key":"%b","value":"%b","expiration":"%b","ttl":%d,"modifiedIndex":%d,"createdIndex":%d}'
 )
 _ACTION_ONLY = b'{"action":"%b"}\n'
 
@@ -50,7 +50,7 @@ def render_value(key: bytes, value: bytes, modified_index: int, created_index: i
 
     `key` is the client's path, and must need no JSON escaping.
     """
-    return _VALUE % (key, quote(value), modified_index, created_index)
+    return _VALUE % (key, escape(value), modified_index, created_index)
 
 
 def render_action(event: Event) -> bytes:
@@ -67,17 +67,18 @@ def render_error(error: EtcdError) -> bytes:
     return b'%b"index":%d}\n' % (head, error.index)
 
 
-def render_node(node: NodeView) -> bytes:
-    """Return the node's JSON object."""
-    key, value, _, expiration_ns, ttl_s, modified_index, created_index = node
+def render_node(node: ViewFields, before: bytes = b"") -> bytes:
+    """Return `before` and the node's JSON object."""
+    key, value, _, expiration_ns, ttl_s, modified, created = node
     if value is not None:  # a file, rendered in one step unless it omits a `ttl` of 0
-        name = quote(key[_KEYS_ROOT_SIZE:])
+        name = escape(key[_KEYS_ROOT_SIZE:])
         if expiration_ns is None:
-            return _FILE % (name, quote(value), modified_index, created_index)
+            return _FILE % (before, name, escape(value), modified, created)
         if ttl_s:
             ends = encode_time(expiration_ns)
-            return _EXPIRING_FILE % (name, quote(value), ends, ttl_s, modified_index, created_index)
-    return b"{%b%b}" % (_head_of(node), _tail_of(node))
+            return _EXPIRING_FILE % (before, name, escape(value), ends, ttl_s, modified, created)
+    head, tail = _split_at_nodes(node)
+    return before + head + tail
 
 
 def render_rows(rows: Iterable[Row]) -> Iterator[bytes]:
@@ -85,23 +86,22 @@ def render_rows(rows: Iterable[Row]) -> Iterator[bytes]:
 
     An empty piece means that work was done without producing output.
     """
-    yield _EVENT_HEADS[GET]
-    opened: list[NodeView] = []
-    before = b""  # the separator to emit before the next node
+    tails: list[bytes] = []  # of the open directories
+    before = _EVENT_HEADS[GET]  # what precedes the next node
     for shown, is_open in rows:
         if shown is None:
             if is_open:
                 yield b""
                 continue
-            end = b"" if before is _BEFORE_FIRST else b"]"
-            yield b"%b%b}" % (end, _tail_of(opened.pop()))
+            yield tails.pop() if before is _BEFORE_FIRST else b"]" + tails.pop()
         elif is_open:
-            yield b"%b{%b" % (before, _head_of(shown))
-            opened.append(shown)
+            head, tail = _split_at_nodes(shown)
+            tails.append(tail)
+            yield before + head
             before = _BEFORE_FIRST
             continue
         else:
-            yield before + render_node(shown)
+            yield render_node(shown, before)
         before = b","
     yield b"}\n"
 
@@ -109,24 +109,19 @@ def render_rows(rows: Iterable[Row]) -> Iterator[bytes]:
 _BEFORE_FIRST = b',"nodes":['
 
 
-def _head_of(node: NodeView) -> bytes:
-    """Return the fields before `nodes`: never empty for a directory or a node with a key."""
-    head = b""
-    if len(node.key) > _KEYS_ROOT_SIZE:
-        head = b'"key":%b' % quote(node.key[_KEYS_ROOT_SIZE:])
-    if node.value is not None:
-        head += b',"value":%b' % quote(node.value)
-    if node.is_dir:
-        head += b',"dir":true' if head else b'"dir":true'
-    if node.expiration_ns is not None:
-        head += b',"expiration":"%b"' % encode_time(node.expiration_ns)
-        if node.ttl_s:
-            head += b',"ttl":%d' % node.ttl_s
-    return head
-
-
-def _tail_of(node: NodeView) -> bytes:
-    """Return the fields after `nodes`. They are empty only for the root, whose indexes are 0."""
-    if not node.modified_index:
-        return b""
-    return b',"modifiedIndex":%d,"createdIndex":%d' % (node.modified_index, node.created_index)
+def _split_at_nodes(node: ViewFields) -> tuple[bytes, bytes]:
+    """Return the parts of the node's JSON object before and after the field `nodes`."""
+    key, value, is_dir, expiration_ns, ttl_s, modified, created = node
+    name = key[_KEYS_ROOT_SIZE:]
+    head = b'{"key":"%b"' % escape(name) if name else b"{"
+    if value is not None:
+        head += b',"value":"%b"' % escape(value)
+    if is_dir:
+        head += b',"dir":true' if name else b'"dir":true'
+    if expiration_ns is not None:
+        head += b',"expiration":"%b"' % encode_time(expiration_ns)
+        if ttl_s:
+            head += b',"ttl":%d' % ttl_s
+    if not modified:  # the root
+        return head, b"}"
+    return head, b',"modifiedIndex":%d,"createdIndex":%d}' % (modified, created)

@@ -19,10 +19,10 @@ from etcdpy.tree.tree import Tree
 #: of its paths and values.
 INLINE_LISTING_NODES_MAX = 500
 INLINE_LISTING_BYTES_MAX = 256 * 1024
-#: The time and size limits of one slice, and how many pieces are rendered between clock checks.
+#: The time and size limits of one slice, and how much is rendered between clock checks.
 SLICE_S = 0.001
 SLICE_BYTES = 64 * 1024
-PIECES_PER_CLOCK_CHECK = 32
+BYTES_PER_CLOCK_CHECK = 2 * 1024
 #: A body is shared up to these limits, which make about 2 MiB of JSON.
 SHARED_NODES_MAX = 20_000
 SHARED_BYTES_MAX: Final = 1024 * 1024
@@ -125,12 +125,12 @@ def _render_slice(pieces: Iterator[bytes]) -> tuple[bytes, bool]:
     """Render one slice, and return its bytes and whether it is the last one."""
     due_s = time.perf_counter() + SLICE_S
     parts: list[bytes] = []
-    size = 0
-    for count, piece in enumerate(pieces, 1):
+    size, check_at = 0, BYTES_PER_CLOCK_CHECK
+    for piece in pieces:
         parts.append(piece)
         size += len(piece)
-        if size >= SLICE_BYTES:
-            return b"".join(parts), False
-        if (not piece or count % PIECES_PER_CLOCK_CHECK == 0) and time.perf_counter() >= due_s:
-            return b"".join(parts), False
+        if size >= check_at or not piece:
+            if size >= SLICE_BYTES or time.perf_counter() >= due_s:
+                return b"".join(parts), False
+            check_at = size + BYTES_PER_CLOCK_CHECK
     return b"".join(parts), True

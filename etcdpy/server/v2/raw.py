@@ -147,13 +147,13 @@ def render_rows(rows: Iterable[Row]) -> Iterator[bytes]:
     """Render a listing as a `NAME=VALUE` line for each key. Other rows yield an empty piece."""
     name_at = 0
     for shown, _ in rows:
-        if shown is None or shown.value is None:
-            if shown is not None and not name_at:  # the listed directory
-                name_at = len(shown.key) + 1
+        key, value = (b"", None) if shown is None else (shown[0], shown[1])
+        if value is None:
+            name_at = name_at or len(key) + 1  # the first row is the listed directory
             yield b""
         else:
-            name = _escape(shown.key[name_at:]).replace(b"=", b"\\0075")
-            yield b"%b=%b\n" % (name, _escape(shown.value))
+            name = _escape(key[name_at:]).replace(b"=", b"\\0075")
+            yield b"%b=%b\n" % (name, _escape(value))
 
 
 def _escape(text: bytes) -> bytes:

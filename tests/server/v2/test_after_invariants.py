@@ -289,7 +289,7 @@ def test_reads_and_waits_agree_with_the_true_history(seed, monkeypatch):
     monkeypatch.setattr(listing_body, "INLINE_LISTING_BYTES_MAX", (300, 3000)[seed // 2 % 2])
     monkeypatch.setattr(listing_body, "SHARED_NODES_MAX", 40)
     monkeypatch.setattr(listing_body, "SLICE_S", 0.0)  # no slice depends on the real clock
-    monkeypatch.setattr(listing_body, "PIECES_PER_CLOCK_CHECK", 3)
+    monkeypatch.setattr(listing_body, "BYTES_PER_CLOCK_CHECK", 100)
     if may_abort := bool(seed % 2):
         monkeypatch.setattr(old_values, "OLD_BYTES_MAX", 2 * old_values.OLD_VALUE_BYTES)
 

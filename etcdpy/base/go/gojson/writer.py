@@ -46,8 +46,13 @@ _CACHED_TEXT_BYTES_MAX: Final = 1024
 
 def quote(text: bytes) -> bytes:
     """Return `text` as a JSON string literal, quotes included."""
+    return b'"%b"' % escape(text)
+
+
+def escape(text: bytes) -> bytes:
+    """Return what a JSON string literal of `text` has between its quotes."""
     if _QUOTE not in text and text.translate(_MARK_SPECIAL) == text:
-        return b'"%b"' % text
+        return text
     return _escape_cached(text) if len(text) <= _CACHED_TEXT_BYTES_MAX else _escape(text)
 
 
@@ -61,12 +66,11 @@ def _escape(text: bytes) -> bytes:
             literal = encode_basestring(text.decode())
         except UnicodeDecodeError:
             # For valid text, `translate` would be ten times slower, at 60 ms per megabyte.
-            escaped = text.decode("utf-8", "surrogateescape").translate(_ESCAPES)
-            return b'"%b"' % escaped.encode()
+            return text.decode("utf-8", "surrogateescape").translate(_ESCAPES).encode()
         literal = literal.replace("\u2028", "\\u2028").replace("\u2029", "\\u2029")
     if _AMPERSAND in text or _LESS in text or _GREATER in text:
         literal = literal.replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e")
-    return literal.encode()
+    return literal[1:-1].encode()
 
 
 _escape_cached: Final = lru_cache(maxsize=_CACHED_TEXTS_MAX)(_escape)

@@ -166,7 +166,7 @@ class AuthStore:
             return []
         listing = FrozenListing(self._tree, directory, is_recursive=False, is_sorted=True, now_ns=0)
         with closing(listing):
-            keys = [shown.key for shown, is_open in listing.rows() if shown and not is_open]
+            keys = [shown[0] for shown, is_open in listing.rows() if shown and not is_open]
         names = [key[len(directory) + 1 :] for key in keys]
         return [name.decode("utf-8", "surrogateescape") for name in names]
 
