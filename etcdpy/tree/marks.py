@@ -52,10 +52,11 @@ class Marks:
     def _fold(self) -> None:
         """Drop at least half of the marks, so that this is rare."""
         paths = sorted(filter(None, self.marks), key=len)  # parents first
-        widths = Counter(map(_parent, paths))
-        sizes: Counter[bytes] = Counter()  # the number of marks below each directory
-        for path in reversed(paths):
-            sizes[_parent(path)] += sizes[path] + 1
+        parents = [path.rpartition(b"/")[0] for path in paths]
+        widths = Counter(parents)
+        sizes = dict(widths)  # the number of marks below each directory
+        for directory in filter(None, reversed(sizes)):
+            sizes[_parent(directory)] += sizes[directory]
         # A directory's width counts by the share that its children have in all marks below it. An
         # ancestor of a deep and busy tree thus comes late, which spares the quiet paths beside it.
         ranked = sorted(filter(None, widths), key=lambda one: -(widths[one] ** 2) / sizes[one])
@@ -69,8 +70,8 @@ class Marks:
                 self.floors[directory] = self.marks[directory]
                 for path in ancestors:
                     sizes[path] -= sizes[directory]
-        for path in paths:
-            if _parent(path) in gone:
+        for path, parent in zip(paths, parents, strict=True):
+            if parent in gone:
                 gone.add(path)
                 del self.marks[path]
                 self.floors.pop(path, None)
