@@ -46,13 +46,12 @@ class Expiry:
             self._order.add((expiration_ns, path))
 
     def postpone(self, node: Node, path: bytes) -> bool:
-        """Give a node that is due the time that outages have taken; return whether there is any."""
+        """Put a popped node back with the time that outages took; return whether there is any."""
         if node.renewal is None or node.expiration_ns is None:
             return False
         renewal = self.outages.extend(node.expiration_ns, node.renewal)
         if renewal[0] == node.due_ns:
             return False
-        self.remove(node, path)
         node.renewal = renewal
         self._order.add((renewal[0], path))
         return True
@@ -61,12 +60,15 @@ class Expiry:
         """Remove all entries whose path starts with `prefix`. This scans the whole index."""
         self._order = SortedList(entry for entry in self._order if not entry[1].startswith(prefix))
 
-    def find_due(self, now_ns: int) -> bytes | None:
-        """Return the path that expires first, or None if no node has expired at `now_ns`."""
+    def pop_due(self, now_ns: int) -> bytes | None:
+        """Remove the first entry and return its path, or return None if none is due at `now_ns`."""
         if not self._order:
             return None
-        expiration_ns, path = self._order[0]
-        return path if expiration_ns <= now_ns else None
+        entry: tuple[int, bytes] = self._order.pop(0)  # faster than checking it first
+        if entry[0] <= now_ns:
+            return entry[1]
+        self._order.add(entry)
+        return None
 
     @property
     def next_ns(self) -> int | None:

@@ -157,12 +157,14 @@ def find_below(top: Node, names: list[bytes]) -> Node | None:
     return node
 
 
-def detach(top: Node, names: list[bytes]) -> None:
-    """Remove the node that `names` leads to from `top`. The node must exist."""
-    parent = find_below(top, names[:-1])
-    assert parent is not None
-    assert parent.children is not None
-    del parent.children[names[-1]]
+def get_siblings(top: Node, names: list[bytes]) -> dict[bytes, Node]:
+    """Return the `children` that hold the node that `names` leads to from `top`. It must exist."""
+    children = top.children
+    for name in names[:-1]:
+        assert children is not None
+        children = children[name].children
+    assert children is not None
+    return children
 
 
 def create_with_parents(node: Node, names: list[bytes], index: int) -> Node:

@@ -39,8 +39,8 @@ from etcdpy.tree.node import (
     Node,
     create_with_parents,
     descend,
-    detach,
     find_difference,
+    get_siblings,
     new_directory,
     ttl_s,
     unreachable,
@@ -269,13 +269,16 @@ class Tree:
         expiry, postponed_count = self.expiry, 0
         expiry.outages.note(now_ns if spares_renewed else 0)
         while len(events) < limit and postponed_count < _POSTPONED_COUNT_MAX:
-            path = expiry.find_due(now_ns)
+            path = expiry.pop_due(now_ns)
             if path is None:
                 break
-            node, _, names = descend(self.root, path)
+            names = path[1:].split(b"/")
+            siblings = get_siblings(self.root, names)
+            node = siblings[names[-1]]
             if not expiry.postpone(node, path):
                 self.stats.expire_count += 1
-                events.append(self._remove(EXPIRE, node, path, names, now_ns))
+                del siblings[names[-1]]
+                events.append(self._publish_removal(EXPIRE, node, path, names, now_ns))
                 continue
             postponed_count += 1
             if expiry.journal is not None:
@@ -370,13 +373,19 @@ class Tree:
         self, action: str, node: Node, path: bytes, names: list[bytes], now_ns: int
     ) -> Event:
         """Remove `node` and its descendants, and notify their watchers."""
+        del get_siblings(self.root, names)[names[-1]]
+        if node.expiration_ns is not None:
+            self.expiry.remove(node, path)
+        return self._publish_removal(action, node, path, names, now_ns)
+
+    def _publish_removal(
+        self, action: str, node: Node, path: bytes, names: list[bytes], now_ns: int
+    ) -> Event:
+        """Finish the removal of a node that has left its directory and the expiry index."""
         prev = view(node, path, now_ns)
         index = self.index = self.index + 1
         shown = new_view((path, None, prev.is_dir, None, 0, index, node.created_index))
         event = new_event((action, shown, prev, index, False))
-        detach(self.root, names)
-        if node.expiration_ns is not None:
-            self.expiry.remove(node, path)
         if node.children and (self.hub.count or self.expiry):
             clean_up_subtree(node, event, self.expiry, self.hub)
         if names[0] == KEYS_NAME:
