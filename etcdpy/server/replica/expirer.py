@@ -31,6 +31,9 @@ SYNC_INTERVAL_S = 0.5
 #: Maximum number of nodes that one SYNC removes. A removal gives a watcher at most two events. If
 #: the watcher's client is reading, its queue is drained after each command and never overflows.
 SYNC_LIMIT = PENDING_MAX // 2
+#: While expired nodes remain, this many SYNCs share one round of replication and one disk write,
+#: which cost more than a SYNC does. Applying them takes about a millisecond.
+BACKLOG_SYNC_COUNT = 4
 _GAP_S = GAP_NS_MIN / NS_PER_S
 
 
@@ -57,9 +60,10 @@ class Expirer:
         self._clock = clock
         self._loop = running_loop()
         self._proposed_s = self._applied_s = -inf
+        self._continued_ns = 0  # when `synced` last requested more SYNCs, by the wall clock
 
-    def sync(self) -> None:
-        """Check the wall clock and, on the leader, propose a SYNC if any node has a TTL."""
+    def sync(self, count: int = 1) -> None:
+        """Check the wall clock and, on the leader, propose `count` SYNCs if any node has a TTL."""
         self._clock.check()
         now_s = self._loop.time()
         if self._status.role is not Role.LEADER or not self._tree.has_expiring:
@@ -71,6 +75,7 @@ class Expirer:
             return
         self._proposed_s = now_s
         sync = Command(CommandKind.SYNC, self._clock.now_ns(), is_refresh=spares, limit=SYNC_LIMIT)
+        self._continued_ns = min(self._continued_ns, sync.now_ns)  # the clock may be set back
         is_set_back = self._tree.expiry.outages.synced_ns - sync.now_ns > GAP_NS_MIN
         try:
             if spares and is_set_back:
@@ -78,13 +83,18 @@ class Expirer:
                 # ahead for an outage that still lasts. A SYNC that spares no key clears its record.
                 reset = Command(CommandKind.SYNC, sync.now_ns, limit=SYNC_LIMIT)
                 self._proposer.propose_without_result(machine.NUMBER, encode(reset))
-            self._proposer.propose_without_result(machine.NUMBER, encode(sync))
+            for data in [encode(sync)] * count:
+                self._proposer.propose_without_result(machine.NUMBER, data)
         except EtcdError:
             log.debug("failed to propose the removal of expired keys; will retry")
 
     def synced(self, command: Command) -> None:
-        """Propose another SYNC immediately if the applied one left expired nodes behind."""
+        """Propose more SYNCs immediately if the applied one left expired nodes behind.
+
+        One that was proposed before the last such request does not count, or they would multiply.
+        """
         self._applied_s = self._loop.time()
         due_ns = self._tree.expiry.next_ns
-        if due_ns is not None and due_ns <= command.now_ns:
-            self._loop.call_soon(self.sync)
+        if due_ns is not None and max(due_ns, self._continued_ns) <= command.now_ns:
+            self._continued_ns = self._clock.now_ns()
+            self._loop.call_soon(self.sync, BACKLOG_SYNC_COUNT)

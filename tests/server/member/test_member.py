@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,8 @@ from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError, FatalError
 from etcdpy.cluster.membership.clocks import WallClock
 from etcdpy.server.member.member import Member
-from etcdpy.server.replica.expirer import SYNC_LIMIT
+from etcdpy.server.replica.expirer import BACKLOG_SYNC_COUNT, SYNC_LIMIT
+from etcdpy.tree.command import Command
 from etcdpy.tree.watch import Watcher
 from tests.harness.local_member import DEADLINE_S, put, run, running, until
 from tests.tree.reads import list_below
@@ -98,6 +100,28 @@ def test_one_tick_expires_more_nodes_than_fit_into_one_sync(tmp_path: Path) -> N
             await asyncio.gather(*results)
             await until(lambda: member.v2.store_stats()["expireCount"] == count)
             assert index_of(member) == 3 + 2 * count
+
+    run(test)
+
+
+def test_a_long_backlog_is_expired_by_a_constant_number_of_syncs_at_a_time(tmp_path: Path) -> None:
+    count = SYNC_LIMIT * BACKLOG_SYNC_COUNT * 5
+
+    async def test() -> None:
+        async with running(tmp_path / "d") as member:
+            syncs: Counter[int] = Counter()  # by their time
+
+            def on_sync(command: Command) -> None:
+                syncs[command.now_ns] += 1
+                member.replica.expirer.synced(command)
+
+            member.replica.tree_machine.on_sync = on_sync
+            results = [member.v2.propose(put(member, f"k{n}", ttl_ns=1)) for n in range(count)]
+            await asyncio.gather(*results)
+            await until(lambda: member.v2.store_stats()["expireCount"] == count)
+            batches = [size for size in syncs.values() if size > 1]  # the timer proposes one
+            assert set(batches) == {BACKLOG_SYNC_COUNT}
+            assert len(batches) <= 5
 
     run(test)
 
