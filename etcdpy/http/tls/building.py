@@ -52,6 +52,7 @@ def server_context(settings: TlsSettings, protocols: list[str]) -> ssl.SSLContex
         context.load_verifier()
     else:
         _set_up(context, settings)
+        context.num_tickets = 1  # as in Go; OpenSSL's second one makes each handshake slower
     return context
 
 

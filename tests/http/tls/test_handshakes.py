@@ -19,7 +19,7 @@ from tests.harness.certificates import client_context
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, wait_until
 from tests.harness.secure import Files, SecureMember
-from tests.http.rawsocket import read_all
+from tests.http.rawsocket import read_all, request
 from tests.http.server import ServerThread
 from tests.http.tls.probe import is_served
 
@@ -74,6 +74,24 @@ def test_a_handshake_times_out_after_ten_seconds(tls, caplog, monkeypatch, sent,
         with contextlib.suppress(ConnectionResetError):
             assert sock.recv(1) == b""
         assert rejections(caplog, 1) == [(level, "i/o timeout")]
+
+
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
+def test_a_session_without_a_client_certificate_is_resumed(files, version):
+    tls = ServerTls(TlsSettings(str(files.server.cert), str(files.server.key)))
+    for path in (files.server.cert, files.server.key):
+        os.utime(path, (1, 1))
+    context, session, reused = files.context(), None, []
+    context.maximum_version = version
+    with ServerThread(tls=tls) as server:
+        for _ in range(3):
+            sock = socket.create_connection(("127.0.0.1", server.port), DEADLINE_S)
+            with context.wrap_socket(sock, server_hostname="127.0.0.1", session=session) as wrapped:
+                wrapped.sendall(request())
+                assert read_all(wrapped).startswith(b"HTTP/1.1 ")
+                session = wrapped.session
+                reused.append(wrapped.session_reused)
+    assert reused == [False, True, True]
 
 
 @pytest.fixture
