@@ -183,11 +183,12 @@ class Acceptor:
 
     def _accept(self, listener: Listener) -> None:
         """Accept the pending connections of one listener."""
-        for _ in range(ACCEPTS_PER_ITERATION_MAX):
-            if self._open_count >= self._connections_max:
-                self.full_count += 1
-                self._pause()
+        # An `accept` that finds nothing is expensive, so only a burst gets more than one attempt.
+        left_count = ACCEPTS_PER_ITERATION_MAX if self._arriving else 1
+        while self._open_count < self._connections_max:
+            if not left_count:
                 return
+            left_count -= 1
             try:
                 accepted, address = listener.socket.accept()
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
@@ -200,6 +201,8 @@ class Acceptor:
                 return
             self._open_count += 1
             self._resume(self._connect(accepted, listener, address), listener)
+        self.full_count += 1
+        self._pause()
 
     def _resume(
         self,

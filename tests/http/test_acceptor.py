@@ -19,8 +19,7 @@ class Greeter(asyncio.Protocol):
     acceptor: Acceptor
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        assert isinstance(transport, asyncio.WriteTransport)
-        transport.write(b"hello")
+        cast(asyncio.Transport, transport).write(b"hello")
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self.acceptor.connection_closed()
@@ -63,6 +62,26 @@ def test_a_connection_over_the_limit_waits_until_another_closes() -> None:
         await acceptor.close()
 
     asyncio.run(test())
+
+
+@pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
+def test_a_burst_is_accepted_within_a_few_iterations(run: Any) -> None:
+    async def test() -> None:
+        listener = bound_socket()
+        clients = [socket.create_connection(listener.getsockname()) for _ in range(15)]
+        acceptor = await start(100, [listener])
+        for _ in range(4):
+            await asyncio.sleep(0)
+        accepted_count = acceptor._open_count
+        for client in clients:
+            client.close()
+        async with asyncio.timeout(DEADLINE_S):
+            while acceptor._open_count:  # noqa: ASYNC110
+                await asyncio.sleep(0)
+        await acceptor.close()
+        assert accepted_count == len(clients)
+
+    run(test())
 
 
 def test_all_listeners_are_served_and_closed() -> None:
