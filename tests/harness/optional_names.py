@@ -15,7 +15,6 @@ OPTIONAL = (
     "os.posix_fallocate",
     "os.preadv",
     "os.sched_getaffinity",
-    "select.POLLRDHUP",
     "signal.SIGRTMAX",
     "signal.SIGRTMIN",
     "socket.EAI_NODATA",
