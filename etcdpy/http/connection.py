@@ -187,7 +187,7 @@ class Connection(Channel):
         if self.may_be_http2:
             self.may_be_http2 = False
             if self.transport is not None and PREFACE.startswith(data[: len(PREFACE)]):
-                server.detect_protocol(self, self.transport, data)
+                server.detect_protocol(self, data)
                 return
         server.write_batch.busy_wait.arrivals += 1
         if not self._is_closing:

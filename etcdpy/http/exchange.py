@@ -102,7 +102,7 @@ class ServerState:
         """Handle a request, now or later. This must not raise."""
         raise NotImplementedError
 
-    def detect_protocol(self, connection: Any, transport: asyncio.Transport, data: bytes) -> None:
+    def detect_protocol(self, connection: Any, data: bytes) -> None:
         """Replace an HTTP/1 connection whose first bytes, `data`, may be the HTTP/2 preface."""
         raise NotImplementedError
 

@@ -184,11 +184,9 @@ class Server(ServerState):
 
     # Called by connections
 
-    def detect_protocol(self, connection: Any, transport: asyncio.Transport, data: bytes) -> None:
+    def detect_protocol(self, connection: Any, data: bytes) -> None:
         """Replace an HTTP/1 connection whose first bytes, `data`, may be the HTTP/2 preface."""
-        self._switch(
-            connection, ProtocolDetector(self, self.loop, connection.info), transport, data
-        )
+        self._switch(connection, ProtocolDetector(self, self.loop, connection.info), data)
 
     def hand_over(self, connection: ProtocolDetector, data: bytes, *, is_http2: bool) -> None:
         """Switch a connection to its protocol and pass it `data`; HTTP/2 waits for `set_ready`."""
@@ -205,15 +203,10 @@ class Server(ServerState):
             successor = Http2Connection(self._http2, connection.info, origin)
         else:
             successor = self._make_http1(connection.info)
-        self._switch(connection, successor, transport, data)
+        self._switch(connection, successor, data)
 
-    def _switch(
-        self,
-        old: _AnyConnection,
-        successor: _AnyConnection,
-        transport: asyncio.Transport,
-        data: bytes,
-    ) -> None:
+    def _switch(self, old: _AnyConnection, successor: _AnyConnection, data: bytes) -> None:
+        transport = cast(asyncio.Transport, old.transport)
         self._connections.pop(old, None)
         transport.set_protocol(cast(asyncio.BaseProtocol, successor))
         successor.connection_made(transport)

@@ -58,8 +58,7 @@ class TlsTransport(asyncio.Transport):
         self._protocol: asyncio.Protocol | None = None  # from `start` until the connection is lost
         self._error: Exception | None = None  # why we have aborted the connection
         self._timer: asyncio.TimerHandle | None = None
-        self._is_closing = False
-        self._is_lost = False
+        self._is_closing = self._is_lost = False
 
     # The handshake
 
