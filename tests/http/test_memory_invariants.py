@@ -283,3 +283,15 @@ def test_tasks_get_the_memory_of_their_pool_one_after_another():
         assert memory.used_bytes == 0
 
     asyncio.run(main())
+
+
+def test_a_reserve_that_one_connection_frees_goes_to_another_at_once():
+    due = []
+    pool = Pool(SimpleNamespace(call_soon=due.append, call_later=lambda *_: None), 64, None)
+    holder = SimpleNamespace(on_granted=lambda: None)
+    *_, first, second = (pool.claim(holder, "a", n, size) for n, size in enumerate((24, 24, 2, 2)))
+    run_all(due)
+    assert (first.is_granted, second.is_granted) == (True, False)
+    first.release()
+    run_all(due)
+    assert second.is_granted
