@@ -122,8 +122,8 @@ class TlsTransport(asyncio.Transport):
                 return
             self._early = self._incoming.read() + data[at + _INPUT_BYTES_MAX :]
             self._is_shaking_hands, self._is_established = False, True
+            self._wake()  # first, so that a failure to send the ticket does not drop a request
             self._flush()
-            self._wake()
             return
 
     def _send_alert(self, alert: bytes) -> None:

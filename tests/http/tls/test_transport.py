@@ -6,6 +6,7 @@ import random
 import shutil
 import socket
 import ssl
+import struct
 import subprocess
 import threading
 
@@ -28,11 +29,13 @@ class Echo(asyncio.Protocol):
 
     def __init__(self):
         self.events = []
+        self.last = b""
 
     def connection_made(self, transport):
         self.transport = transport
 
     def data_received(self, data):
+        self.last = data
         if data == b"fail":
             raise ValueError(data)
         self.transport.write(data)
@@ -98,10 +101,16 @@ def echo():
     return Echo()
 
 
+@pytest.fixture
+def verifies_clients():
+    return True
+
+
 @pytest.fixture(params=[uvloop.new_event_loop, asyncio.new_event_loop], ids=["uvloop", "asyncio"])
-def address(request, files, echo, implementation):
+def address(request, files, echo, implementation, verifies_clients):
     async def start():
-        paths = map(str, (files.server.cert, files.server.key, files.authority.path))
+        authority = files.authority.path if verifies_clients else ""
+        paths = map(str, (files.server.cert, files.server.key, authority))
         listener = Listener(sock, is_plain=False, is_tls=True)
         acceptor = Acceptor([listener], lambda _: echo, 1, ServerTls(TlsSettings(*paths)))
         acceptor.start()
@@ -164,6 +173,25 @@ def test_data_before_close_notify_is_answered(client, echo):
     client.sock.sendall(data + client.outgoing.read())
     assert client.receive(5) == b"last"
     echo.wait_for("eof", "closed")
+
+
+@pytest.mark.parametrize("verifies_clients", [False])  # otherwise there is no ticket
+def test_a_request_arrives_although_its_client_left_before_the_session_ticket(
+    files, address, echo, monkeypatch
+):
+    has_left, receive = threading.Event(), transport.TlsTransport._receive_early
+
+    def receive_late(self, data):
+        has_left.wait(DEADLINE_S)
+        receive(self, data)
+
+    with socket.create_connection(address, DEADLINE_S) as sock:
+        client = Client(sock, files.context())
+        monkeypatch.setattr(transport.TlsTransport, "_receive_early", receive_late)
+        sock.sendall(client.encrypt(b"last"))
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    has_left.set()
+    wait_until(lambda: echo.last == b"last" and echo.events, DEADLINE_S, "the request and the end")
 
 
 def test_an_end_without_close_notify_is_not_reported_as_the_end_of_the_data(client, echo):
