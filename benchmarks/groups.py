@@ -48,7 +48,8 @@ APPLICATIONS = Group(
     has_both_builds=True,
 )
 _V3 = "--only calls --connections 1 --connections 64"
-_V2 = "--only throughput --connections 1 --connections 64"
+#: One client's writes depend on the disk, which varies too much for three rounds.
+_V2 = "--only throughput --connections 1 --connections 64 --rounds 5"
 _STORAGE = "--storage restart --storage reads --storage bulk --storage shrink --scale 0.25"
 _STORMS = f"--only overload --seconds {storms.SECONDS}"
 #: etcd is measured only beside pure Python, because it doubles the time.
@@ -68,8 +69,8 @@ GROUPS = (
     Group("storage", "Large v3 values", 140, _STORAGE),
     Group("failover", "Failover", 50, "--only failover --failovers 5"),
     Group("repair", "Repairing a member", 45, "--only repair --rounds 1 --server etcdpy"),
-    Group("v2", "v2 requests", 55, _V2),
-    Group("v2-compiled", "v2 requests, compiled", 55, _V2, is_compiled=True),
+    Group("v2", "v2 requests", 95, _V2),
+    Group("v2-compiled", "v2 requests, compiled", 95, _V2, is_compiled=True),
     Group("starts", "Starting", 35, "--only starts"),
     Group("v3-watchers", "v3 watchers", 140, "--only events --rounds 2"),
     Group("tls", "Mutual TLS", 100, "--only tls --rounds 2 --watchers 5000"),
