@@ -127,9 +127,7 @@ class Connection(Channel):
             self.abort()
 
     def reject(self, response: bytes) -> None:
-        """Send the response to a malformed request, which may be empty, and close the
-        connection.
-        """
+        """Send an error response, which may be empty, and close the connection."""
         self._leave_exchange()
         self.write(response)
         self._close(is_more_due=bool(response))
