@@ -49,7 +49,7 @@ CAUSES = (
     ),
     Cause(
         "TLS handshakes",
-        "They run on the event loop, a few at a time, so that heartbeats leave on time.",
+        "They run on one core, a few at a time, while etcd uses all cores.",
         r"Reconnect",
     ),
     Cause(

@@ -37,9 +37,7 @@ V2_CLIENTS = Group(
     "--only v2-clients --rounds 5 --seconds 2",
     has_both_builds=True,
 )
-CURL = Group(
-    "curl", "Requests of curl", 270, "--only curl --rounds 5 --seconds 2", has_both_builds=True
-)
+CURL = Group("curl", "Requests of curl", 160, "--only curl --rounds 5", has_both_builds=True)
 APPLICATIONS = Group(
     "applications",
     "Requests of real programs",
