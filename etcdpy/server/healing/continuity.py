@@ -28,6 +28,8 @@ class KnownStores(NamedTuple):
     continued: Collection[str]  # the cluster has all writes that they acknowledged
     others: Collection[str]  # an operator has removed their members, or has given them up
     vacant_ids: Collection[int]  # of the members that wait for their first store
+    removed: Collection[str]  # the others that no recovery has given up
+    peer_urls: frozenset[str]  # of all members
 
     @classmethod
     def of(cls, view: View, met: Mapping[int, bytes], lost: Collection[str]) -> "KnownStores":
@@ -39,7 +41,9 @@ class KnownStores(NamedTuple):
                 continued.add(label_of(store))
             elif member_id in view.removals:
                 others.add(label_of(store))
-        return cls(continued - others, others, {one for one in view.stores if one not in bound})
+        vacant_ids = {one for one in view.stores if one not in bound}
+        urls = frozenset(url for member in view.members for url in member.peer_urls)
+        return cls(continued - others, others, vacant_ids, others - {*lost}, urls)
 
     def review(
         self, request: JoinRequest, outcome: JoinResponse | Decision
@@ -49,6 +53,9 @@ class KnownStores(NamedTuple):
         An acceptance says whether the joiner may delete its old stores after the repair.
         """
         store = request.unverified_store
+        # A damaged log hides the member ID. An operator may have added the machine again.
+        if store in self.removed and self.peer_urls.isdisjoint(request.peer_urls):
+            return JoinResponse(Verdict.REJECTED, "an operator has removed this store's member")
         is_known = store is None or store in self.continued or {store, ""} & {*self.others}
         if not is_known and (isinstance(outcome, Decision) or outcome.member_id in self.vacant_ids):
             return JoinResponse(Verdict.WAIT, _UNKNOWN_STORE, is_final=True)

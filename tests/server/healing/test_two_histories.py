@@ -19,7 +19,7 @@ from tests.harness.healing import (
 )
 from tests.integration.storage.damage import read_files
 from tests.server.healing.states import FEW_ENTRIES, damage_snapshots
-from tests.server.healing.views import request_of, view_of
+from tests.server.healing.views import VOTERS, request_of, view_of
 
 UNKNOWN_STORE = "save its data with 'etcdpy salvage'"
 NO_FOUNDING = "has belonged to a cluster"
@@ -100,6 +100,22 @@ def test_evidence_of_a_cluster_outlasts_a_restart_until_all_directories_are_empt
 
 
 OLD = b"old store's ID.."
+
+
+@pytest.mark.parametrize(
+    ("removal", "lost", "number", "is_rejected"),
+    [
+        ("", [], 9, True),
+        ("", [], 1, False),  # an operator has added its URL again
+        ("", [label_of(OLD)], 9, False),  # a recovery has given it up
+        (Removal.EVICTED, [], 9, False),
+    ],
+)
+def test_only_an_operators_removal_keeps_a_damaged_store_out(removal, lost, number, is_rejected):
+    known = KnownStores.of(view_of(*VOTERS)._replace(removals={9: removal}), {9: OLD}, lost)
+    request = request_of(number)._replace(unverified_store=label_of(OLD))
+    response = known.review(request, JoinResponse(Verdict.WAIT))
+    assert (response.verdict is Verdict.REJECTED) is is_rejected
 
 
 @pytest.mark.parametrize(
