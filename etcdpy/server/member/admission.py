@@ -32,6 +32,9 @@ log = logging.getLogger("etcdpy.etcdserver")
 LISTEN_MS = 1_200
 #: Limit for the peer URLs that a waiting member learns from other members and sends claims to.
 URLS_MAX: Final = 256
+#: Another cluster's member persists if it dials again within this range of seconds after its first
+#: dial. A retired machine that boots dials only until its own cluster has turned it away.
+PERSISTENCE_S: Final = (5.0, 30.0)
 
 _DEFAULT_PEER_URLS: Final = ("http://localhost:2380",)
 _WAITING: Final = Reason(
@@ -55,7 +58,8 @@ _CONTESTED: Final = Reason(
     "to return to that cluster, stop this member, check your backup, save the writes that only it"
     " has with 'etcdpy salvage', and then correct --data-dir or replace this member (with"
     " --auto-repair, remove its data directory); to keep the new cluster, restart once with"
-    f" --force-new-cluster; see {MANUAL}/runbooks/replace-a-member.md",
+    " --force-new-cluster, and set --join-token-file so that no unrelated cluster can stop it;"
+    f" see {MANUAL}/runbooks/replace-a-member.md",
 )
 
 
@@ -88,6 +92,7 @@ class Admitter:
         self._rejection = ""  # the evidence that this member's ID belongs to another store
         self._mismatched: set[str] = set()  # the URLs that last rejected this cluster ID
         self._certificate_failures: dict[str, str] = {}  # of the last claims, by URL
+        self._foreign_s: dict[int, float] = {}  # the first recent dial of other clusters' members
         self._has_news = asyncio.Event()
         self._logged: set[tuple[str, Cause, bool]] = set()
         self._saving: asyncio.Task[None] | None = None
@@ -258,8 +263,18 @@ class Admitter:
         `--initial-cluster-token` is the way to reuse an address.
         """
         urls = (*self._config.initial_advertise_peer_urls, *self._view().members[0].peer_urls)
-        if self._config.repairs_itself and admission.is_own_host(host, urls):
+        if not (self._config.repairs_itself and admission.is_own_host(host, urls)):
+            return
+        if self._replica.transport.proofs.has_token or self._note_foreign_dial(handshake.sender):
             self._on_misaddressed(handshake)
+
+    def _note_foreign_dial(self, sender: int) -> bool:
+        """Record a dial that has proven no token, and return whether its sender persists."""
+        now_s, (low_s, high_s) = running_loop().time(), PERSISTENCE_S
+        self._foreign_s = {one: at for one, at in self._foreign_s.items() if now_s - at < high_s}
+        if len(self._foreign_s) < URLS_MAX:
+            self._foreign_s.setdefault(sender, now_s)
+        return now_s - self._foreign_s.get(sender, now_s) >= low_s
 
     def _on_misaddressed(self, handshake: Handshake) -> None:
         """Recognize the former peers of a sole founder that has been replaced before.
@@ -282,5 +297,7 @@ class Admitter:
             self._has_news.set()
         else:
             self._bindings.set_admission(AdmissionState.CONTESTED)
-            self._condition.report("contested", _CONTESTED)
+            dialler = ",".join(handshake.peer_urls) or f"member {handshake.sender:x}"
+            cause = f"{_CONTESTED.cause} ({dialler} has dialled it)"
+            self._condition.report("contested", _CONTESTED._replace(cause=cause))
             self._saving = spawn(self._save(), "recording a former peer")

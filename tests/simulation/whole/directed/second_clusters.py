@@ -11,6 +11,8 @@ from tests.simulation.whole.violation import fail
 from tests.simulation.whole.world import PATIENCE_S, TOKEN_FILE, Mode, World
 
 _RESTORING = {"backup_url": bucket.URL, "if_empty": "restore"}
+#: How long a dialler with another cluster ID and no token may need to stop a founder.
+_PERSISTENCE_S = 7.0
 
 
 async def _grow(seed: int, *, is_restored: bool, **flags: str) -> World:
@@ -36,7 +38,7 @@ async def _restore(world: World, node: Node, backup: str, token: str) -> None:
     await world.expect_service([node], "after a restore")
 
 
-async def _start_first_and_empty(world: World) -> None:
+async def _start_first_and_empty(world: World, delay_s: float = 0.0) -> None:
     first, *others = world.nodes
     for node in world.nodes:
         node.kill()
@@ -48,6 +50,7 @@ async def _start_first_and_empty(world: World) -> None:
     for node in others:
         node.start()
     await world.expect_service(others, "with their data")
+    await asyncio.sleep(delay_s)
     world.ledger.note_fork()
 
 
@@ -78,8 +81,36 @@ async def _check_keeps_serving(node: Node) -> None:
 
 async def a_founder_stops_for_a_cluster_that_was_once_restored(seed: int) -> World:
     world = await _grow(seed, is_restored=True)
-    await _start_first_and_empty(world)
+    await _start_first_and_empty(world, _PERSISTENCE_S)
+    first, *others = world.nodes
+    reason = (await first.request("/readyz"))[1]
+    if not ("--join-token-file" in reason and any(one.peer_url in reason for one in others)):
+        fail(f"{first} does not name the dialler and the token: {reason}")
     await _check_stops_and_returns(world)
+    return world
+
+
+async def a_brief_dial_from_another_cluster_stops_no_founder(seed: int) -> World:
+    """Two retired machines that still list its address boot in turn, and then again."""
+    world = await _grow(seed, is_restored=True)
+    first, *retired = world.nodes
+    for node in retired:
+        world.retire(node)
+    world.wipe(first)
+    world.ledger.note_fork()
+    first.start()
+    await world.expect_service([first], "in a new cluster")
+    await world.write(2)
+    for _ in range(2):
+        for node in retired:
+            node.start()
+            await asyncio.sleep(2)
+            node.kill()
+            await _check_keeps_serving(first)
+        await asyncio.sleep(60)
+    if "cluster ID mismatch" not in "".join(first.process.output):
+        fail(f"no machine has dialled {first}")
+    await finish(world)
     return world
 
 
@@ -92,7 +123,7 @@ async def a_founder_stops_for_a_restored_cluster_with_its_token(seed: int) -> Wo
 
 async def an_automatic_restore_stops_for_its_former_peers(seed: int) -> World:
     world = await _grow(seed, is_restored=False, **_RESTORING)
-    await _start_first_and_empty(world)
+    await _start_first_and_empty(world, _PERSISTENCE_S)
     await _check_stops_and_returns(world)
     return world
 
