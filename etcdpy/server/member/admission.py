@@ -35,6 +35,8 @@ URLS_MAX: Final = 256
 #: Another cluster's member persists if it dials again within this range of seconds after its first
 #: dial. A retired machine that boots dials only until its own cluster has turned it away.
 PERSISTENCE_S: Final = (5.0, 30.0)
+#: A peer counts as running for this long after it has dialled a waiting member.
+DIAL_EXPIRY_S: Final = 5.0
 
 _DEFAULT_PEER_URLS: Final = ("http://localhost:2380",)
 _WAITING: Final = Reason(
@@ -43,6 +45,10 @@ _WAITING: Final = Reason(
     "start the other members, and check that their peer URLs can be reached; only if the data of a"
     " majority is lost for good, run 'etcdpy recover' on a survivor;"
     f" see {MANUAL}/runbooks/recover-quorum.md",
+)
+_ONE_WAY_REMEDY: Final = (
+    "check that this member can reach that peer URL: it needs a majority of the other voters, which"
+    f" in a cluster of three includes the leader; see {MANUAL}/runbooks/network.md"
 )
 _MISMATCHED: Final = Reason(
     State.WAITING,
@@ -92,6 +98,7 @@ class Admitter:
         self._rejection = ""  # the evidence that this member's ID belongs to another store
         self._mismatched: set[str] = set()  # the URLs that last rejected this cluster ID
         self._certificate_failures: dict[str, str] = {}  # of the last claims, by URL
+        self._dials: dict[str, tuple[int, float]] = {}  # the last sender and time, by its URL
         self._foreign_s: dict[int, float] = {}  # the first recent dial of other clusters' members
         self._has_news = asyncio.Event()
         self._logged: set[tuple[str, Cause, bool]] = set()
@@ -178,15 +185,24 @@ class Admitter:
             if admission.is_admitted(self._member_id, founder_ids, self._reports.values()):
                 log.info("member %x was admitted to the cluster", self._member_id)
                 return
-            is_mismatched = bool(self._mismatched) and not self._reports
             failure = min(self._certificate_failures.values(), default="")
-            reason = _MISMATCHED if is_mismatched else blame_certificate(_WAITING, failure)
+            reason = blame_certificate(self._explain_wait(), failure)
+            reason = _MISMATCHED if self._mismatched and not self._reports else reason
             self._condition.report("admission", reason)
             if delay_s < limits.backoff_max_s <= 2 * delay_s:
                 senders = " ".join(f"{sender:x}" for sender in sorted(self._reports))
                 log.warning("waiting for admission: %s (responded: [%s])", reason.text, senders)
             await self._wait_for_news(min(delay_s, limits.backoff_max_s))
             delay_s = min(2 * delay_s, limits.backoff_max_s)
+
+    def _explain_wait(self) -> Reason:
+        """Name a member that dials this one but has not reported. It needs no recovery."""
+        oldest_s = running_loop().time() - DIAL_EXPIRY_S
+        for url, (sender, at_s) in self._dials.items():
+            if at_s > oldest_s and sender not in self._reports:
+                cause = f"{_WAITING.cause}: member {sender:x} at {url} runs, but has not responded"
+                return Reason(State.WAITING, cause, _ONE_WAY_REMEDY)
+        return _WAITING
 
     async def _wait_for_news(self, timeout_s: float) -> None:
         with suppress(TimeoutError):
@@ -288,6 +304,8 @@ class Admitter:
 
     def _on_handshake(self, handshake: Handshake) -> None:
         is_waiting = self._bindings.records.admission is AdmissionState.WAITING
+        for url in filter(self._urls.__contains__, handshake.peer_urls):
+            self._dials[url] = handshake.sender, running_loop().time()
         if not admission.is_former_peer(handshake, self._view(), self._bindings):
             if is_waiting and self._learn(handshake.peer_urls):
                 self._has_news.set()

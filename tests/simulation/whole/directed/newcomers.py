@@ -4,7 +4,7 @@ import asyncio
 
 from tests.simulation.whole import faults, operator
 from tests.simulation.whole.node import Node
-from tests.simulation.whole.scenarios import check_health, create_cluster
+from tests.simulation.whole.scenarios import check_health, create_cluster, finish
 from tests.simulation.whole.violation import fail
 from tests.simulation.whole.world import Mode, World, initial_cluster
 
@@ -23,6 +23,25 @@ async def a_disk_is_replaced_while_the_leader_cannot_be_dialled(seed: int) -> Wo
     async with faults.firewall(world, leader), faults.wipe(world, node):
         await world.expect_service([node], "beside the leader's firewall")
     await check_health(world)
+    return world
+
+
+async def one_of_three_names_the_leader_that_it_cannot_dial(seed: int) -> World:
+    """Its admission needs both other voters."""
+    world, (leader, node, _) = await _create(seed, 3)
+    async with faults.firewall(world, leader), faults.wipe(world, node):
+        await asyncio.sleep(45)
+        logged = [line for line in node.process.output if "waiting for admission" in line]
+        for text in ((await node.request("/readyz"))[1], logged[-1]):
+            if leader.peer_url not in text or "etcdpy recover" in text:
+                fail(f"{node} does not name the leader: {text}")
+        leader.kill()
+        await asyncio.sleep(15)
+        if "etcdpy recover" not in (text := (await node.request("/readyz"))[1]):
+            fail(f"the reason outlasts the leader's dials: {text}")
+    leader.start()
+    await world.expect_service(world.nodes, "without the firewall")
+    await finish(world)
     return world
 
 
