@@ -28,7 +28,7 @@ REMEMBER_S = 60
 _NAMED_MAX = 3
 
 UNLISTED_REMEDY = (
-    "--join does not list the silent machines: if they are retired or lost for good, keep them"
+    "--join does not list the silent machines: if they are retired or permanently lost, keep them"
     " stopped and restart this member, which then no longer waits for them unless --initial-cluster"
     " lists them"
 )

@@ -43,7 +43,7 @@ _WAITING: Final = Reason(
     State.WAITING,
     "the data directory is new, and too few other members have admitted it yet",
     "start the other members, and check that their peer URLs can be reached; only if the data of a"
-    " majority is lost for good, run 'etcdpy recover' on a survivor;"
+    " majority is permanently lost, run 'etcdpy recover' on a survivor;"
     f" see {MANUAL}/runbooks/recover-quorum.md",
 )
 _ONE_WAY_REMEDY: Final = (

@@ -25,7 +25,7 @@ STALLED: Final = Reason(
 RENEW_CERTIFICATES: Final = "renew or repair the certificates"
 REPAIR_CERTIFICATES: Final = f"{RENEW_CERTIFICATES}; see {MANUAL}/runbooks/certificates.md"
 _RECOVER: Final = (
-    "only if the data of a majority is lost for good, run 'etcdpy recover' on a survivor;"
+    "only if the data of a majority is permanently lost, run 'etcdpy recover' on a survivor;"
     f" see {MANUAL}/runbooks/recover-quorum.md"
 )
 

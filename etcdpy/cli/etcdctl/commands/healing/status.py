@@ -32,7 +32,7 @@ _COLUMNS: Final = (
 )
 _NO_QUORUM: Final = (
     "etcdctl: if the quorum is lost, start the other members. Only if the data of a majority is"
-    " lost for good, run 'etcdpy recover' on a survivor"
+    " permanently lost, run 'etcdpy recover' on a survivor"
 )
 _CERTIFICATES_RUNBOOK: Final = "docs/runbooks/certificates.md"
 _NO_STATUS: Final = (
