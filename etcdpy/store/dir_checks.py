@@ -11,6 +11,7 @@ from os.path import join, realpath
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.levels import V3_ENGINE
+from etcdpy.base.manual import MANUAL
 from etcdpy.store.damage import DamagedStoreError
 from etcdpy.store.durable_end import END_NAME, UNKNOWN_END, read_durable_end
 from etcdpy.store.etcd_files import PROXY_FILE, find_log_file, find_member_file, is_proxy_dir
@@ -28,6 +29,13 @@ from etcdpy.store.names import SEGMENT, SNAPSHOT, VERSION_FILE, exactly
 from etcdpy.store.record import decode_segment_header
 
 _HEADER_BYTES = 64 << 10  # far more than a segment's header, which has about 100 bytes
+#: No repair follows by itself, because a lost disk looks like one that is not mounted.
+_LOST_DISK_REMEDY = (
+    "; check that the disks of --data-dir and --wal-dir are mounted; if one is lost and the other"
+    " members have a quorum, move both directories aside and replace this member, which"
+    " --auto-repair then does at the next start; otherwise restore a backup;"
+    f" see {MANUAL}/runbooks/replace-a-member.md"
+)
 
 
 def reject_etcd(files: Files, path: str, names: list[str]) -> None:
@@ -86,6 +94,7 @@ def check_fresh(files: Files, layout: Layout, found: Format | None) -> None:
                 f"data directory {layout.path} has no {name} file, but there are "
                 f"{len(segments)} log segments in {wal_path} and {len(snapshots)} snapshots "
                 f"in {snapshots_path}: will not start a new store over them"
+                f"{_LOST_DISK_REMEDY if layout.wal_dir else ''}"
             )
 
 
@@ -107,7 +116,8 @@ def check_log(files: Files, layout: Layout, store: Format) -> None:
         advice = f"check that --wal-dir has not changed since the first start{hint}"
         if not has_own and _had_log(files, wal_path, store):
             raise DamagedStoreError(f"{problem}, although {END_NAME} records one; {advice}")
-        raise FatalError(f"{problem}; {advice}")
+        remedy = _LOST_DISK_REMEDY if layout.wal_dir and not has_own else ""
+        raise FatalError(f"{problem}; {advice}{remedy}")
     owner = store.store_id
     if store.version >= V3_ENGINE:
         with suppress(DamagedStoreError):  # recovery repairs the header, or reports it

@@ -3,6 +3,7 @@
 import json
 import shutil
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
@@ -85,6 +86,29 @@ def test_an_empty_disk_is_replaced_and_recorded(cluster):
 
     wait_until(lambda: recorded() == {"replace", "promote"}, DEADLINE_S, "the audit records")
     assert cluster.count_actions("replace") == 1
+
+
+@pytest.mark.parametrize("is_wal_lost", [False, True], ids=["data", "wal"])
+def test_a_member_that_has_lost_one_of_two_disks_exits_and_names_the_remedy(cluster, is_wal_lost):
+    for member in cluster.members:
+        member.options += (f"--wal-dir={member.directory / 'wal'}",)
+    member = cluster.start().followers()[0]
+    assert keys_of(member) == KEYS
+    member.kill()
+    directories = [member.data_dir, member.directory / "wal"]
+    lost, left = directories[::-1] if is_wal_lost else directories
+    shutil.rmtree(lost)
+    before = read_files(left)
+    member.launch()
+    assert member.wait_exit(DEADLINE_S) == 1
+    assert "move both directories aside" in member.log_text()
+    assert "runbooks/replace-a-member.md" in member.log_text()
+    assert read_files(left) == before
+
+    for directory in filter(Path.exists, directories):
+        directory.rename(directory.with_suffix(".old"))
+    member.launch()
+    check_replaced(cluster, member)
 
 
 def test_a_damaged_log_is_kept_until_a_quorum_has_replaced_its_member(cluster):
