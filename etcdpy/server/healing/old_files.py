@@ -79,7 +79,9 @@ class OldFiles:
 
     async def _recheck(self) -> None:
         with suppress(FatalError):
-            if not await to_thread(set_aside.list_stores, self._files, self._layout):
+            stores = await to_thread(set_aside.list_stores, self._files, self._layout)
+            self._replica.journal.kept_count = len(stores)
+            if not stores:
                 self.advice = ""
                 await to_thread(set_aside.delete_set_aside, self._files, self._layout)
 

@@ -127,6 +127,22 @@ def test_memory_alerts_above_80_percent_of_a_known_limit(tmp_path: Path) -> None
     subprocess.run([program("promtool"), "test", "rules", str(path)], check=True)
 
 
+def test_kept_copies_alert_until_they_are_removed(tmp_path: Path) -> None:
+    metric = "etcdpy_repair_kept_copies"
+    rows = {"none": "0x30", "one": "1x30", "growing": "1x20 2x9", "removed": "2x20 0x9"}
+    series = [
+        {"series": f'{metric}{{job="etcdpy",instance="{name}"}}', "values": values}
+        for name, values in rows.items()
+    ]
+    firing = 'count by (instance) (ALERTS{alertname="EtcdpyOldDataKept",alertstate="firing"})'
+    samples = [{"labels": f'{{instance="{name}"}}', "value": 1} for name in ("one", "growing")]
+    check = {"expr": firing, "eval_time": "30m", "exp_samples": samples}
+    tests = [{"interval": "1m", "input_series": series, "promql_expr_test": [check]}]
+    path = tmp_path / "tests.yml"
+    path.write_text(json.dumps({"rule_files": [str(ALERTS)], "tests": tests}))
+    subprocess.run([program("promtool"), "test", "rules", str(path)], check=True)
+
+
 def test_alerts_fire_while_a_member_is_down_and_resolve_when_it_returns(tmp_path: Path) -> None:
     with Cluster(Kind.ETCDPY, tmp_path, 3).start() as cluster, prometheus(tmp_path, cluster) as url:
 

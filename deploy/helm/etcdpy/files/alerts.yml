@@ -87,6 +87,14 @@ groups:
           summary: "{{ $labels.job }} has replaced members at least three times in a day"
           runbook: docs/runbooks/replace-a-member.md
 
+      - alert: EtcdpyOldDataKept
+        expr: etcdpy_repair_kept_copies{job="etcdpy"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps old data that repairs set aside (copies: {{ $value }})"
+          runbook: docs/runbooks/salvage.md
+
       - alert: EtcdpyDataRepaired
         expr: |
           increase(etcdpy_repair_actions_total{

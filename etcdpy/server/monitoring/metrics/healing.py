@@ -27,6 +27,11 @@ HEALING: tuple[Metric[MetricSources], ...] = (
         "action",
     ),
     gauge(
+        "etcdpy_repair_kept_copies",
+        "Number of old copies of this member's data that repairs have kept for an operator.",
+        lambda m: m.journal.kept_count,
+    ),
+    gauge(
         "etcdpy_cluster_size",
         "Number of voters that the cluster keeps with --join, or 0 if it has no size.",
         lambda m: cluster_size(m.tree),

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from functools import partial
 
 from etcdpy.base.api_warnings import ACTIVITY_PATH
 from etcdpy.http.grpc.client import Client
@@ -97,7 +98,30 @@ async def writes_after_the_damage_are_kept_until_a_person_removes_them(seed: int
     return world
 
 
-def _remove_old_files() -> int:
+async def a_metric_counts_the_copies_that_later_repairs_keep(seed: int) -> World:
+    world = await _create(seed)
+    node = await _lose_writes(world, 14, world.damage_log, elects=True)
+    await _expect_kept_count(node, 1)
+    await world.write(3)
+    await node.stop()
+    world.damage_log(node)
+    node.start()
+    await world.expect_service(world.nodes, "after the second repair")
+    await _expect_kept_count(node, 2)
+    for number, left_count in ((2, 1), (1, 0)):
+        await node.run_function(partial(_remove_old_files, number))
+        await _expect_kept_count(node, left_count)
+    await world.expect_service(world.nodes, "without the old files")
+    return world
+
+
+async def _expect_kept_count(node: Node, count: int) -> None:
+    await asyncio.sleep(12)
+    if f"\netcdpy_repair_kept_copies {count}\n" not in (await node.request("/metrics"))[1]:
+        fail(f"{node} does not report {count} kept copies")
+
+
+def _remove_old_files(number: int = 1) -> int:
     files = OsFiles()
 
     def remove(path: str) -> None:
@@ -108,7 +132,7 @@ def _remove_old_files() -> int:
                 remove(f"{path}/{name}")
             files.rmdir(path)
 
-    remove(f"{DATA}/member/set-aside/1")
+    remove(f"{DATA}/member/set-aside/{number}")
     return 0
 
 
