@@ -10,13 +10,14 @@ from etcdpy.base.errors import ConfigError
 from etcdpy.base.go.durations import NS_PER_MS
 from etcdpy.base.go.gotext import escape_unprintable
 from etcdpy.base.go.sizes import size_text
+from etcdpy.base.go.strconv import parse_uint
 from etcdpy.base.progress import printable, say
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
 from etcdpy.cli.common.interrupts import unwinding_on_signals
 from etcdpy.cli.restore.continuous_command import parse_timeline, parse_typed_time
 from etcdpy.cli.restore.list_command import parse_format
-from etcdpy.cli.restore.suggestions import suggest
+from etcdpy.cli.restore.suggestions import choose, suggest
 from etcdpy.pb.interval import KeyInterval, prefix_end
 from etcdpy.server.backup.archive import Archive
 from etcdpy.server.backup.catalog import Catalog, Range
@@ -32,10 +33,11 @@ from etcdpy.server.restore.continuous.choosing import (
 )
 from etcdpy.server.restore.continuous.deletions import Deletion, DeletionGrouper
 from etcdpy.server.restore.continuous.listing import open_archive, read_catalogs
+from etcdpy.server.restore.continuous.rehearsing import Rehearsal
 from etcdpy.server.restore.continuous.replaying import replay
 from etcdpy.server.restore.continuous.restoring import load_any, temporary_versions
 from etcdpy.server.restore.continuous.sparse import Scope, SparseLoader
-from etcdpy.server.restore.continuous.spooling import fetching_once
+from etcdpy.server.restore.continuous.spooling import Spool, fetching_once, spooling
 from etcdpy.server.restore.continuous.time_parsing import ParsedTime
 from etcdpy.server.restore.continuous.timelines import describe_gap, first_of, gaps_of, last_of
 from etcdpy.server.restore.continuous.times import format_time_ms
@@ -47,9 +49,10 @@ _HEADINGS: Final = ("TIME", "API", "REVISION", "STATE BEFORE", "ACTION", "KEYS")
 class _Printer:
     """Prints the changes from `since_ms` on, and looks for accidents among them."""
 
-    def __init__(self, timeline: str, since_ms: int, *, is_json: bool) -> None:
+    def __init__(self, timeline: str, since_ms: int, spool: Spool, *, is_json: bool) -> None:
         self.is_empty = True
         self.finder = AccidentFinder()
+        self.rehearsal = Rehearsal(spool)
         self._timeline = timeline
         self._since_ms = since_ms
         self._is_json = is_json
@@ -162,21 +165,26 @@ def _route_through(timeline: str, span: Range, since_ms: int) -> Route:
     return Route(timeline, end, span, starts[::-1] or span.checkpoints[:1], None)
 
 
-def _list(
-    archive: Archive, route: Route, scope: Scope, path: bytes, grouper: DeletionGrouper
-) -> None:
+def _list(archive: Archive, route: Route, scope: Scope, path: bytes, printer: _Printer) -> None:
     """Report the changes along a route. Raises: BackupError, which names all damage."""
-    problems: list[str] = []
+    problems, grouper, rehearsal = list[str](), DeletionGrouper(printer.report), printer.rehearsal
+
+    def report(entry: Changes) -> None:
+        rehearsal.add(entry)
+        grouper.add(entry)
+
     with unwinding_on_signals(), temporary_versions() as versions, fetching_once(archive) as once:
         state = load_any(SparseLoader(once, route, versions, scope), route, problems)
         if state is not None:
-            ChangeCollector(state, scope, path, grouper.add)
+            collector = ChangeCollector(state, scope, path, report)
+            collector.on_missed = lambda api, key: rehearsal.add((api, key))
             try:
                 is_complete = replay(once, state, route.span, route.point, problems.append)
             except BackupError:
                 grouper.finish()
                 raise
             grouper.finish()
+            rehearsal.leases = {lease.id for lease in state.store.leases}
             if is_complete:
                 for problem in dict.fromkeys(problems):
                     _note(f"Warning: {problem}; other objects had the same data")
@@ -202,16 +210,21 @@ def _run(invocation: Invocation) -> int:
     low = os.fsencode(prefix)
     interval = None if values["api"] == "v2" else KeyInterval(low, prefix_end(low))
     scope = Scope(interval, has_v2=values["api"] != "v3")
-    printer = _Printer(catalog.timeline, since_ms, is_json=values["write-out"] == "json")
-    for span in catalog.ranges():
-        if span.segments and span.last_time_ms >= since_ms:
-            route = _route_through(catalog.timeline, span, since_ms)
-            _list(archive, route, scope, v2_path_of(prefix), DeletionGrouper(printer.report))
+    with spooling() as spool:
+        printer = _Printer(catalog.timeline, since_ms, spool, is_json=values["write-out"] == "json")
+        for span in catalog.ranges():
+            if span.segments and span.last_time_ms >= since_ms:
+                route = _route_through(catalog.timeline, span, since_ms)
+                _list(archive, route, scope, v2_path_of(prefix), printer)
+        runs = printer.finder.finish()
+        accidents, omitted_count = choose(runs, printer.rehearsal, prefix, values["accidents"])
     if printer.is_empty:
         _note(f"No changes under {prefix} were found.")
+    if omitted_count:
+        _note(f"Less likely accidents left out: {omitted_count:,}. Raise --accidents to see them.")
     flags = ["--timeline", catalog.timeline] if len(catalogs) > 1 else []
     flags += ["--backup-key-file", key_path] if key_path else []
-    for line in suggest(printer.finder.finish(), prefix, url, flags):
+    for line in suggest(accidents, prefix, url, flags):
         _note(line)
     return 0
 
@@ -256,6 +269,13 @@ COMMAND: Final = Command(
             "List only the changes in this API: v2 or v3.",
             parser=_parse_api,
             value_name="API",
+        ),
+        Flag(
+            "accidents",
+            5,
+            "How many possible accidents to list, with twice as many of their directories.",
+            parser=parse_uint,
+            value_name="N",
         ),
         Flag(
             "timeline",

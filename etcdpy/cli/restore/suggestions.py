@@ -8,8 +8,9 @@ from collections.abc import Iterator
 from etcdpy.base.deletion_runs import KUBERNETES_ROOT, RUN_GAP_MS
 from etcdpy.base.go.durations import NS_PER_MS
 from etcdpy.base.go.gotext import escape_unprintable
-from etcdpy.server.restore.continuous.accidents import Accident, Kind
+from etcdpy.server.restore.continuous.accidents import Accident, Kind, rank
 from etcdpy.server.restore.continuous.changes import LISTED_DELETIONS_MAX
+from etcdpy.server.restore.continuous.rehearsing import Rehearsal
 from etcdpy.server.restore.continuous.times import format_time_ms
 
 
@@ -27,9 +28,27 @@ def quote(word: str) -> str:
     return f"\"$(printf '{escaped}'){newlines}\""
 
 
+def choose(
+    runs: list[Accident], rehearsal: Rehearsal, typed: str, limit: int
+) -> tuple[list[Accident], int]:
+    """Return the lines to list, the likeliest last, and the number of those that are left out.
+
+    The runs come before the parts of any, so that a loop over many directories hides no other run.
+    """
+    candidates = runs[: 4 * limit]  # some will turn out to change nothing
+    counted = {*candidates, *[part for run in candidates for part in run.parts][: 4 * limit]}
+    rehearsal.count(counted, os.fsencode(typed))
+    runs = rank([run for run in runs if run.is_worth_listing])
+    chosen = [run for run in runs if run in counted][:limit]
+    parts = [part for run in runs for part in run.parts if part.is_worth_listing]
+    shown = {*chosen, *[part for part in parts if part in counted][: 2 * limit]}
+    lines = [one for run in chosen for one in (run, *run.parts) if one in shown]
+    return lines[::-1], len(runs) + len(parts) - len(lines)
+
+
 def suggest(accidents: list[Accident], typed: str, url: str, flags: list[str]) -> Iterator[str]:
     """Yield the lines for the accidents under the prefix `typed`. Each command gets `flags`."""
-    if any(one.deletion is not None for one in accidents):
+    if any(one.kubernetes for one in accidents):
         if not KUBERNETES_ROOT.startswith(os.fsencode(typed)):
             yield "If a whole Namespace was deleted, use the prefix /registry/ instead."
         yield (
@@ -39,36 +58,27 @@ def suggest(accidents: list[Accident], typed: str, url: str, flags: list[str]) -
     if accidents:
         yield "Possible accidents and the commands that undo them, the likeliest last:"
     for one in accidents:
-        prefix = _prefix_of(one, typed)
-        words = ["--from", url, "--overwritten" if one.is_write else "--deleted", one.span, *flags]
-        words += ["--overwrite"] * bool(one.deletion and one.deletion.terminating)
+        prefix = os.fsdecode(one.prefix_within(os.fsencode(typed)))
+        span = f"{one.first}..{one.last}" if one.first < one.last else str(one.first)
+        words = ["--from", url, "--overwritten" if one.is_write else "--deleted", span, *flags]
+        words += ["--overwrite"] * one.is_unfinished
         words += ["--without-lease"] * (one.kind is Kind.REVOKED)
         words = [*words, "--", prefix] if prefix.startswith("-") else [prefix, *words]
         yield escape_unprintable(_describe(one, prefix))
         yield f"  ETCDCTL_API={one.api[1]} etcdctl restore {' '.join(map(quote, words))}"
 
 
-def _prefix_of(accident: Accident, typed: str) -> str:
-    prefix = accident.prefix.partition(b"\0")[0]  # no argument can hold that byte
-    if accident.api == "v3":
-        return max(os.fsdecode(prefix), typed, key=lambda text: len(os.fsencode(text)))
-    if prefix != accident.prefix:
-        prefix = prefix[: prefix.rfind(b"/") + 1]
-    paths = os.fsdecode(prefix).rstrip("/") or "/", os.path.normpath(f"/{typed.lstrip('/')}")
-    return max(paths, key=len)
-
-
 def _describe(one: Accident, prefix: str) -> str:
-    count = one.key_count or len(one.samples)
+    count = one.key_count
     text = f"{format_time_ms(one.first_ms)}: {count:,} {one.api} key{'s' * (count != 1)}"
     text += f" {one.kind} at {prefix or 'the root'}"
     if one.user:
         text += f" by user {os.fsdecode(one.user)}"
-    if one.is_undone:
-        return f"{text} (already undone)"
+    if one.parts:
+        text += f" (the whole run, in {len(one.parts):,} directories)"
     is_recent = time.time_ns() // NS_PER_MS - one.last_ms <= RUN_GAP_MS
     is_long = one.first != one.last and count > LISTED_DELETIONS_MAX
-    is_stuck = one.deletion is not None and one.deletion.is_open and one.deletion.terminating
+    is_stuck = one.deletion and one.deletion.is_open and one.is_unfinished
     if is_stuck or (is_recent and is_long):
-        return f"{text}. This had not finished where the backup ends: stop it, and list it again"
+        text += " (this had not finished where the backup ends: stop it, and list it again)"
     return text

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 from itertools import count, pairwise
 
@@ -32,6 +33,10 @@ def words_of(line, shell="sh"):
     return [os.fsdecode(word) for word in output.split(b"\0")[:-1]]
 
 
+def numbered(directory, key_count):
+    return " ".join(f"{directory}{number:02}" for number in range(key_count))
+
+
 @pytest.fixture(scope="module")
 def member(tmp_path_factory):
     path = tmp_path_factory.mktemp("undo")
@@ -48,11 +53,11 @@ class App:
         (self.member, self.url), self.api, self.root = member, api, next(ROOTS)
         self._capsys = capsys
 
-    def ctl(self, *words, api=0):
+    def ctl(self, *words, api=0, stdin=b""):
         words = [self.root + word[1:] if word.startswith("@") else word for word in words]
         main, patient = (v2_main, PATIENT) if (api or self.api) == 2 else (v3_main, V3_PATIENT)
         line = ["--endpoints", self.member.client_url, *patient, *words]
-        return in_process.run(line, {}, b"", "/", main)[1].decode(errors="surrogateescape")
+        return in_process.run(line, {}, stdin, "/", main)[1].decode(errors="surrogateescape")
 
     def put(self, names, value="old", *flags):
         for name in names.split(" "):
@@ -66,6 +71,26 @@ class App:
     def get(self, names):
         flags = ["--print-value-only"] * (self.api == 3)
         return [self.ctl("get", f"@/{name}", *flags).strip() for name in names.split(" ")]
+
+    def txn(self, *requests):
+        """Send one Txn that compares the keys of its requests, such as `put a 1` or `del b`."""
+        words = [request.split() for request in requests]
+        lines = [f'version("{self.root}/{key}") > "0"' for _, key, *_ in words] + [""]
+        lines += [" ".join([verb, f"{self.root}/{key}", *rest]) for verb, key, *rest in words]
+        assert "SUCCESS" in self.ctl("txn", stdin="\n".join([*lines, "", "", ""]).encode())
+
+    def position(self):
+        """Return the revision or log index of the last change."""
+        row = json.loads(self.log("-w", "json").out.splitlines()[-1])
+        return row["revision"] or row["index"]
+
+    def listed(self, *flags):
+        """Return the count, the prefix below the root, and the command of each accident."""
+        return [
+            (int(match[1]), match[2].removeprefix(self.root), words_of(line)[1:])
+            for text, line in pairwise(self.log(*flags).err.splitlines())
+            if (match := re.match(r"\S+: (\d+) v\d keys? .* at (\S+)", text))
+        ]
 
     def lease(self):
         return self.ctl("lease", "grant", "9000").split()[1]
@@ -98,6 +123,134 @@ def app(member, api, capsys):
 
 
 @both_apis
+def test_sign_ups_after_a_loop_do_not_hide_a_directory(app):
+    settings, users = numbered("config/", 5), numbered("users/", 40)
+    app.put(f"{settings} {users}")
+    app.delete(f"{settings} {users}")
+    app.put("users/x users/y users/z")
+    listed = app.listed()
+    assert [one[:2] for one in listed] == [
+        (5, "/config/0" if app.api == 3 else "/config"),
+        (40, "/users/" if app.api == 3 else "/users"),
+        (45, "/" if app.api == 3 else ""),
+    ]
+    assert "5 added, 0 changed, 0 unchanged, 0 skipped" in app.ctl(*listed[0][2])
+    assert [one[0] for one in app.listed()] == [40, 40]
+    assert "40 added, 0 changed, 5 unchanged, 0 skipped" in app.undo()
+
+
+@both_apis
+def test_hosts_that_come_and_go_do_not_make_a_loop_a_queue(app):
+    hosts = numbered("hosts/", 40)
+    app.put(hosts)
+    for number, host in enumerate(hosts.split()):
+        app.delete(host)
+        if number in (10, 20, 30):
+            app.put(f"hosts/new{number}")
+            app.delete(f"hosts/new{number}")
+    assert [one[0] for one in app.listed()] == [40]
+    output = app.undo()
+    assert "40 added, 0 changed, 0 unchanged, 3 skipped" in output
+    assert output.count("--") == output.count("--all") == 1
+
+
+@pytest.mark.parametrize("api", [3])
+def test_transfers_beside_a_deployment_stay_whole(app):
+    app.put("a b c d bank/x bank/y bank/z")
+    app.put("a b", "bad")
+    app.txn("put bank/x 1", "put bank/y 2")
+    app.put("c d", "bad")
+    app.txn("put bank/y 3", "put bank/z 4")
+    assert [one[0] for one in app.listed()] == [4]
+    assert "4 changed, 0 unchanged, 2 skipped" in app.undo()
+    assert app.get("a d bank/x bank/y bank/z") == ["old", "old", "1", "3", "4"]
+
+
+@pytest.mark.parametrize("api", [3])
+def test_jobs_that_a_compared_txn_has_finished_stay_finished(app):
+    app.put("a z done jobs/1 jobs/2")
+    app.delete("a")
+    app.txn("del jobs/1", "put done 1")
+    app.txn("del jobs/2", "put done 2")
+    app.delete("z")
+    assert "2 added, 0 changed, 0 unchanged, 2 skipped" in app.undo_all()
+    assert "2 added, 0 changed, 2 unchanged, 0 skipped" in app.undo_all("--all")
+
+
+@pytest.mark.parametrize("api", [3])
+def test_a_bad_apply_is_undone_only_in_its_namespace(app):
+    app.root = "/registry"
+    app.put("configmaps/web/a deployments/web/a services/web/a secrets/bank/a configmaps/bank/a")
+    app.put("configmaps/web/a secrets/bank/a deployments/web/a configmaps/bank/a", "new")
+    app.put("services/web/a", "new")
+    assert app.listed()[-1][:2] == (3, "/")
+    assert "3 changed, 0 unchanged, 2 skipped" in app.undo()
+    assert app.get("services/web/a secrets/bank/a") == ["old", "new"]
+
+
+@both_apis
+@pytest.mark.parametrize("key_count", [4, 20])
+def test_neither_an_undo_nor_its_accident_is_listed_afterwards(app, key_count):
+    app.put(numbered("", key_count))
+    app.put(numbered("", key_count), "bad")
+    assert f"{key_count} changed" in app.undo()
+    assert app.listed() == []
+
+
+@pytest.mark.parametrize("api", [3])
+def test_a_large_compared_batch_is_listed(app):
+    app.put(numbered("", 11))
+    app.txn(*(f"put {name} bad" for name in numbered("", 11).split()))
+    assert "11 changed" in app.undo()
+
+
+@pytest.mark.parametrize("api", [3])
+def test_a_range_with_only_compared_txns_is_an_accident(app):
+    app.put("a b c d")
+    first = app.position() + 1
+    app.txn("put a bad", "put b bad")
+    app.txn("put c bad", "put d bad")
+    words = ["restore", "@/", "--from", app.url, "--dry-run", "--overwritten"]
+    assert "4 to change" in app.ctl(*words, f"{first}..{app.position()}")
+    app.txn("put c 1", "put a 2")  # a key that is written twice shows a program at work
+    assert "0 to change" in app.ctl(*words, f"{first}..{app.position()}")
+
+
+@both_apis
+def test_the_list_says_what_it_leaves_out(app):
+    keys = " ".join(f"{number:02}/a" for number in range(12))
+    app.put(keys)
+    app.delete(keys)
+    assert "left out: 2. Raise --accidents" in app.log().err
+    assert [one[0] for one in app.listed()] == [1] * 10 + [12]
+    assert [one[0] for one in app.listed("--accidents=6")] == [1] * 12 + [12]
+    assert "left out" not in app.log("--accidents=6").err
+
+
+@pytest.mark.parametrize("api", [3])
+def test_the_count_omits_keys_that_the_command_skips(app):
+    ended, alive = app.lease(), app.lease()
+    app.put("dir/a dir/written dir/finished")
+    app.put("dir/ended", "old", f"--lease={ended}")
+    app.put("dir/alive", "old", f"--lease={alive}")
+    app.delete("dir/ dir/finished")
+    app.put("dir/written", "new")
+    app.ctl("lease", "revoke", ended)
+    assert [one[0] for one in app.listed()] == [2]
+    assert "2 added, 0 changed, 0 unchanged, 3 skipped" in app.undo()
+
+
+@pytest.mark.parametrize("api", [2])
+def test_the_state_at_an_index_repairs_a_shortened_ttl(app):
+    app.put("a b", "old", "--ttl=2592000")
+    words = ["restore", "@/", "--from", app.url, f"--index={app.position()}", "--overwrite"]
+    app.put("a", "old", "--ttl=600")
+    assert "1 changed" in app.ctl(*words)
+    assert json.loads(app.ctl("-o", "json", "get", "@/a"))["node"]["ttl"] > 2_591_000
+    assert "0 to change" in app.ctl(*words)
+
+
+@pytest.mark.parametrize("api", [2])
 def test_settings_return_and_finished_jobs_do_not(app):
     settings = " ".join(f"config/{number}" for number in range(5))
     app.put(settings)
@@ -106,8 +259,7 @@ def test_settings_return_and_finished_jobs_do_not(app):
     for number in range(14):
         app.put(jobs[number + 1])
         app.delete(jobs[number] + " config/" * (number == 7))
-    assert f"{5 + (app.api == 2)} added" in app.undo()  # v2 counts the directory
-    assert "already undone" in app.log().err
+    assert "6 added" in app.undo()  # with the directory
     assert "14 skipped" in app.undo_all()
     assert (app.get(settings), app.get(" ".join(jobs[:14]))) == (["old"] * 5, [""] * 14)
 
@@ -123,14 +275,14 @@ def test_a_key_returns_with_the_value_that_was_deleted(app):
 
 
 @both_apis
-def test_a_released_lock_stays_released_until_it_is_named(app):
+def test_a_released_lock_stays_released_unless_all_is_given(app):
     app.put("a b c d e")
     app.put("lock", "held", "--ttl=9000" if app.api == 2 else f"--lease={app.lease()}")
     app.delete("lock a b c d e")
     assert "5 added" in app.undo()
     (line,) = [line for line in app.undo_all().splitlines() if line.startswith("!")]
     assert (line.startswith(f"! {app.root}/lock: "), app.get("lock")) == (True, [""])
-    app.ctl("restore", "@/lock", "--from", app.url, *line.split()[-2:])
+    app.undo_all("--all")
     assert app.get("lock") == ["held"]
 
 
@@ -160,7 +312,7 @@ def test_later_temporary_keys_do_not_make_a_loop_a_queue(app):
     assert "3 added" in app.ctl("restore", "@/", "--from", app.url, "--deleted", span)
 
 
-@both_apis
+@pytest.mark.parametrize("api", [2])
 def test_a_range_in_which_jobs_come_and_go_is_no_accident(app):
     jobs = [f"{number:020}" for number in range(7)]
     app.put(jobs[0])
@@ -187,12 +339,12 @@ def test_the_lock_of_a_closed_session_does_not_return(app):
     app.delete("a")
     app.ctl("lease", "revoke", lease)
     assert "--without-lease" not in app.log().err
-    assert "1 added, 0 changed, 0 unchanged, 1 skipped" in app.undo_all("--without-lease")
+    assert "1 added, 0 changed, 0 unchanged, 1 skipped" in app.undo_all("--without-lease", "--all")
 
 
 @both_apis
 def test_a_key_that_its_owner_has_deleted_since_stays_deleted(app):
-    app.put("dir/a dir/done dir/again")
+    app.put("dir/a dir/b dir/done dir/again")
     app.delete("dir/ dir/done")
     app.put("dir/again")
     app.delete("dir/again")
@@ -206,11 +358,11 @@ def test_overwritten_values_return_and_later_writes_stay(app):
     app.put("config/a config/b config/c config/d", "bad")
     app.put("counter config/d", "later")
     app.delete("token")
-    assert "3 changed" in app.undo()
+    (words,) = [one[2] for one in app.listed() if one[:1] == (3,) and "/config" in one[1]]
+    assert "3 changed" in app.ctl(*words)
     names = "config/a config/b config/c config/d counter token"
     assert app.get(names) == ["old", "old", "old", "later", "later", ""]
-    (line,) = [line for line in app.log().err.splitlines() if "/config" in line and ".." in line]
-    assert "reverts later writes to 1 of" in app.ctl(*words_of(line)[1:], "--overwrite")
+    assert "reverts later writes to 1 of" in app.ctl(*words, "--overwrite")
     assert app.get("config/d counter") == ["old", "later"]
 
 

@@ -29,6 +29,7 @@ RESTORE_FROM_FLAGS: Final = (
     Flag("overwritten", "", "with --from, undo the writes in this range; see `etcdpy backup log`"),
     Flag("timeline", "", "with --from, the timeline to read, if the backup has several"),
     Flag("backup-key-file", "", "key file of an encrypted backup (default: $ETCD_BACKUP_KEY_FILE)"),
+    Flag("all", False, "undo also what a program may have meant to change, except for locks"),
     Flag("overwrite", False, "with --from, also replace existing keys that differ"),
 )
 #: The flag of `restore --from` that only v3 has.

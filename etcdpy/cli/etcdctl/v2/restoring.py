@@ -99,11 +99,11 @@ class _Restore:
                 self._plan_write(node, current, target)
 
     def _is_unchanged(self, node: V2Node, current: Node, target: Target | None) -> bool:
-        if target and target.left and node.expires_ns and "ttl" in current:
-            end_ns = time.time_ns() + current["ttl"] * NS_PER_S
-            if end_ns < node.expires_ns - _TTL_SLACK_NS:  # the accident has shortened the TTL
-                return False
         needs_proof = self._report.overwrites or bool(target and target.left)
+        if needs_proof and node.expires_ns and "ttl" in current:
+            end_ns = time.time_ns() + current["ttl"] * NS_PER_S
+            if end_ns < node.expires_ns - _TTL_SLACK_NS:  # the TTL was shortened
+                return False
         return _is_same(node.value, node.expires_ns, current, needs_proof=needs_proof)
 
     def _plan_write(self, node: V2Node, current: Node | None, target: Target | None) -> None:

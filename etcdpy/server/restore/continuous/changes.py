@@ -38,7 +38,7 @@ class Manner(Enum):
     """How a request chose its keys."""
 
     SINGLE = "one key, by name"
-    COMPARED = "one key, after a comparison"
+    COMPARED = "any keys, after a comparison"
     BULK = "a range, a directory, or several keys"
     REVOKE = "the keys of a lease"
     EXPIRE = "the keys whose lease or TTL has passed"
@@ -118,7 +118,7 @@ class ChangeCollector:
         self._report = report
         self._puts: list[Change] = []
         self._deletions: list[Change] = []  # the first ones
-        self._deleted, self._marked, self._created = list[bytes](), list[bytes](), list[bytes]()
+        self._deleted, self._marked = list[bytes](), list[bytes]()
         self._is_range = False
         self._marks = state.replayer.marks
         self._events: list[events.Event] = []
@@ -143,8 +143,6 @@ class ChangeCollector:
             self._puts.append(Change("v3", "put", key, b"", 1, size, pair.lease, user))
             if self._marks.get(key) == pair.mod_revision:
                 self._marked.append(key)
-            if pair.version == 1:
-                self._created.append(key)
             return
         self._deleted.append(key)
         if len(self._deleted) <= LISTED_DELETIONS_MAX:
@@ -182,8 +180,8 @@ class ChangeCollector:
         first, keys, run = changes[0], self._deleted or self._marked, None
         if keys and first.action in ("put", "delete") and not self._is_range:
             run = first.api, family_of(min(keys)), first.user
-        effects = self._deleted, self._marked, self._created
-        self._deleted, self._marked, self._created, self._is_range = [], [], [], False
+        effects = self._deleted, self._marked, [one.key for one in touches if one.before is None]
+        self._deleted, self._marked, self._is_range = [], [], False
         moment = time_ms, index, self._state.store.revision
         self._report(Changes(*moment, changes, *effects, run, touches, manner, target))
 
@@ -235,10 +233,9 @@ def _manner_of_command(command: Command | None, key_count: int) -> tuple[Manner,
         return Manner.EXPIRE if request.term else Manner.REVOKE, b""
     if isinstance(request, DeleteRangeRequest) and request.range_end:
         return Manner.BULK, request.key
-    if key_count > 1:
-        return Manner.BULK, b""
-    is_compared = isinstance(request, TxnRequest) and request.compare
-    return Manner.COMPARED if is_compared else Manner.SINGLE, b""
+    if isinstance(request, TxnRequest) and request.compare:
+        return Manner.COMPARED, b""
+    return Manner.BULK if key_count > 1 else Manner.SINGLE, b""
 
 
 def _keys_to_delete(entry: Entry) -> Iterator[tuple[str, bytes]]:

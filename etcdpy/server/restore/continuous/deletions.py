@@ -63,7 +63,7 @@ class DeletionGrouper:
         self._report = report
         self._waiting: deque[tuple[Changes, Deletion | None]] = deque()
         self._open: dict[RunName, Deletion] = {}
-        self._created: dict[bytes, int] = {}  # the revisions of the keys created during runs
+        self._created: dict[tuple[str, bytes], int] = {}  # the positions of keys made during runs
 
     def add(self, entry: Changes) -> None:
         """Take the next entry."""
@@ -71,9 +71,9 @@ class DeletionGrouper:
         if deletion is not None:
             deletion.add(entry)
         for key in entry.deleted:
-            self._created.pop(key, None)
+            self._created.pop((entry.api, key), None)
         if self._open:
-            self._created.update(dict.fromkeys(entry.created, entry.revision))
+            self._created.update(((entry.api, key), entry.position) for key in entry.created)
         self._waiting.append((entry, deletion))
         while self._waiting:
             oldest = self._waiting[0][1]
@@ -101,7 +101,8 @@ class DeletionGrouper:
         if run is None:
             run = self._open[entry.run] = Deletion(entry)
         elif all(
-            self._created.get(key, 0) > run.first.revision for key in entry.deleted + entry.marked
+            self._created.get((entry.api, key), 0) > run.first.position
+            for key in entry.deleted + entry.marked
         ):
             return None  # otherwise a lock or a queue would prolong the run forever
         return run

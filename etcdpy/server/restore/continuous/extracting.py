@@ -69,6 +69,7 @@ class Source(NamedTuple):
     key_file: str = ""
     deleted: tuple[int, int] | None = None
     overwritten: tuple[int, int] | None = None
+    restores_all: bool = False
 
     @property
     def span(self) -> tuple[int, int] | None:
@@ -288,7 +289,7 @@ def _find_targets(  # noqa: PLR0917 - `_open_state` binds all but two
             is_complete = False
         if not is_complete:
             say(f"Warning: the log after {state.moment} is damaged; keys deleted since may return")
-    return undo.finish(), collector.tree_copy.versions
+    return undo.finish(restores_all=source.restores_all), collector.tree_copy.versions
 
 
 def _point_of(source: Source) -> Point | None:

@@ -45,6 +45,12 @@ class Spool:
             self._file.seek(place)
             return bytes(marshal.load(self._file))
 
+    def __iter__(self) -> Iterator[bytes]:
+        with fatal_on_os_error("read", "a temporary file"), suppress(EOFError):
+            self._file.seek(0)
+            while True:
+                yield marshal.load(self._file)
+
 
 @contextmanager
 def spooling() -> Iterator[Spool]:

@@ -48,6 +48,13 @@ class Touch(NamedTuple):
         """Whether the v2 API has named the key."""
         return self.key == self.root and _IN_ORDER.search(self.key) is not None
 
+    def concerns(self, api: str, prefix: bytes) -> bool:
+        """Return whether the key has a prefix, or in v2 is at, above or below that path."""
+        if api == "v3":
+            return self.key.startswith(prefix)
+        path = below(self.key.rstrip(b"/"))
+        return path.startswith(below(prefix)) or prefix.startswith(path)
+
     def overwrites(self, api: str) -> bool:
         """Return whether an existing key was changed, other than by extending its TTL."""
         old, new = self.before, self.after

@@ -155,6 +155,7 @@ def test_the_diff_decodes_objects_and_masks_secrets(ctl: Etcdctl, tmp_path: Path
         ("--from=x --deleted=5..4", 128, "--deleted must be"),
         ("--from=x --overwritten=5..4", 128, "--overwritten must be"),
         ("--from=x --overwritten=5 --deleted=5", 128, "only one of"),
+        ("--from=x --all", 128, "--all needs"),
         ("--from=x --deleted=5 --rev=4", 128, "only one of"),
         ("--from=x --time=", 128, "--time is empty"),
         ("--from={}/missing", 1, "missing"),

@@ -41,7 +41,6 @@ class Report:
     def __init__(self, options: Options) -> None:
         self.overwrites = options.is_on("overwrite")
         self.unchanged = 0
-        self._flag = "--overwritten" if "overwritten" in options.given else "--deleted"
         self._doubted = self._reverted = 0
         self._is_dry_run = options.is_on("dry-run")
         self.will_ask = can_confirm() and not (options.is_on("yes") or self._is_dry_run)
@@ -76,11 +75,8 @@ class Report:
         `is_as_left` says that the cluster has the version that the accident wrote.
         """
         if target is not None and target.doubt is not None:
-            remedy = f"{self._flag} {target.position}"
-            if target.doubt is Doubt.LOCK:
-                remedy = f"--rev {target.position - 1}"
-            self._doubted += 1
-            self.skip(key, f"{target.doubt}; to restore it, use {remedy}")
+            self._doubted += target.doubt is not Doubt.LOCK
+            self.skip(key, target.doubt)
             return False
         is_later = not is_as_left if exists else target is not None and target.is_ended
         if is_later and not self.overwrites:
@@ -101,17 +97,6 @@ class Report:
         """Note that Kubernetes had marked an object to write for deletion, at a revision."""
         self._terminating = min(self._terminating or (revision, key), (revision, key))
 
-    def _warn(self) -> None:
-        """Warn of the objects that Kubernetes would delete again."""
-        if self._terminating is not None:
-            revision, key = self._terminating
-            sys.stdout.flush()
-            print(
-                f"Warning: Kubernetes was already deleting {printable(key)}, and will delete it"
-                f" again. Use --rev {revision - 1} for the state before that began.",
-                file=sys.stderr,
-            )
-
     def end_diff(self) -> None:
         """Summarize a diff that was too long to list, and print the warnings."""
         if self.will_ask and self._keys_count > LISTED_KEYS_MAX:
@@ -122,7 +107,14 @@ class Report:
                 print(f"  {sign} {count} in {printable(name) or 'no directory'}")
             if len(self._directories) > LISTED_DIRECTORIES_MAX:
                 print("  and fewer in each of the other directories")
-        self._warn()
+        if self._terminating is not None:
+            revision, key = self._terminating
+            sys.stdout.flush()
+            print(
+                f"Warning: Kubernetes was already deleting {printable(key)}, and will delete it"
+                f" again. Use --rev {revision - 1} for the state before that began.",
+                file=sys.stderr,
+            )
 
     def ask(self) -> None:
         """Ask a user at a terminal to confirm the diff. Raises: CtlError if the user declines."""
@@ -159,10 +151,7 @@ class Report:
             )
         self.end_diff()
         if self._doubted:
-            print(
-                "To restore a key that a program may have meant to change, give it as the prefix,"
-                " and the flag on its line in place of the range."
-            )
+            print(f"--all includes the {self._doubted} that a program may have meant to change.")
         if self._reverted:
             print(f"--overwrite reverts later writes to {self._reverted} of these keys.")
         print(f"From {printable(description)}:")

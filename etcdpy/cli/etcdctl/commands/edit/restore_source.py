@@ -17,6 +17,8 @@ def source_of(options: Options) -> Source:
         raise ArgumentsError("restore needs --from, a continuous backup or a snapshot file")
     if len(options.given.keys() & {"rev", "time", "index", "deleted", "overwritten"}) > 1:
         raise ArgumentsError("give only one of --rev, --time, --index, --deleted and --overwritten")
+    if options.is_on("all") and not options.given.keys() & {"deleted", "overwritten"}:
+        raise ArgumentsError("--all needs --deleted or --overwritten")
     # An unset shell variable must not silently select the newest state.
     if options.given.get("time") == "":
         raise ArgumentsError("--time is empty")
@@ -32,6 +34,7 @@ def source_of(options: Options) -> Source:
         key_file=options.text("backup-key-file"),
         deleted=_span_of(options, "deleted"),
         overwritten=_span_of(options, "overwritten"),
+        restores_all=options.is_on("all"),
     )
 
 

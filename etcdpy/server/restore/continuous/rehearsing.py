@@ -1,0 +1,49 @@
+"""Counts the keys that the commands of `backup log` would change, by the rule that they follow."""
+
+import pickle
+import time
+
+from etcdpy.server.restore.continuous.accidents import Accident, Kind
+from etcdpy.server.restore.continuous.changes import Changes
+from etcdpy.server.restore.continuous.spooling import Spool
+from etcdpy.server.restore.continuous.undoing import Undo
+
+
+class Rehearsal:
+    """Keeps the changes of one replay on disk, until the accidents are known."""
+
+    def __init__(self, spool: Spool) -> None:
+        #: The leases that exist where the backup ends.
+        self.leases: set[int] = set()
+        self._spool = spool
+
+    def add(self, record: Changes | tuple[str, bytes]) -> None:
+        """Take the next entry, or the API and a key that a request has tried in vain to delete."""
+        self._spool.save(pickle.dumps(record))
+
+    def count(self, accidents: set[Accident], typed: bytes) -> None:
+        """Set each `key_count` to what the command changes, if no write has followed the backup."""
+        commands = []
+        for one in accidents:
+            undo = Undo(one.api, one.first, one.last, is_deletion=not one.is_write)
+            commands.append((one, one.prefix_within(typed), undo))
+        for record in map(pickle.loads, self._spool if commands else ()):
+            for one, prefix, undo in commands:
+                if not isinstance(record, Changes):
+                    undo.add_missed(*record)
+                elif record.api == one.api and record.position >= one.first:
+                    touches = [touch for touch in record.touches if touch.concerns(one.api, prefix)]
+                    if touches:
+                        undo.add(record._replace(touches=touches))
+        for one, prefix, undo in commands:
+            count = sum(
+                key.startswith(prefix)
+                and target.is_due(one.api, overwrites=one.is_unfinished)
+                and (one.kind is Kind.REVOKED or self._is_valid(one.api, target.before.limit))
+                for key, target in undo.finish().items()
+            )
+            # Routine changes around an accident are no line for a part of that accident.
+            one.key_count = 0 if one.is_weak and count > one.key_count else count
+
+    def _is_valid(self, api: str, limit: int) -> bool:
+        return not limit or (limit in self.leases if api == "v3" else limit > time.time_ns())
