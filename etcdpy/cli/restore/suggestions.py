@@ -78,7 +78,7 @@ def _describe(one: Accident, prefix: str) -> str:
         text += f" (the whole run, in {len(one.parts):,} directories)"
     is_recent = time.time_ns() // NS_PER_MS - one.last_ms <= RUN_GAP_MS
     is_long = one.first != one.last and count > LISTED_DELETIONS_MAX
-    is_stuck = one.deletion and one.deletion.is_open and one.is_unfinished
+    is_stuck = one.kubernetes and one.kubernetes.is_open and one.is_unfinished
     if is_stuck or (is_recent and is_long):
         text += " (this had not finished where the backup ends: stop it, and list it again)"
     return text

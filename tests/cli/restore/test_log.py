@@ -210,6 +210,21 @@ def test_a_run_is_one_row_and_only_its_keys_are_suggested(tmp_path, log):
     assert log("/registry/*")[0] == lines  # as `etcdctl top` prints a prefix
 
 
+def test_a_busy_directory_does_not_push_a_small_accident_out_of_the_list(tmp_path, log):
+    cluster = started(tmp_path)
+    cluster.put(b"/app/old", b"wrong")
+    for size in range(1, 7):
+        keys = [b"/app/jobs/%d-%02d" % (size, number) for number in range(8 + size)]
+        for key in keys:
+            cluster.put(key, b"")
+        for key in keys:
+            delete(cluster, key)
+    cluster.ship()
+    errors = log("/app/")[1]
+    assert "1 v3 key overwritten at /app/old" in errors
+    assert "left out: 2." in errors
+
+
 def test_a_run_of_v2_deletions_is_one_row(tmp_path, log):
     cluster, paths = started(tmp_path), [b"/app/%02d" % number for number in range(12)]
     for path in paths:

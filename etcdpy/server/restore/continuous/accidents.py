@@ -46,6 +46,8 @@ class Accident:
     ) -> None:
         self.api, self.kind, self.user = entry.api, kind, entry.changes[0].user
         self.is_bulk = entry.manner is Manner.BULK
+        #: Whether `--overwritten` undoes it, and not `--deleted`.
+        self.is_write = kind in (Kind.LIMITED, Kind.OVERWRITTEN)
         self.first = self.last = entry.position
         self.first_ms = self.last_ms = entry.time_ms
         self.lowest, self.highest, self.key_count = min(keys), max(keys), len(keys)
@@ -55,21 +57,13 @@ class Accident:
         is_kubernetes = keys[0].startswith(KUBERNETES_ROOT)
         #: Its deletion of Kubernetes objects, which has its own rules for pauses.
         self.kubernetes = deletion if kind is Kind.DELETED and is_kubernetes else None
+        #: Whether that has left objects terminating, which only `--overwrite` replaces.
+        self.is_unfinished = bool(self.kubernetes and self.kubernetes.terminating)
         self.weight = _WEIGHTS[kind]
         if entry.run and not deletion:  # keys that come and go, as in a queue
             self.weight /= _ROUTINE_DISCOUNT
         #: Each directory's part of a run, if it has several.
         self.parts: list[Accident] = []
-
-    @property
-    def is_write(self) -> bool:
-        """Whether `--overwritten` undoes it, and not `--deleted`."""
-        return self.kind in (Kind.LIMITED, Kind.OVERWRITTEN)
-
-    @property
-    def is_unfinished(self) -> bool:
-        """Whether it has left Kubernetes objects terminating, which only `--overwrite` replaces."""
-        return bool(self.deletion and self.deletion.terminating)
 
     @property
     def is_weak(self) -> bool:
@@ -175,7 +169,10 @@ def rank(accidents: list[Accident]) -> list[Accident]:
     likes = {one: (_shape_of(one), one.key_count.bit_length()) for one in accidents}
     counts = Counter(likes.values())
     scores = {one: one.weight * one.key_count / counts[like] for one, like in likes.items()}
-    return sorted(accidents, key=lambda one: (scores[one], one.last_ms), reverse=True)
+    ranked = sorted(accidents, key=lambda one: (scores[one], one.last_ms), reverse=True)
+    # A busy directory must not fill the list, so each one's likeliest comes before any second.
+    best = {_shape_of(one): one for one in reversed(ranked)}
+    return sorted(ranked, key=lambda one: one.is_weak or one is not best[_shape_of(one)])
 
 
 def _kind_of(entry: Changes, touch: Touch) -> Kind | None:
