@@ -371,6 +371,7 @@ def test_a_loop_over_directories_is_one_accident(app):
     keys = " ".join(f"{number:02}/{name}" for number in range(12) for name in "abc")
     app.put(keys)
     app.delete(" ".join(f"{number:02}/" for number in range(12)))
+    assert [one[0] for one in app.listed("--accidents=6")[:-1]] == [3 + (app.api == 2)] * 12
     app.undo()
     assert app.get(keys) == ["old"] * 36
 

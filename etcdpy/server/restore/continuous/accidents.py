@@ -52,6 +52,7 @@ class Accident:
         self.first_ms = self.last_ms = entry.time_ms
         self.lowest, self.highest, self.key_count = min(keys), max(keys), len(keys)
         self.directory = directory_of(entry.target or self._common_prefix())
+        self.part_name = entry.target or self.directory  # a deleted directory is a part by itself
         #: The run of single deletions in the table's rows that it belongs to.
         self.deletion = deletion if entry.run and not self.is_write else None
         is_kubernetes = keys[0].startswith(KUBERNETES_ROOT)
@@ -209,13 +210,13 @@ def _runs_of(steps: list[Accident]) -> Iterator[list[Accident]]:
 
 
 def _with_parts(run: list[Accident]) -> Accident:
-    whole, parts = copy(run[0]), {run[0].directory: copy(run[0])}
+    whole, parts = copy(run[0]), {run[0].part_name: copy(run[0])}
     for step in run[1:]:
         whole.extend(step)
-        if step.directory in parts:
-            parts[step.directory].extend(step)
+        if step.part_name in parts:
+            parts[step.part_name].extend(step)
         else:
-            parts[step.directory] = copy(step)
+            parts[step.part_name] = copy(step)
     if len(parts) > 1 and not (whole.deletion and whole.deletion.has_namespace):
         whole.parts = sorted(parts.values(), key=lambda one: -one.key_count)
     return whole
