@@ -385,6 +385,18 @@ def test_the_range_in_the_row_of_a_run_restores_all_of_it(app):
     assert "15 added" in app.ctl("restore", "@/", "--from", app.url, "--deleted", span)
 
 
+@pytest.mark.parametrize("api", [3])
+def test_a_compared_txn_beside_a_loop_over_leased_keys_stays_whole(app):
+    app.put("hosts/a hosts/b hosts/c", "old", f"--lease={app.lease()}")
+    app.put("hosts/job result")
+    app.delete("hosts/a")
+    app.txn("del hosts/job", "put result done")
+    app.delete("hosts/b hosts/c")
+    assert "3 to add, 0 to change, 0 unchanged, 1 skipped" in app.undo_all("--dry-run")
+    assert "3 added" in app.undo()
+    assert app.get("hosts/job result") == ["", "done"]
+
+
 @pytest.mark.parametrize("api", [2])
 @pytest.mark.parametrize("ttl_s", [600, 1])
 def test_a_directory_with_a_wrong_ttl_is_permanent_again(app, ttl_s):

@@ -135,10 +135,13 @@ class Undo:
             is_outside = namespaces and family_of(key) not in namespaces
             if is_outside and self._first < self._last and target.doubt is not Doubt.LOCK:
                 target.doubt = Doubt.OUTSIDE
-        is_meant = self._is_one_pass and all(target.doubt for target in self.targets.values())
+        # A compared request beside a loop that does not compare is another program's.
+        doubts = {target.doubt for target in self.targets.values()}
+        meant = doubts & {Doubt.RELEASED, Doubt.QUEUED} or {Doubt.COMPARED}
+        is_loop = self._is_one_pass and None not in doubts
         for target in self.targets.values():
-            is_weak = target.doubt in (Doubt.RELEASED, Doubt.COMPARED, Doubt.QUEUED)
-            if (is_meant and is_weak) or (restores_all and target.doubt is not Doubt.LOCK):
+            is_meant = is_loop and target.doubt in meant
+            if is_meant or (restores_all and target.doubt is not Doubt.LOCK):
                 target.doubt = None
         return self.targets
 
