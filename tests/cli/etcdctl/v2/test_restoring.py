@@ -73,7 +73,8 @@ def test_a_directory_is_restored_with_its_hidden_keys_and_ttls(
         assert "2 added" in ctl("restore", "/app/session/key", *words[2:])
         assert 0 < ttl_of("/app/session") <= 101
         assert "0 to add, 0 to change, 8 unchanged, 5 skipped" in ctl(*words)
-        assert "0 added, 2 changed, 8 unchanged, 3 skipped" in ctl(*words, "--overwrite", "--yes")
+        # The clock has shortened the TTL of the lock, which --overwrite repairs.
+        assert "0 added, 3 changed, 7 unchanged, 3 skipped" in ctl(*words, "--overwrite", "--yes")
         assert ctl("get", "/app/changed") == "old\n"
 
         # The directory was removed after the mark, with any number of SYNCs in between.
@@ -83,6 +84,7 @@ def test_a_directory_is_restored_with_its_hidden_keys_and_ttls(
         wait_until(lambda: "_hidden: skipped" in ctl(*undo, "--dry-run"), 40, "the later deletion")
         assert "1 added" in ctl(*undo, "--overwrite")
 
+        assert "--all needs" in ctl(*words, "--all", code=128)
         assert "nothing was overwritten" in ctl(*words[:-1], f"--overwritten={index + 1}", code=1)
         assert "only one of" in ctl(*words, "--index=3", "--time=14:02", code=128)
         assert "other" in ctl(*words, "--timeline=other", code=1)

@@ -151,7 +151,7 @@ class Report:
             )
         self.end_diff()
         if self._doubted:
-            print(f"--all includes the {self._doubted} that a program may have meant to change.")
+            print(f"A program may have meant to change {self._doubted} keys; --all includes them.")
         if self._reverted:
             print(f"--overwrite reverts later writes to {self._reverted} of these keys.")
         print(f"From {printable(description)}:")
