@@ -2,7 +2,7 @@
 
 python -m tests.integration.undo --seeds 200 --processes 2
 python -m tests.integration.undo --first 42 --seeds 1 --trace
-python -m tests.integration.undo --checkout ../0.3.0 --level 8 --recipe
+python -m tests.integration.undo --release b623842a --level 9
 """
 
 import argparse
@@ -17,6 +17,7 @@ from tempfile import TemporaryDirectory
 
 from etcdpy.base.levels import LATEST
 from tests.harness.process import ROOT
+from tests.harness.releases import unpack_release
 from tests.integration.undo.checking import Result, check_seed
 from tests.integration.undo.shell import Shell
 
@@ -27,10 +28,7 @@ def main() -> int:
         shares = pool.map(partial(_run_share, options), range(options.processes))
         results = [result for share in shares for result in share]
     counts = sum((result.counts for result in results), Counter())
-    counts["seeds with a key that differs and is named as skipped"] = sum(
-        "keys that differ and are named as skipped" in +result.counts for result in results
-    )
-    for name in sorted({*counts, "accidents not listed"}):
+    for name in sorted(counts):
         print(f"{name}: {counts[name]}")
     failed = sorted(result.seed for result in results if result.failures)
     print(f"{len(results)} seeds, {len(failed)} failures in {time.monotonic() - began_s:.0f} s")
@@ -47,8 +45,10 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--time", type=float, default=float("inf"), help="start no seed after it")
     parser.add_argument("--processes", type=int, default=1, help="how many seeds at a time")
     parser.add_argument("--checkout", type=Path, default=ROOT, help="whose commands to run")
+    parser.add_argument(
+        "--release", type=unpack_release, dest="checkout", help="a commit in place of --checkout"
+    )
     parser.add_argument("--level", type=int, default=LATEST, help="the feature level of the backup")
-    parser.add_argument("--recipe", action="store_true", help="undo writes as 0.3.0's guide says")
     parser.add_argument("--trace", action="store_true", help="print the commands' output")
     return parser.parse_args()
 
@@ -61,9 +61,7 @@ def _run_share(options: argparse.Namespace, share: int) -> list[Result]:
                 break
             with TemporaryDirectory() as directory:
                 try:
-                    result = check_seed(
-                        seed, Path(directory), shell, level=options.level, has_recipe=options.recipe
-                    )
+                    result = check_seed(seed, Path(directory), shell, level=options.level)
                 except Exception:
                     result = Result(seed, [traceback.format_exc()])
             lines = result.transcript * options.trace

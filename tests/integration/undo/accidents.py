@@ -8,8 +8,6 @@ from etcdpy.tree.command import CommandKind
 from tests.integration.undo.history import SHORT_TTL_S, Accident, Client, History, Program
 from tests.integration.undo.programs import Application
 
-#: A one-off request of the accident's own kind keeps this distance from it.
-DISTANCE_S = 15
 PAUSE_MAX_S = 3
 WRONG_TTL_S = 900
 
@@ -46,6 +44,16 @@ def delete_keys(application: Application, client: Client, limit_s: float) -> Pro
         yield pause_s
 
 
+def delete_records(application: Application, client: Client, limit_s: float) -> Program:
+    """Delete all users or hosts one by one, perhaps after some settings."""
+    random = application.random
+    keys = random.sample(application.settings, random.choice([0, 5]))
+    keys = sorted(keys) + random.choice(list(application.records.values()))
+    for key, pause_s in _paced(application, keys, limit_s):
+        client.delete(key)
+        yield pause_s
+
+
 def delete_directories(application: Application, client: Client, limit_s: float) -> Program:
     for group, pause_s in _paced(application, application.groups, limit_s):
         client.delete(group)
@@ -74,21 +82,24 @@ def set_wrong_ttl(application: Application, client: Client, _limit_s: float) -> 
 
 
 def overwrite_values(application: Application, client: Client, limit_s: float) -> Program:
-    """Deploy wrong values. One of them may be written twice."""
+    """Deploy wrong values. One of them may be written twice, and transfers come in between."""
     random = application.random
     prefix = random.choice([application.config, application.groups[0]])
     keys = [key for key in client.read(prefix) if key in application.settings]
-    keys = random.sample(keys, min(len(keys), random.choice([3, 3, 12])))
+    keys = random.sample(keys, min(len(keys), random.choice([3, 4, 12])))
     keys += keys[:1] * (random.random() < 0.2)
     for key, pause_s in _paced(application, keys, limit_s):
         if client.has(key):
             client.put(key, b"wrong " + application.value())
+        if random.random() < 0.4:
+            application.transfer()
         yield pause_s
 
 
 _Kind = Callable[[Application, Client, float], Program]
 WRITES: tuple[_Kind, ...] = (set_wrong_ttl, overwrite_values)
-KINDS: tuple[_Kind, ...] = (delete_prefix, delete_keys, delete_keys, delete_directories, *WRITES)
+LOOPS: tuple[_Kind, ...] = (delete_keys, delete_records, delete_directories)
+KINDS = (delete_prefix, *LOOPS, *WRITES, delete_keys, delete_records, overwrite_values)
 
 
 def write_history(seed: int, backup: Path, level: int) -> tuple[History, dict[int, Application]]:
@@ -108,8 +119,6 @@ def write_history(seed: int, backup: Path, level: int) -> tuple[History, dict[in
     for at_s, limit_s in periods:
         api = random.choice(list(applications))
         kind, application = random.choice(KINDS + (revoke_lease,) * (api == 3)), applications[api]
-        avoided = application.no_writes if kind in WRITES else application.no_deletions
-        avoided.append((at_s - DISTANCE_S, at_s + limit_s + DISTANCE_S))
         client = Client(history, api, Accident(kind.__name__, api))
         history.start(kind(application, client, limit_s), at_s)
     history.run(checkpoint_s=random.uniform(0, 400))

@@ -8,42 +8,41 @@ import shlex
 from collections import Counter
 from dataclasses import dataclass, field
 from datetime import datetime
+from itertools import pairwise
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
 from urllib.parse import quote
 
-from etcdpy.base.go.gotext import escape_unprintable
 from etcdpy.base.levels import LATEST
-from etcdpy.cli.etcdctl.output.terminal import printable
 from tests.harness.client import Connection
 from tests.harness.process import Kind, Member
 from tests.integration.undo.accidents import WRITES, write_history
 from tests.integration.undo.history import LENGTH_S, Accident, History, Stored
-from tests.integration.undo.shell import Output, Shell
+from tests.integration.undo.oracle import Command, Oracle, is_same
+from tests.integration.undo.shell import Shell
 
-#: A restore sends the remaining TTL, so a v2 expiration moves by the time that its request takes.
-EXPIRY_TOLERANCE_S = 12
-_COMMAND = re.compile(
-    r"  (?:ETCDCTL_API=(\d) )?etcdctl restore .*--(?:deleted|overwritten)[ =](\d+)(?:\.\.(\d+))?"
-)
-_ROW = re.compile(
-    r"(?P<time>\S+) +v(?P<api>\d) +(?P<revision>\S+) +--(?:rev|index) (?P<before>\d+) +"
-    r"(?P<action>put   |delete)  (?P<keys>.*)"
-)
+_COMMAND = re.compile(r" +ETCDCTL_API=\d etcdctl restore .*")
+_COUNT = re.compile(r"Z: ([\d,]+) v\d key")
+_ALL_HINT = re.compile("^--all ", re.MULTILINE)
+_TOTALS = re.compile(r"^(\d+) to add, (\d+) to change", re.MULTILINE)
 _WRITES = [kind.__name__ for kind in WRITES]
-#: The guide says that accidents with at most this many keys may not be suggested.
-_EVERYDAY_KEYS_MAX = {"overwrite_values": 2, "delete_keys": 1}
-FOUND_IN_ROWS = "accidents that look like everyday use, and were found in the rows"
 
 
 class Listed(NamedTuple):
-    """A command that `backup log` lists, after the line that describes it."""
+    """A command line, after the line of `backup log` that describes it."""
 
     description: str
     line: str
-    api: int
-    positions: range
+    command: Command
+
+
+class _Hit(NamedTuple):
+    """A key that an accident has damaged. Its own line has a prefix that begins with `place`."""
+
+    key: bytes
+    position: int
+    place: bytes
 
 
 @dataclass
@@ -54,42 +53,32 @@ class Result:
     transcript: list[str] = field(default_factory=list)
 
 
-def check_seed(
-    seed: int, directory: Path, shell: Shell, *, level: int = LATEST, has_recipe: bool = False
-) -> Result:
-    """With `has_recipe`, wrong writes are undone with `--overwrite`, as 0.3.0's guide says."""
+def check_seed(seed: int, directory: Path, shell: Shell, *, level: int = LATEST) -> Result:
     history, applications = write_history(seed, directory / "backups", level)
-    roots = {api: application.root for api, application in applications.items()}
+    result = Result(seed)
+    oracles = {api: Oracle(history, api, result.failures, result.counts) for api in applications}
     with Member(Kind.ETCDPY, directory / "member") as member:
-        operator = _Operator(Result(seed), directory, shell, member)
-        operator.start_member()
-        commands = {}
+        person = _Person(result, directory, shell, member)
+        person.start_member()
+        chosen = dict[Listed, None]()
         for accident in history.accidents:
-            operator.result.transcript.append(f"accident: {accident}")
-            if has_recipe and accident.kind in _WRITES:
-                commands[_recipe(accident, roots[accident.api])] = None
-            else:
-                lines = operator.find_commands(accident, roots[accident.api], history)
-                commands.update(dict.fromkeys(lines))
-        for line in operator.random.sample(list(commands), len(commands)):
-            operator.paste(line)
+            result.transcript.append(f"accident: {accident}")
+            root, oracle = applications[accident.api].root, oracles[accident.api]
+            chosen.update(dict.fromkeys(person.choose(accident, root, history, oracle)))
+        for one in person.random.sample(list(chosen), len(chosen)):
+            oracle, stdout = oracles[one.command.api], person.paste(one)
+            oracle.check_output(one.command, stdout)
+            if _ALL_HINT.search(stdout):
+                oracle.check_diff_with_all(one.command, person.try_all(one))
         with member.connect() as connection:
-            for api in applications:
+            for api, oracle in oracles.items():
                 found = _read_v3(connection) if api == 3 else _read_v2(connection, history.names[2])
-                operator.compare(api, found, history)
-    return operator.result
+                oracle.check_keys(found)
+    return result
 
 
-def _recipe(accident: Accident, root: bytes) -> str:
-    moment = f"{'--rev' if accident.api == 3 else '--index'} {accident.positions[0] - 1}"
-    prefix = shlex.quote(os.fsdecode(root))
-    return (
-        f"ETCDCTL_API={accident.api} etcdctl restore {prefix} --from backups --overwrite {moment}"
-    )
-
-
-class _Operator:
-    """Knows the application's prefix, and recognizes an accident in the list by its range."""
+class _Person:
+    """Knows the application's prefix, and where and when each accident has struck."""
 
     def __init__(self, result: Result, directory: Path, shell: Shell, member: Member) -> None:
         self.result, self.random = result, Random(f"operator {result.seed}")
@@ -98,10 +87,10 @@ class _Operator:
         self._variables = self.random.choice([{}, {"ETCDCTL_API": "2"}, {"ETCDCTL_API": "3"}])
         self._variables["ETCDCTL_ENDPOINTS"] = member.client_url
         self._types_root = self.random.random() < 0.7
-        self._lists: dict[bytes, list[Listed]] = {}
-        self._unlisted: list[Accident] = []
-        self._required: set[tuple[int, bytes]] = set()  # keys that must not be skipped, by API
-        self._skips: dict[int, list[str]] = {2: [], 3: []}
+        self._takes_whole_runs = self.random.random() < 0.3
+        self._lists: dict[tuple[bytes, bool], list[Listed]] = {}
+        self._was_shortened = False
+        self._pasted: list[Command] = []
 
     def start_member(self) -> None:
         """Start the member with the damaged state."""
@@ -113,137 +102,128 @@ class _Operator:
         assert output.code == 0, output
         member.start()
 
-    def find_commands(self, accident: Accident, root: bytes, history: History) -> list[str]:
-        """Return the first listed command that covers most of an accident, or the guide's own."""
-        damaged, intact = history.damaged.read(accident.api), history.intact.read(accident.api)
-        if all(damaged.get(key) == intact[key] for key in filter(accident.hits, intact)):
-            self.result.counts["accidents that left no damage"] += 1
-            return []
-        self.result.counts["accidents"] += 1
-        self.result.counts[f"accidents: {accident.kind}"] += 1
-        flag = "--overwritten" if accident.kind in _WRITES else "--deleted"
-        best, best_count = None, 0
-        for one in self._list(root if self._types_root else b"*"):
-            covered_count = sum(position in one.positions for position in accident.positions)
-            if one.api == accident.api and flag in one.line and covered_count > best_count:
-                best, best_count = one, covered_count
-        is_everyday = len(accident.keys) <= _EVERYDAY_KEYS_MAX.get(accident.kind, 0)
-        if is_everyday and best_count < len(accident.positions):
-            self.result.counts[FOUND_IN_ROWS] += 1
-            self._required |= {(accident.api, key) for key in _damaged_only_by(accident, history)}
-            return [self._command_from_rows(accident, key, flag) for key in sorted(accident.keys)]
-        if best is None:
-            self._unlisted.append(accident)
-            return []
-        if "already undone" in best.description.lower():
-            self.result.counts["accidents listed as undone, whose command is not run"] += 1
-            return []
-        return [best.line]
-
-    def _command_from_rows(self, accident: Accident, key: bytes, flag: str) -> str:
-        """Follow the guide's section "One key", which needs only the key and the time."""
-        prefix = key.partition(b"\0")[0]  # no argument can hold that byte
-        if accident.api == 2 and prefix != key:
-            prefix = prefix[: prefix.rfind(b"/") + 1]
-        name = escape_unprintable(key.decode(errors="backslashreplace"))
-        # The command drops a final asterisk.
-        lines = self._log(prefix + b"*" * prefix.endswith(b"*")).stdout.split("\n")
-        rows = [
-            row
-            for row in filter(None, map(_ROW.fullmatch, lines))
-            if int(row["api"]) == accident.api and f"{row['keys']} (".startswith(f"{name} (")
+    def choose(
+        self, accident: Accident, root: bytes, history: History, oracle: Oracle
+    ) -> list[Listed]:
+        """Return the line of each directory that an accident has damaged, or of its whole run."""
+        damaged, intact = history.keys(accident.api), history.intact.read(accident.api)
+        hits = [
+            _Hit(key, request.position, _directory_of(key) if len(request.changes) == 1 else b"")
+            for request in accident.requests
+            for key in sorted(request.changes)
+            if key in request.before and not is_same(damaged.get(key), intact.get(key))
         ]
-        wrong = [
-            row
-            for row in rows
-            if round(datetime.fromisoformat(row["time"]).timestamp() * 1000) in accident.times_ms
-            and (row["action"] == "delete") == (flag == "--deleted")
+        name = f"accidents: {accident.kind}" if hits else "accidents that left no damage"
+        self.result.counts[name] += 1
+        typed = root if self._types_root else b"*"
+        lines = self._find_lines(accident, hits, self._list(typed, is_whole=False))
+        if None in lines and self._was_shortened:
+            self.result.counts["accidents that needed --accidents"] += 1
+            lines = self._find_lines(accident, hits, self._list(typed, is_whole=True))
+        unlisted = [hit for hit, line in zip(hits, lines, strict=True) if line is None]
+        written = self._write_commands(accident, unlisted)
+        # A line that would change nothing is not listed.
+        missed = [
+            hit
+            for hit in unlisted
+            if not oracle.may_skip(written[_directory_of(hit.key)].command, hit.key)
         ]
-        assert wrong, f"{accident} has no row for {key!r}"
-        number = wrong[0]["revision"] if accident.api == 3 else int(wrong[0]["before"]) + 1
-        words, typed = ["--from", "backups", flag, str(number)], os.fsdecode(prefix)
-        words += ["--overwrite"] * (rows[-1] in wrong[1:])
-        words = [*words, "--", typed] if typed.startswith("-") else [typed, *words]
-        return f"ETCDCTL_API={accident.api} etcdctl restore {shlex.join(words)}"
+        if missed:
+            self.result.failures.append(
+                f"{accident}: {len(missed)} of {len(hits)} keys have no line, as {missed[0].key!r}"
+            )
+        return [*filter(None, lines), *written.values()]
 
-    def _log(self, prefix: bytes) -> Output:
-        words = ["etcdpy", "backup", "log", f"--since={2 * LENGTH_S}s", "--", "backups"]
-        output = self._shell.run(self._directory, [*words, os.fsdecode(prefix)], {})
-        self.result.transcript += [f"$ backup log {prefix!r}", output.stdout, output.stderr]
-        assert output.code == 0, output.stderr
-        return output
+    def _find_lines(
+        self, accident: Accident, hits: list[_Hit], listed: list[Listed]
+    ) -> list[Listed | None]:
+        kind = accident.api, accident.kind not in _WRITES
+        listed = [one for one in listed if (one.command.api, one.command.is_deletion) == kind]
+        listed.sort(key=lambda one: (-len(one.command.prefix), len(one.command.positions)))
+        lines: list[Listed | None] = []
+        for hit in hits:
+            covering = [one for one in listed if one.command.covers(hit.key, hit.position)]
+            own = [one for one in covering if (one.command.prefix + b"/").startswith(hit.place)]
+            lines.append(next(iter(covering[::-1] if self._takes_whole_runs else own), None))
+        return lines
 
-    def _list(self, prefix: bytes) -> list[Listed]:
-        if prefix not in self._lists:
-            lines = self._log(prefix).stderr.split("\n")
-            self._lists[prefix] = [
-                Listed(before, line, int(m[1] or 3), range(int(m[2]), int(m[3] or m[2]) + 1))
-                for before, line in zip(["", *lines], lines, strict=False)
-                if (m := _COMMAND.match(line))
+    def _write_commands(self, accident: Accident, hits: list[_Hit]) -> dict[bytes, Listed]:
+        """Return a command for each directory that has no line, with the range of its rows."""
+        positions = dict[bytes, list[int]]()
+        for hit in hits:
+            positions.setdefault(_directory_of(hit.key), []).append(hit.position)
+        written, flag = {}, "--overwritten" if accident.kind in _WRITES else "--deleted"
+        for prefix, found in positions.items():
+            words, name = (
+                ["--from", "backups", flag, f"{found[0]}..{found[-1]}"],
+                os.fsdecode(prefix),
+            )
+            words += ["--without-lease"] * (accident.kind == "revoke_lease")
+            words = [*words, "--", name] if name.startswith("-") else [name, *words]
+            line = f"ETCDCTL_API={accident.api} etcdctl restore {shlex.join(words)}"
+            written[prefix] = self._parse("", line)
+        return written
+
+    def _list(self, prefix: bytes, *, is_whole: bool) -> list[Listed]:
+        if (prefix, is_whole) not in self._lists:
+            words = ["etcdpy", "backup", "log", f"--since={2 * LENGTH_S}s"]
+            words += ["--accidents=1000"] * is_whole + ["--", "backups", os.fsdecode(prefix)]
+            output = self._shell.run(self._directory, words, {})
+            self.result.transcript += [f"$ {words}", output.stdout, output.stderr]
+            assert output.code == 0, output.stderr
+            self._was_shortened |= "--accidents" in output.stderr
+            self._lists[prefix, is_whole] = [
+                self._parse(before, line)
+                for before, line in pairwise(output.stderr.split("\n"))
+                if _COMMAND.fullmatch(line)
             ]
-        return self._lists[prefix]
+        return self._lists[prefix, is_whole]
 
-    def paste(self, line: str) -> None:
-        """Run a command, and remember the keys that it names as skipped."""
-        output = self._shell.paste(self._directory, self._shell_name, line, self._variables)
-        self.result.transcript += [f"{self._shell_name}$ {line}", output.stderr + output.stdout]
-        skips = [one for one in output.stdout.split("\n") if one.startswith("!")]
-        self._skips[2 if "ETCDCTL_API=2 " in line else 3] += skips
-        self.result.counts["lines that name a skipped key"] += len(skips)
-        if "Traceback" in output.stderr or (output.code and not skips):
-            self.result.failures.append(f"{line.strip()} failed: {output.stderr.strip()[-300:]}")
+    def _parse(self, description: str, line: str) -> Listed:
+        api, words = self._shell.split(self._directory, self._shell_name, line, self._variables)
+        flag = "--deleted" if "--deleted" in words else "--overwritten"
+        first, _, last = words[words.index(flag) + 1].partition("..")
+        prefix = os.fsencode(words[-1] if "--" in words else words[1])
+        positions = range(int(first), int(last or first) + 1)
+        return Listed(description, line, Command(int(api), prefix, positions, flag == "--deleted"))
 
-    def compare(self, api: int, found: dict[bytes, Stored], history: History) -> None:
-        """Record each key that differs from the intact history."""
-        damaged, intact = history.damaged.read(api), history.intact.read(api)
-        leases = {lease.id for lease in history.damaged.store.leases}
-        counts = self.result.counts
-        left = [key for key, wanted in intact.items() if not _is_same(found.get(key), wanted)]
-        for accident in (one for one in self._unlisted if one.api == api):
-            if any(map(accident.hits, left)):
-                counts["accidents not listed"] += 1
-                self.result.failures.append(f"{accident} is not listed")
-            else:
-                counts["accidents that only another's command undid"] += 1
-        for key in sorted({*found, *intact}):
-            actual, wanted = found.get(key), intact.get(key)
-            was_damaged = not _is_same(damaged.get(key), wanted)
-            is_untouched = _is_same(actual, damaged.get(key))
-            # One accident's command may skip a key that the other's then writes.
-            was_hit_twice = sum(one.api == api and one.hits(key) for one in history.accidents) > 1
-            may_be_skipped = (is_untouched or was_hit_twice) and (api, key) not in self._required
-            if _is_same(actual, wanted):
-                counts["keys restored"] += was_damaged
-            elif wanted and wanted.lease not in leases and actual == Stored(wanted.value):
-                counts["keys restored without their revoked lease"] += 1
-            elif may_be_skipped and self._is_skipped(api, key):
-                counts["keys that differ and are named as skipped"] += 1
-            else:
-                self.result.failures.append(
-                    f"v{api} {key!r} is {actual}, not {wanted}; before the undo: {damaged.get(key)}"
-                )
+    def paste(self, one: Listed) -> str:
+        """Run a command, check the count on its line, and return its stdout."""
+        stdout, (api, prefix, *_) = self._run(one, []), one.command
+        is_first = not any(
+            other.api == api
+            and (other.prefix.startswith(prefix) or prefix.startswith(other.prefix))
+            for other in self._pasted
+        )
+        self._pasted.append(one.command)
+        if is_first and (listed := _COUNT.search(one.description)):
+            self.result.counts["lines whose count was checked"] += 1
+            count = sum(int(number) for totals in _TOTALS.findall(stdout) for number in totals)
+            if count != int(listed[1].replace(",", "")):
+                self.result.failures.append(f"{count} keys change, but: {one.description}")
+        return stdout
 
-    def _is_skipped(self, api: int, key: bytes) -> bool:
-        name = printable(key.replace(b"\\", b"\\\\")).replace(": skipped", r"\x3a skipped")
-        return any(line.startswith(f"! {name}: skipped") for line in self._skips[api])
+    def try_all(self, one: Listed) -> str:
+        """Return the diff of a command with `--all`."""
+        self.result.counts["dry runs with --all"] += 1
+        return self._run(one, ["--all", "--dry-run"])
+
+    def _run(self, one: Listed, flags: list[str]) -> str:
+        api, words = self._shell.split(self._directory, self._shell_name, one.line, self._variables)
+        at = words.index("--from")
+        words[at:at] = flags
+        variables = {**self._variables, "ETCDCTL_API": api}
+        output = self._shell.run(self._directory, ["etcdctl", *words], variables)
+        self.result.transcript += [" ".join(["$", one.line, *flags]), output.stderr + output.stdout]
+        self.result.counts["commands"] += 1
+        if "Traceback" in output.stderr or (output.code and ": skipped" not in output.stdout):
+            self.result.failures.append(f"{one.line} failed: {output.stderr.strip()[-300:]}")
+        return output.stdout
 
 
-def _damaged_only_by(accident: Accident, history: History) -> set[bytes]:
-    """An earlier deletion does not count, because a program has written the key again since."""
-    others = [
-        one
-        for one in history.accidents
-        if one is not accident
-        and one.api == accident.api
-        and (one.kind in _WRITES or one.positions[-1] > accident.positions[0])
-    ]
-    return {key for key in accident.keys if not any(one.hits(key) for one in others)}
-
-
-def _is_same(one: Stored | None, other: Stored | None) -> bool:
-    if one is None or other is None:
-        return one is other
-    return one[:2] == other[:2] and abs(one.expires_s - other.expires_s) < EXPIRY_TOLERANCE_S
+def _directory_of(key: bytes) -> bytes:
+    typed = key.removesuffix(b"/").partition(b"\0")[0]  # no argument can hold that byte
+    return typed[: typed.rfind(b"/") + 1]
 
 
 def _read_v3(connection: Connection) -> dict[bytes, Stored]:

@@ -6,7 +6,7 @@ same requests would have left without the accidents.
 
 import heapq
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
@@ -45,23 +45,32 @@ class Stored(NamedTuple):
     expires_s: float = 0
 
 
-@dataclass
+@dataclass(eq=False)
 class Accident:
-    """`positions` are the revisions (in v2, log indexes) of the requests that changed `keys`."""
+    """`requests` are those that changed something."""
 
     kind: str
     api: int
-    positions: list[int] = field(default_factory=list)
-    keys: set[bytes] = field(default_factory=set)
-    times_ms: list[int] = field(default_factory=list)
-
-    def hits(self, key: bytes) -> bool:
-        """Return whether it changed a key, or the TTL of a v2 directory above it."""
-        above = [one for one in self.keys if one.endswith(b"/") and self.kind == "set_wrong_ttl"]
-        return key in self.keys or key.startswith(tuple(above))
+    requests: list["Request"] = field(default_factory=list)
 
     def __str__(self) -> str:
-        return f"{self.kind} (v{self.api}, {self.positions[0]}..{self.positions[-1]})"
+        first, last = self.requests[0].position, self.requests[-1].position
+        return f"{self.kind} (v{self.api}, {first}..{last})"
+
+
+class Request(NamedTuple):
+    """What a client has asked for, and what that did to the damaged state.
+
+    `position` is the revision after it, or in v2 its log index.
+    """
+
+    position: int
+    before: Mapping[bytes, Stored]  # all keys
+    changes: Mapping[bytes, Stored | None]
+    accident: Accident | None = None
+    deleted_names: tuple[bytes, ...] = ()  # whether they existed or not
+    is_compared: bool = False
+    is_expiry: bool = False
 
 
 class State(Source):
@@ -104,12 +113,32 @@ class History:
         self.now_s = 0.0
         self.accidents: list[Accident] = []
         self.names: dict[int, set[bytes]] = {2: set(), 3: set()}  # all that were ever written
+        self.requests: dict[int, list[Request]] = {2: [], 3: []}  # by API, in order
+        self._keys: dict[int, dict[bytes, Stored]] = {2: {}, 3: {}}  # of the damaged state
         self.lease_ids = count(0x694D_0000_0000_0001)
         self._order = count()
         self._due: list[tuple[float, int, Program]] = []
 
     def start(self, program: Program, at_s: float = 0) -> None:
         heapq.heappush(self._due, (max(at_s, self.now_s), next(self._order), program))
+
+    def keys(self, api: int) -> Mapping[bytes, Stored]:
+        """Return the keys of the damaged state."""
+        return self._keys[api]
+
+    def record(self, api: int, accident: Accident | None = None, **facts: Any) -> None:
+        """Note the request that was applied last. `facts` are fields of `Request`."""
+        before, after = self._keys[api], self.damaged.read(api)
+        self._keys[api] = after
+        changes = {key: after.get(key) for key, _ in before.items() ^ after.items()}
+        position = len(self.damaged.entries) if api == 2 else self.damaged.store.revision
+        request = Request(position, before, changes, accident, **facts)
+        if changes or request.deleted_names:
+            self.requests[api].append(request)
+        if changes and accident:
+            if not accident.requests:
+                self.accidents.append(accident)
+            accident.requests.append(request)
 
     def run(self, checkpoint_s: float) -> None:
         """Run all programs to their end. A second checkpoint is taken at `checkpoint_s`."""
@@ -131,6 +160,7 @@ class History:
         sync = v2.Command(CommandKind.SYNC, self.damaged.now_ms * 10**6, limit=1000)
         for state in (self.damaged, self.intact):
             state.apply(v2_machine.NUMBER, v2.encode(sync))
+        self.record(2, is_expiry=True)
 
     def _expire(self) -> Program:
         while self.now_s < LENGTH_S - 3:
@@ -154,14 +184,11 @@ class Client:
         self._states = [history.damaged] if accident else [history.damaged, history.intact]
 
     def read(self, prefix: bytes = b"") -> dict[bytes, Stored]:
-        found = self.history.damaged.read(self.api)
+        found = self.history.keys(self.api)
         return {key: found[key] for key in sorted(found) if key.startswith(prefix)}
 
     def has(self, key: bytes) -> bool:
-        state = self.history.damaged
-        if self.api == 2:
-            return state.tree.find_node(b"/1" + key.rstrip(b"/")) is not None
-        return bool(state.store.page(key, key + b"\0", state.store.revision, 1).kvs)
+        return key in self.history.keys(self.api)
 
     def put(self, key: bytes, value: bytes, *, lease: int = 0, ttl_s: int = 0) -> None:
         """Write a key, with a lease in v3, or with a TTL in v2."""
@@ -180,7 +207,30 @@ class Client:
         request = rpc_pb2.TxnRequest()
         request.compare.add(key=key, target=rpc_pb2.Compare.CREATE, create_revision=0)
         request.success.add(request_put=rpc_pb2.PutRequest(key=key, value=value, lease=lease))
-        self.send_v3(v3.TXN, request)
+        self.send_v3(v3.TXN, request, is_compared=True)
+
+    def swap(self, values: Mapping[bytes, bytes | None]) -> None:
+        """Write or delete keys after comparing those that exist, in v3 in one transaction."""
+        stored, request = self.history.keys(self.api), rpc_pb2.TxnRequest()
+        for key, value in values.items():
+            self._note(key)
+            old = stored[key].value if key in stored else None
+            if self.api == 3:
+                if old is not None:
+                    request.compare.add(key=key, target=rpc_pb2.Compare.VALUE, value=old)
+                if value is None:
+                    request.success.add(request_delete_range=rpc_pb2.DeleteRangeRequest(key=key))
+                else:
+                    request.success.add(request_put=rpc_pb2.PutRequest(key=key, value=value))
+            elif value is None:
+                self.delete(key, if_value=old)
+            elif old is None:
+                self.create(key, value)
+            else:
+                self.send_v2(CommandKind.COMPARE_AND_SWAP, key, value=value, prev_value=old)
+        if self.api == 3:
+            names = tuple(key for key, value in values.items() if value is None)
+            self.send_v3(v3.TXN, request, is_compared=True, deleted_names=names)
 
     def append(self, directory: bytes, value: bytes) -> bytes:
         """Add a key in order, and return it."""
@@ -195,6 +245,7 @@ class Client:
         for state, path in ((damaged, directory[:-1]), (intact, key)):
             create = v2.Command(CommandKind.CREATE, damaged.now_ms * 10**6, b"/1" + path, value)
             state.apply(v2_machine.NUMBER, v2.encode(create._replace(is_unique=state is damaged)))
+        self.history.record(2)
         assert self.has(key)
         return key
 
@@ -207,13 +258,14 @@ class Client:
             return
         end = prefix_end(key) if is_prefix else b""
         deletion = rpc_pb2.DeleteRangeRequest(key=key, range_end=end)
+        names = () if is_prefix else (key,)
         if if_value is None:
-            self.send_v3(v3.DELETE_RANGE, deletion)
+            self.send_v3(v3.DELETE_RANGE, deletion, deleted_names=names)
             return
         request = rpc_pb2.TxnRequest()
         request.compare.add(key=key, target=rpc_pb2.Compare.VALUE, value=if_value)
         request.success.add(request_delete_range=deletion)
-        self.send_v3(v3.TXN, request)
+        self.send_v3(v3.TXN, request, deleted_names=names, is_compared=True)
 
     def grant(self, ttl_s: int) -> int:
         """Return a new lease, or 0 in v2."""
@@ -234,16 +286,19 @@ class Client:
             for one in [one for one in state.store.leases if one.id == lease]:
                 request = LeaseRevoke(lease, state.term, one.granted_index)
                 state.apply(v3_machine.NUMBER, bytes([v3.LEASE_REVOKE, 0, 0]) + request.encode())
+        self.history.record(3, is_expiry=True)
 
     def send_v2(self, kind: CommandKind, key: bytes, ttl_s: int = 0, **fields: Any) -> None:
         now_ns = self.history.damaged.now_ms * 10**6
         fields["is_dir"] = key.endswith(b"/")
         fields["expiration_ns"] = now_ns + ttl_s * 10**9 if ttl_s else None
         command = v2.Command(kind, now_ns, b"/1" + key.rstrip(b"/"), **fields)
-        self._send(v2_machine.NUMBER, v2.encode(command))
+        is_deletion = kind in (CommandKind.DELETE, CommandKind.COMPARE_AND_DELETE)
+        facts = {"deleted_names": (key,) * is_deletion, "is_compared": bool(command.prev_value)}
+        self._send(v2_machine.NUMBER, v2.encode(command), **facts)
 
-    def send_v3(self, kind: int, request: Any) -> None:
-        self._send(v3_machine.NUMBER, bytes([kind, 0, 0]) + request.SerializeToString())
+    def send_v3(self, kind: int, request: Any, **facts: Any) -> None:
+        self._send(v3_machine.NUMBER, bytes([kind, 0, 0]) + request.SerializeToString(), **facts)
 
     def _note(self, key: bytes) -> None:
         names = self.history.names[self.api]
@@ -251,17 +306,7 @@ class Client:
         if self.api == 2:
             names.update(key[: at + 1] for at in range(1, len(key)) if key[at : at + 1] == b"/")
 
-    def _send(self, machine: int, data: bytes) -> None:
-        accident, damaged = self._accident, self.history.damaged
-        before = self.read() if accident else {}
+    def _send(self, machine: int, data: bytes, **facts: Any) -> None:
         for state in self._states:
             state.apply(machine, data)
-        if accident is None:
-            return
-        if changed := {key for key, _ in before.items() ^ self.read().items()}:
-            if not accident.positions:
-                self.history.accidents.append(accident)
-            accident.keys |= changed
-            position = len(damaged.entries) if self.api == 2 else damaged.store.revision
-            accident.positions.append(position)
-            accident.times_ms.append(damaged.time_ms(len(damaged.entries)))
+        self.history.record(self.api, self._accident, **facts)

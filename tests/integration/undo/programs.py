@@ -36,11 +36,18 @@ class Application:
         self.locks, self.queue, self.services, self.tokens = (
             self.root + self.name(stem) + b"/" for stem in (b"lock", b"queue", b"service", b"token")
         )
+        self.users, self.hosts, self.results = (
+            self.root + self.name(stem) + b"/" for stem in (b"users", b"hosts", b"results")
+        )
+        #: The keys that nothing but an accident deletes, by directory.
+        self.records = {
+            directory: [directory + self.name(b"id") for _ in range(random.choice([4, 12, 40]))]
+            for directory in (self.users, self.hosts)
+        }
+        bank = random.choice([self.config + self.name(b"bank") + b"/", self.groups[0]])
+        self.accounts = [bank + self.name(b"account") for _ in range(random.choice([4, 30]))]
         self.counter = self.root + self.name(b"counter")
         self.instances: dict[bytes, int] = {}  # the directories of the lasting ones, and leases
-        #: The periods in which nobody could tell a one-off request from the accident's own.
-        self.no_writes: list[tuple[float, float]] = []
-        self.no_deletions: list[tuple[float, float]] = []
 
     def name(self, stem: bytes) -> bytes:
         """Return a new name, which may have special characters at either end."""
@@ -54,12 +61,19 @@ class Application:
     def value(self) -> bytes:
         return b"value %d" % next(self._numbers)
 
+    def transfer(self) -> None:
+        """Change two or three accounts at once, after comparing them."""
+        keys = self.random.sample(self.accounts, self.random.choice([2, 2, 3]))
+        if all(map(self.client.has, keys)):
+            self.client.swap({key: self.value() for key in keys})
+
     def start(self) -> None:
         """Write the settings, and start a drawn set of programs."""
         history, random = self.client.history, self.random
         history.start(self._install())
         programs: list[Callable[[], Program]] = [self._lock, self._session, self._jobs]
         programs += [self._count, self._change_settings, self._issue_tokens]
+        programs += [self._sign_up, self._churn, self._keep_transferring]
         for program in programs:
             if random.random() < 0.7:
                 history.start(program(), random.uniform(1, 20))
@@ -71,13 +85,37 @@ class Application:
     def _is_running(self) -> bool:
         return self.client.history.now_s < self.end_s
 
-    def _is_in(self, periods: list[tuple[float, float]]) -> bool:
-        return any(low <= self.client.history.now_s <= high for low, high in periods)
-
     def _install(self) -> Program:
-        for key in self.settings:
+        for keys in (self.settings, self.accounts, *self.records.values()):
+            for key in keys:
+                self.client.put(key, self.value())
+                yield 0.005
+
+    def _sign_up(self) -> Program:
+        """Add a user now and then, and three more after the last accident."""
+        pace_s = self.random.choice([8, 40, 200])
+        while self.client.history.now_s < self.end_s - 2:
+            self.client.put(self.users + self.name(b"id"), self.value())
+            yield min(self.random.uniform(1, pace_s), self.end_s - self.client.history.now_s)
+        for _ in range(3):
+            self.client.put(self.users + self.name(b"id"), self.value())
+            yield self.random.uniform(0.1, 3)
+
+    def _churn(self) -> Program:
+        """Let hosts come and go beside those that stay, with no lease and no comparison."""
+        pace_s = self.random.choice([3, 10, 30])
+        while self._is_running():
+            key = self.hosts + self.name(b"id")
             self.client.put(key, self.value())
-            yield 0.01
+            yield self.random.uniform(0.1, pace_s)
+            self.client.delete(key)
+            yield self.random.uniform(0.1, pace_s)
+
+    def _keep_transferring(self) -> Program:
+        pace_s = self.random.choice([2, 8])
+        while self._is_running():
+            self.transfer()
+            yield self.random.uniform(0.1, pace_s)
 
     def _lock(self) -> Program:
         """Lock and unlock, with one lease throughout."""
@@ -107,10 +145,14 @@ class Application:
             yield random.uniform(1, 20)
 
     def _jobs(self) -> Program:
-        """Keep a backlog, and finish the oldest job, even if it is deleted in the meantime."""
+        """Keep a backlog, and finish the oldest job, even if it is deleted in the meantime.
+
+        A worker may finish a job with one request that also replaces its last result.
+        """
         client, random = self.client, self.random
         backlog, pace_s = random.choice([1, 4, 15]), random.choice([1, 3, 10])
         is_careful, jobs = random.random() < 0.5, list[tuple[bytes, bytes]]()
+        result = self.results + self.name(b"last") if random.random() < 0.5 else b""
         while self._is_running():
             jobs = [job for job in jobs if client.has(job[0])]
             if len(jobs) <= backlog // 2:
@@ -118,7 +160,10 @@ class Application:
                     jobs.append((client.append(self.queue, value), value))
             key, value = jobs.pop(0)
             yield random.uniform(0.1, pace_s)
-            client.delete(key, if_value=value if is_careful else None)
+            if result and client.has(key):
+                client.swap({key: None, result: value})
+            else:
+                client.delete(key, if_value=value if is_careful else None)
 
     def _count(self) -> Program:
         pace_s = self.random.choice([2, 10])
@@ -128,8 +173,7 @@ class Application:
 
     def _change_settings(self) -> Program:
         while self._is_running():
-            if not self._is_in(self.no_writes):
-                self.client.put(self.random.choice(self.settings), self.value())
+            self.client.put(self.random.choice(self.settings), self.value())
             yield self.random.uniform(1, 40)
 
     def _issue_tokens(self) -> Program:
@@ -141,8 +185,7 @@ class Application:
             if self.client.history.now_s + pause_s >= self.end_s:
                 return
             yield pause_s
-            if not self._is_in(self.no_deletions):
-                self.client.delete(token)
+            self.client.delete(token)
 
     def _register(self) -> Program:
         """Keep an instance's keys alive. In v2, a failed refresh makes it register again."""

@@ -47,8 +47,10 @@ class Shell:
         texts = (os.fsdecode((directory / name).read_bytes()) for name in ("stdout", "stderr"))
         return Output(code, *texts)
 
-    def paste(self, directory: Path, shell: str, line: str, variables: Mapping[str, str]) -> Output:
-        """Run a line that calls `etcdctl`, as `shell` reads it."""
+    def split(
+        self, directory: Path, shell: str, line: str, variables: Mapping[str, str]
+    ) -> tuple[str, list[str]]:
+        """Return the API and the arguments that `shell` gives to the `etcdctl` of a line."""
         parsed = subprocess.run(
             [shell],
             input=os.fsencode(f"{_RECORDER}{line}\n"),
@@ -57,8 +59,6 @@ class Shell:
             capture_output=True,
             check=False,
         )
-        if parsed.returncode or parsed.stderr:
-            return Output(parsed.returncode or 1, "", os.fsdecode(parsed.stderr))
+        assert (parsed.returncode, parsed.stderr) == (0, b""), (line, parsed.stderr)
         api, *words, _ = map(os.fsdecode, parsed.stdout.split(b"\0"))
-        chosen = {"ETCDCTL_API": api} if api else {}
-        return self.run(directory, ["etcdctl", *words], {**variables, **chosen})
+        return api, words

@@ -2,33 +2,33 @@
 
 import pytest
 
-from tests.integration.undo.checking import FOUND_IN_ROWS, check_seed
+from tests.harness.releases import FORMAT_9, unpack_release
+from tests.integration.undo.checking import check_seed
 from tests.integration.undo.shell import Shell
 
 QUICK = {
-    "a v2 loop beside a queue and a lock, with an update before one deletion": 6,
-    "a v3 prefix with a tab": 25,
-    "v2 values overwritten beside a counter": 15,
+    "v3 values are overwritten beside transfers, under a prefix with a tab": 25,
+    "a v2 loop deletes hosts while others come and go": 18,
 }
 MORE = {
-    "a loop ends with registered keys and jobs": 0,
-    "a v2 directory gets a TTL, and values are overwritten": 8,
-    "ETCDCTL_API=2 is exported": 12,
-    "a loop over v3 directories": 14,
-    "a lease is revoked": 23,
-    "a v2 deployment alternates between directories": 27,
-    "a v3 deployment alternates between directories": 28,
-    "v2 directories are deleted beside a queue": 29,
-    "the owner of a token deletes it after a loop did": 30,
-    "a small deployment precedes a large one": 65,
-    "deleted tokens outnumber a revoked lease": 80,
-    "a worker finishes a job that a loop has deleted": 87,
-    "a loop alternates between two directories": 102,
-    "a wrong TTL removes a directory, which a later write creates again": 210,
-    "programs create the deleted directories again": 288,
-    "a setting that is written five times is no counter": 588,
-    "a loop deletes a directory that has a wrong TTL": 1139,
-    "deleted tokens outnumber an overwritten value": 2151,
+    "a v2 directory gets a TTL": 2,
+    "a v3 loop deletes settings and users, and others sign up": 3,
+    "a v2 directory is deleted": 4,
+    "a deployment beside transfers precedes a loop": 9,
+    "accidents strike both APIs": 12,
+    "a loop deletes v2 directories": 19,
+    "v3 keys get a lease, and a prefix is deleted": 21,
+    "a lease is revoked": 28,
+    "a v2 loop deletes all keys of the application": 29,
+    "a loop deletes v3 prefixes": 37,
+    "a v2 directory and v2 keys get TTLs": 39,
+    "the owners of most tokens delete them after a loop did": 71,
+}
+#: A seed for each known fault of version 0.4.0, and the words in which it fails.
+FAULTS = {
+    "sign-ups hide the deleted users": (22, "40 of 40 keys have no line"),
+    "hosts that come and go make a loop a queue": (18, "because 'it was deleted from a queue"),
+    "half of a transfer is reverted": (25, "despite ['COMPARED']"),
 }
 
 
@@ -38,12 +38,10 @@ def shell():
         yield one
 
 
-def check(seed, directory, shell, *, unsuggested_count=0):
+def check(seed, directory, shell):
     result = check_seed(seed, directory, shell)
     print(*map(ascii, "\n".join(result.transcript).split("\n")), sep="\n")
     assert result.failures == []
-    assert result.counts[FOUND_IN_ROWS] == unsuggested_count
-    # Skipping every key would be no difference that counts as a failure.
     assert any(count for name, count in result.counts.items() if name.startswith("keys restored"))
 
 
@@ -52,10 +50,13 @@ def test_undo_leaves_the_history_without_the_accident(seed, tmp_path, shell):
     check(seed, tmp_path, shell)
 
 
-def test_one_overwritten_key_among_ordinary_edits_is_undone_from_its_row(tmp_path, shell):
-    check(2112, tmp_path, shell, unsuggested_count=1)
-
-
 @pytest.mark.parametrize("seed", MORE.values(), ids=MORE)
 def test_more_seeds(seed, tmp_path, shell):
     check(seed, tmp_path, shell)
+
+
+@pytest.mark.parametrize(("seed", "words"), FAULTS.values(), ids=FAULTS)
+def test_more_seeds_find_the_faults_of_an_earlier_release(seed, words, tmp_path):
+    with Shell(unpack_release(FORMAT_9)) as earlier:
+        failures = check_seed(seed, tmp_path, earlier, level=9).failures
+    assert any(words in failure for failure in failures), failures
