@@ -17,6 +17,7 @@ from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.interval import prefix_end
 from etcdpy.server.backup.directory import DirectoryTarget
 from etcdpy.server.restore.continuous.extracting import Source, open_v2, open_v3
+from etcdpy.server.restore.continuous.spooling import Spool
 from etcdpy.server.restore.continuous.times import format_time_ms
 from etcdpy.tree.command import CommandKind
 from tests.cli.etcdctl import in_process
@@ -223,6 +224,16 @@ def test_a_busy_directory_does_not_push_a_small_accident_out_of_the_list(tmp_pat
     errors = log("/app/")[1]
     assert "1 v3 key overwritten at /app/old" in errors
     assert "left out: 2." in errors
+
+
+def test_v2_values_take_no_room_in_the_temporary_directory(tmp_path, log, monkeypatch):
+    cluster, sizes, save = started(tmp_path), [], Spool.save
+    for value in (b"a", b"b"):
+        apply_v2(cluster, CommandKind.SET, b"/app/key", value=value * 100_000)
+    cluster.ship()
+    monkeypatch.setattr(Spool, "save", lambda to, data: sizes.append(len(data)) or save(to, data))
+    assert "1 v2 key overwritten at /app/key" in log("/app/")[1]
+    assert 0 < sum(sizes) < 10_000
 
 
 def test_a_run_of_v2_deletions_is_one_row(tmp_path, log):

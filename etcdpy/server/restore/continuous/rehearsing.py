@@ -19,6 +19,8 @@ class Rehearsal:
 
     def add(self, record: Changes | tuple[str, bytes]) -> None:
         """Take the next entry, or the API and a key that a request has tried in vain to delete."""
+        if isinstance(record, Changes) and record.api == "v2":  # a count needs only the digests
+            record = record._replace(touches=[touch.without_values() for touch in record.touches])
         self._spool.save(pickle.dumps(record))
 
     def count(self, accidents: set[Accident], typed: bytes) -> None:

@@ -48,6 +48,11 @@ class Touch(NamedTuple):
         """Whether the v2 API has named the key."""
         return self.key == self.root and _IN_ORDER.search(self.key) is not None
 
+    def without_values(self) -> "Touch":
+        """Return a copy that has only the digests of a v2 key's values."""
+        old, new = (one and Version(one.digest, one.limit) for one in (self.before, self.after))
+        return Touch(self.key, old, new, self.root)
+
     def concerns(self, api: str, prefix: bytes) -> bool:
         """Return whether the key has a prefix, or in v2 is at, above or below that path."""
         if api == "v3":
