@@ -205,6 +205,18 @@ def test_a_large_compared_batch_is_listed(app):
 
 
 @pytest.mark.parametrize("api", [3])
+def test_the_small_last_batch_of_an_import_is_listed_too(app):
+    names = numbered("", 14).split()
+    app.put(" ".join(names))
+    for batch in (names[:11], names[11:]):
+        app.txn(*(f"put {name} bad" for name in batch))
+    assert [one[0] for one in app.listed()] == [3, 11]
+    app.undo()
+    app.undo()
+    assert app.get(" ".join(names)) == ["old"] * 14
+
+
+@pytest.mark.parametrize("api", [3])
 def test_a_range_with_only_compared_txns_is_an_accident(app):
     app.put("a b c d")
     first = app.position() + 1

@@ -61,7 +61,9 @@ class Accident:
         #: Whether that has left objects terminating, which only `--overwrite` replaces.
         self.is_unfinished = bool(self.kubernetes and self.kubernetes.terminating)
         self.weight = _WEIGHTS[kind]
-        if entry.run and not deletion:  # keys that come and go, as in a queue
+        is_small_txn = 1 < len(entry.touches) <= LISTED_DELETIONS_MAX
+        # Keys that come and go, as in a queue, and small compared Txns are mostly a program's.
+        if (entry.run and not deletion) or (is_small_txn and entry.manner is Manner.COMPARED):
             self.weight /= _ROUTINE_DISCOUNT
         #: Each directory's part of a run, if it has several.
         self.parts: list[Accident] = []
@@ -180,7 +182,7 @@ def _kind_of(entry: Changes, touch: Touch) -> Kind | None:
     if touch.before is None:
         return None
     doubt = doubt_about(entry, touch)
-    if doubt is Doubt.COMPARED and len(entry.touches) > LISTED_DELETIONS_MAX:
+    if doubt is Doubt.COMPARED and len(entry.touches) >= _PATTERN_KEYS_MIN:
         doubt = None  # tools such as `etcdctl import` compare their batches too
     if doubt in (Doubt.LOCK, Doubt.EXPIRED, Doubt.COMPARED):
         return None
