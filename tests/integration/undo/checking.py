@@ -111,7 +111,7 @@ class _Person:
             _Hit(key, request.position, _directory_of(key) if len(request.changes) == 1 else b"")
             for request in accident.requests
             for key in sorted(request.changes)
-            if key in request.before and not is_same(damaged.get(key), intact.get(key))
+            if request.harms(key) and not is_same(damaged.get(key), intact.get(key))
         ]
         name = f"accidents: {accident.kind}" if hits else "accidents that left no damage"
         self.result.counts[name] += 1

@@ -72,6 +72,13 @@ class Request(NamedTuple):
     is_compared: bool = False
     is_expiry: bool = False
 
+    def harms(self, key: bytes) -> bool:
+        """Return whether it deleted or overwrote a key, other than by extending its TTL."""
+        if key not in self.changes or key not in self.before:
+            return False
+        old, new = self.before[key], self.changes[key]
+        return not (new and old[:2] == new[:2] and 0 < old.expires_s < new.expires_s)
+
 
 class State(Source):
     """A source whose entries have the times that `now_ms` had."""

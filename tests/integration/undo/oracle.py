@@ -157,11 +157,9 @@ class Oracle:
     def _find_target(self, command: Command, key: bytes) -> Request | None:
         """Return the first request in the range that deleted or overwrote a key."""
         for request in self._requests:
-            if key not in request.changes or key not in request.before:
+            if not request.harms(key):
                 continue
-            old, new = request.before[key], request.changes[key]
-            is_renewal = new and old[:2] == new[:2] and 0 < old.expires_s < new.expires_s
-            is_chosen = (new is None) == command.is_deletion and not is_renewal
+            is_chosen = (request.changes[key] is None) == command.is_deletion
             if is_chosen and command.covers(key, request.position):
                 return request
             if self._is_wrong_expiry(command, key, request):
