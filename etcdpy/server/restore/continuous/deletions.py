@@ -100,7 +100,7 @@ class DeletionGrouper:
             run = None
         if run is None:
             run = self._open[entry.run] = Deletion(entry)
-        elif all(
+        elif entry.position > run.last.position + 1 and all(
             self._created.get((entry.api, key), 0) > run.first.position
             for key in entry.deleted + entry.marked
         ):

@@ -48,6 +48,7 @@ def feed(*steps):
         (["delete a", f"mark {SPACE} b", f"mark {OTHER_SPACE}"], "1 2 3"),
         (["delete a", "create lock", "delete lock", "delete lock"], "1..4 - - 1..4"),
         (["delete a", "create lock", "mark lock", "delete lock b"], "1..4 - - 1..4"),
+        (["delete a", "create x", "delete b", "delete x"], "1..4 - 1..4 1..4"),
         (["delete a by other", "create x", "delete b", "delete x"], "1 - 3..4 3..4"),
         (
             ["mark a", "mark b by other", "create x", f"mark {SPACE}", "delete x by other"],
