@@ -34,6 +34,7 @@ OTHER_FLAGS = {
     "etcd-servers-overrides",
     "ignore-preflight-errors",
     "no-deps",  # of pip
+    "http1",  # of curl, as `--http1.1`
     "spider",  # of wget
     "no-block",  # of systemctl
     "enumerate",  # of `make simulate`
