@@ -84,11 +84,23 @@ def test_a_directory_is_restored_with_its_hidden_keys_and_ttls(
         wait_until(lambda: "_hidden: skipped" in ctl(*undo, "--dry-run"), 40, "the later deletion")
         assert "1 added" in ctl(*undo, "--overwrite")
 
-        assert "--all needs" in ctl(*words, "--all", code=128)
         assert "nothing was overwritten" in ctl(*words[:-1], f"--overwritten={index + 1}", code=1)
-        assert "only one of" in ctl(*words, "--index=3", "--time=14:02", code=128)
         assert "other" in ctl(*words, "--timeline=other", code=1)
-        assert "before the flags" in ctl("restore", "--from", str(backup), code=128)
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        (["/app", "--rev=2", "--all"], "--all needs"),
+        (["/app", "--rev=2", "--index=3", "--time=14:02"], "only one of"),
+        ([], "before the flags"),
+    ],
+)
+def test_arguments_that_do_not_fit_together_are_rejected(words, error, tmp_path):
+    with Member(Kind.ETCDPY, tmp_path / "member") as member:
+        words = ["--endpoints", member.start().client_url, "restore", *words, f"--from={tmp_path}"]
+        code, out, err = run(words, {}, b"", "/", main)
+    assert (code, error in (out + err).decode()) == (128, True)
 
 
 @pytest.mark.soak
