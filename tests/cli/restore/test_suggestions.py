@@ -305,6 +305,16 @@ def test_a_range_with_only_leased_keys_is_an_accident(app):
     assert "3 added" in app.undo_all()
 
 
+@both_apis
+def test_locks_stay_released_if_others_were_taken_meanwhile(app):
+    limit = "--ttl=9000" if app.api == 2 else f"--lease={app.lease()}"
+    app.put("a b c d", "held", limit)
+    app.delete("a b")
+    app.put("e", "held", limit)
+    app.delete("c d")
+    assert "0 to add, 0 to change, 0 unchanged, 4 skipped" in app.undo_all()
+
+
 @pytest.mark.parametrize("api", [2])
 def test_a_range_with_only_compared_keys_is_an_accident(app):
     app.put("a b c")

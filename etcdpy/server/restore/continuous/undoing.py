@@ -84,7 +84,7 @@ class Undo:
         self._created: set[bytes] = set()  # since the range began, and still there
         self._namespaces: set[bytes] = set()  # those that the range has marked
         self._first_family = self._last_family = b""  # of the keys at the range's ends
-        self._is_one_pass = True  # no target was created in the range, or was reached twice
+        self._is_one_pass = True  # the range creates no key, and reaches none twice
         self._repeated: set[bytes] = set()  # permanent keys that were deleted by name twice
         self._removed: dict[bytes, int] = {}  # when each v2 directory above a target last went
 
@@ -98,7 +98,7 @@ class Undo:
             if is_selected:
                 self._last_family = b"" if entry.manner is Manner.BULK else family_of(key)
                 self._first_family = self._first_family if self.targets else self._last_family
-                self._is_one_pass &= target is None and key not in self._created
+                self._is_one_pass &= target is None
             if target is not None:
                 if self._follow(entry, touch, target):
                     expired.add(touch.root)
@@ -108,6 +108,7 @@ class Undo:
                 self._add_target(entry, touch, is_marked=key in marked)
             elif touch.before is None:
                 self._created.add(key)
+                self._is_one_pass &= not is_in_range  # locks and queues create keys too
             if touch.after is None:
                 self._note_removal(entry, touch, is_accident=touch.root in expired)
 
