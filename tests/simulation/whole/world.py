@@ -199,13 +199,17 @@ class World:
         return (await node.call("cluster/member/list") or {}).get("members", [])
 
     async def expect_service(
-        self, nodes: list[Node], when: str, relieve: Callable[[], Awaitable[bool]] | None = None
+        self,
+        nodes: list[Node],
+        when: str,
+        relieve: Callable[[], Awaitable[bool]] | None = None,
+        wait_s: float = PATIENCE_S,
     ) -> dict[Node, str]:
         """Wait until these members serve, with no help from a person. Return their roles.
 
         If they do not, and `relieve` ends an overload, they get one more chance.
         """
-        end_s = KERNEL.now + PATIENCE_S
+        end_s = KERNEL.now + wait_s
         while not all((roles := await self.find_roles(nodes)).values()):
             if KERNEL.now > end_s:
                 if relieve is not None and await relieve():

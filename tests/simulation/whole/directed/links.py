@@ -68,6 +68,15 @@ async def a_snapshot_arrives_on_a_very_narrow_link(seed: int) -> World:
 
 
 async def only_an_overloaded_leader_excuses_slow_followers(seed: int) -> World:
+    return await _overload_links(seed, 30.0)
+
+
+async def a_leader_keeps_its_term_while_its_links_are_full_for_minutes(seed: int) -> World:
+    """An open fault: the leader can lose its term, on half of all seeds even within 30 s."""
+    return await _overload_links(seed, 90.0)
+
+
+async def _overload_links(seed: int, overload_s: float) -> World:
     world, leader, followers = await _create(seed)
     term, value = await _term_of(leader), b64encode(bytes(2000)).decode()
 
@@ -98,7 +107,8 @@ async def only_an_overloaded_leader_excuses_slow_followers(seed: int) -> World:
     await world.expect_service(world.nodes, "on wide links")
     narrow(leader, faults.NARROW_RATES[0])
     await asyncio.sleep(10.0)
-    await world.expect_service(followers, "beside full links", faults.watch_overload(world))
+    relieve = faults.watch_overload(world)
+    await world.expect_service(followers, "beside full links", relieve, overload_s)
     await _expect_term(world, term)
     return world
 
