@@ -148,7 +148,9 @@ def test_hosts_that_come_and_go_do_not_make_a_loop_a_queue(app):
         if number in (10, 20, 30):
             app.put(f"hosts/new{number}")
             app.delete(f"hosts/new{number}")
-    assert [one[0] for one in app.listed()] == [40]
+    *others, likeliest = app.listed()
+    assert likeliest[0] == 40
+    assert all(prefix.startswith("/hosts/new") for _, prefix, _ in others)
     output = app.undo()
     assert "40 added, 0 changed, 0 unchanged, 3 skipped" in output
     assert output.count("--") == output.count("--all") == 1
@@ -226,6 +228,29 @@ def test_a_range_with_only_compared_txns_is_an_accident(app):
     assert "4 to change" in app.ctl(*words, f"{first}..{app.position()}")
     app.txn("put c 1", "put a 2")  # a key that is written twice shows a program at work
     assert "0 to change" in app.ctl(*words, f"{first}..{app.position()}")
+
+
+@both_apis
+def test_deleted_keys_that_now_have_defaults_are_listed_until_they_are_restored(app):
+    app.put("dir/a dir/b dir/c")
+    app.delete("dir/")
+    app.put("dir/a dir/b dir/c", "default")
+    assert "(all were written again since)" in app.log().err
+    assert "3 changed" in app.undo()
+    assert app.get("dir/a dir/b dir/c") == ["old"] * 3
+    app.put("dir/a dir/b dir/c", "new")
+    assert not any("--deleted" in words for *_, words in app.listed())
+
+
+@pytest.mark.parametrize("api", [3])
+def test_runs_that_change_nothing_do_not_crowd_out_an_accident(app):
+    app.put("real/a real/b")
+    app.put("real/a real/b", "bad")
+    for number in range(5):
+        app.put(f"{number}/a {number}/b")
+        app.ctl("del", "--prefix", f"@/{number}/")
+        app.put(f"{number}/a {number}/b")
+    assert [one[:2] for one in app.listed("--accidents=1")] == [(2, "/real/")]
 
 
 @both_apis

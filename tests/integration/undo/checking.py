@@ -175,7 +175,8 @@ class _Person:
             self._lists[prefix, is_whole] = [
                 self._parse(before, line)
                 for before, line in pairwise(output.stderr.split("\n"))
-                if _COMMAND.fullmatch(line)
+                # The person keeps the later writes of programs.
+                if _COMMAND.fullmatch(line) and "written again since" not in before
             ]
         return self._lists[prefix, is_whole]
 

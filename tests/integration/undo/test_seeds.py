@@ -23,6 +23,8 @@ MORE = {
     "a loop deletes v3 prefixes": 37,
     "a v2 directory and v2 keys get TTLs": 39,
     "the owners of most tokens delete them after a loop did": 71,
+    "a loop begins with a key that was created seconds before": 60195,
+    "a loop passes a token that its owner has just deleted": 60197,
 }
 #: A seed for each known fault of version 0.4.0, and the words in which it fails.
 FAULTS = {

@@ -60,6 +60,8 @@ class Accident:
         self.kubernetes = deletion if kind is Kind.DELETED and is_kubernetes else None
         #: Whether that has left objects terminating, which only `--overwrite` replaces.
         self.is_unfinished = bool(self.kubernetes and self.kubernetes.terminating)
+        #: Whether all of its keys were written again, so that only `--overwrite` changes any.
+        self.is_rewritten = False
         self.weight = _WEIGHTS[kind]
         is_small_txn = 1 < len(entry.touches) <= LISTED_DELETIONS_MAX
         # Keys that come and go, as in a queue, and small compared Txns are mostly a program's.
@@ -71,12 +73,13 @@ class Accident:
     @property
     def is_weak(self) -> bool:
         """Whether it is routine, or perhaps done on purpose."""
-        return self.weight < _WEIGHTS[Kind.OVERWRITTEN]
+        return self.is_rewritten or self.weight < _WEIGHTS[Kind.OVERWRITTEN]
 
     @property
     def is_worth_listing(self) -> bool:
         """Whether it has enough keys."""
-        return self.key_count >= (_PATTERN_KEYS_MIN if self.is_weak else 1)
+        is_loss = self.kind is Kind.DELETED and not self.is_rewritten
+        return self.key_count >= (_PATTERN_KEYS_MIN if self.is_weak and not is_loss else 1)
 
     def prefix_within(self, typed: bytes) -> bytes:
         """Return the narrowest prefix of the keys. For one request, their directory is as exact."""

@@ -38,12 +38,17 @@ class Rehearsal:
                     if touches:
                         undo.add(record._replace(touches=touches))
         for one, prefix, undo in commands:
-            count = sum(
-                key.startswith(prefix)
-                and target.is_due(one.api, overwrites=one.is_unfinished)
-                and (one.kind is Kind.REVOKED or self._is_valid(one.api, target.before.limit))
+            targets = [
+                target
                 for key, target in undo.finish().items()
-            )
+                if key.startswith(prefix)
+                and (one.kind is Kind.REVOKED or self._is_valid(one.api, target.before.limit))
+            ]
+            count = sum(target.is_due(one.api, overwrites=one.is_unfinished) for target in targets)
+            if not count and one.kind is Kind.DELETED and not one.is_weak:
+                due = [target for target in targets if target.is_due(one.api, overwrites=True)]
+                one.is_rewritten = all(target.now and not target.was_restored for target in due)
+                count = len(due) if one.is_rewritten else 0
             # Routine changes around an accident are no line for a part of that accident.
             one.key_count = 0 if one.is_weak and count > one.key_count else count
 

@@ -50,14 +50,17 @@ class Target:
     `is_ended` says that a missing key must stay missing, because of a later request.
     """
 
-    __slots__ = ("before", "doubt", "is_bulk", "is_ended", "is_marked", "left", "now", "position")
+    __slots__ = (
+        "before", "doubt", "is_bulk", "is_ended", "is_marked", "left", "now", "position",
+        "was_restored",
+    )  # fmt: skip
 
     def __init__(self, entry: Changes, touch: Touch, doubt: Doubt | None) -> None:
         assert touch.before is not None
         self.before, self.left, self.now = touch.before, touch.after, touch.after
         self.position, self.is_bulk = entry.position, entry.manner is Manner.BULK
         self.doubt = doubt
-        self.is_ended = self.is_marked = False
+        self.is_ended = self.is_marked = self.was_restored = False
 
     @property
     def got_limit(self) -> bool:
@@ -85,12 +88,15 @@ class Undo:
         self._namespaces: set[bytes] = set()  # those that the range has marked
         self._first_family = self._last_family = b""  # of the keys at the range's ends
         self._is_one_pass = True  # the range creates no key, and reaches none twice
-        self._repeated: set[bytes] = set()  # permanent keys that were deleted by name twice
+        self._is_past_range = False
+        #: The permanent keys that were deleted by name again, within the range and after it.
+        self._repeated = set[bytes](), set[bytes]()
         self._removed: dict[bytes, int] = {}  # when each v2 directory above a target last went
 
     def add(self, entry: Changes) -> None:
         """Take the next entry."""
         marked, is_in_range = set(entry.marked), entry.position <= self._last
+        self._is_past_range = entry.position >= self._last
         expired = set[bytes]()  # the v2 directories that a wrong TTL has now removed
         for touch in entry.touches:
             key, target = touch.key, self.targets.get(touch.key)
@@ -118,13 +124,14 @@ class Undo:
         if target is not None and (target.is_bulk or target.before.limit):
             target.is_ended = True
         elif target is not None and not target.before.is_kubernetes:
-            self._repeated.add(key)
+            self._repeated[self._is_past_range].add(key)
 
     def finish(self, *, restores_all: bool = False) -> Mapping[bytes, Target]:
         """Return the targets. With `restores_all`, only locks remain in doubt."""
-        if 2 * len(self._repeated) <= len(self.targets):  # otherwise the accident itself ran twice
-            for key in self._repeated:
-                self.targets[key].is_ended = True
+        for repeated in self._repeated:
+            if 2 * len(repeated) <= len(self.targets):  # otherwise the accident itself ran twice
+                for key in repeated:
+                    self.targets[key].is_ended = True
         namespaces, family = self._namespaces, self._first_family
         if not namespaces and family == self._last_family and family.startswith(KUBERNETES_ROOT):
             namespaces = {family}
@@ -168,6 +175,7 @@ class Undo:
     def _follow(self, entry: Changes, touch: Touch, target: Target) -> bool:
         """Take a later change of a target, and return whether the accident's limit caused it."""
         was_as_left, target.now = target.now == target.left, touch.after
+        target.was_restored |= touch.after is not None and touch.after[:2] == target.before[:2]
         if target.is_marked:  # until it is gone, Kubernetes is still deleting it
             target.is_marked = touch.after is not None
             if touch.after is None or entry.position <= self._last:
