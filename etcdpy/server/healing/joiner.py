@@ -114,7 +114,7 @@ class Joiner:
 
     def _delay_bootstrap(self, responses: Responses) -> JoinResponse | None:
         """Return the reason to wait if a bootstrap would fail and a peer is silent."""
-        if self.founding_error and any(isinstance(one, str) for one in responses.values()):
+        if self.founding_error and _select_silent(responses):
             return _wait(
                 f"its peers do not all respond ({_summary(responses)}), and it cannot found a"
                 f" cluster, because {self.founding_error}"
@@ -141,8 +141,7 @@ class Joiner:
         """Return `founding` if no other founder can have been part of a running cluster."""
         others = [one.peer_urls[0] for one in founding.members if one.id != founding.member_id]
         self.learn(others)  # DNS may omit them
-        if any(isinstance(responses.get(url, ""), str) for url in others):
-            silent = {url: responses.get(url, "not asked yet") for url in others}
+        if silent := _select_silent({url: responses.get(url, "not asked yet") for url in others}):
             return _wait_for_founders(silent)
         return founding
 
@@ -152,9 +151,9 @@ class Joiner:
         self._seen_s = {url: at for url, at in self._seen_s.items() if now_s - at < REMEMBER_S}
         self._seen_s |= {one.peer_urls[0]: now_s for one in joiners}
         self.request = self.request._replace(candidates=tuple(sorted(self._seen_s)[:URLS_MAX]))
-        if silent := {url for url, one in responses.items() if isinstance(one, str)}:
+        if silent := _select_silent(responses):
             # A machine that rejects the token is running, perhaps in a cluster that serves.
-            if silent & {*self._select_listed(responses)} or _blame_token(responses):
+            if self._select_listed(silent) or _blame_token(silent):
                 return _wait_for_founders(responses)
             return _wait(
                 "founding a cluster needs a response from each machine that may have data"
@@ -199,11 +198,8 @@ def _find_obstacle(own: JoinRequest, joiners: list[JoinRequest]) -> str:
 
 def _blame_token(responses: Responses) -> JoinResponse | None:
     """Return the reason to wait if a peer runs, but with another token."""
-    rejections = {
-        url: one
-        for url, one in responses.items()
-        if isinstance(one, str) and (WRONG_TOKEN in one or NO_TOKEN in one)
-    }
+    silent = _select_silent(responses)
+    rejections = {url: one for url, one in silent.items() if WRONG_TOKEN in one or NO_TOKEN in one}
     if not rejections:
         return None
     return _wait(f"its peers have another join token ({_summary(rejections)}); {_TOKEN_REMEDY}")
@@ -234,8 +230,12 @@ def _wait_for_founders(responses: Responses) -> JoinResponse:
     )
 
 
+def _select_silent(responses: Responses) -> dict[str, str]:
+    return {url: one for url, one in responses.items() if isinstance(one, str)}
+
+
 def _summary(responses: Responses) -> str:
-    errors = [f"{url}: {one}" for url, one in responses.items() if isinstance(one, str)]
+    errors = [f"{url}: {one}" for url, one in _select_silent(responses).items()]
     if len(errors) > _NAMED_MAX:
         errors[_NAMED_MAX:] = [f"and {len(errors) - _NAMED_MAX} more"]
     return "; ".join(errors) or "it knows of no other member"
