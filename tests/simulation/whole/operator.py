@@ -25,6 +25,8 @@ RECOVER = re.compile(r"etcdpy recover")
 RESTORE = re.compile(r"--if-empty=restore")
 RESTART = re.compile(r"each machine that may have data .* restart this member")
 REMEDIES = (RESTORE, SALVAGE, REPLACE, EMPTY, UPDATE, RECOVER, RESTART)
+HIDDEN = re.compile(r"member ([0-9a-f]+) is connected to .* or stop it")
+MUST_NOT_RUN = re.compile(r"Make sure that (.+) cannot run with the old data")
 
 
 async def restore_service(world: World) -> None:
@@ -174,7 +176,7 @@ async def _rebuild(world: World, complaints: dict[Node, str]) -> None:
     """No member serves, so make a cluster of the one with the most data."""
     nodes = sorted(complaints, key=lambda node: -len(markers_on(node)))
     for node in nodes:
-        if node.is_running and markers_on(node) and await recover(world, node):
+        if node.is_running and markers_on(node) and await recover(world, node, may_stop=True):
             return
     for node in nodes:
         if markers_on(node) and SALVAGE.search("".join(complaints.values())):
@@ -209,8 +211,11 @@ async def _stop_and_wipe(world: World) -> None:
         world.wipe(node)
 
 
-async def recover(world: World, node: Node) -> bool:
-    """Run `etcdpy recover` beside a member, and return whether it has recovered the cluster."""
+async def recover(world: World, node: Node, *, may_stop: bool = False) -> bool:
+    """Run `etcdpy recover` beside a member, and return whether it has recovered the cluster.
+
+    With `may_stop`, a member that the command says to stop is stopped until the command is done.
+    """
     command = ("recover", DATA, "--accept-data-loss")
     world.ledger.note_fork()
     code, output = await node.run(*command)
@@ -218,4 +223,23 @@ async def recover(world: World, node: Node) -> bool:
         code, output = await node.run(*command, f"--confirm-stopped={','.join(lost)}")
     world.ledger.note_fork()
     world.note("recover" if code == 0 else "recover, refused", node)
+    if code != 0 and may_stop and (other := _find_member_to_stop(world, output)):
+        world.note("stop for a recovery", other)
+        await other.stop()
+        await asyncio.sleep(POLL_S)
+        is_recovered = await recover(world, node, may_stop=True)
+        other.start()
+        return is_recovered
     return code == 0
+
+
+def _find_member_to_stop(world: World, output: str) -> Node | None:
+    """Return a running member that the error of `etcdpy recover` says to stop."""
+    hidden, lost = HIDDEN.search(output), MUST_NOT_RUN.search(output)
+    for node in world.nodes:
+        if node.is_running and (
+            (hidden and f"starting member {hidden[1]} " in "".join(node.process.output))
+            or (lost and node.name in re.split(", | and ", lost[1]))
+        ):
+            return node
+    return None

@@ -188,7 +188,7 @@ async def _hit_many(world: World) -> None:
             if act == "old":
                 world.roll_back(node, images[node])
             elif act == "force":
-                await _force_new_cluster(world, node)
+                await force_new_cluster(world, node)
             elif act == "recover":
                 node.start()
                 await asyncio.sleep(3)
@@ -201,7 +201,7 @@ async def _hit_many(world: World) -> None:
     world.note("the faults end")
 
 
-async def _force_new_cluster(world: World, node: Node) -> None:
+async def force_new_cluster(world: World, node: Node) -> None:
     world.note("--force-new-cluster", node)
     for one in world.nodes:
         await one.stop()
