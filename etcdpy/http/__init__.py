@@ -7,12 +7,10 @@ The main object is `server.Server`. Members and proxies subclass it:
     server.set_ready()              # starts serving
     await server.stop()             # closes all connections
 
-`connection` is the HTTP/1 protocol, and behaves like etcd's server. Each request becomes an
-`exchange`, which its handler must end. `receiver`, `request_head` and `chunks` parse bytes into
-requests or error responses by etcd's rules, without I/O. `target`, `form` and `body_buffer` read
-the path, the parameters and the body, and `wire` encodes the response. `grpc` serves HTTP/2
-connections, whose wire format is in `http2`. `stream` turns the HTTP/2 requests that are not gRPC
-into exchanges. `tls` builds the TLS contexts, and `usage` counts and limits each client's requests.
+Each request becomes an `exchange`, which its handler must end. A connection comes from `sockets`,
+and speaks `http1` or `grpc`, whose wire format is in `http2`. `stream` turns the HTTP/2 requests
+that are not gRPC into exchanges. `messages` parses requests and encodes responses. `tls` builds the
+TLS contexts, `overload` limits memory and time, and `usage` counts and limits each client's requests.
 
 A gRPC `Call` and its collaborators call each other for every request. The imports that close this
 cycle are only for type checking, and name concrete classes because compiled code calls those

@@ -12,8 +12,8 @@ from collections.abc import Iterable
 
 from etcdpy.base.go.addresses import split_host_port
 from etcdpy.base.go.gotext import go_quote
-from etcdpy.http import wire
-from etcdpy.http.wire import Response
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.wire import Response
 
 log = logging.getLogger("etcdpy.embed")
 

@@ -19,21 +19,21 @@ from typing import Any, Protocol
 
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.system.request_memory import find_shares
-from etcdpy.http import wire
-from etcdpy.http.acceptor import ConnectionInfo, host_of
-from etcdpy.http.body_buffer import Body, BodyError
-from etcdpy.http.large_requests import LargeRequests
-from etcdpy.http.limit_tracking import Limit, LimitCounts, Limits
-from etcdpy.http.read_budget import ReadBudget
-from etcdpy.http.receiver import BodyPart
-from etcdpy.http.request_head import Head
-from etcdpy.http.stalls import count_unsent
+from etcdpy.http.http1.receiver import BodyPart
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.body_buffer import Body, BodyError
+from etcdpy.http.messages.request_head import Head
+from etcdpy.http.messages.wire import Caller, DateLine, Framing, Response
+from etcdpy.http.overload.large_requests import LargeRequests
+from etcdpy.http.overload.limit_tracking import Limit, LimitCounts, Limits
+from etcdpy.http.overload.read_budget import ReadBudget
+from etcdpy.http.overload.stalls import count_unsent
+from etcdpy.http.sockets.acceptor import ConnectionInfo, host_of
+from etcdpy.http.sockets.write_batch import WriteBatch
 from etcdpy.http.usage.clients import Client
 from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 from etcdpy.http.usage.usage import Usage
-from etcdpy.http.wire import Caller, DateLine, Framing, Response
-from etcdpy.http.write_batch import WriteBatch
 
 #: An unread body below this size is discarded; a larger one closes the connection.
 _UNREAD_BYTES_MAX = 256 * 1024

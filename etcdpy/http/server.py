@@ -15,18 +15,18 @@ from typing import Any, cast
 
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.loops import running_loop, sleep
-from etcdpy.http.acceptor import Acceptor, ConnectionInfo, Listener
-from etcdpy.http.connection import Connection
 from etcdpy.http.exchange import Exchange, ServerState
 from etcdpy.http.grpc.connection import Connection as Http2Connection
 from etcdpy.http.grpc.http_call import HttpCall
 from etcdpy.http.grpc.request_head import Head as Http2Head
 from etcdpy.http.grpc.sender import Sender
 from etcdpy.http.grpc.server import GrpcConfig, GrpcServer
-from etcdpy.http.handshakes import HandshakeQueue
-from etcdpy.http.limit_tracking import LimitCounts, Limits
-from etcdpy.http.protocol_detection import ProtocolDetector
-from etcdpy.http.request_head import HeadReader
+from etcdpy.http.http1.connection import Connection
+from etcdpy.http.messages.request_head import HeadReader
+from etcdpy.http.overload.limit_tracking import LimitCounts, Limits
+from etcdpy.http.sockets.acceptor import Acceptor, ConnectionInfo, Listener
+from etcdpy.http.sockets.handshakes import HandshakeQueue
+from etcdpy.http.sockets.protocol_detection import ProtocolDetector
 from etcdpy.http.stream import HttpStream, StreamEvents
 from etcdpy.http.tls.contexts import ServerTls
 

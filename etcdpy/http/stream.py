@@ -13,18 +13,18 @@ from collections.abc import Hashable
 from functools import partial
 from typing import Final
 
-from etcdpy.http import wire
-from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.exchange import Channel, Exchange, ServerState
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.http_call import HttpCall
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.translation import encode_response, format_request
-from etcdpy.http.limit_tracking import Limit
-from etcdpy.http.request_head import Head, HeadReader
-from etcdpy.http.stalls import find_call_stall
-from etcdpy.http.wire import Framing
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.request_head import Head, HeadReader
+from etcdpy.http.messages.wire import Framing
+from etcdpy.http.overload.limit_tracking import Limit
+from etcdpy.http.overload.stalls import find_call_stall
+from etcdpy.http.sockets.acceptor import ConnectionInfo
 
 #: A handler is paused when more than this much of its response is queued. The value is asyncio's
 #: limit for a socket.

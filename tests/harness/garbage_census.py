@@ -21,7 +21,7 @@ from etcdpy.server.member import preload
 #: The types whose instances should not outlive a request or a client connection.
 PER_REQUEST = frozenset(
     {
-        "etcdpy.http.connection.Connection",
+        "etcdpy.http.http1.connection.Connection",
         "etcdpy.http.exchange.Exchange",
         "etcdpy.http.grpc.calls.Call",
         "etcdpy.http.grpc.client_call.ClientCall",

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from etcdpy.cluster.membership.clocks import WallClock
-from etcdpy.http.listeners import open_listeners
+from etcdpy.http.sockets.listeners import open_listeners
 from etcdpy.server.bootstrap.bootstrap import start_up
 from etcdpy.server.member.member import Member
 from etcdpy.server.member.servers import Listeners

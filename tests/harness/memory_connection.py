@@ -4,13 +4,13 @@ import asyncio
 from collections.abc import Iterable, Sequence
 from typing import cast
 
-from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.grpc.client import ClientProtocol, Stream
 from etcdpy.http.grpc.client_call import CallResult
 from etcdpy.http.grpc.client_connection import ClientConnection
 from etcdpy.http.grpc.connection import Connection
 from etcdpy.http.grpc.local import InProcessServer
 from etcdpy.http.http2.hpack import Field
+from etcdpy.http.sockets.acceptor import ConnectionInfo
 
 
 class MemoryClient:

@@ -17,7 +17,7 @@ from etcdpy.base.logs import find_level
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.cluster.membership.identity import derive_member_id
-from etcdpy.http.response_memory import ResponseMemory
+from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v2.backend import RaftStatus
 from etcdpy.server.v2.traffic import Traffic

@@ -5,15 +5,15 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
 
-from etcdpy.http.acceptor import PLAIN, ConnectionInfo
-from etcdpy.http.body_buffer import Body
-from etcdpy.http.connection import Connection
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.limit_tracking import DEFAULT_LIMITS, LimitCounts
-from etcdpy.http.receiver import BodyPart
-from etcdpy.http.request_head import Head, HeadReader, read_fields
+from etcdpy.http.http1.connection import Connection
+from etcdpy.http.http1.receiver import BodyPart
+from etcdpy.http.messages.body_buffer import Body
+from etcdpy.http.messages.request_head import Head, HeadReader, read_fields
+from etcdpy.http.messages.wire import Framing, Request, Response
+from etcdpy.http.overload.limit_tracking import DEFAULT_LIMITS, LimitCounts
 from etcdpy.http.server import Server
-from etcdpy.http.wire import Framing, Request, Response
+from etcdpy.http.sockets.acceptor import PLAIN, ConnectionInfo
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.routes import Handler
 

@@ -11,11 +11,11 @@ import timeit
 from collections.abc import Callable
 from urllib.parse import urlencode
 
-from etcdpy.http import wire
-from etcdpy.http.connection import Connection
-from etcdpy.http.receiver import Receiver
-from etcdpy.http.request_head import HeadReader
-from etcdpy.http.wire import Request, Response
+from etcdpy.http.http1.connection import Connection
+from etcdpy.http.http1.receiver import Receiver
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.request_head import HeadReader
+from etcdpy.http.messages.wire import Request, Response
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
 from etcdpy.server.v2 import keys
 from tests.http.backend import TreeBackend

@@ -24,7 +24,7 @@ from etcdpy.consensus.messages import (
     MessageKind,
     SnapshotMeta,
 )
-from etcdpy.http.acceptor import Listener
+from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.server.member.route_tables import PEER_ROUTES
 from etcdpy.server.v2.routes import ExchangeRoute
 from etcdpy.server.v2.server import HttpServer

@@ -3,11 +3,11 @@
 import asyncio
 import socket
 
-from etcdpy.http import wire
-from etcdpy.http.acceptor import Listener
 from etcdpy.http.grpc.server import GrpcConfig
-from etcdpy.http.limit_tracking import Limits
-from etcdpy.http.listeners import listen_tcp
+from etcdpy.http.messages import wire
+from etcdpy.http.overload.limit_tracking import Limits
+from etcdpy.http.sockets.acceptor import Listener
+from etcdpy.http.sockets.listeners import listen_tcp
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
 from etcdpy.server.v2.routes import Routes

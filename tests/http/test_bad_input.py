@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.base.http_defaults import BODY_BYTES_MAX, HEADER_BYTES_MAX
-from etcdpy.http.limit_tracking import Limits
+from etcdpy.http.overload.limit_tracking import Limits
 from tests.http.rawsocket import (
     FORM_HEAD,
     connect,

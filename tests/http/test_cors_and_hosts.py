@@ -5,8 +5,8 @@ Source: spec/v2/config.md sections 6 and 7.
 
 import pytest
 
-from etcdpy.http import wire
 from etcdpy.http.cors_and_hosts import AccessPolicy, make_access
+from etcdpy.http.messages import wire
 
 
 def test_without_lists_nothing_is_checked() -> None:

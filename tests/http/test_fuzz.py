@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from etcdpy.http.limit_tracking import Limits
+from etcdpy.http.overload.limit_tracking import Limits
 from tests.http.mutations import PIECES, mutate
 from tests.http.rawsocket import exchange, put, request
 from tests.http.server import ServerThread

@@ -112,7 +112,7 @@ def test_slow_requests_are_logged_once_a_second_with_their_count(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     now_s = 100.0
-    monkeypatch.setattr("etcdpy.http.slow_log.time.monotonic", lambda: now_s)
+    monkeypatch.setattr("etcdpy.http.overload.slow_log.time.monotonic", lambda: now_s)
     seen = Traffic()
     seen.succeeded("PUT", b"/v2/keys/a\n", SLOW_NS)
     assert not caplog.messages

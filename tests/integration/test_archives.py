@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from etcdpy.base.levels import LATEST, V3_ENGINE
-from etcdpy.http.listeners import open_listeners
+from etcdpy.http.sockets.listeners import open_listeners
 from etcdpy.server.bootstrap.bootstrap import start_up
 from etcdpy.server.member.member import Member
 from etcdpy.server.member.servers import Listeners

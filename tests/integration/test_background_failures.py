@@ -14,7 +14,7 @@ from tests.harness.process import Kind
 pytestmark = pytest.mark.interpreted
 
 BUGS = """
-    from etcdpy.http.connection import Connection
+    from etcdpy.http.http1.connection import Connection
     from etcdpy.mvcc.compaction import Sweeper
 
     def sweep(self, changes_max):

@@ -18,7 +18,7 @@ PLANTED = """
     import collections, gc, mmap, weakref
     from etcdpy.base.system.garbage_collector import freeze_existing_objects
     from etcdpy.cli.serve import memory_keeper
-    from etcdpy.http.wire import text
+    from etcdpy.http.messages.wire import text
     from etcdpy.server.v2.server import HttpServer
 
     class Cycle:
@@ -66,7 +66,7 @@ GROWING = """
     import json
     from etcdpy.base.system import garbage_collector
     from etcdpy.cli.serve import memory_keeper
-    from etcdpy.http.wire import text
+    from etcdpy.http.messages.wire import text
     from etcdpy.server.member import cluster
     from etcdpy.server.v2.server import HttpServer
 
@@ -141,7 +141,7 @@ def test_v3_keys_add_little_to_the_expected_pause(tmp_path) -> None:
 REPAIRING = """
     import gc, weakref
     from etcdpy.base.errors import DivergedError
-    from etcdpy.http.wire import text
+    from etcdpy.http.messages.wire import text
     from etcdpy.server.member.member import Member
     from etcdpy.server.v2.server import HttpServer
 

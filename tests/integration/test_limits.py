@@ -13,7 +13,7 @@ import etcd
 import pytest
 
 from etcdpy.base.http_defaults import BODY_BYTES_MAX, HEADER_BYTES_MAX
-from etcdpy.http.limit_tracking import DEFAULT_LIMITS, Limit
+from etcdpy.http.overload.limit_tracking import DEFAULT_LIMITS, Limit
 from etcdpy.server.settings.config import FIELDS
 from etcdpy.server.settings.definitions import LIMITS
 from tests.harness.client import Connection

@@ -6,7 +6,7 @@ from contextlib import suppress
 import grpc
 import pytest
 
-from etcdpy.http.slow_log import SHOWN_BYTES_MAX, SlowLog
+from etcdpy.http.overload.slow_log import SHOWN_BYTES_MAX, SlowLog
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.request_keys import find_keys
 from tests.conformance.v3.player import Player, path_of

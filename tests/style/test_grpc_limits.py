@@ -5,8 +5,8 @@ import re
 from etcdpy.http.grpc import admission, ping_policy, reader
 from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS as DEFAULTS
 from etcdpy.http.http2 import header_blocks, hpack, rate_limit
-from etcdpy.http.large_requests import CONNECTION_BYTES_MAX, SMALL_BYTES_MAX
-from etcdpy.http.limit_tracking import DEFAULT_LIMITS
+from etcdpy.http.overload.large_requests import CONNECTION_BYTES_MAX, SMALL_BYTES_MAX
+from etcdpy.http.overload.limit_tracking import DEFAULT_LIMITS
 from etcdpy.server.proxy.grpc import keep_alives, shared_watches, watch
 from etcdpy.server.v3.lease import service
 from etcdpy.server.v3.watch import blocked, memory, splitting

@@ -26,8 +26,8 @@ from etcdpy.cli.play.playground import Playground
 from etcdpy.cli.play.sample_data import Load, put_samples
 from etcdpy.cli.play.server import PLAY_PATH, PlayServer
 from etcdpy.exceptions import Error
-from etcdpy.http.acceptor import Listener
-from etcdpy.http.listeners import open_listeners
+from etcdpy.http.sockets.acceptor import Listener
+from etcdpy.http.sockets.listeners import open_listeners
 from etcdpy.server.console.files import StaticFiles
 from etcdpy.testing.cluster import EtcdCluster
 

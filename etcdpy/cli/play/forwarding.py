@@ -12,10 +12,10 @@ from yarl import URL
 
 from etcdpy.cli.play.playground import Observed, Playground
 from etcdpy.cli.play.views import State
-from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.flow_control import FlowControl
-from etcdpy.http.wire import Response
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.wire import Response
+from etcdpy.http.overload.flow_control import FlowControl
 from etcdpy.server.console.guard import CONSOLE_HEADER
 
 #: Names the member for a request. Without it, the playground chooses a working one.

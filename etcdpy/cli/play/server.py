@@ -29,12 +29,12 @@ from etcdpy.cli.play.playground import MEMBER_ACTIONS, ActionError, Observed, Pl
 from etcdpy.cli.play.sample_data import Load
 from etcdpy.cli.play.timeline import Kind
 from etcdpy.cli.play.writes import Outcome, write_through
-from etcdpy.http import wire
-from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.limit_tracking import LimitCounts, Limits
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.body_buffer import BodyError
+from etcdpy.http.messages.wire import Response
+from etcdpy.http.overload.limit_tracking import LimitCounts, Limits
 from etcdpy.http.server import Server
-from etcdpy.http.wire import Response
 from etcdpy.server.console.files import StaticFiles
 from etcdpy.server.console.guard import Guard
 from etcdpy.server.console.headers import API_HEADERS

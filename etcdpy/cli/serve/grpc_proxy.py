@@ -31,10 +31,10 @@ from etcdpy.base.tasks import spawn_restarting
 from etcdpy.cli.serve.memory_keeper import with_kept_memory
 from etcdpy.client.core.aio import AsyncChannel
 from etcdpy.client.core.options import ChannelOptions
-from etcdpy.http.acceptor import Listener
 from etcdpy.http.grpc.keepalive import KeepaliveParams
 from etcdpy.http.grpc.server import STREAMS_MAX, GrpcConfig, GrpcLimits
-from etcdpy.http.listeners import close_listeners, listen_tcp, open_listeners
+from etcdpy.http.sockets.acceptor import Listener
+from etcdpy.http.sockets.listeners import close_listeners, listen_tcp, open_listeners
 from etcdpy.http.tls.contexts import ClientTls, ServerTls
 from etcdpy.http.tls.settings import TlsError, TlsSettings
 from etcdpy.pb import rpc_pb2

@@ -31,7 +31,7 @@ from etcdpy.base.system.readiness import notify_systemd
 from etcdpy.base.system.watchdog import watched
 from etcdpy.cli.serve.memory_keeper import with_kept_memory
 from etcdpy.http.cors_and_hosts import AccessPolicy
-from etcdpy.http.listeners import close_listeners, open_listeners
+from etcdpy.http.sockets.listeners import close_listeners, open_listeners
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.server.bootstrap.joining import describe_cluster
 from etcdpy.server.bootstrap.member_or_proxy import PROXY_NAME

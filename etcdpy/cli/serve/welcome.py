@@ -14,8 +14,8 @@ from etcdpy.cli.common.announcing import first_command
 from etcdpy.cli.serve.log_outputs import STANDS_OUT
 from etcdpy.cli.serve.surprises import initial_names
 from etcdpy.cluster.membership.versions import DECISION_INTERVAL_S
-from etcdpy.http.acceptor import Listener
-from etcdpy.http.listeners import WILDCARDS, listening_address
+from etcdpy.http.sockets.acceptor import Listener
+from etcdpy.http.sockets.listeners import WILDCARDS, listening_address
 from etcdpy.server.settings.config import Config
 from etcdpy.tree import members
 from etcdpy.tree.tree import Tree

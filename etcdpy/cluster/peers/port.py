@@ -48,10 +48,10 @@ from etcdpy.cluster.peers.snapshot_pull import PULL_PATH
 from etcdpy.cluster.peers.snapshot_stream import IncomingSnapshot, SnapshotSink
 from etcdpy.cluster.peers.stream import IncomingStream
 from etcdpy.cluster.peers.transport import PeerTransport
-from etcdpy.http import wire
-from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.wire import Response
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.body_buffer import BodyError
+from etcdpy.http.messages.wire import Response
 
 log = logging.getLogger("etcdpy.rafthttp")
 

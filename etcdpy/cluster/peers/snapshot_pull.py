@@ -34,7 +34,7 @@ from etcdpy.cluster.peers.snapshot_sender import OutgoingSnapshot
 from etcdpy.cluster.peers.snapshot_stream import ByteSource, SnapshotOrigin, pack
 from etcdpy.consensus.messages import Message
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.flow_control import FlowControl
+from etcdpy.http.overload.flow_control import FlowControl
 
 PULL_PATH: Final = "/raft/pull/etcdpy"
 INDEX_MIN: Final = "X-Etcdpy-Index-Min"  # hexadecimal; an earlier snapshot is of no use

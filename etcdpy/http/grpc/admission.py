@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Final
 
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.http2 import frames
-from etcdpy.http.large_requests import (
+from etcdpy.http.overload.large_requests import (
     CONNECTION_BYTES_MAX,
     SMALL_BYTES_MAX,
     Account,

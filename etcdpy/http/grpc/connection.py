@@ -16,7 +16,6 @@ from etcdpy.base.error_texts import STOPPED
 from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.system.tcp_options import limit_unsent
-from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.overtaking import Overtaking
 from etcdpy.http.grpc.reader import CONNECTION_WINDOW, DRAIN_PAYLOAD, FrameReader
@@ -25,9 +24,10 @@ from etcdpy.http.grpc.server import GrpcServer
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.frames import NO_STREAM, Http2ConnectionError
 from etcdpy.http.http2.hpack import FIELDS_BYTES_MAX
-from etcdpy.http.large_requests import SMALL_BYTES_MAX
-from etcdpy.http.read_budget import QUIET_BYTES_MAX, Backlog
-from etcdpy.http.send_timeout import SendTimeout
+from etcdpy.http.overload.large_requests import SMALL_BYTES_MAX
+from etcdpy.http.overload.read_budget import QUIET_BYTES_MAX, Backlog
+from etcdpy.http.overload.send_timeout import SendTimeout
+from etcdpy.http.sockets.acceptor import ConnectionInfo
 from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")

@@ -11,8 +11,6 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from etcdpy.http.body_buffer import Body
-from etcdpy.http.chunks import TRUNCATED
 from etcdpy.http.grpc.admission import UNREAD_BYTES_MAX
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.messages import pack
@@ -21,10 +19,12 @@ from etcdpy.http.grpc.metrics import CallMetrics
 from etcdpy.http.grpc.request_head import Head
 from etcdpy.http.grpc.sender import Sender
 from etcdpy.http.grpc.server import GrpcServer
+from etcdpy.http.http1.chunks import TRUNCATED
+from etcdpy.http.http1.receiver import BodyPart
 from etcdpy.http.http2 import frames
-from etcdpy.http.large_requests import SMALL_BYTES_MAX
-from etcdpy.http.limit_tracking import Limit
-from etcdpy.http.receiver import BodyPart
+from etcdpy.http.messages.body_buffer import Body
+from etcdpy.http.overload.large_requests import SMALL_BYTES_MAX
+from etcdpy.http.overload.limit_tracking import Limit
 
 _UNREPORTED: Final = CallMetrics()  # HTTP requests do not appear in the gRPC metrics
 

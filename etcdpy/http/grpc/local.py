@@ -11,8 +11,6 @@ from typing import Final
 
 from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.idle_time import IdleTime
-from etcdpy.http.acceptor import ConnectionInfo
-from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.grpc.admission import STREAM_WINDOW
 from etcdpy.http.grpc.client_call import CLOSING, CallResult
 from etcdpy.http.grpc.local_call import LocalCall, LocalSender, LocalStream
@@ -21,8 +19,10 @@ from etcdpy.http.grpc.request_head import GRPC, Head, oversized_head, read_head
 from etcdpy.http.grpc.server import GrpcConfig, GrpcLimits, GrpcServer
 from etcdpy.http.http2.frames import WINDOW_MAX
 from etcdpy.http.http2.hpack import FIELDS_BYTES_MAX, Field, size_of
-from etcdpy.http.limit_tracking import LimitCounts, Limits
-from etcdpy.http.stalls import CLIENT_STALL
+from etcdpy.http.overload.limit_tracking import LimitCounts, Limits
+from etcdpy.http.overload.stalls import CLIENT_STALL
+from etcdpy.http.sockets.acceptor import ConnectionInfo
+from etcdpy.http.sockets.busy_wait import BusyWait
 from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 
 _CACHED_HEADS_MAX: Final = 256

@@ -13,7 +13,7 @@ from etcdpy.base.go.grpc_codes import name_of
 from etcdpy.base.histograms import Buckets, Histogram
 from etcdpy.http.grpc.metering import CallMeter
 from etcdpy.http.http2.hpack import Field
-from etcdpy.http.slow_log import SlowLog
+from etcdpy.http.overload.slow_log import SlowLog
 
 if TYPE_CHECKING:
     from etcdpy.http.grpc.calls import Call

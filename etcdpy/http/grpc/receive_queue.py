@@ -21,7 +21,7 @@ from etcdpy.http.grpc.errors import RpcError
 from etcdpy.http.grpc.messages import PREFIX_BYTES, MessageReader, unpack_prefix
 from etcdpy.http.grpc.request_head import GZIP
 from etcdpy.http.http2.frames import INTERNAL_ERROR, REFUSED_STREAM
-from etcdpy.http.large_requests import SMALL_BYTES_MAX, Claim
+from etcdpy.http.overload.large_requests import SMALL_BYTES_MAX, Claim
 
 if TYPE_CHECKING:
     from etcdpy.http.grpc.calls import Call

@@ -14,7 +14,6 @@ from functools import partial
 from struct import Struct
 from typing import TYPE_CHECKING, Final
 
-from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.grpc.admission import Admission, WideWindows
 from etcdpy.http.grpc.messages import PREFIX_BYTES
 from etcdpy.http.grpc.ping_policy import BANDWIDTH_PAYLOAD, LATE_SAMPLE_SHARE_MAX
@@ -26,8 +25,9 @@ from etcdpy.http.http2.frames import (
     Http2ConnectionError,
 )
 from etcdpy.http.http2.hpack import literal
-from etcdpy.http.large_requests import LargeRequests
-from etcdpy.http.read_budget import ReadBudget
+from etcdpy.http.overload.large_requests import LargeRequests
+from etcdpy.http.overload.read_budget import ReadBudget
+from etcdpy.http.sockets.acceptor import ConnectionInfo
 from etcdpy.http.usage.origin import Origin
 
 if TYPE_CHECKING:

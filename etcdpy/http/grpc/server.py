@@ -12,7 +12,6 @@ from time import monotonic
 from typing import Any, Final, NamedTuple, Protocol
 
 from etcdpy.base.turns import Turns
-from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.grpc.deadlines import Deadlines
 from etcdpy.http.grpc.metering import CallMeter, Policy
 from etcdpy.http.grpc.methods import Method
@@ -20,8 +19,9 @@ from etcdpy.http.grpc.metrics import CallMetrics
 from etcdpy.http.grpc.ping_policy import BANDWIDTH_ACK_DELAY_S
 from etcdpy.http.grpc.request_head import Head
 from etcdpy.http.grpc.sender import Sender, SenderGroup
-from etcdpy.http.limit_tracking import Limit, LimitCounts, Limits
-from etcdpy.http.slow_log import SlowLog
+from etcdpy.http.overload.limit_tracking import Limit, LimitCounts, Limits
+from etcdpy.http.overload.slow_log import SlowLog
+from etcdpy.http.sockets.busy_wait import BusyWait
 from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.http.usage.usage import Usage
 

@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from etcdpy.http import wire
-from etcdpy.http.wire import Response
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.wire import Response
 
 STATIC_DIRECTORY: Final = Path(__file__).with_name("static")
 INDEX_NAME: Final = "index.html"

@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 
 from etcdpy.base.go.addresses import is_ip, split_host_port
 from etcdpy.base.go.gotext import go_quote
-from etcdpy.http import wire
 from etcdpy.http.cors_and_hosts import ANY
-from etcdpy.http.wire import Response
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.wire import Response
 
 #: Every API request needs this header. A page from another origin can add it only after a CORS
 #: preflight, which never succeeds.

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from etcdpy.http import wire
+from etcdpy.http.messages import wire
 
 _PAGE_POLICY: Final = (
     b"default-src 'none'",

@@ -8,8 +8,8 @@ from urllib.parse import quote_from_bytes
 
 from etcdpy.base.go.urls import parse_listen_url
 from etcdpy.base.loops import to_thread
-from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.messages import wire
 from etcdpy.server.console.files import StaticFiles
 from etcdpy.server.console.guard import Guard
 from etcdpy.server.console.report import serve_report

@@ -4,10 +4,10 @@ import json
 from typing import Final
 
 from etcdpy.base.go.grpc_codes import Code
-from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.methods import RpcError
-from etcdpy.http.wire import Response
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.wire import Response
 from etcdpy.server.monitoring.report.access import Credentials
 from etcdpy.server.monitoring.report.query import Query
 from etcdpy.server.monitoring.report.reporter import Reporter

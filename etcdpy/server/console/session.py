@@ -6,8 +6,8 @@ It needs no credentials, so it holds nothing that an anonymous client could not 
 import json
 
 from etcdpy.base.versions import __version__
-from etcdpy.http import wire
-from etcdpy.http.wire import Response
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.wire import Response
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.auth.access import Authorizer
 

@@ -6,9 +6,9 @@ Redirects are relative, so that the console works under any path of a reverse pr
 from collections.abc import Callable
 from typing import Final
 
-from etcdpy.http import target, wire
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.wire import Response
+from etcdpy.http.messages import target, wire
+from etcdpy.http.messages.wire import Response
 from etcdpy.server.console.files import StaticFiles
 from etcdpy.server.console.guard import Guard, RequestInfo
 from etcdpy.server.console.headers import API_HEADERS, PAGE_HEADERS

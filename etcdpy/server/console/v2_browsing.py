@@ -14,9 +14,9 @@ from typing import Final, NamedTuple
 
 from etcdpy.base.error_texts import ERROR_TEXTS, INSUFFICIENT_CREDENTIALS, UNAUTHORIZED
 from etcdpy.base.errors import EtcdError
-from etcdpy.http import form, wire
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.wire import JSON_TYPE, Caller, Response
+from etcdpy.http.messages import form, wire
+from etcdpy.http.messages.wire import JSON_TYPE, Caller, Response
 from etcdpy.server.console import v2_nodes
 from etcdpy.server.console.v2_nodes import Document
 from etcdpy.server.v2.auth.rules import GUEST, ROOT, ROOT_ROLE, Patterns, Role

@@ -7,7 +7,7 @@ from typing import Any, Protocol
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.tasks import report, spawn
-from etcdpy.http.wire import Requester
+from etcdpy.http.messages.wire import Requester
 from etcdpy.server.credentials.passwords import Passwords
 
 

@@ -22,8 +22,8 @@ from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.base.system.processors import usable_count
 from etcdpy.base.tasks import spawn
 from etcdpy.base.turns import Turns
+from etcdpy.http.messages.wire import Requester
 from etcdpy.http.usage.clients import ADDRESS, make_client
-from etcdpy.http.wire import Requester
 
 #: etcd's bcrypt cost and prefix, so that etcd can verify our hashes.
 COST = 10

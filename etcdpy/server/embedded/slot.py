@@ -16,8 +16,8 @@ from etcdpy.base import errors
 from etcdpy.base.go.addresses import join_host_port, split_host_port
 from etcdpy.base.go.urls import parse_listen_url
 from etcdpy.exceptions import ConfigError
-from etcdpy.http.acceptor import Listener
-from etcdpy.http.listeners import WILDCARDS, shared_address
+from etcdpy.http.sockets.acceptor import Listener
+from etcdpy.http.sockets.listeners import WILDCARDS, shared_address
 from etcdpy.server.embedded.instance import Conditions, Instance, Plan, Stage
 from etcdpy.server.embedded.readiness import Joining
 from etcdpy.server.embedded.settings import Values, make_config

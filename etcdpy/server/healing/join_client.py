@@ -14,9 +14,9 @@ from etcdpy.base.go.gotext import go_value
 from etcdpy.base.libraries import aiohttp
 from etcdpy.cluster.peers.client import PeerClient, read_body
 from etcdpy.cluster.peers.failures import describe_request_error
-from etcdpy.http import wire
-from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.body_buffer import BodyError
 from etcdpy.server.credentials.join_token import read_join_token
 from etcdpy.server.healing.join_protocol import (
     BODY_BYTES_MAX,

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 
 from etcdpy.base.system.watchdog import watching_loop
-from etcdpy.http.acceptor import Listener
+from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.server.bootstrap.tls_setup import MemberTls
 from etcdpy.server.healing.waiting_server import Waiting, WaitingServer
 

@@ -18,8 +18,8 @@ from etcdpy.cluster.peers.client import read_body
 from etcdpy.cluster.peers.failures import describe_request_error
 from etcdpy.cluster.peers.protocol import STATUSES, SURVEY_PATH, Cause
 from etcdpy.consensus.quorum import majority
-from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.messages import wire
 from etcdpy.server.healing import recovery_rules
 from etcdpy.server.healing.recovery_rules import Plan, Survey, Survivor
 from etcdpy.server.replica.replica import Replica

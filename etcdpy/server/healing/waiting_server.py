@@ -19,11 +19,11 @@ from etcdpy.cluster.peers.protocol import (
     Cause,
     read_peer_urls,
 )
-from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.limit_tracking import DEFAULT_LIMITS, LimitCounts
-from etcdpy.http.protocol_detection import ProtocolDetector
+from etcdpy.http.messages import wire
+from etcdpy.http.overload.limit_tracking import DEFAULT_LIMITS, LimitCounts
 from etcdpy.http.server import Server
+from etcdpy.http.sockets.protocol_detection import ProtocolDetector
 from etcdpy.server.healing.join_protocol import JOIN_PATH
 from etcdpy.server.monitoring.metrics.exposition import CONTENT_TYPE, render
 from etcdpy.server.monitoring.metrics.healing import WAITING

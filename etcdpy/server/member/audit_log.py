@@ -9,7 +9,7 @@ from etcdpy.cluster.membership.journal import Action
 from etcdpy.consensus.messages import Role
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.calls import Call
-from etcdpy.http.wire import Caller
+from etcdpy.http.messages.wire import Caller
 from etcdpy.mvcc.lease.requests import LeaseRevoke
 from etcdpy.mvcc.results import Result
 from etcdpy.server.audit import fields

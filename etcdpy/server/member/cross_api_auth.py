@@ -20,7 +20,7 @@ from etcdpy.base.tasks import spawn
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.grpc.requester import CallRequester
-from etcdpy.http.wire import Caller
+from etcdpy.http.messages.wire import Caller
 from etcdpy.pb.errors import V2_ROOT_NEEDED, V3Error
 from etcdpy.pb.generated import rpc_pb2
 from etcdpy.pb.snapshot_v2 import V2_AUTHORIZATION

@@ -1,6 +1,6 @@
 """Converts the settings to the limits of the HTTP server."""
 
-from etcdpy.http.limit_tracking import Limits
+from etcdpy.http.overload.limit_tracking import Limits
 from etcdpy.server.settings.flags.limits import LimitSettings
 
 _MS_PER_S = 1000

@@ -16,8 +16,8 @@ from etcdpy.base.logs import NOTICE, fields
 from etcdpy.base.loops import running_loop
 from etcdpy.base.manual import MANUAL
 from etcdpy.base.tasks import spawn
-from etcdpy.http.acceptor import Listener
-from etcdpy.http.listeners import (
+from etcdpy.http.sockets.acceptor import Listener
+from etcdpy.http.sockets.listeners import (
     close_listeners,
     listening_address,
     open_listeners,

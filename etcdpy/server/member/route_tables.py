@@ -5,7 +5,7 @@ This module lists every path that a member serves, and contains no logic.
 Source: spec/v2/keys.md section 1, spec/v2/observability.md section 0, spec/v2/cluster.md section 2.
 """
 
-from etcdpy.http.wire import NOT_FOUND
+from etcdpy.http.messages.wire import NOT_FOUND
 from etcdpy.server.monitoring import handlers as ops
 from etcdpy.server.monitoring.report.peer_route import SAMPLE_PATH
 from etcdpy.server.v2 import discovery_service, keys, member_requests, members, stats

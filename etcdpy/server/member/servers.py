@@ -13,12 +13,12 @@ from etcdpy.base.condition import Condition
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.loops import running_loop
 from etcdpy.cluster.peers.port import PeerPort
-from etcdpy.http.acceptor import Listener
 from etcdpy.http.cors_and_hosts import make_access
 from etcdpy.http.grpc.health import health_methods
 from etcdpy.http.grpc.local import InProcessServer
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.grpc.server import STREAMS_MAX, GrpcConfig, GrpcLimits
+from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.server.bootstrap.tls_setup import MemberTls
 from etcdpy.server.member.http_limits import limits_of
 from etcdpy.server.member.route_tables import (

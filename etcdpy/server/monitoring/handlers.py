@@ -17,10 +17,10 @@ from etcdpy.base.go.gojson.fields import fields_of, string_of
 from etcdpy.base.go.gojson.reader import JsonError
 from etcdpy.base.versions import PEER_VERSION
 from etcdpy.cluster.peers.protocol import CLUSTER_ID, SENDER
-from etcdpy.http import form, wire
-from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.wire import JSON_TYPE, TEXT_TYPE, Response
+from etcdpy.http.messages import form, wire
+from etcdpy.http.messages.body_buffer import BodyError
+from etcdpy.http.messages.wire import JSON_TYPE, TEXT_TYPE, Response
 from etcdpy.server.monitoring.health import CHECKS
 from etcdpy.server.monitoring.metrics.exposition import CONTENT_TYPE
 from etcdpy.server.settings.flags.limits import ADMIN_BODY_BYTES_MAX

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple, Protocol
 from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.cluster.apply.write_queue import WriteQueue
-from etcdpy.http.response_memory import ResponseMemory
+from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v2.auth.store import Storage
 from etcdpy.server.v2.traffic import Traffic

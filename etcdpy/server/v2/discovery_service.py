@@ -13,9 +13,9 @@ import secrets
 from etcdpy.base.error_texts import INSUFFICIENT_CREDENTIALS, UNAUTHORIZED
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.strconv import StrconvError, parse_int
-from etcdpy.http import form, wire
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.wire import TEXT_TYPE, Response
+from etcdpy.http.messages import form, wire
+from etcdpy.http.messages.wire import TEXT_TYPE, Response
 from etcdpy.server.v2 import keys
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.member_requests import RequestError

@@ -13,9 +13,9 @@ from typing import Any, Final, NamedTuple, cast
 from etcdpy.base.error_texts import ERROR_TEXTS
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.durations import NS_PER_S
-from etcdpy.http import wire
-from etcdpy.http.form import FORM_TYPE, FormError, media_type
-from etcdpy.http.wire import JSON_TYPE, Request, Response
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.form import FORM_TYPE, FormError, media_type
+from etcdpy.http.messages.wire import JSON_TYPE, Request, Response
 from etcdpy.server.v2 import params
 from etcdpy.server.v2.backend import RaftStatus
 from etcdpy.server.v2.events import render_action, render_error, render_event

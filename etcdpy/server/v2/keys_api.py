@@ -18,10 +18,10 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.http_defaults import BODY_BYTES_MAX
 from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.cluster.apply.applier import Outcome
-from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.request_head import CHUNKED
-from etcdpy.http.wire import Request
+from etcdpy.http.messages.body_buffer import BodyError
+from etcdpy.http.messages.request_head import CHUNKED
+from etcdpy.http.messages.wire import Request
 from etcdpy.server.v2 import keys, raw
 from etcdpy.server.v2.auth.access import PendingCheck
 from etcdpy.server.v2.backend import Backend

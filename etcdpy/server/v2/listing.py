@@ -14,9 +14,9 @@ from typing import Any
 
 from etcdpy.base.loops import sleep
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.flow_control import FlowControl
-from etcdpy.http.response_memory import ResponseMemory, TaskHolder
-from etcdpy.http.wire import JSON_TYPE, Response
+from etcdpy.http.messages.wire import JSON_TYPE, Response
+from etcdpy.http.overload.flow_control import FlowControl
+from etcdpy.http.overload.response_memory import ResponseMemory, TaskHolder
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.keys import KeysRenderer, Read
 from etcdpy.server.v2.listing_body import SHARED_BYTES_MAX, SLICE_BYTES, ListingBody, SharedBodies

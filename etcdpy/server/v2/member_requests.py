@@ -13,8 +13,8 @@ from etcdpy.base.go.gojson.fields import StringList, fields_of
 from etcdpy.base.go.gojson.reader import JsonError
 from etcdpy.base.go.strconv import parse_uint
 from etcdpy.base.go.urls import UrlError, parse_urls
-from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.messages.body_buffer import BodyError
 from etcdpy.server.settings.flags.limits import ADMIN_BODY_BYTES_MAX
 
 PREFIX = b"/v2/members"

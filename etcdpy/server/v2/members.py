@@ -9,9 +9,9 @@ from typing import Any
 from etcdpy.base.errors import ReconfigurationError
 from etcdpy.base.go.gojson import writer as gojson
 from etcdpy.cluster.peers.protocol import CLUSTER_LEVEL, PROTOCOL, PROTOCOL_VERSION, V2_QUOTA
-from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.wire import JSON_TYPE, TEXT_TYPE, Response
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.wire import JSON_TYPE, TEXT_TYPE, Response
 from etcdpy.server.v2 import internal_error_log
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.member_requests import PREFIX, Change, RequestError, read_change

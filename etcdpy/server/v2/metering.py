@@ -10,11 +10,11 @@ from typing import Final
 from etcdpy.base.error_texts import RATE_LIMITED, TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.messages.wire import RETRY_AFTER
 from etcdpy.http.usage.clients import Client
 from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.http.usage.prefixes import V2, Prefix, prefix_of
 from etcdpy.http.usage.usage import LARGE_BYTES, Usage, WatchUsage
-from etcdpy.http.wire import RETRY_AFTER
 from etcdpy.server.v2.keys import RAW_PREFIX, KeysRenderer, is_for_keys, key_of
 
 #: The start of the paths that are counted and limited.

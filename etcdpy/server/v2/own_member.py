@@ -16,8 +16,8 @@ from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.cluster.membership.members import Cluster
 from etcdpy.cluster.membership.reconfiguration import Reconfiguration
 from etcdpy.consensus.messages import Role
-from etcdpy.http.limit_tracking import Limit
-from etcdpy.http.response_memory import ResponseMemory
+from etcdpy.http.overload.limit_tracking import Limit
+from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.auth.access import Authorizer

@@ -9,8 +9,8 @@ Source: spec/v2/keys.md sections 3 to 5.
 from etcdpy.base import error_texts
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.strconv import BOOLEANS, UINT64_MAX
-from etcdpy.http import form
-from etcdpy.http.wire import Request
+from etcdpy.http.messages import form
+from etcdpy.http.messages.wire import Request
 
 _UINT64_DIGITS_MAX = 20
 _HEARTBEAT_S_MAX = 3600  # no proxy needs less traffic than that

@@ -16,7 +16,7 @@ import logging
 from etcdpy.base.error_texts import QUOTA_EXCEEDED
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.logs import NOTICE
-from etcdpy.http.limit_tracking import Limit, LimitCounts
+from etcdpy.http.overload.limit_tracking import Limit, LimitCounts
 from etcdpy.server.settings.config import Config
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.paths import KEYS_ROOT, below

@@ -16,8 +16,8 @@ from etcdpy.base.error_texts import (
     NOT_A_FILE,
 )
 from etcdpy.base.errors import EtcdError
-from etcdpy.http import form
-from etcdpy.http.wire import NOSNIFF, TEXT_TYPE, Request, Response
+from etcdpy.http.messages import form
+from etcdpy.http.messages.wire import NOSNIFF, TEXT_TYPE, Request, Response
 from etcdpy.server.v2 import keys, params
 from etcdpy.server.v2.keys import RAW_PREFIX, Plan, Read, Write
 from etcdpy.tree.event import NodeView

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.wire import PLAIN, Response
-from etcdpy.http.write_batch import BUFFERED_BYTES_MAX
+from etcdpy.http.messages.wire import PLAIN, Response
+from etcdpy.http.sockets.write_batch import BUFFERED_BYTES_MAX
 from etcdpy.server.v2 import keys, raw
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.keys import KeysRenderer, Write

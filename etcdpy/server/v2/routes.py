@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 from etcdpy.base.error_texts import INVALID_FIELD
 from etcdpy.base.errors import EtcdError
-from etcdpy.http import target, wire
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.wire import Response
+from etcdpy.http.messages import target, wire
+from etcdpy.http.messages.wire import Response
 from etcdpy.server.v2 import keys
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.events import render_error

@@ -11,15 +11,15 @@ from collections.abc import Callable, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Protocol
 
 from etcdpy.base.idle_time import IdleTime
-from etcdpy.http import wire
-from etcdpy.http.acceptor import format_remote_address
 from etcdpy.http.cors_and_hosts import AccessPolicy
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.server import GrpcConfig
-from etcdpy.http.limit_tracking import DEFAULT_LIMITS, Limits
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.target import TargetError, host_of
+from etcdpy.http.messages.wire import Response
+from etcdpy.http.overload.limit_tracking import DEFAULT_LIMITS, Limits
 from etcdpy.http.server import CONNECTIONS_MAX, Server
-from etcdpy.http.target import TargetError, host_of
-from etcdpy.http.wire import Response
+from etcdpy.http.sockets.acceptor import format_remote_address
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.keys import METHODS, KeysRenderer
 from etcdpy.server.v2.keys_api import KeysApi

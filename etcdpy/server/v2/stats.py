@@ -11,9 +11,9 @@ from typing import Any
 from etcdpy.base.go.durations import format_duration
 from etcdpy.base.go.gojson import writer as gojson
 from etcdpy.base.go.gojson.writer import format_time
-from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.wire import JSON_TYPE, Response
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.wire import JSON_TYPE, Response
 from etcdpy.server.v2.backend import Backend
 
 

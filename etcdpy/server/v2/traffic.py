@@ -9,8 +9,8 @@ Source: spec/v2/observability.md section 4 (`etcd_http_…`).
 from collections import Counter
 
 from etcdpy.base.histograms import HTTP_BUCKETS, Histogram
-from etcdpy.http.limit_tracking import LimitCounts
-from etcdpy.http.slow_log import SlowLog
+from etcdpy.http.overload.limit_tracking import LimitCounts
+from etcdpy.http.overload.slow_log import SlowLog
 
 #: The method label of a quorum read.
 QUORUM_GET = "QGET"

@@ -11,8 +11,8 @@ from time import perf_counter
 from typing import Final
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.messages import wire
 from etcdpy.http.usage.usage import WatchUsage
 from etcdpy.server.replica.notifier import SLICE_S
 from etcdpy.server.v2.events import render_event

@@ -8,8 +8,8 @@ from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.cluster.apply.write_queue import WriteQueue
 from etcdpy.cluster.membership.reconfiguration import Reconfiguration
 from etcdpy.consensus.interfaces import RaftStatus
+from etcdpy.http.messages.wire import Requester
 from etcdpy.http.usage.deletions import DeletionLog
-from etcdpy.http.wire import Requester
 from etcdpy.mvcc.command import Command
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.server.credentials.password_service import Waiter as PasswordWaiter

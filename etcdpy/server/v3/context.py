@@ -15,7 +15,7 @@ from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method, RpcError
-from etcdpy.http.response_memory import ResponseMemory
+from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.mvcc.alarms import NOSPACE
 from etcdpy.mvcc.auth.authorization import authorize_request
 from etcdpy.mvcc.auth.users import Users

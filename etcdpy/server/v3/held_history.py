@@ -9,7 +9,7 @@ import logging
 from collections.abc import Hashable
 from typing import Final, Protocol
 
-from etcdpy.http.stalls import CHECK_S, STALL_S, Resets, Stall
+from etcdpy.http.overload.stalls import CHECK_S, STALL_S, Resets, Stall
 from etcdpy.server.v3.backend import Backend
 
 log = logging.getLogger("etcdpy.etcdserver")

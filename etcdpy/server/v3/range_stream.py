@@ -11,7 +11,7 @@ from typing import Final
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import RpcError
-from etcdpy.http.response_memory import MEDIUM_BYTES_MAX
+from etcdpy.http.overload.response_memory import MEDIUM_BYTES_MAX
 from etcdpy.mvcc.checks import check_request
 from etcdpy.mvcc.range_cursor import RangeCursor
 from etcdpy.mvcc.reading import estimate_cost

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from etcdpy.base.loop_protocol import Loop
 from etcdpy.http.grpc.methods import Method
-from etcdpy.http.response_memory import ResponseMemory
+from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.server.v3.auth.service import auth_methods
 from etcdpy.server.v3.auto_compaction import start_compactor
 from etcdpy.server.v3.backend import Backend

@@ -15,14 +15,14 @@ import h2.events
 
 from etcdpy.base.idle_time import IdleTime
 from etcdpy.base.system.request_memory import TOTAL_BYTES_MAX
-from etcdpy.http.acceptor import PLAIN, ConnectionInfo
-from etcdpy.http.busy_wait import BusyWait
 from etcdpy.http.grpc.connection import Connection
 from etcdpy.http.grpc.messages import pack
 from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS, GrpcConfig, GrpcLimits, GrpcServer
 from etcdpy.http.http2.frames import FRAME_BYTES_MAX
-from etcdpy.http.large_requests import LargeRequests
-from etcdpy.http.limit_tracking import LimitCounts, Limits
+from etcdpy.http.overload.large_requests import LargeRequests
+from etcdpy.http.overload.limit_tracking import LimitCounts, Limits
+from etcdpy.http.sockets.acceptor import PLAIN, ConnectionInfo
+from etcdpy.http.sockets.busy_wait import BusyWait
 from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 from tests.http.grpc.services import Services
 

@@ -6,7 +6,6 @@
 import h2.events
 import pytest
 
-from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.grpc import admission
 from etcdpy.http.grpc.admission import ACTIVE_BYTES_MAX, CALL_BYTES, STREAM_WINDOW
 from etcdpy.http.grpc.connection import READ_BYTES_MAX
@@ -14,7 +13,8 @@ from etcdpy.http.grpc.server import GrpcLimits
 from etcdpy.http.http2 import frames
 from etcdpy.http.http2.frames import NO_STREAM, frame
 from etcdpy.http.http2.rate_limit import FRAMES_MAX, FRAMES_PER_STREAM
-from etcdpy.http.large_requests import CONNECTION_BYTES_MAX, SMALL_BYTES_MAX
+from etcdpy.http.overload.large_requests import CONNECTION_BYTES_MAX, SMALL_BYTES_MAX
+from etcdpy.http.sockets.acceptor import ConnectionInfo
 from tests.http.grpc.client import Client, Uploads
 from tests.http.grpc.flooding import CALM, flood, head_of, open_windows
 from tests.http.grpc.services import CHAT, ECHO, LARGE, LATE

@@ -15,7 +15,7 @@ from etcdpy.http.grpc.client import Client, Stream
 from etcdpy.http.grpc.client_call import TIMED_OUT, CallResult, Status
 from etcdpy.http.grpc.keepalive import KeepaliveParams
 from etcdpy.http.grpc.server import GrpcConfig, GrpcLimits
-from etcdpy.http.listeners import open_listeners
+from etcdpy.http.sockets.listeners import open_listeners
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.server.member.route_tables import CLIENT_ROUTES

@@ -22,7 +22,7 @@ from etcdpy.http.grpc.connection import Connection
 from etcdpy.http.grpc.health import health_methods
 from etcdpy.http.grpc.server import GrpcConfig, GrpcLimits
 from etcdpy.http.http2 import frames
-from etcdpy.http.limit_tracking import Limit, Limits
+from etcdpy.http.overload.limit_tracking import Limit, Limits
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.server.v2.server import HttpServer

@@ -5,8 +5,8 @@ import pytest
 from etcdpy.http.grpc import receive_queue
 from etcdpy.http.grpc.messages import pack
 from etcdpy.http.http2.frames import INTERNAL_ERROR, REFUSED_STREAM
-from etcdpy.http.large_requests import SMALL_BYTES_MAX
-from etcdpy.http.stalls import STALL_S
+from etcdpy.http.overload.large_requests import SMALL_BYTES_MAX
+from etcdpy.http.overload.stalls import STALL_S
 from tests.http.grpc.services import CHAT, ECHO, LATE
 from tests.http.grpc.uploaders import MEMORY_BYTES, SIZE, TOO_MANY, Server
 

@@ -6,7 +6,6 @@ import h2.events
 import pytest
 
 from etcdpy.base.go.grpc_codes import Code
-from etcdpy.http.acceptor import ConnectionInfo
 from etcdpy.http.grpc.ping_policy import STRIKES_MAX
 from etcdpy.http.grpc.reader import DRAIN_PAYLOAD
 from etcdpy.http.grpc.server import DEFAULT_GRPC_LIMITS, GrpcLimits
@@ -15,7 +14,8 @@ from etcdpy.http.http2 import frames
 from etcdpy.http.http2.frames import NO_STREAM, frame
 from etcdpy.http.http2.header_blocks import CONTINUATIONS_MAX
 from etcdpy.http.http2.rate_limit import FRAMES_MAX, FRAMES_PER_S, SETTINGS_COST
-from etcdpy.http.limit_tracking import Limit
+from etcdpy.http.overload.limit_tracking import Limit
+from etcdpy.http.sockets.acceptor import ConnectionInfo
 from tests.http.grpc.client import Client
 from tests.http.grpc.flooding import CALM, flood, head_of
 from tests.http.grpc.services import CHAT, ECHO, LATE

@@ -4,7 +4,7 @@ import h2.events
 
 from etcdpy.http.grpc.reader import BUFFERED_BYTES_MAX
 from etcdpy.http.http2 import frames
-from etcdpy.http.limit_tracking import Limit
+from etcdpy.http.overload.limit_tracking import Limit
 from tests.http.grpc.client import FULL_BYTES, Client
 from tests.http.grpc.flooding import MB, open_windows
 from tests.http.grpc.services import CHAT, ECHO, LARGE, LATE

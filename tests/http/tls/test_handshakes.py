@@ -11,8 +11,8 @@ import struct
 
 import pytest
 
-from etcdpy.http import acceptor
-from etcdpy.http.handshakes import HANDSHAKES_PER_ITERATION_MAX
+from etcdpy.http.sockets import acceptor
+from etcdpy.http.sockets.handshakes import HANDSHAKES_PER_ITERATION_MAX
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from tests.harness.certificates import client_context

@@ -13,7 +13,7 @@ import threading
 import pytest
 import uvloop
 
-from etcdpy.http.acceptor import Acceptor, Listener
+from etcdpy.http.sockets.acceptor import Acceptor, Listener
 from etcdpy.http.tls import transport
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings

@@ -5,9 +5,9 @@ from collections.abc import Mapping
 from functools import partial
 from typing import cast
 
-from etcdpy.http.acceptor import PLAIN
-from etcdpy.http.connection import Connection
-from etcdpy.http.request_head import HeadReader
+from etcdpy.http.http1.connection import Connection
+from etcdpy.http.messages.request_head import HeadReader
+from etcdpy.http.sockets.acceptor import PLAIN
 from etcdpy.http.usage.clients import Client
 from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.http.usage.summary import Snapshot

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.http.wire import Response
+from etcdpy.http.messages.wire import Response
 from etcdpy.server.console.files import STATIC_DIRECTORY, StaticFiles
 
 SCRIPT = b"export const one = 1;\n" * 100

@@ -19,7 +19,7 @@ import uvloop
 from etcdpy import Cluster, Server, ServerError
 from etcdpy.base.loops import running_loop
 from etcdpy.base.tasks import spawn
-from etcdpy.http.busy_wait import BusyWait
+from etcdpy.http.sockets.busy_wait import BusyWait
 from etcdpy.server.monitoring.disk import MeasuredFiles
 from tests.server.embedded.helpers import DEADLINE_S, on_loop
 

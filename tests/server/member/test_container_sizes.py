@@ -10,10 +10,10 @@ import bcrypt
 import pytest
 
 from etcdpy.base.go.gojson import writer
-from etcdpy.http import request_head
 from etcdpy.http.grpc import local, metrics
 from etcdpy.http.grpc import request_head as grpc_head
 from etcdpy.http.http2 import hpack
+from etcdpy.http.messages import request_head
 from etcdpy.http.usage import deletions, latencies, limits, origin, past, table, usage
 from etcdpy.mvcc import list_counts
 from etcdpy.mvcc.engine.batch import BATCH_VERSIONS

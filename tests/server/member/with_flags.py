@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from prometheus_client.parser import text_string_to_metric_families
 
 from etcdpy.http.grpc.client import Client
-from etcdpy.http.listeners import open_listeners
+from etcdpy.http.sockets.listeners import open_listeners
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.bootstrap.bootstrap import start_up
 from etcdpy.server.member.member import Member

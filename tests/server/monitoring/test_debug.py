@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from etcdpy.http.wire import Request, Response
+from etcdpy.http.messages.wire import Request, Response
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
 from etcdpy.server.monitoring.handlers import get_vars, put_log_level
 from tests.http.backend import TreeBackend

@@ -9,7 +9,7 @@ import pytest
 from etcdpy.base.error_texts import RAFT_INTERNAL
 from etcdpy.base.errors import EtcdError
 from etcdpy.cluster.apply.linearizer import Linearizer
-from etcdpy.http.wire import Request, Response
+from etcdpy.http.messages.wire import Request, Response
 from etcdpy.mvcc.alarms import CORRUPT
 from etcdpy.server.member.route_tables import CLIENT_ROUTES, METRICS_ROUTES
 from etcdpy.server.monitoring.handlers import get_checks, get_health

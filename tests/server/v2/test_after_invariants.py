@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 import pytest
 
-from etcdpy.http.acceptor import ConnectionInfo
+from etcdpy.http.sockets.acceptor import ConnectionInfo
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
 from etcdpy.server.v2 import listing_body
 from etcdpy.server.v2.server import HttpServer

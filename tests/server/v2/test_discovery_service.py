@@ -5,8 +5,8 @@ from functools import partial
 import pytest
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.http.acceptor import ConnectionInfo
-from etcdpy.http.wire import Caller, Request, Response
+from etcdpy.http.messages.wire import Caller, Request, Response
+from etcdpy.http.sockets.acceptor import ConnectionInfo
 from etcdpy.server.member.route_tables import CLIENT_ROUTES, CLIENT_ROUTES_WITH_DISCOVERY
 from etcdpy.server.v2.discovery_service import SIZE_MAX, TTL_S, make_token
 from etcdpy.tree.command import Command

@@ -5,8 +5,8 @@ import random
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.gojson.writer import format_time, quote
-from etcdpy.http import form
-from etcdpy.http.wire import Request
+from etcdpy.http.messages import form
+from etcdpy.http.messages.wire import Request
 from etcdpy.server.v2 import keys, params
 from etcdpy.server.v2.events import render_event
 from etcdpy.tree.command import encode

@@ -5,9 +5,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.http import wire
-from etcdpy.http.form import FORM_TYPE
-from etcdpy.http.wire import Request
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.form import FORM_TYPE
+from etcdpy.http.messages.wire import Request
 from etcdpy.server.v2 import keys
 from etcdpy.server.v2.backend import RaftStatus
 from etcdpy.server.v2.keys import KeysRenderer, Plan, Read, Watch, Write

@@ -10,7 +10,7 @@ from itertools import product
 
 import pytest
 
-from etcdpy.http import memory_pool
+from etcdpy.http.overload import memory_pool
 from etcdpy.server.v2.listing_body import INLINE_LISTING_NODES_MAX
 from etcdpy.tree import old_values
 from tests.harness.loop_thread import DEADLINE_S

@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.wire import Request
+from etcdpy.http.messages.wire import Request
 from etcdpy.server.v2.member_requests import Change, RequestError, read_change
 from tests.http.direct_calls import with_exchange
 

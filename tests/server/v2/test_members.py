@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from etcdpy.base.errors import ReconfigurationError
-from etcdpy.http.wire import Request, Response
+from etcdpy.http.messages.wire import Request, Response
 from etcdpy.server.settings.flags.limits import ADMIN_BODY_BYTES_MAX
 from etcdpy.server.v2.members import get_peer_members, serve_members
 from etcdpy.tree.members import Member, MembershipFailure

@@ -5,8 +5,8 @@ import itertools
 import pytest
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.http.form import FORM_TYPE
-from etcdpy.http.wire import Request
+from etcdpy.http.messages.form import FORM_TYPE
+from etcdpy.http.messages.wire import Request
 from etcdpy.server.v2 import params
 from etcdpy.server.v2.params import Params
 

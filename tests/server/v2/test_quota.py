@@ -7,7 +7,7 @@ import pytest
 
 from etcdpy.base.error_texts import QUOTA_EXCEEDED
 from etcdpy.base.errors import EtcdError
-from etcdpy.http.limit_tracking import Limit
+from etcdpy.http.overload.limit_tracking import Limit
 from etcdpy.server.v2.quota import Quota
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.paths import KEYS_ROOT

@@ -2,9 +2,9 @@
 
 import pytest
 
-from etcdpy.http import wire
-from etcdpy.http.target import TargetError
-from etcdpy.http.wire import Response
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.target import TargetError
+from etcdpy.http.messages.wire import Response
 from etcdpy.server.member.route_tables import CLIENT_ROUTES, CLIENT_ROUTES_WITHOUT_V2, PEER_ROUTES
 from etcdpy.server.v2.routes import ExchangeRoute, Match, Routes
 

@@ -11,11 +11,11 @@ from typing import cast
 
 import pytest
 
-from etcdpy.http import wire
-from etcdpy.http.connection import Connection
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.request_head import Head, read_fields
-from etcdpy.http.wire import Framing
+from etcdpy.http.http1.connection import Connection
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.request_head import Head, read_fields
+from etcdpy.http.messages.wire import Framing
 from etcdpy.server.v2 import watch
 from etcdpy.server.v2.events import render_event
 from etcdpy.server.v2.watch import EventRenderer, ReplayQueue, WatchFeed

@@ -7,8 +7,8 @@ from typing import TypeVar
 from google.protobuf.message import Message
 
 from etcdpy.cluster.peers.services import ServiceTable
-from etcdpy.http.acceptor import PLAIN, ConnectionInfo
-from etcdpy.http.response_memory import ResponseMemory
+from etcdpy.http.overload.response_memory import ResponseMemory
+from etcdpy.http.sockets.acceptor import PLAIN, ConnectionInfo
 from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 from etcdpy.server.v3.services import methods_of
 from tests.http.grpc.client import Client

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from random import Random
 
-from etcdpy.http.response_memory import ResponseMemory
+from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.mvcc.compaction import Sweeper, compact
 from etcdpy.pb import rpc_pb2 as rpc
 from tests.mvcc.disk import MemoryDisk

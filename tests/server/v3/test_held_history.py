@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpy.http.stalls import STALL_S
+from etcdpy.http.overload.stalls import STALL_S
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3 import held_history
 from tests.server.v3.caller import Caller

@@ -6,8 +6,8 @@ import pytest
 
 from etcdpy.base.system import memory as system_memory
 from etcdpy.http.grpc.server import BULK_BYTES_MAX
-from etcdpy.http.read_slots import LONG_BYTES_PER_S, SLOTS_MAX
-from etcdpy.http.stalls import CHECK_S, STALL_S
+from etcdpy.http.overload.read_slots import LONG_BYTES_PER_S, SLOTS_MAX
+from etcdpy.http.overload.stalls import CHECK_S, STALL_S
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.held_history import PAUSE_S_MAX
 from tests.server.v3.slow_readers import (

@@ -13,7 +13,7 @@ from etcdpy.base.reported_version import ReportedVersion
 from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.cluster.peers.services import ServiceTable
 from etcdpy.consensus.status import Status
-from etcdpy.http.response_memory import ResponseMemory
+from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.mvcc.command import Command
 from etcdpy.server.v3.backend import RequestLimits, TimeSettings
 from etcdpy.server.v3.context import ServiceContext

@@ -13,7 +13,7 @@ from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.histograms import Buckets
 from etcdpy.base.versions import __version__
 from etcdpy.consensus.messages import Role
-from etcdpy.http.limit_tracking import Limit
+from etcdpy.http.overload.limit_tracking import Limit
 from etcdpy.server.monitoring import memory_use
 from etcdpy.server.monitoring.metrics.exposition import (
     Distribution,

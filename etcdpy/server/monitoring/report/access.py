@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.methods import RpcError
+from etcdpy.http.messages.wire import Caller
 from etcdpy.http.usage.clients import CERTIFICATE, NAME_BYTES_MAX, USER
 from etcdpy.http.usage.origin import NO_ORIGIN, Origin
 from etcdpy.http.usage.prefixes import V2
-from etcdpy.http.wire import Caller
 from etcdpy.mvcc.auth.permissions import KeyRangeSet
 from etcdpy.pb.errors import INVALID_TOKEN, USER_EMPTY, V3Error
 from etcdpy.pb.interval import KeyInterval, prefix_end

@@ -4,7 +4,7 @@ from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.http.grpc.requester import CallRequester
-from etcdpy.http.wire import Caller
+from etcdpy.http.messages.wire import Caller
 from etcdpy.pb.messages.api_status import ActivityRequest, ActivityResponse
 from etcdpy.pb.snapshot_v2 import V2_AUTHORIZATION
 from etcdpy.server.monitoring.report.access import Credentials

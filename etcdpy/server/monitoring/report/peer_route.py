@@ -7,10 +7,10 @@ headers of a Raft stream, and its sender must be a current member.
 from typing import Final
 
 from etcdpy.cluster.peers.protocol import STATUSES, Cause, PeerConnectionError, read_handshake
-from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.wire import Response
 from etcdpy.http.usage.usage import Usage
-from etcdpy.http.wire import Response
 from etcdpy.server.monitoring.metrics.sources import MetricSources
 from etcdpy.server.monitoring.report.query import Query
 from etcdpy.server.monitoring.report.sample import encode_sample

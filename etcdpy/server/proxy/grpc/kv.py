@@ -14,8 +14,8 @@ from etcdpy.http.grpc.client import ResponseRoom
 from etcdpy.http.grpc.client_connection import STREAM_WINDOW
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.http2.frames import INTERNAL_ERROR
-from etcdpy.http.response_memory import Grant, ResponseMemory, TaskHolder
-from etcdpy.http.stalls import find_call_stall
+from etcdpy.http.overload.response_memory import Grant, ResponseMemory, TaskHolder
+from etcdpy.http.overload.stalls import find_call_stall
 from etcdpy.pb.base import Request
 from etcdpy.pb.interval import NO_END, KeyInterval
 from etcdpy.pb.requests import (

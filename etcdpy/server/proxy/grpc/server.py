@@ -14,17 +14,17 @@ from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.libraries import aiohttp
 from etcdpy.cluster.peers.client import PeerClient
 from etcdpy.cluster.peers.failures import describe_request_error
-from etcdpy.http import target, wire
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.client_call import TIMED_OUT
 from etcdpy.http.grpc.local import LocalClient
 from etcdpy.http.grpc.server import GrpcConfig
-from etcdpy.http.limit_tracking import LimitCounts, Limits
+from etcdpy.http.messages import target, wire
+from etcdpy.http.messages.target import TargetError
+from etcdpy.http.messages.wire import Response
+from etcdpy.http.overload.limit_tracking import LimitCounts, Limits
 from etcdpy.http.server import Server
-from etcdpy.http.target import TargetError
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.http.tls.settings import TlsError
-from etcdpy.http.wire import Response
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.errors import USER_EMPTY
 from etcdpy.server.monitoring.handlers import show_metrics

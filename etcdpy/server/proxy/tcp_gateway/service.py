@@ -14,7 +14,7 @@ from etcdpy.base.dialing import dial
 from etcdpy.base.go.os_errors import describe_dial
 from etcdpy.base.srv import Record
 from etcdpy.base.tasks import spawn
-from etcdpy.http.acceptor import Acceptor, Listener
+from etcdpy.http.sockets.acceptor import Acceptor, Listener
 from etcdpy.server.proxy.tcp_gateway.endpoints import Endpoint, Endpoints
 from etcdpy.server.proxy.tcp_gateway.tunnel import Tunnel
 

@@ -15,8 +15,8 @@ from etcdpy.base.go.addresses import PORT_MAX, HostPort, join_host_port, split_h
 from etcdpy.base.go.gotext import go_quote
 from etcdpy.base.go.urls import UrlError, split_url
 from etcdpy.base.srv import NameLookupError, Record
-from etcdpy.http.acceptor import Listener
-from etcdpy.http.listeners import listen_tcp
+from etcdpy.http.sockets.acceptor import Listener
+from etcdpy.http.sockets.listeners import listen_tcp
 from etcdpy.server.proxy.domain import StartError, discover_endpoints
 
 

@@ -7,8 +7,8 @@ Source: spec/v2/watch.md sections 1 and 5.
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from etcdpy.http import wire
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.messages import wire
 from etcdpy.server.proxy.v2 import headers
 from etcdpy.server.proxy.v2.failover import NoResponseError
 from etcdpy.server.proxy.v2.sharing import EncodedEvent, SharedWatch

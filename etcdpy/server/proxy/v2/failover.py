@@ -18,7 +18,7 @@ from typing import TypeVar
 from etcdpy.base.log_thinning import LogThinner
 from etcdpy.base.tasks import spawn
 from etcdpy.client.core.balancer import HEALTH_CHECK_AFTER_S, RESPONSE_TIMEOUT_S
-from etcdpy.http import wire
+from etcdpy.http.messages import wire
 from etcdpy.server.proxy.v2.stats import (
     FAILED_GETTING,
     TOO_MANY_REQUESTS,

@@ -10,9 +10,9 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import NamedTuple
 
-from etcdpy.http import wire
-from etcdpy.http.request_head import CHUNKED, Head
-from etcdpy.http.wire import Framing
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.request_head import CHUNKED, Head
+from etcdpy.http.messages.wire import Framing
 from etcdpy.server.proxy.v2.response_parser import ResponseHead
 
 FORWARDED_FOR = b"x-forwarded-for"

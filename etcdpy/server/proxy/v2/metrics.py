@@ -7,7 +7,7 @@ Source: `/metrics` of etcd's proxy.
 from collections.abc import Callable
 
 from etcdpy.base.histograms import HTTP_BUCKETS
-from etcdpy.http.limit_tracking import Limit
+from etcdpy.http.overload.limit_tracking import Limit
 from etcdpy.server.monitoring.metrics.etcd import PROCESS
 from etcdpy.server.monitoring.metrics.exposition import (
     Metric,

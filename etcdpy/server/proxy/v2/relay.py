@@ -10,10 +10,10 @@ import asyncio
 import logging
 import time
 
-from etcdpy.http import wire
-from etcdpy.http.body_buffer import Body, BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.request_head import CHUNKED
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.body_buffer import Body, BodyError
+from etcdpy.http.messages.request_head import CHUNKED
 from etcdpy.server.proxy.v2 import headers
 from etcdpy.server.proxy.v2.failover import Endpoint, Members, NoResponseError
 from etcdpy.server.proxy.v2.headers import UpstreamRequest

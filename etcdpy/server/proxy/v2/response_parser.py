@@ -1,16 +1,16 @@
 """An incremental HTTP/1 response parser without I/O, for the responses of members.
 
 It turns bytes into events: the response head, then the parts of the body. It is the client-side
-counterpart of `http.receiver`. Malformed responses are rejected, and all buffers are limited.
+counterpart of `http.http1.receiver`. Malformed responses are rejected, and all buffers are limited.
 Source: RFC 9112.
 """
 
 from typing import NamedTuple
 
 from etcdpy.base.go.gotext import go_value
-from etcdpy.http.chunks import ChunkReader
-from etcdpy.http.receiver import BodyPart
-from etcdpy.http.request_head import CHUNKED, FieldError, head_end_offset, split_fields
+from etcdpy.http.http1.chunks import ChunkReader
+from etcdpy.http.http1.receiver import BodyPart
+from etcdpy.http.messages.request_head import CHUNKED, FieldError, head_end_offset, split_fields
 
 #: No member sends a longer response head.
 HEAD_BYTES_MAX = 1 << 20

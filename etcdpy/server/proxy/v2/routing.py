@@ -11,10 +11,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 from etcdpy.base.errors import EtcdError
-from etcdpy.http import target, wire
 from etcdpy.http.cors_and_hosts import AccessPolicy
-from etcdpy.http.request_head import Head
-from etcdpy.http.wire import Request, Response
+from etcdpy.http.messages import target, wire
+from etcdpy.http.messages.request_head import Head
+from etcdpy.http.messages.wire import Request, Response
 from etcdpy.server.monitoring.handlers import show_metrics
 from etcdpy.server.v2 import keys
 from etcdpy.server.v2.routes import respond_to_asterisk, respond_to_unclean

@@ -8,9 +8,9 @@ Source: spec/v2/cluster.md section 9.
 import logging
 
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.limit_tracking import Limits
+from etcdpy.http.messages.target import TargetError
+from etcdpy.http.overload.limit_tracking import Limits
 from etcdpy.http.server import Server
-from etcdpy.http.target import TargetError
 from etcdpy.server.proxy.v2.failover import Members
 from etcdpy.server.proxy.v2.relay import Relay
 from etcdpy.server.proxy.v2.routing import Routing

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import Protocol
 
-from etcdpy.http import wire
+from etcdpy.http.messages import wire
 
 #: The history holds as many events as a member's does, up to a total size.
 EVENTS_MAX = 1000

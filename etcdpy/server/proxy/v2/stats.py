@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from etcdpy.base.histograms import HTTP_BUCKETS, Histogram
-from etcdpy.http.limit_tracking import LimitCounts
+from etcdpy.http.overload.limit_tracking import LimitCounts
 
 ZERO_ENDPOINTS = "zero_endpoints"
 FAILED_SENDING = "failed_sending_request"

@@ -18,7 +18,7 @@ from etcdpy.base.go.addresses import without_zone
 from etcdpy.base.go.urls import TLS_SCHEMES
 from etcdpy.base.system.tcp_options import enable_keepalive
 from etcdpy.cluster.peers.failures import describe_request_error
-from etcdpy.http.receiver import BodyPart
+from etcdpy.http.http1.receiver import BodyPart
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.server.proxy.v2.response_parser import BadResponseError, ResponseHead, ResponseParser
 

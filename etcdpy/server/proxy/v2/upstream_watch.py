@@ -11,7 +11,7 @@ from typing import NamedTuple
 from urllib.parse import quote_from_bytes
 
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.wire import Framing
+from etcdpy.http.messages.wire import Framing
 from etcdpy.server.proxy.v2.failover import Endpoint, Members
 from etcdpy.server.proxy.v2.headers import UpstreamRequest, response_head
 from etcdpy.server.proxy.v2.response_parser import ResponseHead

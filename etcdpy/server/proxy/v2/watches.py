@@ -10,8 +10,8 @@ Source: spec/v2/watch.md, spec/v2/cluster.md section 9.
 
 from collections.abc import Callable
 
-from etcdpy.http import target
 from etcdpy.http.exchange import Exchange
+from etcdpy.http.messages import target
 from etcdpy.server.proxy.v2.client_watch import ClientWatch
 from etcdpy.server.proxy.v2.failover import Members
 from etcdpy.server.proxy.v2.group import Group

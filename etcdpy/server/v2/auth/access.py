@@ -19,9 +19,9 @@ from typing import NamedTuple, Protocol
 
 from etcdpy.base.error_texts import INSUFFICIENT_CREDENTIALS, UNAUTHORIZED
 from etcdpy.base.errors import EtcdError
-from etcdpy.http import wire
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.wire import Caller, Requester, Response
 from etcdpy.http.usage.origin import Origin
-from etcdpy.http.wire import Caller, Requester, Response
 from etcdpy.server.credentials.passwords import Passwords, new_keyed_hasher
 from etcdpy.server.v2 import internal_error_log
 from etcdpy.server.v2.auth.changes import AuthChanges

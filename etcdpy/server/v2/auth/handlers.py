@@ -11,10 +11,10 @@ from etcdpy.base.error_texts import RAFT_INTERNAL, TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.gojson import writer as gojson
 from etcdpy.base.go.gojson.reader import JsonError
-from etcdpy.http import form, wire
-from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import BODY_TOO_LARGE, Exchange
-from etcdpy.http.wire import JSON_TYPE, Response
+from etcdpy.http.messages import form, wire
+from etcdpy.http.messages.body_buffer import BodyError
+from etcdpy.http.messages.wire import JSON_TYPE, Response
 from etcdpy.server.settings.flags.limits import AUTH_BODY_BYTES_MAX
 from etcdpy.server.v2 import internal_error_log
 from etcdpy.server.v2.auth import documents as auth_json

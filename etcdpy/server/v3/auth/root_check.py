@@ -2,7 +2,7 @@
 
 import asyncio
 
-from etcdpy.http.wire import Requester
+from etcdpy.http.messages.wire import Requester
 from etcdpy.mvcc.auth.users import ROOT
 from etcdpy.server.credentials.simple_tokens import index_of
 from etcdpy.server.v3.backend import Backend

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Final
 
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.local import InProcessServer
-from etcdpy.http.response_memory import ResponseMemory
+from etcdpy.http.overload.response_memory import ResponseMemory
 
 if TYPE_CHECKING:
     from etcdpy.server.v3.gateway.gateway import Gateway

@@ -13,15 +13,15 @@ from google.protobuf.message import Message
 
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.loops import running_loop, to_thread
-from etcdpy.http import wire
-from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.client_call import TIMED_OUT, CallResult, Status
 from etcdpy.http.grpc.local import InProcessServer, LocalClient
 from etcdpy.http.grpc.local_call import LocalStream
 from etcdpy.http.http2.hpack import Field
-from etcdpy.http.response_memory import ResponseMemory
-from etcdpy.http.wire import Response
+from etcdpy.http.messages import wire
+from etcdpy.http.messages.body_buffer import BodyError
+from etcdpy.http.messages.wire import Response
+from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.pb.rpc_pb2 import AuthStatusResponse
 from etcdpy.server.v3.gateway import websocket
 from etcdpy.server.v3.gateway.json_codec import HEADERS, BadBodyError, failure, read_messages_async

@@ -17,7 +17,7 @@ from etcdpy.base.go.gojson.reader import JsonError
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.loops import to_thread
 from etcdpy.http.grpc.client_call import Status
-from etcdpy.http.wire import JSON_TYPE, RETRY_AFTER, Response
+from etcdpy.http.messages.wire import JSON_TYPE, RETRY_AFTER, Response
 from etcdpy.server.v3.gateway.documents import parse_values
 from etcdpy.server.v3.gateway.mapping import MappingError, encode_message
 from etcdpy.server.v3.gateway.rendering import render_fields, render_message

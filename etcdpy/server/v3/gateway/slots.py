@@ -10,8 +10,8 @@ from functools import partial
 
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.flow_control import FlowControl
 from etcdpy.http.grpc.client_call import TIMED_OUT, Status
+from etcdpy.http.overload.flow_control import FlowControl
 
 
 class CallSlots:

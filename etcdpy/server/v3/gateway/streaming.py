@@ -13,13 +13,13 @@ from typing import Final, Protocol
 
 from etcdpy.base.go.grpc_codes import Code
 from etcdpy.base.loops import running_loop
-from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
-from etcdpy.http.flow_control import FlowControl
 from etcdpy.http.grpc.client_call import TIMED_OUT, Status
 from etcdpy.http.grpc.local_call import LocalStream
-from etcdpy.http.response_memory import ResponseMemory, TaskHolder
-from etcdpy.http.wire import Response
+from etcdpy.http.messages.body_buffer import BodyError
+from etcdpy.http.messages.wire import Response
+from etcdpy.http.overload.flow_control import FlowControl
+from etcdpy.http.overload.response_memory import ResponseMemory, TaskHolder
 from etcdpy.server.v3.gateway.json_codec import (
     HEADERS,
     SHORT_BYTES,

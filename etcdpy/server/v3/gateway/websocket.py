@@ -7,12 +7,12 @@ import asyncio
 import traceback
 from typing import Any, Final, cast
 
-from etcdpy.http.body_buffer import BodyError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.grpc.client_call import Status
 from etcdpy.http.grpc.local_call import LocalStream
-from etcdpy.http.large_requests import SMALL_BYTES_MAX, UNKNOWN_BYTES, Claim
-from etcdpy.http.wire import TEXT_TYPE, Response
+from etcdpy.http.messages.body_buffer import BodyError
+from etcdpy.http.messages.wire import TEXT_TYPE, Response
+from etcdpy.http.overload.large_requests import SMALL_BYTES_MAX, UNKNOWN_BYTES, Claim
 from etcdpy.server.v3.gateway.json_codec import write_stream_error
 from etcdpy.server.v3.gateway.slots import CallSlots
 from etcdpy.server.v3.gateway.streaming import Splitter, control_flow

@@ -22,7 +22,7 @@ from etcdpy.base.tasks import spawn
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import Method
 from etcdpy.http.grpc.request_head import GZIP
-from etcdpy.http.stalls import Stall, find_call_stall
+from etcdpy.http.overload.stalls import Stall, find_call_stall
 from etcdpy.mvcc.store import Store
 from etcdpy.pb import tags
 from etcdpy.pb.generated import rpc_pb2

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.client_connection import STREAM_WINDOW, ClientConnection
-from etcdpy.http.response_memory import ResponseMemory
+from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.pb import rpc_pb2
 from etcdpy.pb.interval import KeyInterval
 from etcdpy.server.proxy.grpc import cache, kv

@@ -8,9 +8,9 @@ from etcdpy import Client
 from etcdpy.base.system import memory as system_memory
 from etcdpy.client.core.aio import AsyncChannel
 from etcdpy.client.core.options import ChannelOptions
-from etcdpy.http import memory_pool
 from etcdpy.http.grpc.local import InProcessServer
 from etcdpy.http.grpc.server import GrpcLimits
+from etcdpy.http.overload import memory_pool
 from etcdpy.pb import rpc_pb2
 from etcdpy.server.proxy.grpc.cache import RangeCache
 from etcdpy.server.proxy.grpc.kv import FIRST_WINDOW, kv_methods

@@ -14,7 +14,7 @@ import pytest
 import uvloop
 
 from etcdpy.base.srv import Record
-from etcdpy.http.acceptor import Listener
+from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.server.proxy.tcp_gateway import tunnel
 from etcdpy.server.proxy.tcp_gateway.endpoints import Endpoints
 from etcdpy.server.proxy.tcp_gateway.service import Gateway

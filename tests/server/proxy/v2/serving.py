@@ -11,7 +11,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from etcdpy.cli.serve import v2_proxy
-from etcdpy.http.acceptor import Listener
+from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.server.proxy.v2.failover import Director, Members
 from etcdpy.server.proxy.v2.server import ProxyServer

@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpy.http.receiver import BodyPart
+from etcdpy.http.http1.receiver import BodyPart
 from etcdpy.server.proxy.v2.response_parser import (
     HEAD_BYTES_MAX,
     BadResponseError,

@@ -7,8 +7,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from etcdpy.http import connection
-from etcdpy.http.limit_tracking import Limit
+from etcdpy.http.http1 import connection
+from etcdpy.http.overload.limit_tracking import Limit
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until
 from tests.harness.raw_http import get

@@ -14,7 +14,7 @@ import pytest
 
 from etcdpy.base.error_texts import RAFT_INTERNAL, UNAUTHORIZED
 from etcdpy.base.errors import EtcdError
-from etcdpy.http.wire import Caller
+from etcdpy.http.messages.wire import Caller
 from etcdpy.server.credentials import passwords as auth_passwords
 from etcdpy.server.v2.auth import access as auth_access
 from etcdpy.server.v2.auth.access import Credentials, read_basic

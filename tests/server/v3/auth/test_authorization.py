@@ -6,7 +6,7 @@
 import pytest
 
 from etcdpy.base.machine import EntryPosition
-from etcdpy.http.acceptor import ConnectionInfo
+from etcdpy.http.sockets.acceptor import ConnectionInfo
 from etcdpy.mvcc.alarms import NOSPACE, AlarmRequest
 from etcdpy.mvcc.command import ALARM, COMPACT, LEASE_GRANT, LEASE_REVOKE, Command
 from etcdpy.mvcc.lease.requests import LeaseGrant, LeaseRevoke

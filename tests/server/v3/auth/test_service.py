@@ -5,7 +5,7 @@ from base64 import b64encode
 import pytest
 
 from etcdpy.base.reported_version import ReportedVersion
-from etcdpy.http.acceptor import ConnectionInfo
+from etcdpy.http.sockets.acceptor import ConnectionInfo
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.credentials.password_service import Waiter
 from etcdpy.server.credentials.signed_tokens import SignedTokens

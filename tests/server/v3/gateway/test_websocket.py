@@ -29,7 +29,7 @@ def start(directory: Path, *flags: str, stall_s: int = 120) -> Member:
     member = Member(Kind.ETCDPY, directory, *flags)
     member.constants = {
         **LITTLE_MEMORY,
-        "etcdpy.http.memory_pool.STALL_S": stall_s,
+        "etcdpy.http.overload.memory_pool.STALL_S": stall_s,
     }
     return member.start()
 

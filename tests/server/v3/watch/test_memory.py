@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from etcdpy.http.http2 import frames
-from etcdpy.http.stalls import CHECK_S, STALL_S
+from etcdpy.http.overload.stalls import CHECK_S, STALL_S
 from etcdpy.mvcc.watch import unsynced
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.v3.backend import RequestLimits
