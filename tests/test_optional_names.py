@@ -17,7 +17,7 @@ from etcdpy.base.system import tcp_options
 from etcdpy.base.system.process import raise_descriptor_limit
 from etcdpy.base.system.processors import thread_time, usable_count
 from etcdpy.http.sockets.listeners import open_listeners
-from etcdpy.store.files import OsFiles
+from etcdpy.store.disk.files import OsFiles
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 
 class IdleTime:
-    """One event loop's idle time. `http.sockets.busy_wait` adds to it, and the Raft log writer reads it."""
+    """One event loop's idle time. `BusyWait` adds to it, and the Raft log writer reads it."""
 
     __slots__ = ("is_flushing", "may_block", "may_spin", "total_s")
 

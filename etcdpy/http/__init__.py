@@ -10,7 +10,8 @@ The main object is `server.Server`. Members and proxies subclass it:
 Each request becomes an `exchange`, which its handler must end. A connection comes from `sockets`,
 and speaks `http1` or `grpc`, whose wire format is in `http2`. `stream` turns the HTTP/2 requests
 that are not gRPC into exchanges. `messages` parses requests and encodes responses. `tls` builds the
-TLS contexts, `overload` limits memory and time, and `usage` counts and limits each client's requests.
+TLS contexts, `overload` limits memory and time, and `usage` counts and limits each client's
+requests.
 
 A gRPC `Call` and its collaborators call each other for every request. The imports that close this
 cycle are only for type checking, and name concrete classes because compiled code calls those

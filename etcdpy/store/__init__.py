@@ -1,4 +1,8 @@
-"""On-disk storage: the data directory, the write-ahead log (WAL), snapshots and version files.
+"""The data directory. The keys themselves are in `tree` (v2) and `mvcc` (v3).
+
+`directory` has its names and lock, `wal` the write-ahead log, `snapshots` the snapshot files, and
+`engine` v3's version files. `markers` are small files for the next start, `repair` handles crashes
+and damage, and `legacy` has the layout of formats 1 to 4.
 
 The main object is `storage.Storage`, which implements the Storage interface of consensus. The order
 of calls is:
@@ -7,8 +11,8 @@ of calls is:
    that belongs to etcd or has lost its WAL. It then takes the lock and sets `is_fresh`.
 2. For a fresh directory, call `Storage.create(data_dir, metadata)`. Otherwise call
    `Storage.recover(data_dir)`, which returns the storage, the metadata, the rows of the newest
-   snapshot and the findings to log. It repairs damage that loses no data (`log_repair`,
-   `descriptions`), and otherwise changes nothing and raises `damage.DamagedStoreError`.
+   snapshot and the findings to log. It repairs damage that loses no data and otherwise changes
+   nothing and raises `damage.DamagedStoreError`.
 3. For each batch, call `write` in the writer thread and then `mark_persisted` on the event loop.
    Call `record_end` in another thread within a second, and before `close`.
 4. To take a snapshot, call `begin_snapshot`, write the rows and call `finish` in a thread. Then
@@ -16,10 +20,8 @@ of calls is:
 5. To receive a snapshot, call `begin_received`, write the blocks and call `finish`. Then call
    `install` in the writer thread and `installed` on the event loop.
 
-`layout` lists the names in a data directory, and `legacy` those of formats 1 to 4. `engine` reads
-and writes v3's version files, through `DataDir.versions`.
-
-All disk operations go through `files.Files`, so that tests can drop, tear, delay or fail them. The
-value types come from `consensus.messages`, but frames are decoded into plain tuples. This package
-must never interpret an entry's data. It uses `mvcc.engine` only for the format of version files.
+All disk operations go through `disk.files.Files`, so that tests can drop, tear, delay or fail them.
+The value types come from `consensus.messages`, but frames are decoded into plain tuples. This
+package must never interpret an entry's data. It uses `mvcc.engine` only for the format of version
+files.
 """

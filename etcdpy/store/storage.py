@@ -18,20 +18,20 @@ from etcdpy.base.machine import SnapshotRow
 from etcdpy.consensus.interfaces import Flusher
 from etcdpy.consensus.messages import Entry, HardState, SnapshotMeta
 from etcdpy.store.damage import RepairKind
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.durable_end import UNKNOWN_END, EndFile, read_durable_end
-from etcdpy.store.files import fatal_on_os_error
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import fatal_on_os_error
 from etcdpy.store.findings import RecoveryWarning, Repaired, UnknownFile, find_repair_kind
-from etcdpy.store.log_repair import choose_and_repair
-from etcdpy.store.recovery import RecoveryPoint, extend_back
-from etcdpy.store.replay import Replay
-from etcdpy.store.segments import Segment
-from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.snapshot_writer import SnapshotWriter
-from etcdpy.store.snapshots import Snapshots
-from etcdpy.store.spans import ReadRange, read_entries_in
-from etcdpy.store.view import LogView, fitting
-from etcdpy.store.wal import Limits, Wal
+from etcdpy.store.repair.log_repair import choose_and_repair
+from etcdpy.store.repair.recovery import RecoveryPoint, extend_back
+from etcdpy.store.snapshots.directory import Snapshots
+from etcdpy.store.snapshots.reader import SnapshotReader
+from etcdpy.store.snapshots.writer import SnapshotWriter
+from etcdpy.store.wal.durable_end import UNKNOWN_END, EndFile, read_durable_end
+from etcdpy.store.wal.replay import Replay
+from etcdpy.store.wal.segments import Segment
+from etcdpy.store.wal.spans import ReadRange, read_entries_in
+from etcdpy.store.wal.view import LogView, fitting
+from etcdpy.store.wal.writer import Limits, Wal
 
 _LIMITS = Limits()
 

@@ -35,8 +35,8 @@ from etcdpy.consensus.messages import (
 )
 from etcdpy.consensus.pump import Action, Apply, Persist, Pump, SendAfterPersist, SendNow
 from etcdpy.consensus.state import RaftConfig
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import Files, OsFiles, UnsyncedFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import Files, OsFiles, UnsyncedFiles
 from etcdpy.store.storage import Storage
 
 SIZES = (1, 16, 64, 256)

@@ -1,7 +1,7 @@
 """Changes a value in a member's log without breaking its checksums."""
 
-from etcdpy.store import record
-from etcdpy.store.segments import frames
+from etcdpy.store.wal import record
+from etcdpy.store.wal.segments import frames
 from tests.harness.process import Member
 
 

@@ -11,8 +11,8 @@ from etcdpy.server.bootstrap.bootstrap import start_up
 from etcdpy.server.member.member import Member
 from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 from etcdpy.tree.command import Command, CommandKind
 
 DEADLINE_S = 20.0

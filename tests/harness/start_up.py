@@ -5,8 +5,8 @@ from pathlib import Path
 
 from etcdpy.server.bootstrap.bootstrap import InitialState, start_up
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 from tests.harness.fake_peer import FakePeer
 
 

@@ -28,8 +28,8 @@ from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.server.member.route_tables import PEER_ROUTES
 from etcdpy.server.v2.routes import ExchangeRoute
 from etcdpy.server.v2.server import HttpServer
-from etcdpy.store.peer_records import AdmissionState, Records
-from etcdpy.store.snapshot_file import PackedRows
+from etcdpy.store.markers.peer_records import AdmissionState, Records
+from etcdpy.store.snapshots.file_format import PackedRows
 from tests.harness.ports import free_port
 from tests.http.backend import TreeBackend
 from tests.http.server import listen

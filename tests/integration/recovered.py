@@ -18,8 +18,8 @@ from etcdpy.consensus.messages import ConfChange
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.server.bootstrap.bootstrap import InitialState, start_up
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 from etcdpy.tree.machine import TreeMachine
 
 _ALL_BYTES = 1 << 62

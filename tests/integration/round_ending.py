@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from etcdpy.mvcc import command
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.errors import LEASE_EXISTS, REQUEST_TOO_LARGE, TOO_MANY_OPERATIONS
-from etcdpy.store.snapshot_file import BLOCK_BYTES
+from etcdpy.store.snapshots.file_format import BLOCK_BYTES
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, ServerError, run_to_end

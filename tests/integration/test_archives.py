@@ -16,8 +16,8 @@ from etcdpy.server.bootstrap.bootstrap import start_up
 from etcdpy.server.member.member import Member
 from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import UnsyncedFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import UnsyncedFiles
 from tests.harness.local_member import ANY_PORT, put, run, until
 from tests.harness.process import wait_until
 from tests.integration.archives import EMPTY, LOGINS, StoredMember, kill, start, unpack

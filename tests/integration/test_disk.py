@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.store.record import FILE_HEADER, header_crc
+from etcdpy.store.wal.record import FILE_HEADER, header_crc
 from tests.harness.client import Connection, NotSentError
 from tests.harness.process import Launcher, Limits, Member, ServerError
 from tests.integration.durability_checker import Tree, read_tree

@@ -8,7 +8,7 @@ import grpc
 import pytest
 
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.store.snapshot_file import BLOCK_BYTES
+from etcdpy.store.snapshots.file_format import BLOCK_BYTES
 from tests.harness.process import ROOT, Kind, Member, ServerError
 from tests.harness.releases import FORMAT_4, unpack_release
 from tests.integration.grpc_calls import call

@@ -30,7 +30,7 @@ STALL_S = 13
 PRELUDE = """
     import os, time
     from etcdpy.mvcc.machine import KVStateMachine
-    from etcdpy.store.files import OsFiles
+    from etcdpy.store.disk.files import OsFiles
 
     def fdatasync(self, handle):
         while os.path.exists("stalled"):

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.store.layout import LOCK_NAME
+from etcdpy.store.directory.layout import LOCK_NAME
 from tests.harness.pid_one import as_pid_one, host_pid_of_init
 from tests.harness.ports import free_port
 from tests.harness.process import Kind, Member, wait_until

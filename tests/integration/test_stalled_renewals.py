@@ -21,7 +21,8 @@ DEADLINE_S = 120.0
 #: A sync hangs for as long as the file `stalled` is in the member's directory.
 STALLING_DISK = """
     import os, time
-    from etcdpy.store import files, flusher
+    from etcdpy.store.disk import files
+    from etcdpy.store.disk import flusher
 
     def fdatasync(handle, sync=files.fdatasync):
         while os.path.exists("stalled"):

@@ -9,9 +9,9 @@ import pytest
 
 from etcdpy.base.go.durations import NS_PER_S
 from etcdpy.base.levels import LATEST, PEER_PROOFS
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
+from etcdpy.store.snapshots.reader import SnapshotReader
 from etcdpy.tree.history import EVENTS_MAX, LARGE_BYTES_MAX
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.outages import GRACE_NS_MAX

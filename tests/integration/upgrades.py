@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
-from etcdpy.store.layout import FORMAT_NAME
+from etcdpy.store.directory.layout import FORMAT_NAME
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.compaction import SNAPSHOT_COUNT
 from tests.harness.process import Kind, wait_until

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.store import record
-from etcdpy.store.segments import frames
+from etcdpy.store.wal import record
+from etcdpy.store.wal.segments import frames
 from tests.robustness.checker import Timeline
 from tests.robustness.history import History, show
 from tests.robustness.model import Execution, Request, operations_of

@@ -22,13 +22,13 @@ from etcdpy.server.bootstrap import bootstrap
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.server.bootstrap.initial_cluster import NewCluster
 from etcdpy.server.engine.transfer import outgoing_versions
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import Files, fatal_on_os_error
-from etcdpy.store.peer_records import AdmissionState
-from etcdpy.store.snapshot_file import PackedRows
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import Files, fatal_on_os_error
+from etcdpy.store.markers.peer_records import AdmissionState
+from etcdpy.store.snapshots.file_format import PackedRows
+from etcdpy.store.snapshots.reader import SnapshotReader
 from etcdpy.store.storage import Storage
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.writer import Limits
 from etcdpy.tree import machine as tree
 from etcdpy.tree.members import Member
 from etcdpy.tree.snapshot_restore import Restorer

@@ -9,7 +9,7 @@ from heapq import merge
 from os.path import basename
 from random import Random
 
-from etcdpy.store.layout import VERSIONS_NAME
+from etcdpy.store.directory.layout import VERSIONS_NAME
 from tests.simulation.directed import busy_engine
 from tests.simulation.plan import FAULT_GROUPS, Act, Action, Plan, draw_action, draw_plan
 from tests.simulation.scheduler import MS

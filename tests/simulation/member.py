@@ -53,7 +53,7 @@ from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.server.engine.legacy import limit_level
 from etcdpy.server.replica.state import ReplicatedState, StateCallbacks, StateSettings
 from etcdpy.server.v3.backend import TimeSettings
-from etcdpy.store.withdrawal_file import find_withdrawal
+from etcdpy.store.markers.quarantine_marker import find_withdrawal
 from etcdpy.tree import members
 from etcdpy.tree.command import Command, CommandKind, encode
 from etcdpy.tree.machine import NUMBER as TREE

@@ -4,7 +4,7 @@ from etcdpy.mvcc.store import Store
 from etcdpy.server.bootstrap.initial_cluster import NewCluster
 from etcdpy.server.restore.new_member import NewMember
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
+from etcdpy.store.directory.datadir import DataDir
 from etcdpy.tree.tree import Tree
 from tests.simulation.ages import Age
 

@@ -13,7 +13,7 @@ from random import Random
 from typing import NamedTuple
 
 from etcdpy.base.levels import LATEST, V2, V3_ENGINE
-from etcdpy.store.snapshot_file import BLOCK_BYTES
+from etcdpy.store.snapshots.file_format import BLOCK_BYTES
 from tests.simulation.ages import Age, draw_age
 from tests.simulation.network import LinkFaults
 from tests.simulation.scheduler import MS, US

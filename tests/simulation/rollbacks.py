@@ -12,7 +12,7 @@ from typing import NamedTuple
 from etcdpy.base.levels import DISK_SAFETY, LATEST
 from etcdpy.consensus.messages import Entry, SnapshotRequest, SoftState
 from etcdpy.consensus.quorum import majority
-from etcdpy.store.withdrawal_file import write_withdrawal
+from etcdpy.store.markers.quarantine_marker import write_withdrawal
 from etcdpy.tree.command import Command, CommandKind
 from tests.simulation.disk import Sent
 from tests.simulation.forks import ForkChecker, Path

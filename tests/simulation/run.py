@@ -10,7 +10,7 @@ from etcdpy.mvcc import digest as keys_digest
 from etcdpy.mvcc.legacy import capture as keys_capture
 from etcdpy.mvcc.watch import unsynced
 from etcdpy.server.v3.watch import blocked
-from etcdpy.store import snapshot_file
+from etcdpy.store.snapshots import file_format as snapshot_file
 from etcdpy.tree import history as tree_history
 from etcdpy.tree import outages
 from etcdpy.tree import snapshot_content as tree_capture

@@ -18,8 +18,8 @@ from etcdpy.consensus.status import Status
 from etcdpy.mvcc.engine.version_file import FileState
 from etcdpy.mvcc.machine import NUMBER as KEYS
 from etcdpy.mvcc.snapshot.capture import Capture as ManifestCapture
-from etcdpy.store.snapshot_file import PackedRows
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots.file_format import PackedRows
+from etcdpy.store.snapshots.reader import SnapshotReader
 from tests.simulation.disk import save_snapshot
 from tests.simulation.engine.tasks import sleep
 from tests.simulation.host import Host

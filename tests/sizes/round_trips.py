@@ -23,9 +23,9 @@ from etcdpy.mvcc.store import Store
 from etcdpy.mvcc.work_budget import WorkBudget
 from etcdpy.server.restore.snapshot_file_v3 import SnapshotFileReader
 from etcdpy.server.v3.maintenance.snapshot_file import buckets_of
-from etcdpy.store.datadir import DataDir
+from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.storage import Storage
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.writer import Limits
 from etcdpy.tree.machine import ClusterRestorer, TreeMachine
 from tests.mvcc.disk import MemoryDisk
 from tests.store.simulated_files import SimulatedFiles

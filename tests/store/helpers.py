@@ -12,15 +12,15 @@ from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import V2
 from etcdpy.base.machine import SnapshotRow
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import Files
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import Files
 from etcdpy.store.findings import RecoveryWarning
-from etcdpy.store.record import decode_segment_header
-from etcdpy.store.segments import frames
-from etcdpy.store.snapshot_file import FIRST_MACHINE, Packer
-from etcdpy.store.snapshot_writer import SnapshotWriter
+from etcdpy.store.snapshots.file_format import FIRST_MACHINE, Packer
+from etcdpy.store.snapshots.writer import SnapshotWriter
 from etcdpy.store.storage import Recovered, Storage
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.record import decode_segment_header
+from etcdpy.store.wal.segments import frames
+from etcdpy.store.wal.writer import Limits
 from tests.store.simulated_files import SimulatedFiles
 
 DATA = "/data"

@@ -11,7 +11,7 @@ import pytest
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.levels import LATEST, V2
-from etcdpy.store.datadir import DataDir
+from etcdpy.store.directory.datadir import DataDir
 from tests.harness.batching import parametrize_batched, sampled
 from tests.store.helpers import DATA, Member, check_recovery, restarted, script, simulated
 from tests.store.interruptions import fill_disk_at, interrupted

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
 from etcdpy.base.errors import FatalError
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.writer import Limits
 from tests.sizes.draws import draw_bytes, draw_count
 from tests.store.helpers import Member, simulated
 from tests.store.simulated_files import SimulatedCrash

@@ -12,11 +12,11 @@ import pytest
 from etcdpy.base.errors import FatalError
 from etcdpy.consensus import interfaces
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
-from etcdpy.store.snapshot_file import FIRST_MACHINE
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
+from etcdpy.store.snapshots.file_format import FIRST_MACHINE
 from etcdpy.store.storage import Storage
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.writer import Limits
 from tests.store.helpers import (
     CONF,
     METADATA,
@@ -313,10 +313,10 @@ def test_a_log_that_vanishes_meanwhile_prevents_startup() -> None:
 WRITER = """
 import sys
 from etcdpy.consensus.messages import Entry, HardState
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.storage import Storage
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.writer import Limits
 from tests.store.helpers import METADATA, entry
 data_dir = DataDir.open(OsFiles(), sys.argv[1])
 storage = Storage.create(data_dir, METADATA, Limits(segment_bytes=3000))

@@ -13,11 +13,11 @@ from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.progress import printable, say
 from etcdpy.cli.common.command import Command, Invocation
 from etcdpy.cli.common.flags import Flag
-from etcdpy.store import recover_files
-from etcdpy.store.files import OsFiles, fatal_on_os_error
-from etcdpy.store.layout import has_store
-from etcdpy.store.rebuild_marker import REBUILD_NAME
-from etcdpy.store.recover_files import Reply, Request, Step
+from etcdpy.store.directory.layout import has_store
+from etcdpy.store.disk.files import OsFiles, fatal_on_os_error
+from etcdpy.store.markers import recover_files
+from etcdpy.store.markers.rebuild_marker import REBUILD_NAME
+from etcdpy.store.markers.recover_files import Reply, Request, Step
 
 #: How long a member may take to notice a request and to survey the others.
 SURVEY_TIMEOUT_S = 20.0

@@ -22,13 +22,13 @@ from etcdpy.server.bootstrap.force_new_cluster import plan_forced, read_log
 from etcdpy.server.engine.loading import new_engine
 from etcdpy.server.restore.continuous.bump import begin_new_history, far_above
 from etcdpy.server.restore.replay import Replayer
-from etcdpy.store.datadir import DataDir
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import fatal_on_os_error
 from etcdpy.store.engine.writing import write_queue
-from etcdpy.store.files import fatal_on_os_error
-from etcdpy.store.peer_records import AdmissionState
-from etcdpy.store.set_aside import keep_set_aside
-from etcdpy.store.wal import Limits
-from etcdpy.store.withdrawal_file import remove_withdrawal
+from etcdpy.store.markers.peer_records import AdmissionState
+from etcdpy.store.markers.quarantine_marker import remove_withdrawal
+from etcdpy.store.repair.set_aside import keep_set_aside
+from etcdpy.store.wal.writer import Limits
 from etcdpy.tree import members
 from etcdpy.tree.lost_stores import label_of, record_lost_stores
 from etcdpy.tree.machine import TreeMachine

@@ -20,7 +20,7 @@ from etcdpy.server.restore.continuous.time_parsing import ParsedTime, parse_time
 from etcdpy.server.restore.new_member import open_new_member
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.sources import UsageError
-from etcdpy.store.files import OsFiles
+from etcdpy.store.disk.files import OsFiles
 
 #: Revisions continue from the new one, and must fit into an int64.
 _NUMBER_MAX: Final = 10**18

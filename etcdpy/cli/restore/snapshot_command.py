@@ -17,8 +17,8 @@ from etcdpy.base.go.strconv import parse_bool, parse_uint
 from etcdpy.base.system.garbage_collector import claim_gc
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.sources import UsageError
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 
 log = logging.getLogger("etcdpy.snapshot")
 

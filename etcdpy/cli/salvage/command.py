@@ -31,7 +31,7 @@ from etcdpy.cli.salvage.versions import Values
 from etcdpy.cli.verify.files import ScratchVersions
 from etcdpy.cli.verify.report import CannotCheckError, Report
 from etcdpy.server.restore.continuous.bump import BUMP_STEP, far_above
-from etcdpy.store.record import DECODE_ERRORS
+from etcdpy.store.wal.record import DECODE_ERRORS
 from etcdpy.tree.history import History
 from etcdpy.tree.members import Member, list_members
 

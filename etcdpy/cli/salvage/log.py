@@ -11,14 +11,14 @@ from etcdpy.base.levels import DISK_SAFETY
 from etcdpy.cli.salvage.source import Source
 from etcdpy.cli.verify.report import CannotCheckError
 from etcdpy.consensus.messages import Entry, make_entries
-from etcdpy.store import record
-from etcdpy.store.durable_end import UNKNOWN_END, LogPosition, read_durable_end
-from etcdpy.store.intact_log import decode_or_correct_header
-from etcdpy.store.patches import Patch
-from etcdpy.store.readable_log import find_first_frame
-from etcdpy.store.record import Frame, SegmentHeader
-from etcdpy.store.segments import frames
-from etcdpy.store.spans import SPAN_BYTES
+from etcdpy.store.repair.intact_log import decode_or_correct_header
+from etcdpy.store.repair.patches import Patch
+from etcdpy.store.repair.readable_log import find_first_frame
+from etcdpy.store.wal import record
+from etcdpy.store.wal.durable_end import UNKNOWN_END, LogPosition, read_durable_end
+from etcdpy.store.wal.record import Frame, SegmentHeader
+from etcdpy.store.wal.segments import frames
+from etcdpy.store.wal.spans import SPAN_BYTES
 
 
 class Gap(NamedTuple):

@@ -14,7 +14,7 @@ from etcdpy.mvcc.encoded_kv import mod_revision, strip_tag_and_length
 from etcdpy.mvcc.store import FIRST_REVISION, Store
 from etcdpy.server.v3.maintenance.snapshot_file import auth_buckets, lease_bucket
 from etcdpy.server.v3.maintenance.v2_bucket import V2Bucket, V2Info
-from etcdpy.store.files import OsFiles, fatal_on_os_error, parent
+from etcdpy.store.disk.files import OsFiles, fatal_on_os_error, parent
 from etcdpy.tree.frozen_rows import FrozenRows
 from etcdpy.tree.tree import Tree
 

@@ -12,8 +12,8 @@ from etcdpy.base.blocks import HEADER_BYTES, ChecksumChain, read_header
 from etcdpy.base.machine import SnapshotRow
 from etcdpy.cli.salvage.log import Log
 from etcdpy.cli.salvage.source import Source
-from etcdpy.store.record import FILE_HEADER, header_crc
-from etcdpy.store.snapshot_file import (
+from etcdpy.store.snapshots.directory import SnapshotInfo
+from etcdpy.store.snapshots.file_format import (
     BLOCK_BYTES,
     FIRST_MACHINE,
     FOOTER_KIND,
@@ -21,7 +21,7 @@ from etcdpy.store.snapshot_file import (
     PackedRows,
     unpack_rows,
 )
-from etcdpy.store.snapshots import SnapshotInfo
+from etcdpy.store.wal.record import FILE_HEADER, header_crc
 
 #: How the header of a block starts: its kind, and the number of a state machine.
 _BLOCK_START: Final = re.compile(rb"(?=[\x01\x02]\x00[\x00-\x07]\x00)")

@@ -12,11 +12,11 @@ from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.levels import LATEST
 from etcdpy.cli.verify.files import SourceFiles
 from etcdpy.cli.verify.report import CannotCheckError, Report
-from etcdpy.store import layout
-from etcdpy.store.format_file import INCOMPLETE, Format, read_format
-from etcdpy.store.record import DECODE_ERRORS, FILE_HEADER, header_crc
-from etcdpy.store.segments import list_segments
-from etcdpy.store.snapshots import SnapshotInfo, Snapshots
+from etcdpy.store.directory import layout
+from etcdpy.store.directory.format_file import INCOMPLETE, Format, read_format
+from etcdpy.store.snapshots.directory import SnapshotInfo, Snapshots
+from etcdpy.store.wal.record import DECODE_ERRORS, FILE_HEADER, header_crc
+from etcdpy.store.wal.segments import list_segments
 
 #: After an I/O error, a file is read again in pieces of this size, so that a bad one costs little.
 SECTOR_BYTES: Final = 4096

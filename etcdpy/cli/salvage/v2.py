@@ -17,7 +17,7 @@ from etcdpy.mvcc.machine import NUMBER as KEYS
 from etcdpy.mvcc.store import Store
 from etcdpy.server.restore.replay import Replayer
 from etcdpy.server.v2.auth.store import AUTH_ROOT, ENABLED_KEY
-from etcdpy.store.snapshots import SnapshotInfo
+from etcdpy.store.snapshots.directory import SnapshotInfo
 from etcdpy.tree import snapshot_content as rows
 from etcdpy.tree.command import Command, CommandKind, decode
 from etcdpy.tree.history import History

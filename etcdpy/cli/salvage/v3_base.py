@@ -26,7 +26,7 @@ from etcdpy.mvcc.engine.version_file import FileState, versions_name
 from etcdpy.mvcc.machine import NUMBER as KEYS
 from etcdpy.mvcc.snapshot import rows
 from etcdpy.mvcc.store import FIRST_REVISION, Store
-from etcdpy.store.snapshots import SnapshotInfo
+from etcdpy.store.snapshots.directory import SnapshotInfo
 
 _STATE_ROWS: Final = (rows.LEASES, rows.USERS, rows.ALARMS)
 

@@ -48,8 +48,8 @@ from etcdpy.server.member.member_startup import (
 )
 from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDirInUseError
-from etcdpy.store.layout import Layout
+from etcdpy.store.directory.datadir import DataDirInUseError
+from etcdpy.store.directory.layout import Layout
 
 main_log = logging.getLogger("etcdpy.etcdmain")
 server_log = logging.getLogger("etcdpy.etcdserver")

@@ -18,9 +18,9 @@ from etcdpy.server.healing.recovery import Order, send_reply, send_survivor
 from etcdpy.server.healing.waiting_server import Waiting
 from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
-from etcdpy.store.recover_files import Reply
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
+from etcdpy.store.markers.recover_files import Reply
 from etcdpy.tree.lost_stores import label_of
 
 log = logging.getLogger("etcdpy.etcdserver")

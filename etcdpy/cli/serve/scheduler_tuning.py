@@ -8,11 +8,11 @@ but takes it back before the thread wakes up, which restarts the thread's wait. 
 shorter than the interval, the thread therefore gets the GIL only by luck. With Python's default of
 5 ms, a listing or snapshot that ran in 1 ms slices delayed individual writes by 100 ms.
 
-The scheduler: the kernel does the work for a flush (see `store.flusher`) on the CPU that requested
-it, where it waits until the event loop's time slice ends, by default after several milliseconds.
-With 0.1 ms slices a busy member handles 5 % more writes. However, services often run under a
-seccomp filter that kills them for this system call (`SystemCallFilter=~@resources`), and a filter's
-rules cannot be queried. The call is therefore made only if there is no filter.
+The scheduler: the kernel does the work for a flush (see `store.disk.flusher`) on the CPU that
+requested it, where it waits until the event loop's time slice ends, by default after several
+milliseconds. With 0.1 ms slices a busy member handles 5 % more writes. However, services often run
+under a seccomp filter that kills them for this system call (`SystemCallFilter=~@resources`), and a
+filter's rules cannot be queried. The call is therefore made only if there is no filter.
 
 Source: sched_setattr(2), which sets the time slice since Linux 6.12; seccomp(2);
 proc_pid_status(5).

@@ -7,14 +7,14 @@ from etcdpy.base.errors import ContentError, FatalError
 from etcdpy.cli.verify.report import Report
 from etcdpy.mvcc.engine.version_file import FileState
 from etcdpy.server.engine.loading import read_manifest
-from etcdpy.store.durable_end import END_NAME, RecordedEnd, read_durable_end
-from etcdpy.store.files import Files
-from etcdpy.store.record import SegmentLink
-from etcdpy.store.replay import replay
-from etcdpy.store.segments import Segment, check_end, check_link, list_segments, read_segment
-from etcdpy.store.snapshot_file import CorruptSnapshotError
-from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.snapshots import SnapshotInfo, Snapshots
+from etcdpy.store.disk.files import Files
+from etcdpy.store.snapshots.directory import SnapshotInfo, Snapshots
+from etcdpy.store.snapshots.file_format import CorruptSnapshotError
+from etcdpy.store.snapshots.reader import SnapshotReader
+from etcdpy.store.wal.durable_end import END_NAME, RecordedEnd, read_durable_end
+from etcdpy.store.wal.record import SegmentLink
+from etcdpy.store.wal.replay import replay
+from etcdpy.store.wal.segments import Segment, check_end, check_link, list_segments, read_segment
 
 
 class IntactSnapshot(NamedTuple):

@@ -23,8 +23,8 @@ from etcdpy.server.backup.envelope import read_key_file
 from etcdpy.server.backup.objects import is_timeline_id
 from etcdpy.server.restore.continuous.times import format_time_ms
 from etcdpy.server.restore.continuous.verification import verify_backup
-from etcdpy.store.etcd_files import find_member_file
-from etcdpy.store.layout import (
+from etcdpy.store.directory.etcd_files import find_member_file
+from etcdpy.store.directory.layout import (
     FORMAT_NAME,
     INCOMPLETE_NAME,
     LEGACY_SNAPSHOTS_NAME,

@@ -23,15 +23,15 @@ from etcdpy.server.bootstrap.loading import accept_snapshot
 from etcdpy.server.engine.rebuilding import rebuild_damaged
 from etcdpy.server.restore.replay import Replayer
 from etcdpy.store.damage import describe_remedy
-from etcdpy.store.datadir import DataDir, DataDirInUseError
+from etcdpy.store.directory.datadir import DataDir, DataDirInUseError
+from etcdpy.store.directory.format_file import CREATING, MOVING, READY, Format, read_format
+from etcdpy.store.directory.layout import FORMAT_NAME, STORE_NAME, VERSIONS_NAME, Layout
 from etcdpy.store.engine.directory import DamagedFileError, VersionDirectory
-from etcdpy.store.format_file import CREATING, MOVING, READY, Format, read_format
-from etcdpy.store.intact_log import find_intact_log
-from etcdpy.store.layout import FORMAT_NAME, STORE_NAME, VERSIONS_NAME, Layout
-from etcdpy.store.recovery import RecoveryPoint, choose, read_entries
-from etcdpy.store.segments import Segment, list_segments
-from etcdpy.store.snapshot_file import CorruptSnapshotError
-from etcdpy.store.snapshots import Snapshots
+from etcdpy.store.repair.intact_log import find_intact_log
+from etcdpy.store.repair.recovery import RecoveryPoint, choose, read_entries
+from etcdpy.store.snapshots.directory import Snapshots
+from etcdpy.store.snapshots.file_format import CorruptSnapshotError
+from etcdpy.store.wal.segments import Segment, list_segments
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.members import bumped_revision
 from etcdpy.tree.tree import Tree

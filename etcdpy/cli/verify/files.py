@@ -13,10 +13,10 @@ from etcdpy.cli.verify.report import CannotCheckError
 from etcdpy.mvcc.engine.core import Engine
 from etcdpy.mvcc.engine.version_file import VersionFile, versions_name
 from etcdpy.server.engine.loading import new_engine
+from etcdpy.store.disk.files import UnsyncedFiles
+from etcdpy.store.disk.read_only_files import ReadOnlyFiles
 from etcdpy.store.engine.directory import DamagedFileError, VersionDirectory
 from etcdpy.store.engine.writing import write_queue
-from etcdpy.store.files import UnsyncedFiles
-from etcdpy.store.read_only_files import ReadOnlyFiles
 
 #: Errors that say nothing about the data. Any other, such as EIO, means that data is lost.
 ACCESS_ERRORS: Final = (errno.EACCES, errno.EPERM, errno.EMFILE, errno.ENFILE, errno.ENOMEM)

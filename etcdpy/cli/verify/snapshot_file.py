@@ -25,8 +25,8 @@ from etcdpy.server.restore.snapshot_file_v3 import (
     SnapshotFileReader,
     revision_of,
 )
-from etcdpy.store.record import SEGMENT_MAGIC
-from etcdpy.store.snapshot_file import SNAPSHOT_MAGIC
+from etcdpy.store.snapshots.file_format import SNAPSHOT_MAGIC
+from etcdpy.store.wal.record import SEGMENT_MAGIC
 from etcdpy.tree.tree import Tree
 
 #: The log index that the loaded leases and users get. It must not be 0.

@@ -16,7 +16,7 @@ from etcdpy.mvcc.engine.stubs import size_of
 from etcdpy.mvcc.engine.version_file import FileState, index_name, versions_name
 from etcdpy.server.engine.log_search import find_values
 from etcdpy.store.engine.directory import VersionDirectory
-from etcdpy.store.segments import Segment
+from etcdpy.store.wal.segments import Segment
 
 
 class VersionCheck:

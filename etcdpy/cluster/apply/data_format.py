@@ -8,7 +8,7 @@ import asyncio
 from concurrent.futures import Future
 
 from etcdpy.base.system.daemon_threads import DaemonThreads
-from etcdpy.store.datadir import DataDir
+from etcdpy.store.directory.datadir import DataDir
 
 #: How long one call may block the event loop.
 SLICE_S = 0.001

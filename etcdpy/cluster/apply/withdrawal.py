@@ -15,8 +15,12 @@ from etcdpy.base.manual import MANUAL
 from etcdpy.base.tasks import spawn
 from etcdpy.consensus.messages import Withdrawal
 from etcdpy.consensus.status import Status
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.withdrawal_file import find_withdrawal, remove_withdrawal, write_withdrawal
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.markers.quarantine_marker import (
+    find_withdrawal,
+    remove_withdrawal,
+    write_withdrawal,
+)
 
 log = logging.getLogger("etcdpy.etcdserver")
 

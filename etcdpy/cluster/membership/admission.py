@@ -29,7 +29,7 @@ from etcdpy.cluster.peers.bindings import Bindings
 from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError, Report
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.consensus.quorum import majority
-from etcdpy.store.peer_records import AdmissionState
+from etcdpy.store.markers.peer_records import AdmissionState
 from etcdpy.tree.members import Member
 
 

@@ -20,7 +20,7 @@ from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.loops import to_thread
 from etcdpy.cluster.peers.proofs import public_part
 from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError
-from etcdpy.store.peer_records import Address, AdmissionState, Records
+from etcdpy.store.markers.peer_records import Address, AdmissionState, Records
 
 #: Unknown peers are recorded too, so the records need a limit. Those of members are never dropped.
 RECORDS_MAX: Final = 256

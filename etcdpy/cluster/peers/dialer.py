@@ -38,7 +38,7 @@ from etcdpy.cluster.peers.protocol import (
     try_parse_id,
 )
 from etcdpy.cluster.peers.stream import OutgoingStream, StreamOwner
-from etcdpy.store.peer_records import AdmissionState
+from etcdpy.store.markers.peer_records import AdmissionState
 
 # Limit for reading an error response. Those from etcdpy are a single line.
 _REFUSAL_BYTES_MAX = 4096

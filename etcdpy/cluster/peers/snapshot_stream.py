@@ -28,8 +28,8 @@ from etcdpy.base.loops import running_loop
 from etcdpy.cluster.peers.protocol import Cause, PeerConnectionError
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX, decode_messages, encode_messages
 from etcdpy.consensus.messages import Message, MessageKind, SnapshotMeta
-from etcdpy.store.snapshot_file import FIRST_VERSION
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots.file_format import FIRST_VERSION
+from etcdpy.store.snapshots.reader import SnapshotReader
 
 T = TypeVar("T")
 

@@ -40,7 +40,7 @@ from etcdpy.cluster.peers.validation import DataChecks, MessageValidator
 from etcdpy.consensus.interfaces import RaftStatus, RandomSource
 from etcdpy.consensus.messages import APPEND, APPEND_RESPONSE, Message, SnapshotRequest
 from etcdpy.http.tls.contexts import ClientTls
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots.reader import SnapshotReader
 
 log = logging.getLogger("etcdpy.rafthttp")
 

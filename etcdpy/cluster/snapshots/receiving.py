@@ -23,9 +23,9 @@ from etcdpy.base.errors import ContentError, PeerError
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.cluster.snapshots.restoring import Restorers, restore
 from etcdpy.consensus.messages import HardState, SnapshotMeta
-from etcdpy.store.snapshot_file import FIRST_VERSION, FORMAT_VERSIONS, PackedRows
-from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.snapshot_writer import SnapshotWriter
+from etcdpy.store.snapshots.file_format import FIRST_VERSION, FORMAT_VERSIONS, PackedRows
+from etcdpy.store.snapshots.reader import SnapshotReader
+from etcdpy.store.snapshots.writer import SnapshotWriter
 from etcdpy.store.storage import Storage
 
 log = logging.getLogger("etcdpy.etcdserver")

@@ -7,7 +7,7 @@ from etcdpy.base.errors import ContentError
 from etcdpy.base.machine import Restorer, SnapshotRow
 from etcdpy.base.system.garbage_collector import gc_paused
 from etcdpy.cluster.snapshots import term_rows
-from etcdpy.store.snapshot_file import DroppedRowFinder
+from etcdpy.store.snapshots.file_format import DroppedRowFinder
 
 #: Factories for the restorer of each state machine, by machine number.
 Restorers = Mapping[int, Callable[[], Restorer]]

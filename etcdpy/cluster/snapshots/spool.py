@@ -9,9 +9,9 @@ from collections.abc import Callable
 from etcdpy.base.levels import V2
 from etcdpy.base.loops import to_thread
 from etcdpy.consensus.messages import SnapshotMeta
-from etcdpy.store.snapshot_file import PackedRows
-from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.snapshot_writer import SnapshotWriter
+from etcdpy.store.snapshots.file_format import PackedRows
+from etcdpy.store.snapshots.reader import SnapshotReader
+from etcdpy.store.snapshots.writer import SnapshotWriter
 from etcdpy.store.storage import Storage
 
 #: A snapshot frees space, so it may use this much of what the version files must leave free.

@@ -31,8 +31,8 @@ from etcdpy.cluster.snapshots.term_rows import begin_captures
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import Entry, EntryKind, SnapshotMeta
 from etcdpy.consensus.terms import start_of
-from etcdpy.store.snapshot_file import PackedRows, Packer
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots.file_format import PackedRows, Packer
+from etcdpy.store.snapshots.reader import SnapshotReader
 from etcdpy.store.storage import Storage
 
 log = logging.getLogger("etcdpy.etcdserver")

@@ -11,7 +11,7 @@ from etcdpy.base.errors import ContentError
 from etcdpy.base.levels import DISK_SAFETY
 from etcdpy.base.machine import Capture, Machine, SnapshotRow, Verifier
 from etcdpy.consensus.terms import TermStart, is_valid
-from etcdpy.store.record import DECODE_ERRORS, check_ints
+from etcdpy.store.wal.record import DECODE_ERRORS, check_ints
 
 #: The number of the history in snapshots, and its key among restored states.
 NUMBER: Final = 3

@@ -20,7 +20,7 @@ import msgpack
 from etcdpy.base.go.gotext import go_value
 from etcdpy.base.go.os_errors import describe_error
 from etcdpy.consensus.messages import Entry, EntryKind, make_entries
-from etcdpy.store.record import DECODE_ERRORS
+from etcdpy.store.wal.record import DECODE_ERRORS
 
 LOG: Final = "log"
 CHECKPOINTS: Final = "checkpoints"

@@ -13,13 +13,13 @@ from etcdpy.cluster.peers.bindings import Bindings
 from etcdpy.consensus.codec import ENTRY_BYTES_MAX, decode_conf_change
 from etcdpy.consensus.messages import Entry
 from etcdpy.store.damage import RepairKind
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import fatal_on_os_error, remove_files
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.directory.format_file import CREATING, write_format
+from etcdpy.store.directory.layout import FORMAT_NAME, MEMBER_NAME, STORE_NAME
+from etcdpy.store.directory.names import exactly
+from etcdpy.store.disk.files import fatal_on_os_error, remove_files
 from etcdpy.store.findings import Repaired
-from etcdpy.store.format_file import CREATING, write_format
-from etcdpy.store.layout import FORMAT_NAME, MEMBER_NAME, STORE_NAME
-from etcdpy.store.names import exactly
-from etcdpy.store.peer_records import (
+from etcdpy.store.markers.peer_records import (
     PEERS_NAME,
     AdmissionState,
     Records,

@@ -49,15 +49,15 @@ from etcdpy.server.engine.loading import StoreRestorer, hold_snapshots
 from etcdpy.server.engine.retention import HeldFiles
 from etcdpy.server.settings.backup_url import check_for_new_cluster
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.diverged_marker import unmark_diverged
-from etcdpy.store.files import fatal_on_os_error
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import fatal_on_os_error
 from etcdpy.store.findings import RecoveryWarning
-from etcdpy.store.peer_records import AdmissionState
-from etcdpy.store.rebuild_marker import remove_rebuild
-from etcdpy.store.snapshots import Snapshots
+from etcdpy.store.markers.diverged_marker import unmark_diverged
+from etcdpy.store.markers.peer_records import AdmissionState
+from etcdpy.store.markers.rebuild_marker import remove_rebuild
+from etcdpy.store.snapshots.directory import Snapshots
 from etcdpy.store.storage import Storage
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.writer import Limits
 from etcdpy.tree import machine as tree_machine
 from etcdpy.tree.members import Member
 from etcdpy.tree.tree import Tree

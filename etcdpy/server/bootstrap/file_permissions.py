@@ -17,7 +17,7 @@ from pathlib import Path
 
 from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.go.gotext import go_quote
-from etcdpy.store.layout import MEMBER_NAME, VERSIONS_NAME, Layout
+from etcdpy.store.directory.layout import MEMBER_NAME, VERSIONS_NAME, Layout
 
 log = logging.getLogger("etcdpy.pkg.fileutil")
 

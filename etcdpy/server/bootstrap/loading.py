@@ -17,13 +17,13 @@ from etcdpy.cluster.snapshots.restoring import Restorers, restore
 from etcdpy.consensus.messages import EntryKind
 from etcdpy.mvcc.machine import NUMBER as KEYS
 from etcdpy.store.damage import adding_remedy
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.rebuild_marker import REBUILD_NAME, find_rebuild
-from etcdpy.store.recovery import NoSnapshotError, RecoveryPoint, read_entries
-from etcdpy.store.snapshot_file import CorruptSnapshotError
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.markers.rebuild_marker import REBUILD_NAME, find_rebuild
+from etcdpy.store.repair.recovery import NoSnapshotError, RecoveryPoint, read_entries
+from etcdpy.store.snapshots.file_format import CorruptSnapshotError
+from etcdpy.store.snapshots.reader import SnapshotReader
 from etcdpy.store.storage import Recovered, Storage
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.writer import Limits
 
 
 class LoadedState(NamedTuple):

@@ -13,9 +13,9 @@ from etcdpy.base.errors import ConfigError, FatalError
 from etcdpy.base.logs import NOTICE
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.flags.proxy import OFF
-from etcdpy.store.etcd_files import find_member_file, is_proxy_dir
-from etcdpy.store.files import OsFiles
-from etcdpy.store.layout import has_store
+from etcdpy.store.directory.etcd_files import find_member_file, is_proxy_dir
+from etcdpy.store.directory.layout import has_store
+from etcdpy.store.disk.files import OsFiles
 
 log = logging.getLogger("etcdpy.etcdmain")
 

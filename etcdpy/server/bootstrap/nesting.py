@@ -17,10 +17,10 @@ from typing import Final
 
 from etcdpy.base.errors import ConfigError
 from etcdpy.server.settings.config import Config
-from etcdpy.store.dir_checks import reject_etcd
-from etcdpy.store.etcd_files import find_member_file
-from etcdpy.store.files import OsFiles
-from etcdpy.store.layout import MEMBER_NAME, has_store
+from etcdpy.store.directory.checks import reject_etcd
+from etcdpy.store.directory.etcd_files import find_member_file
+from etcdpy.store.directory.layout import MEMBER_NAME, has_store
+from etcdpy.store.disk.files import OsFiles
 
 log = logging.getLogger("etcdpy.etcdmain")
 

@@ -22,8 +22,8 @@ from etcdpy.server.embedded.server import PEERS_NAME, Server, slot_of
 from etcdpy.server.embedded.settings import parse_settings
 from etcdpy.server.embedded.slot import make_temporary_directory
 from etcdpy.server.settings.config import DISCOVERY_SETTINGS
-from etcdpy.store.files import OsFiles, make_dirs
-from etcdpy.store.layout import has_store
+from etcdpy.store.directory.layout import has_store
+from etcdpy.store.disk.files import OsFiles, make_dirs
 
 #: The settings that differ between members or describe how they find each other, by prefix.
 _PER_MEMBER: Final = (

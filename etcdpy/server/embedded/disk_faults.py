@@ -9,9 +9,9 @@ from pathlib import Path
 
 from etcdpy.server.embedded import control
 from etcdpy.server.embedded.server import Server, slot_of
-from etcdpy.store import names
-from etcdpy.store.layout import LOG_NAME
-from etcdpy.store.record import FILE_HEADER
+from etcdpy.store.directory import names
+from etcdpy.store.directory.layout import LOG_NAME
+from etcdpy.store.wal.record import FILE_HEADER
 
 _GARBAGE = b"damaged"
 

@@ -44,8 +44,8 @@ from etcdpy.server.member.servers import Listeners
 from etcdpy.server.monitoring.disk import MeasuredFiles
 from etcdpy.server.monitoring.process_stats import descriptors_max
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDirInUseError
-from etcdpy.store.layout import Layout
+from etcdpy.store.directory.datadir import DataDirInUseError
+from etcdpy.store.directory.layout import Layout
 
 log = logging.getLogger("etcdpy.embed")
 

@@ -16,8 +16,8 @@ from etcdpy.base.go.os_errors import reason_of
 from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.mvcc.engine.version_file import FILE_BYTES
 from etcdpy.server.engine.jobs import Job
-from etcdpy.store.files import ROOM_BYTES_MIN
-from etcdpy.store.reserve import RESTART_BYTES, Reserves, Volume
+from etcdpy.store.directory.reserve import RESTART_BYTES, Reserves, Volume
+from etcdpy.store.disk.files import ROOM_BYTES_MIN
 
 log = logging.getLogger("etcdpy.etcdserver")
 

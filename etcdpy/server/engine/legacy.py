@@ -13,10 +13,10 @@ from typing import Final
 from etcdpy.base.levels import V3_ENGINE
 from etcdpy.mvcc.engine.core import Engine
 from etcdpy.server.engine.retention import SNAPSHOTS_KEPT
+from etcdpy.store.disk.files import disk_error, fatal_on_os_error
 from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.store.engine.writing import write_queue
-from etcdpy.store.files import disk_error, fatal_on_os_error
-from etcdpy.store.snapshots import Snapshots
+from etcdpy.store.snapshots.directory import Snapshots
 
 log = logging.getLogger("etcdpy.mvcc")
 

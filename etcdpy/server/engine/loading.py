@@ -17,9 +17,9 @@ from etcdpy.server.engine.legacy import Importer
 from etcdpy.server.engine.rebuilding import rebuild_damaged, save_rebuilt
 from etcdpy.server.engine.retention import HeldFiles, hold_files, hold_numbers
 from etcdpy.store.engine.directory import DamagedFileError, VersionDirectory
-from etcdpy.store.snapshot_file import CorruptSnapshotError
-from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.snapshots import Snapshots
+from etcdpy.store.snapshots.directory import Snapshots
+from etcdpy.store.snapshots.file_format import CorruptSnapshotError
+from etcdpy.store.snapshots.reader import SnapshotReader
 
 
 def new_engine(directory: VersionDirectory) -> Engine:

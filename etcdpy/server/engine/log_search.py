@@ -11,7 +11,7 @@ from typing import Final
 from etcdpy.base.errors import FatalError
 from etcdpy.pb.requests import PutRequest
 from etcdpy.pb.wire import MalformedError, read_varint
-from etcdpy.store.files import Files, opened
+from etcdpy.store.disk.files import Files, opened
 
 #: Searching this much holds the GIL for about a millisecond.
 _CHUNK_BYTES: Final = 1 << 20

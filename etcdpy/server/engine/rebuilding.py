@@ -25,8 +25,8 @@ from etcdpy.mvcc.engine.version_file import (
 )
 from etcdpy.mvcc.snapshot.rows import Totals
 from etcdpy.store.damage import RepairKind
+from etcdpy.store.disk.files import disk_error
 from etcdpy.store.engine.directory import DamagedFileError, Rebuilt, VersionDirectory
-from etcdpy.store.files import disk_error
 from etcdpy.store.findings import Repaired
 
 log = logging.getLogger("etcdpy.mvcc")

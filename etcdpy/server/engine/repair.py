@@ -26,8 +26,8 @@ from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.server.engine.log_search import find_values
 from etcdpy.server.engine.rebuilding import report_repair
 from etcdpy.store.damage import RepairKind
+from etcdpy.store.disk.files import disk_error
 from etcdpy.store.engine.directory import VersionDirectory
-from etcdpy.store.files import disk_error
 from etcdpy.store.findings import Repaired
 from etcdpy.store.storage import Storage
 

@@ -17,9 +17,9 @@ from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.server.engine.jobs import Job
 from etcdpy.server.engine.rebuilding import report_repair
 from etcdpy.store.damage import RepairKind
+from etcdpy.store.disk.files import disk_error
 from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.store.engine.writing import FileWriter
-from etcdpy.store.files import disk_error
 from etcdpy.store.findings import Repaired
 
 log = logging.getLogger("etcdpy.mvcc")

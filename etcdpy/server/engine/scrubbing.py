@@ -15,12 +15,12 @@ from etcdpy.mvcc.engine.damage import Record, find_damaged
 from etcdpy.mvcc.engine.scanning import read_blocks, read_entries
 from etcdpy.mvcc.engine.version_file import FileState, versions_name
 from etcdpy.store.damage import DamagedStoreError
+from etcdpy.store.disk.files import Files, opened
 from etcdpy.store.engine.directory import VersionDirectory
-from etcdpy.store.files import Files, opened
-from etcdpy.store.record import decode_segment_header
-from etcdpy.store.segments import Segment, frames
-from etcdpy.store.snapshot_file import CorruptSnapshotError
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots.file_format import CorruptSnapshotError
+from etcdpy.store.snapshots.reader import SnapshotReader
+from etcdpy.store.wal.record import decode_segment_header
+from etcdpy.store.wal.segments import Segment, frames
 
 STEP_BYTES: Final = 1 << 20
 

@@ -23,13 +23,13 @@ from etcdpy.mvcc.snapshot.rows import Totals, check_ints, manifest_rows
 from etcdpy.mvcc.snapshot.shipping import Shipment, ShipmentReader, pack_batch
 from etcdpy.server.engine.allocator import keep_freed_buffers
 from etcdpy.server.engine.loading import read_manifest
+from etcdpy.store.disk.files import disk_error, is_out_of_space
 from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.store.engine.writing import FileWriter
-from etcdpy.store.files import disk_error, is_out_of_space
-from etcdpy.store.record import DECODE_ERRORS
-from etcdpy.store.snapshot_file import PackedRows, unpack_rows
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots.file_format import PackedRows, unpack_rows
+from etcdpy.store.snapshots.reader import SnapshotReader
 from etcdpy.store.storage import Storage
+from etcdpy.store.wal.record import DECODE_ERRORS
 
 
 @contextmanager

@@ -17,9 +17,9 @@ from etcdpy.mvcc.engine.core import Engine
 from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.server.engine.jobs import Job
 from etcdpy.server.engine.legacy import SPARE_BYTES
+from etcdpy.store.disk.files import disk_error, is_out_of_space
 from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.store.engine.writing import file_for_queue
-from etcdpy.store.files import disk_error, is_out_of_space
 
 log = logging.getLogger("etcdpy.mvcc")
 

@@ -34,8 +34,8 @@ from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v3.backend import Backend
 from etcdpy.server.v3.maintenance.corruption import fetch_hashes
-from etcdpy.store.diverged_marker import DIVERGED_NAME, is_marked_diverged, mark_diverged
-from etcdpy.store.rebuild_marker import Rebuild, write_rebuild
+from etcdpy.store.markers.diverged_marker import DIVERGED_NAME, is_marked_diverged, mark_diverged
+from etcdpy.store.markers.rebuild_marker import Rebuild, write_rebuild
 
 log = logging.getLogger("etcdpy.etcdserver")
 

@@ -17,7 +17,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.mvcc.alarms import CORRUPT
 from etcdpy.server.engine.transfer import outgoing_versions
 from etcdpy.server.replica.replica import Replica
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots.reader import SnapshotReader
 
 log = logging.getLogger("etcdpy.rafthttp")
 

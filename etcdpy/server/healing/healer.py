@@ -30,7 +30,7 @@ from etcdpy.server.healing.planner import Decision, Planner, View, may_delete_ol
 from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.flags.healing import CLUSTER_SIZE_MAX
-from etcdpy.store.peer_records import AdmissionState
+from etcdpy.store.markers.peer_records import AdmissionState
 from etcdpy.tree import members
 from etcdpy.tree.command import Command
 from etcdpy.tree.lost_stores import find_lost_stores

@@ -23,7 +23,7 @@ from etcdpy.cluster.peers.transport import PeerTransport
 from etcdpy.server.healing.planner import describe
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.flags.member import DEFAULT_PEER_URL
-from etcdpy.store.peer_records import Address, AdmissionState
+from etcdpy.store.markers.peer_records import Address, AdmissionState
 from etcdpy.tree.members import Member
 
 log = logging.getLogger("etcdpy.etcdserver")

@@ -22,12 +22,13 @@ from etcdpy.cluster.membership.journal import Action
 from etcdpy.cluster.snapshots import term_rows
 from etcdpy.consensus.terms import UNKNOWN, TermStart, find_term_at
 from etcdpy.server.replica.replica import Replica
-from etcdpy.store import names, set_aside
-from etcdpy.store.files import Files, fatal_on_os_error
-from etcdpy.store.layout import Layout
-from etcdpy.store.peer_records import AdmissionState
-from etcdpy.store.readable_log import ReadableLog, read_intact_rows
-from etcdpy.store.record import DECODE_ERRORS
+from etcdpy.store.directory import names
+from etcdpy.store.directory.layout import Layout
+from etcdpy.store.disk.files import Files, fatal_on_os_error
+from etcdpy.store.markers.peer_records import AdmissionState
+from etcdpy.store.repair import set_aside
+from etcdpy.store.repair.readable_log import ReadableLog, read_intact_rows
+from etcdpy.store.wal.record import DECODE_ERRORS
 from etcdpy.tree.lost_stores import is_any_lost
 
 log = logging.getLogger("etcdpy.etcdserver")

@@ -2,7 +2,8 @@
 
     GET /raft/survey/etcdpy    status 200, a `Survivor`
 
-`store.recover_files` describes how the command reaches the member, and `recovery_rules` decides.
+`store.markers.recover_files` describes how the command reaches the member, and `recovery_rules`
+decides.
 """
 
 import asyncio
@@ -23,10 +24,10 @@ from etcdpy.http.messages import wire
 from etcdpy.server.healing import recovery_rules
 from etcdpy.server.healing.recovery_rules import Plan, Survey, Survivor
 from etcdpy.server.replica.replica import Replica
-from etcdpy.store import recover_files
-from etcdpy.store.files import OsFiles
-from etcdpy.store.peer_records import AdmissionState
-from etcdpy.store.recover_files import Reply, Request, Step
+from etcdpy.store.disk.files import OsFiles
+from etcdpy.store.markers import recover_files
+from etcdpy.store.markers.peer_records import AdmissionState
+from etcdpy.store.markers.recover_files import Reply, Request, Step
 from etcdpy.tree.lost_stores import label_of
 from etcdpy.tree.members import Member, list_members
 

@@ -32,9 +32,9 @@ from etcdpy.server.engine.scrubbing import STEP_BYTES, Check, DiskChecker, Scrub
 from etcdpy.server.replica.replica import Replica
 from etcdpy.store.damage import DamagedStoreError, RepairKind
 from etcdpy.store.engine.directory import DamagedFileError
-from etcdpy.store.scrub_file import ScrubPosition, Stage, read_position, write_position
-from etcdpy.store.segments import Segment
-from etcdpy.store.snapshots import SnapshotInfo
+from etcdpy.store.markers.scrub_file import ScrubPosition, Stage, read_position, write_position
+from etcdpy.store.snapshots.directory import SnapshotInfo
+from etcdpy.store.wal.segments import Segment
 
 log = logging.getLogger("etcdpy.etcdserver")
 

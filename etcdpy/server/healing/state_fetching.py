@@ -3,9 +3,9 @@
 This happens before Raft starts, so Raft needs no state without a snapshot. The member keeps its ID,
 term, vote and log. Any peer will do whose applied state reaches the start of that log.
 
-The order makes a crash harmless: compare the logs, write the marker (`store.rebuild_marker`), store
-the snapshot and its versions, set the old snapshots aside, join the log, and remove the marker.
-The recovery that follows removes the old version files.
+The order makes a crash harmless: compare the logs, write the marker
+(`store.markers.rebuild_marker`), store the snapshot and its versions, set the old snapshots aside,
+join the log, and remove the marker. The recovery that follows removes the old version files.
 """
 
 import logging
@@ -36,15 +36,15 @@ from etcdpy.server.healing.join_loop import report_cluster
 from etcdpy.server.healing.waiting_server import Waiting
 from etcdpy.server.settings.config import Config
 from etcdpy.store.damage import DamagedStoreError, RepairKind
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.diverged_marker import unmark_diverged
-from etcdpy.store.files import ROOM_BYTES_MIN, fatal_on_os_error
-from etcdpy.store.kept_log import KeptLog
-from etcdpy.store.peer_records import read_records
-from etcdpy.store.rebuild_marker import Rebuild, find_rebuild, remove_rebuild, write_rebuild
-from etcdpy.store.snapshot_file import FORMAT_VERSION
-from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.withdrawal_file import find_withdrawal, write_withdrawal
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import ROOM_BYTES_MIN, fatal_on_os_error
+from etcdpy.store.markers.diverged_marker import unmark_diverged
+from etcdpy.store.markers.peer_records import read_records
+from etcdpy.store.markers.quarantine_marker import find_withdrawal, write_withdrawal
+from etcdpy.store.markers.rebuild_marker import Rebuild, find_rebuild, remove_rebuild, write_rebuild
+from etcdpy.store.repair.kept_log import KeptLog
+from etcdpy.store.snapshots.file_format import FORMAT_VERSION
+from etcdpy.store.snapshots.reader import SnapshotReader
 
 log = logging.getLogger("etcdpy.etcdserver")
 

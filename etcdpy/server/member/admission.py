@@ -22,8 +22,8 @@ from etcdpy.server.bootstrap.optional import joining
 from etcdpy.server.monitoring.reasons import blame_certificate
 from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
-from etcdpy.store.files import fatal_on_os_error
-from etcdpy.store.peer_records import AdmissionState
+from etcdpy.store.disk.files import fatal_on_os_error
+from etcdpy.store.markers.peer_records import AdmissionState
 from etcdpy.tree.members import Member
 
 log = logging.getLogger("etcdpy.etcdserver")

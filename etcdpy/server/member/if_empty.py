@@ -29,9 +29,9 @@ from etcdpy.server.member.continuous_backup import open_archive
 from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.flags.healing import IfEmpty
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles, fatal_on_os_error
-from etcdpy.store.peer_records import AdmissionState, Records, write_records
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles, fatal_on_os_error
+from etcdpy.store.markers.peer_records import AdmissionState, Records, write_records
 
 log = logging.getLogger("etcdpy.etcdserver")
 

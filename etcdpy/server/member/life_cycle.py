@@ -19,8 +19,8 @@ from etcdpy.server.member.member import Member
 from etcdpy.server.member.servers import Listeners
 from etcdpy.server.monitoring.disk import MeasuredFiles, MeasuredUnsyncedFiles
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir, lock_directory
-from etcdpy.store.layout import Layout
+from etcdpy.store.directory.datadir import DataDir, lock_directory
+from etcdpy.store.directory.layout import Layout
 
 if TYPE_CHECKING:
     from etcdpy.server.member.repair import Need

@@ -35,11 +35,11 @@ from etcdpy.server.member.member import Member
 from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings.backup_url import find_doubt
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.layout import Layout
-from etcdpy.store.peer_records import AdmissionState
-from etcdpy.store.recovery import NoSnapshotError
-from etcdpy.store.reserve import ReservingFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.directory.layout import Layout
+from etcdpy.store.directory.reserve import ReservingFiles
+from etcdpy.store.markers.peer_records import AdmissionState
+from etcdpy.store.repair.recovery import NoSnapshotError
 
 if TYPE_CHECKING:
     from etcdpy.server.audit.file import AuditFile

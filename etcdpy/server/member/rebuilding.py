@@ -9,8 +9,8 @@ from etcdpy.server.healing.listening import serving
 from etcdpy.server.healing.state_fetching import NoDonorError, StateFetcher
 from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.recovery import NoSnapshotError
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.repair.recovery import NoSnapshotError
 
 log = logging.getLogger("etcdpy.etcdserver")
 

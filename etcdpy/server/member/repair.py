@@ -49,15 +49,15 @@ from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings.backup_url import find_founding_error
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.flags.healing import IfEmpty
-from etcdpy.store import set_aside
 from etcdpy.store.damage import DamagedStoreError, describe_remedy
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import ROOM_BYTES_MIN, Files
-from etcdpy.store.former_cluster import remember_cluster, remembers_cluster
-from etcdpy.store.layout import MEMBER_NAME, Layout, has_store
-from etcdpy.store.peer_records import AdmissionState
-from etcdpy.store.rebuild_marker import Rebuild, write_rebuild
-from etcdpy.store.withdrawal_file import find_withdrawal, has_conflict
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.directory.layout import MEMBER_NAME, Layout, has_store
+from etcdpy.store.disk.files import ROOM_BYTES_MIN, Files
+from etcdpy.store.markers.former_cluster import remember_cluster, remembers_cluster
+from etcdpy.store.markers.peer_records import AdmissionState
+from etcdpy.store.markers.quarantine_marker import find_withdrawal, has_conflict
+from etcdpy.store.markers.rebuild_marker import Rebuild, write_rebuild
+from etcdpy.store.repair import set_aside
 from etcdpy.tree.lost_stores import label_of
 from etcdpy.tree.members import list_members, removals
 

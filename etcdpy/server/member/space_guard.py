@@ -34,9 +34,9 @@ from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.quota import Quota
 from etcdpy.server.v3.backend import Backend
 from etcdpy.server.v3.quota_alarm import QuotaAlarm
-from etcdpy.store.files import ROOM_BYTES_MIN
-from etcdpy.store.layout import MEMBER_NAME
-from etcdpy.store.reserve import Reserves
+from etcdpy.store.directory.layout import MEMBER_NAME
+from etcdpy.store.directory.reserve import Reserves
+from etcdpy.store.disk.files import ROOM_BYTES_MIN
 from etcdpy.tree.history import History
 
 log = logging.getLogger("etcdpy.etcdserver")

@@ -14,11 +14,11 @@ from etcdpy.base.go.durations import format_duration
 from etcdpy.base.histograms import DISK_BUCKETS, Histogram
 from etcdpy.base.logs import fields
 from etcdpy.consensus.interfaces import Flusher
-from etcdpy.store.files import UnsyncedFiles
-from etcdpy.store.reserve import Reserves, ReservingFiles
-from etcdpy.store.segments import SEGMENT_SUFFIX
-from etcdpy.store.snapshots import RECEIVED_SUFFIX
-from etcdpy.store.snapshots import SUFFIX as SNAPSHOT_SUFFIX
+from etcdpy.store.directory.reserve import Reserves, ReservingFiles
+from etcdpy.store.disk.files import UnsyncedFiles
+from etcdpy.store.snapshots.directory import RECEIVED_SUFFIX
+from etcdpy.store.snapshots.directory import SUFFIX as SNAPSHOT_SUFFIX
+from etcdpy.store.wal.segments import SEGMENT_SUFFIX
 
 log = logging.getLogger("etcdpy.wal")
 

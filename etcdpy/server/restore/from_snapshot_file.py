@@ -22,7 +22,7 @@ from etcdpy.server.restore.new_member import NewMember
 from etcdpy.server.restore.snapshot_file_v2 import read_v2
 from etcdpy.server.restore.snapshot_file_v3 import INVALID_SNAPSHOT_ERRORS, SnapshotFileReader
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
+from etcdpy.store.directory.datadir import DataDir
 from etcdpy.tree.history import History
 from etcdpy.tree.tree import Tree
 

@@ -29,12 +29,12 @@ from etcdpy.server.bootstrap.initial_cluster import NewCluster, plan_bootstrap
 from etcdpy.server.bootstrap.nesting import warn_if_nested
 from etcdpy.server.engine.loading import new_engine
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.directory.layout import Layout
+from etcdpy.store.disk.files import OsFiles, fatal_on_os_error
 from etcdpy.store.engine.writing import write_queue
-from etcdpy.store.files import OsFiles, fatal_on_os_error
-from etcdpy.store.layout import Layout
-from etcdpy.store.snapshot_file import CorruptSnapshotError
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots.file_format import CorruptSnapshotError
+from etcdpy.store.snapshots.reader import SnapshotReader
 from etcdpy.store.storage import Storage
 from etcdpy.tree import machine as tree_machine
 from etcdpy.tree.members import forget_cluster, record_bumped_revision

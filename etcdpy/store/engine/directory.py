@@ -25,7 +25,8 @@ from etcdpy.mvcc.engine.version_file import (
     versions_name,
 )
 from etcdpy.store.damage import RepairKind
-from etcdpy.store.files import (
+from etcdpy.store.directory.names import VERSION_FILE
+from etcdpy.store.disk.files import (
     ROOM_BYTES_MIN,
     Files,
     disk_error,
@@ -33,7 +34,6 @@ from etcdpy.store.files import (
     make_dirs,
     opened,
 )
-from etcdpy.store.names import VERSION_FILE
 
 #: Appended data is synced once this much has accumulated. One large sync would delay the WAL's.
 UNSYNCED_BYTES_MAX = 8 << 20

@@ -14,9 +14,9 @@ from collections.abc import Mapping
 from contextlib import suppress
 from os.path import join
 
-from etcdpy.store.files import Files, fatal_on_os_error, make_dirs
-from etcdpy.store.format_file import MOVING, READY, Format, write_format
-from etcdpy.store.layout import FORMAT_NAME, MEMBER_NAME, STORE_NAME, Layout
+from etcdpy.store.directory.format_file import MOVING, READY, Format, write_format
+from etcdpy.store.directory.layout import FORMAT_NAME, MEMBER_NAME, STORE_NAME, Layout
+from etcdpy.store.disk.files import Files, fatal_on_os_error, make_dirs
 from etcdpy.store.legacy.moving_files import MovingFiles, is_store_file
 
 _ACTION = "move the log and the snapshots into"

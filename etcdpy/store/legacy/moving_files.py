@@ -11,9 +11,9 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from os.path import basename, dirname, join
 from typing import Any
 
-from etcdpy.store.files import Files
-from etcdpy.store.layout import LEGACY_SNAPSHOTS_NAME, LEGACY_WAL_NAME
-from etcdpy.store.names import LOG_FILE, SNAPSHOT_FILE
+from etcdpy.store.directory.layout import LEGACY_SNAPSHOTS_NAME, LEGACY_WAL_NAME
+from etcdpy.store.directory.names import LOG_FILE, SNAPSHOT_FILE
+from etcdpy.store.disk.files import Files
 
 #: The files that move, by directory. `snapshots` may also be the --wal-dir under another name.
 _PATTERNS = {LEGACY_WAL_NAME: LOG_FILE, LEGACY_SNAPSHOTS_NAME: SNAPSHOT_FILE}

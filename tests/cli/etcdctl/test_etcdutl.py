@@ -17,8 +17,8 @@ from etcdpy.base.bolt.writer import measure, pages_of
 from etcdpy.cli.etcdctl import etcdutl as utl
 from etcdpy.cli.etcdctl.commands.storage import file_lock
 from etcdpy.cli.etcdctl.v2 import etcdctl as v2
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.storage import Storage
 from tests.cli.etcdctl.cluster import KINDS, LEAVES_SOCKETS, Etcdctl, started
 from tests.cli.etcdctl.in_process import run

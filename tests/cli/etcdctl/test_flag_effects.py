@@ -17,8 +17,8 @@ import pytest
 from etcdpy.cli.etcdctl.client import discovery
 from etcdpy.cli.etcdctl.commands.cluster import check
 from etcdpy.pb import kv_pb2, rpc_pb2
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.storage import Storage
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.cli.etcdctl.in_process import run

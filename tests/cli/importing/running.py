@@ -21,9 +21,9 @@ from etcdpy.mvcc.store import Store
 from etcdpy.server.bootstrap.bootstrap import restorers_of
 from etcdpy.server.bootstrap.loading import load
 from etcdpy.server.restore import new_member
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import Files, OsFiles
-from etcdpy.store.wal import Limits
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import Files, OsFiles
+from etcdpy.store.wal.writer import Limits
 from etcdpy.tree import machine as tree_machine
 from etcdpy.tree.tree import Tree
 

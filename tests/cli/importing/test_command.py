@@ -22,7 +22,7 @@ from etcdpy.mvcc.digest import digest_of
 from etcdpy.mvcc.encoded_kv import decode_kv
 from etcdpy.server.restore.new_member import NewMember
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
+from etcdpy.store.directory.datadir import DataDir
 from etcdpy.tree.members import list_members
 from etcdpy.tree.stats import STAT_NAMES
 from tests.cli.importing.etcd_files import (

@@ -7,9 +7,9 @@ import pytest
 
 from etcdpy.server.bootstrap.bootstrap import restorers_of
 from etcdpy.server.bootstrap.loading import load
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
-from etcdpy.store.wal import Limits
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
+from etcdpy.store.wal.writer import Limits
 from tests.cli.importing.etcd_files import MEMBER_ID, Wal, message, put, save_database
 from tests.cli.importing.running import rejected, run_import
 

@@ -11,10 +11,10 @@ from etcdpy.cli.common.command import run
 from etcdpy.cli.recover import command
 from etcdpy.cli.recover.rewriting import rewrite
 from etcdpy.server.restore.continuous.bump import BUMP_STEP
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import UnsyncedFiles
-from etcdpy.store.rebuild_marker import Rebuild, write_rebuild
-from etcdpy.store.recovery import NoSnapshotError
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import UnsyncedFiles
+from etcdpy.store.markers.rebuild_marker import Rebuild, write_rebuild
+from etcdpy.store.repair.recovery import NoSnapshotError
 from tests.harness.healing import KEYS, keys_of, write_keys
 from tests.harness.process import Kind, Member
 

@@ -10,9 +10,9 @@ import pytest
 
 from etcdpy.cli.common.command import run
 from etcdpy.cli.salvage.command import COMMAND
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.dir_marks import mark_incomplete
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.directory.marks import mark_incomplete
+from etcdpy.store.disk.files import OsFiles
 from tests.cli.salvage.checking import Contents, salvage
 from tests.cli.salvage.workload import Original
 from tests.integration.archives import unpack

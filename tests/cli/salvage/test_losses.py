@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from etcdpy.cli.salvage.source import SECTOR_BYTES
-from etcdpy.store.read_only_files import ReadOnlyFiles
-from etcdpy.store.record import decode_segment_header
+from etcdpy.store.disk.read_only_files import ReadOnlyFiles
+from etcdpy.store.wal.record import decode_segment_header
 from tests.cli.salvage.checking import Contents, Outcome, salvage
 from tests.cli.salvage.workload import Original, create_scripted, flip_in, large, split_log
 from tests.integration.archives import unpack

@@ -11,11 +11,11 @@ from typing import NamedTuple
 from etcdpy import Client, Delete, Key, Put
 from etcdpy.mvcc.engine.batch import BATCH_BYTES
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.store import record
-from etcdpy.store.durable_end import EndFile, LogPosition
-from etcdpy.store.files import UnsyncedFiles
-from etcdpy.store.replay import LogEnd
-from etcdpy.store.segments import create_segment, frames
+from etcdpy.store.disk.files import UnsyncedFiles
+from etcdpy.store.wal import record
+from etcdpy.store.wal.durable_end import EndFile, LogPosition
+from etcdpy.store.wal.replay import LogEnd
+from etcdpy.store.wal.segments import create_segment, frames
 from tests.cli.salvage.checking import DEADLINE_S, Contents
 from tests.harness.process import Kind, Member, wait_until
 from tests.integration.storage.damage import flip

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from etcdpy.store.datadir import lock_directory
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import lock_directory
+from etcdpy.store.disk.files import OsFiles
 from tests.harness.process import ALONE, ROOT, tied_to_parent
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="systemd needs Linux")

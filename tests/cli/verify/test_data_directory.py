@@ -14,12 +14,12 @@ from functools import partial
 import pytest
 
 from etcdpy.consensus.messages import Entry, EntryKind
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.dir_marks import mark_incomplete
-from etcdpy.store.files import OsFiles, UnsyncedFiles
-from etcdpy.store.read_only_files import ReadOnlyFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.directory.marks import mark_incomplete
+from etcdpy.store.disk.files import OsFiles, UnsyncedFiles
+from etcdpy.store.disk.read_only_files import ReadOnlyFiles
 from etcdpy.store.storage import Storage
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.writer import Limits
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS
 from tests.cli.verify.checking import fill, flip, verify
 from tests.harness.process import Kind, Member, wait_until

@@ -8,9 +8,9 @@ import pytest
 from etcdpy.base.errors import FatalError
 from etcdpy.base.levels import V2, V3, V3_ENGINE
 from etcdpy.cluster.apply.data_format import DataFormat
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
-from etcdpy.store.layout import FORMAT_NAME
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.directory.layout import FORMAT_NAME
+from etcdpy.store.disk.files import OsFiles
 from tests.harness.process import wait_until
 
 DEADLINE_S = 10.0

@@ -11,9 +11,9 @@ from etcdpy.base.errors import FatalError, RolledBackError
 from etcdpy.cluster.apply.withdrawal import WithdrawalHandler
 from etcdpy.consensus.messages import Withdrawal
 from etcdpy.consensus.status import Status
-from etcdpy.store.layout import WITHDRAWAL_NAME
-from etcdpy.store.wal import Limits
-from etcdpy.store.withdrawal_file import find_withdrawal, write_withdrawal
+from etcdpy.store.directory.layout import WITHDRAWAL_NAME
+from etcdpy.store.markers.quarantine_marker import find_withdrawal, write_withdrawal
+from etcdpy.store.wal.writer import Limits
 from tests.store.helpers import open_store, simulated
 
 CONFLICT = Withdrawal(False, "the evidence")

@@ -9,7 +9,7 @@ from etcdpy.cluster.membership.admission import (
     respond_to_claim,
 )
 from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError, Report
-from etcdpy.store.peer_records import AdmissionState
+from etcdpy.store.markers.peer_records import AdmissionState
 from etcdpy.tree.members import Member
 from tests.http.peering import bindings_of
 

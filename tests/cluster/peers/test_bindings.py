@@ -7,8 +7,8 @@ import pytest
 
 from etcdpy.cluster.peers.bindings import RECORDS_MAX, Bindings
 from etcdpy.cluster.peers.protocol import Handshake, PeerConnectionError
-from etcdpy.store.files import make_dirs
-from etcdpy.store.peer_records import (
+from etcdpy.store.disk.files import make_dirs
+from etcdpy.store.markers.peer_records import (
     PEERS_NAME,
     AdmissionState,
     Records,

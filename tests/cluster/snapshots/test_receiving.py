@@ -12,9 +12,9 @@ from etcdpy.cluster.snapshots.restoring import restore
 from etcdpy.consensus.messages import ConfState, Entry, HardState, SnapshotMeta
 from etcdpy.server.bootstrap.bootstrap import RESTORERS
 from etcdpy.server.engine.transfer import IncomingVersions
-from etcdpy.store.files import ROOM_BYTES_MIN
+from etcdpy.store.disk.files import ROOM_BYTES_MIN
 from etcdpy.store.storage import Recovered
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.writer import Limits
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.tree import Tree
 from tests.store.helpers import Storage, open_store, simulated

@@ -15,7 +15,7 @@ from etcdpy.cluster.snapshots.taking import PAUSE_S, SnapshotPolicy, SnapshotSou
 from etcdpy.consensus.driver import Driver
 from etcdpy.consensus.messages import ConfState, HardState, SnapshotMeta
 from etcdpy.consensus.terms import TermStart
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.writer import Limits
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.machine import TreeMachine
 from etcdpy.tree.snapshot_content import HEADER
@@ -131,7 +131,7 @@ def run(test: Callable[[Fixture], Coroutine[None, None, None]]) -> None:
 def test_a_snapshot_has_all_machines_at_the_applied_index(
     monkeypatch: pytest.MonkeyPatch, block_bytes: int
 ) -> None:
-    monkeypatch.setattr("etcdpy.store.snapshot_file.BLOCK_BYTES", block_bytes)
+    monkeypatch.setattr("etcdpy.store.snapshots.file_format.BLOCK_BYTES", block_bytes)
 
     async def test(fixture: Fixture) -> None:
         assert await fixture.take_snapshot() == SnapshotMeta(10, 1, CONF)
@@ -163,7 +163,7 @@ def test_at_the_first_level_a_snapshot_is_readable_by_the_first_release(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """That release expects the header first, and has no state machine but the tree."""
-    monkeypatch.setattr("etcdpy.store.snapshot_file.BLOCK_BYTES", 50)
+    monkeypatch.setattr("etcdpy.store.snapshots.file_format.BLOCK_BYTES", 50)
 
     async def test(fixture: Fixture) -> None:
         fixture.level = 1

@@ -11,11 +11,11 @@ from pathlib import Path
 from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.mvcc.engine.rewriting import DEAD_BYTES_MIN
 from etcdpy.pb import rpc_pb2 as rpc
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
-from etcdpy.store.record import decode_segment_header
-from etcdpy.store.segments import frames
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.storage import Storage
+from etcdpy.store.wal.record import decode_segment_header
+from etcdpy.store.wal.segments import frames
 from tests.harness.process import Member, ServerError
 from tests.integration.campaign import TRACEBACK
 from tests.integration.storage.clients import draw_value

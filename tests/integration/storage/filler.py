@@ -12,8 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from etcdpy.store.files import OsFiles
-from etcdpy.store.reserve import ReservingFiles
+from etcdpy.store.directory.reserve import ReservingFiles
+from etcdpy.store.disk.files import OsFiles
 from tests.harness.loop_disk import BLOCK_BYTES, LoopDisk
 from tests.harness.process import Kind, Member
 

@@ -2,10 +2,10 @@
 
 from pathlib import Path
 
-from etcdpy.store.durable_end import END_NAME, UNKNOWN_END, LogPosition, read_durable_end
-from etcdpy.store.files import OsFiles
-from etcdpy.store.format_file import read_format
-from etcdpy.store.layout import FORMAT_NAME
+from etcdpy.store.directory.format_file import read_format
+from etcdpy.store.directory.layout import FORMAT_NAME
+from etcdpy.store.disk.files import OsFiles
+from etcdpy.store.wal.durable_end import END_NAME, UNKNOWN_END, LogPosition, read_durable_end
 from tests.cli.salvage.checking import Contents, check_salvage
 from tests.harness.cluster import Cluster
 from tests.harness.process import Kind, Member, wait_until

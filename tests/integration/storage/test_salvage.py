@@ -20,7 +20,7 @@ from etcdpy.base.bolt.reader import BoltFile
 from etcdpy.cli.salvage.auth import is_v2_on
 from etcdpy.server.restore.snapshot_file_v2 import read_v2
 from etcdpy.server.restore.snapshot_file_v3 import users_in
-from etcdpy.store.snapshot_file import BLOCK_BYTES
+from etcdpy.store.snapshots.file_format import BLOCK_BYTES
 from tests.cli.etcdctl.cluster import LEAVES_SOCKETS, Etcdctl
 from tests.cli.salvage.checking import (
     Contents,

@@ -6,9 +6,9 @@ import pytest
 
 from etcdpy.server.bootstrap import bootstrap
 from etcdpy.server.bootstrap.initial_cluster import NewCluster
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.peer_records import AdmissionState
-from etcdpy.store.wal import Limits
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.markers.peer_records import AdmissionState
+from etcdpy.store.wal.writer import Limits
 from etcdpy.tree.members import Member
 from tests.store.simulated_files import SimulatedFiles
 

@@ -22,10 +22,10 @@ from etcdpy.consensus.messages import (
     SnapshotMeta,
 )
 from etcdpy.server.bootstrap.force_new_cluster import UNKNOWN_PEER_URL, force_new_cluster
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.storage import Storage
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.writer import Limits
 from etcdpy.tree.command import Command, CommandKind, decode, encode
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.members import Member, check_command, list_members

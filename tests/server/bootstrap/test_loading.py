@@ -29,9 +29,9 @@ from etcdpy.mvcc.snapshot.rows import CHANGES, PAUSE, START, VERSIONS
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.pb.errors import V3Error
 from etcdpy.server.bootstrap.loading import load
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.snapshot_file import Packer
-from etcdpy.store.wal import Limits
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.snapshots.file_format import Packer
+from etcdpy.store.wal.writer import Limits
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.machine import TreeMachine
 from etcdpy.tree.snapshot_restore import Restorer as TreeRestorer
@@ -50,7 +50,7 @@ RESTORERS = {TREE: TreeRestorer, KEYS: KeysRestorer}
 
 @pytest.fixture(autouse=True)
 def small_blocks(monkeypatch):
-    monkeypatch.setattr("etcdpy.store.snapshot_file.BLOCK_BYTES", BLOCK_BYTES)
+    monkeypatch.setattr("etcdpy.store.snapshots.file_format.BLOCK_BYTES", BLOCK_BYTES)
     monkeypatch.setattr(
         "etcdpy.server.bootstrap.snapshot_repair.snapshot._VERSION_BYTES_MIN", BLOCK_BYTES - 16
     )

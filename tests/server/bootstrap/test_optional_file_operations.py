@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from etcdpy.http.tls.self_signed import make_self_signed
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 
 
 @pytest.mark.parametrize("number", [errno.EACCES, errno.EINVAL, errno.EROFS])

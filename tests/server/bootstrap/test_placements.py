@@ -6,8 +6,8 @@ import pytest
 
 from etcdpy.server.bootstrap.member_or_proxy import should_run_as_proxy
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 from tests.harness.local_member import put, run, running
 
 #: The data directory and `--wal-dir`. `alias` links to `d`, and `deep/alias` to `w`.

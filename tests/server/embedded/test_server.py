@@ -21,8 +21,8 @@ from etcdpy.base.tasks import spawn
 from etcdpy.mvcc.engine.batch import Batch
 from etcdpy.server.embedded import control, life_cycle
 from etcdpy.server.monitoring.disk import MeasuredFiles
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 from tests.server.embedded.helpers import (
     DEADLINE_S,
     ROOT,

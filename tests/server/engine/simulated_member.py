@@ -26,8 +26,8 @@ from etcdpy.server.healing.scrubber import Scrubber
 from etcdpy.server.healing.value_exchange import ValueExchange
 from etcdpy.server.replica.replica import Replica, ReplicaCallbacks
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.snapshots.reader import SnapshotReader
 from tests.store.simulated_files import SimulatedFiles
 
 DEADLINE_S = 30.0

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.base.levels import LATEST, V3_ENGINE
 from etcdpy.server.engine.legacy import SPARE_BYTES
-from etcdpy.store.files import ROOM_BYTES_MIN
+from etcdpy.store.disk.files import ROOM_BYTES_MIN
 from tests.server.engine.simulated_member import VERSIONS, Disk, in_loop, running
 
 OLD_LEVEL = V3_ENGINE - 1

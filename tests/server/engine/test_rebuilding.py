@@ -19,9 +19,9 @@ from etcdpy.mvcc.store import Store
 from etcdpy.pb import rpc_pb2 as rpc
 from etcdpy.server.engine.loading import StoreRestorer, new_engine
 from etcdpy.server.engine.rebuilding import rebuild_index, save_rebuilt
+from etcdpy.store.disk.files import make_dirs, write_whole
 from etcdpy.store.engine.directory import Rebuilt, VersionDirectory
-from etcdpy.store.files import make_dirs, write_whole
-from etcdpy.store.snapshots import Snapshots
+from etcdpy.store.snapshots.directory import Snapshots
 from tests.mvcc.disk import MemoryDisk
 from tests.mvcc.session import Session
 from tests.store.simulated_files import SimulatedFiles

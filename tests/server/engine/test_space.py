@@ -11,7 +11,7 @@ from etcdpy.base.levels import V3_ENGINE
 from etcdpy.base.system.daemon_threads import DaemonThreads
 from etcdpy.mvcc.store import Store
 from etcdpy.server.engine import rewriter, runner
-from etcdpy.store.files import ROOM_BYTES_MIN
+from etcdpy.store.disk.files import ROOM_BYTES_MIN
 from tests.server.engine.simulated_member import (
     Disk,
     add_sparse_file,

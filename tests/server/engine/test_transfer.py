@@ -34,10 +34,10 @@ from etcdpy.server.engine.descriptors import descriptors_for_clients, descriptor
 from etcdpy.server.engine.disposal import PARTS_PER_STEP, Disposal
 from etcdpy.server.engine.loading import hold_snapshots
 from etcdpy.server.engine.transfer import IncomingVersions, outgoing_versions
-from etcdpy.store.datadir import DataDir
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import ROOM_BYTES_MIN
 from etcdpy.store.engine.writing import write_queue
-from etcdpy.store.files import ROOM_BYTES_MIN
-from etcdpy.store.wal import Limits
+from etcdpy.store.wal.writer import Limits
 from etcdpy.tree.machine import TreeMachine
 from etcdpy.tree.tree import Tree
 from tests.mvcc.session import Session

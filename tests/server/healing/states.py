@@ -3,10 +3,10 @@
 from contextlib import closing
 
 from etcdpy import Client
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
-from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.snapshots import Snapshots
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
+from etcdpy.store.snapshots.directory import Snapshots
+from etcdpy.store.snapshots.reader import SnapshotReader
 from tests.harness.cluster import Cluster, ClusterMember
 from tests.harness.healing import DEADLINE_S, keys_of
 from tests.harness.process import wait_until

@@ -15,10 +15,10 @@ from etcdpy.mvcc.machine import NUMBER as KEYS_MACHINE
 from etcdpy.server.bootstrap.bootstrap import start_up
 from etcdpy.server.healing.state_fetching import StateFetcher
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles, UnsyncedFiles
-from etcdpy.store.peer_records import read_records, write_records
-from etcdpy.store.recovery import NoSnapshotError
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles, UnsyncedFiles
+from etcdpy.store.markers.peer_records import read_records, write_records
+from etcdpy.store.repair.recovery import NoSnapshotError
 from tests.harness.client import Connection
 from tests.harness.forged_log import forge_log_value
 from tests.harness.healing import (

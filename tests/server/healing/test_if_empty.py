@@ -8,8 +8,8 @@ from etcdpy import Client
 from etcdpy.base.errors import ConfigError
 from etcdpy.server.restore.continuous.bump import BUMP_STEP
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 from tests.harness.healing import (
     DEADLINE_S,
     KEYS,

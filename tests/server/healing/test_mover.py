@@ -12,7 +12,7 @@ from etcdpy.cluster.peers.client import pin_address
 from etcdpy.server.healing.finder import listed_urls
 from etcdpy.server.healing.mover import next_address
 from etcdpy.server.settings.config import Config
-from etcdpy.store.peer_records import Address
+from etcdpy.store.markers.peer_records import Address
 from etcdpy.tree.members import Member, MembershipFailure, list_members
 from etcdpy.tree.tree import Tree
 

@@ -13,9 +13,9 @@ from etcdpy import Client, CompactedError, Error
 from etcdpy.base.levels import DISK_SAFETY, LATEST, V3_ENGINE
 from etcdpy.base.manual import MANUAL
 from etcdpy.server.restore.continuous.bump import BUMP_STEP
-from etcdpy.store import recover_files
-from etcdpy.store.files import OsFiles
-from etcdpy.store.recover_files import Request, Step
+from etcdpy.store.disk.files import OsFiles
+from etcdpy.store.markers import recover_files
+from etcdpy.store.markers.recover_files import Request, Step
 from tests.cli.etcdctl.in_process import run as etcdctl
 from tests.harness.certificates import Authority
 from tests.harness.cluster import Cluster, ClusterMember

@@ -14,7 +14,7 @@ from tests.harness.process import Kind, wait_until
 PRELUDE = """
     import os, time
     from etcdpy.server.healing import slow_disk, slow_disk_rule
-    from etcdpy.store.files import OsFiles
+    from etcdpy.store.disk.files import OsFiles
 
     OsFiles.flusher = lambda self: None
     OsFiles.fdatasync = lambda self, handle: time.sleep(0.2) if os.path.exists("slow") else None

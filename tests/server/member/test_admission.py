@@ -9,7 +9,7 @@ from etcdpy.base.condition import SERVING, Condition
 from etcdpy.base.errors import RejectedStoreError
 from etcdpy.cluster.peers.protocol import Cause, PeerConnectionError, Report
 from etcdpy.server.member import admission
-from etcdpy.store.peer_records import AdmissionState
+from etcdpy.store.markers.peer_records import AdmissionState
 from etcdpy.tree.members import Member
 
 FOUNDERS = tuple(Member(n, (f"http://127.0.0.1:{n}",)) for n in range(1, 6))

@@ -12,8 +12,8 @@ from etcdpy.server.member.member import Member
 from etcdpy.server.member.servers import Listeners
 from etcdpy.server.settings import sources
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.disk.files import OsFiles
 from tests.conformance.v3.player import path_of
 from tests.harness.local_member import ANY_PORT
 from tests.harness.ports import free_port

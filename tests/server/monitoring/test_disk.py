@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from etcdpy.server.monitoring.disk import MeasuredFiles, MeasuredUnsyncedFiles
-from etcdpy.store.datadir import DataDir
+from etcdpy.store.directory.datadir import DataDir
 
 
 def write(files: MeasuredFiles, path: Path) -> None:

@@ -20,8 +20,8 @@ from etcdpy.mvcc.digest import digest_of
 from etcdpy.server.bootstrap.bootstrap import restorers_of
 from etcdpy.server.restore.from_snapshot_file import restore
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.layout import FORMAT_NAME, LOCK_NAME, STORE_NAME
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.directory.layout import FORMAT_NAME, LOCK_NAME, STORE_NAME
 from etcdpy.store.storage import Storage
 from tests.harness.snapshot_files import history, through_a_file
 from tests.server.restore.disks import new_disk

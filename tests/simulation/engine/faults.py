@@ -10,11 +10,11 @@ from etcdpy.mvcc.engine.scanning import read_batches
 from etcdpy.mvcc.engine.stubs import is_loaded
 from etcdpy.mvcc.engine.version_file import index_name, versions_name
 from etcdpy.server.engine.loading import read_manifest
-from etcdpy.store.files import opened
-from etcdpy.store.recovery import choose
-from etcdpy.store.segments import scan
-from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.snapshots import SnapshotInfo
+from etcdpy.store.disk.files import opened
+from etcdpy.store.repair.recovery import choose
+from etcdpy.store.snapshots.directory import SnapshotInfo
+from etcdpy.store.snapshots.reader import SnapshotReader
+from etcdpy.store.wal.segments import scan
 from tests.simulation.engine.reads import ReadFault
 from tests.simulation.machine import Machine
 from tests.simulation.member import SimulatedMember

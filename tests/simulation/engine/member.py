@@ -13,7 +13,7 @@ from etcdpy.base.levels import V3_ENGINE
 from etcdpy.mvcc.engine.version_file import FileState, versions_name
 from etcdpy.server.engine.runner import EngineRunner
 from etcdpy.store.damage import RepairKind
-from etcdpy.store.files import Files
+from etcdpy.store.disk.files import Files
 from tests.simulation.engine.reads import FaultyReads
 from tests.simulation.engine.tasks import Tasks
 from tests.simulation.host import Host

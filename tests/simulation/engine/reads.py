@@ -6,7 +6,7 @@ from enum import Enum
 from random import Random
 from typing import Any
 
-from etcdpy.store.files import Files
+from etcdpy.store.disk.files import Files
 from tests.simulation.engine.tasks import Tasks
 
 

@@ -7,7 +7,7 @@ from etcdpy.cluster.membership.admission import View
 from etcdpy.cluster.peers.bindings import Bindings
 from etcdpy.cluster.peers.protocol import Handshake, Report
 from etcdpy.server.bootstrap import admission_state, bootstrap
-from etcdpy.store.peer_records import AdmissionState, Records
+from etcdpy.store.markers.peer_records import AdmissionState, Records
 from tests.simulation.mutants.harness import Patches, mutant
 
 

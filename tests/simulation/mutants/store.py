@@ -10,20 +10,21 @@ import pytest
 from etcdpy.base.machine import SnapshotRow
 from etcdpy.cluster.snapshots import taking
 from etcdpy.consensus.messages import ConfState, EntryTuple, SnapshotMeta
-from etcdpy.store import durable_end, intact_log, segments, wal
-from etcdpy.store.durable_end import EndFile, LogPosition, RecordedEnd
-from etcdpy.store.patches import Patch
-from etcdpy.store.record import HardStateTuple
-from etcdpy.store.segments import Tail
-from etcdpy.store.snapshot_file import PackedRows, Packer
-from etcdpy.store.snapshot_writer import SnapshotWriter
+from etcdpy.store.repair import intact_log
+from etcdpy.store.repair.patches import Patch
+from etcdpy.store.snapshots.file_format import PackedRows, Packer
+from etcdpy.store.snapshots.writer import SnapshotWriter
 from etcdpy.store.storage import Storage
-from etcdpy.store.wal import Wal
+from etcdpy.store.wal import durable_end, segments, writer
+from etcdpy.store.wal.durable_end import EndFile, LogPosition, RecordedEnd
+from etcdpy.store.wal.record import HardStateTuple
+from etcdpy.store.wal.segments import Tail
+from etcdpy.store.wal.writer import Wal
 from etcdpy.tree import snapshot_content
 from etcdpy.tree.snapshot_content import Capture
 from tests.simulation.mutants.harness import Patches, mutant, v3_mutant
 from tests.simulation.snapshots import Captures, SimulatedSnapshotter
-from tests.store import test_durable_end as end_tests
+from tests.store.wal import test_durable_end as end_tests
 
 
 def check_durable_end() -> None:
@@ -74,7 +75,7 @@ def segment_name_not_synced(patches: Patches) -> None:
     def create_segment(files: Any, directory: str, head: Any) -> Any:
         return before(_WithoutSync(files, ("fsync_dir",)), directory, head)
 
-    patches.replace(wal, "create_segment", create_segment)
+    patches.replace(writer, "create_segment", create_segment)
 
 
 @mutant("WAL tail cut too far")
@@ -191,7 +192,7 @@ def hard_state_lost_at_cut(patches: Patches) -> None:
     def create_segment(files: Any, directory: str, head: Any) -> Any:
         return before(files, directory, head._replace(hard_state=(head.hard_state[0], 0, 0)))
 
-    patches.replace(wal, "create_segment", create_segment)
+    patches.replace(writer, "create_segment", create_segment)
 
 
 @mutant("hard state left out of the frame when there are entries")

@@ -47,8 +47,8 @@ def create_old_member(age, **settings) -> int:
     """Create the data directory of a founder, in the current simulated process."""
     from etcdpy.server.bootstrap.initial_cluster import plan_bootstrap
     from etcdpy.server.settings.config import Config
-    from etcdpy.store.datadir import DataDir
-    from etcdpy.store.files import OsFiles
+    from etcdpy.store.directory.datadir import DataDir
+    from etcdpy.store.disk.files import OsFiles
     from tests.simulation.old_store import create_old_store
     from tests.simulation.whole.system.install import Loop
 
@@ -127,7 +127,7 @@ def _detach_from_real_process() -> None:
     from etcdpy.base import logs
     from etcdpy.cli.serve import log_outputs, member_process, memory_keeper
     from etcdpy.server.backup import opening
-    from etcdpy.store.flusher import KernelFlusher
+    from etcdpy.store.disk.flusher import KernelFlusher
 
     for owner, names in {
         logs: ("setup", "finish"),
@@ -148,7 +148,7 @@ def _detach_from_real_process() -> None:
 
 def _shorten_limits() -> None:
     from etcdpy.server.healing import planner
-    from etcdpy.store.wal import Limits
+    from etcdpy.store.wal.writer import Limits
 
     planner.PROMOTE_AFTER_S, planner.EVICT_AFTER_S = PROMOTE_AFTER_S, EVICT_AFTER_S
     Limits.__init__.__defaults__ = (1024, 512, *Limits.__init__.__defaults__[2:])

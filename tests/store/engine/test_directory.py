@@ -10,10 +10,10 @@ from etcdpy.base.errors import FatalError
 from etcdpy.mvcc.engine.batch import Batch
 from etcdpy.mvcc.engine.scanning import read_batches
 from etcdpy.mvcc.engine.version_file import VersionFile, index_name, versions_name
+from etcdpy.store.disk.files import ROOM_BYTES_MIN
 from etcdpy.store.engine import directory as directory_module
 from etcdpy.store.engine.directory import DamagedFileError, VersionDirectory
 from etcdpy.store.engine.writing import FileWriter
-from etcdpy.store.files import ROOM_BYTES_MIN
 from tests.server.engine.simulated_member import Disk
 from tests.store.simulated_files import SimulatedFiles
 

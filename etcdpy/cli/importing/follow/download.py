@@ -22,7 +22,7 @@ from etcdpy.client.core.retry import is_outage
 from etcdpy.http.grpc.client_call import Status
 from etcdpy.pb import rpc_pb2
 from etcdpy.server.restore.snapshot_file_v3 import INVALID_SNAPSHOT_ERRORS
-from etcdpy.store.files import fatal_on_os_error
+from etcdpy.store.disk.files import fatal_on_os_error
 
 #: A download that breaks off starts again from the beginning, so it is tried only a few times.
 ATTEMPTS_MAX: Final = 3

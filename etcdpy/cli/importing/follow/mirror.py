@@ -13,9 +13,9 @@ from etcdpy.mvcc.engine.scanning import read_batches
 from etcdpy.mvcc.lease.state import Lease
 from etcdpy.mvcc.store import Store
 from etcdpy.pb.kv_pb2 import Event, KeyValue
+from etcdpy.store.disk.files import fatal_on_os_error
 from etcdpy.store.engine.directory import VersionDirectory
 from etcdpy.store.engine.writing import FileWriter, write_queue
-from etcdpy.store.files import fatal_on_os_error
 
 #: The log index that the leases and users of a new one-member cluster record as their origin.
 FIRST_INDEX: Final = 1

@@ -13,10 +13,10 @@ from etcdpy.mvcc.engine.scanning import read_blocks, read_entries
 from etcdpy.mvcc.engine.version_file import FileState, versions_name
 from etcdpy.mvcc.machine import NUMBER
 from etcdpy.mvcc.snapshot.rows import FILE, read_file_row
+from etcdpy.store.disk.files import opened
 from etcdpy.store.engine.directory import VersionDirectory
-from etcdpy.store.files import opened
-from etcdpy.store.snapshot_file import CorruptSnapshotError, unpack_rows
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots.file_format import CorruptSnapshotError, unpack_rows
+from etcdpy.store.snapshots.reader import SnapshotReader
 
 #: Verifying records holds the GIL, so the thread pauses this many times as long after each block.
 PAUSE_FACTOR: Final = 3

@@ -4,7 +4,7 @@ from typing import Final
 
 from etcdpy.consensus.messages import Entry, size_of
 from etcdpy.server.backup.shipping.context import Context
-from etcdpy.store.view import FAST_PATH_ENTRIES_MAX
+from etcdpy.store.wal.view import FAST_PATH_ENTRIES_MAX
 
 #: A segment ends at about this size or at this count. Encoding one holds the GIL for milliseconds.
 SEGMENT_BYTES: Final = 4 << 20

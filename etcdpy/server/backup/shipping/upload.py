@@ -32,8 +32,8 @@ from etcdpy.server.backup.shipping.local_files import (
 from etcdpy.server.backup.shipping.marks import Mark
 from etcdpy.server.backup.shipping.progress import Progress
 from etcdpy.server.backup.target import BackupError
+from etcdpy.store.disk.files import fatal_on_os_error, opened
 from etcdpy.store.engine.directory import Hold
-from etcdpy.store.files import fatal_on_os_error, opened
 
 
 class _Uploaded(NamedTuple):

@@ -25,13 +25,13 @@ from etcdpy.mvcc.machine import NUMBER as KEYS
 from etcdpy.mvcc.snapshot import rows as kinds
 from etcdpy.server.bootstrap.snapshot_repair.lost_change import find_lost_change
 from etcdpy.server.bootstrap.snapshot_repair.timeline import Timeline
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.recovery import read_entries
-from etcdpy.store.replay import replay
-from etcdpy.store.segments import scan
-from etcdpy.store.snapshot_file import CorruptSnapshotError, DroppedRowFinder, Packer
-from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.snapshots import SnapshotInfo, Snapshots
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.repair.recovery import read_entries
+from etcdpy.store.snapshots.directory import SnapshotInfo, Snapshots
+from etcdpy.store.snapshots.file_format import CorruptSnapshotError, DroppedRowFinder, Packer
+from etcdpy.store.snapshots.reader import SnapshotReader
+from etcdpy.store.wal.replay import replay
+from etcdpy.store.wal.segments import scan
 
 log = logging.getLogger("etcdpy.etcdserver")
 

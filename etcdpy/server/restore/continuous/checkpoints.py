@@ -29,12 +29,12 @@ from etcdpy.server.engine.loading import new_engine
 from etcdpy.server.restore.continuous.downloads import download_ahead
 from etcdpy.server.restore.continuous.timelines import Moment
 from etcdpy.server.restore.replay import Replayer
+from etcdpy.store.directory.names import CHECKPOINT_NAME, VERSION_FILE
+from etcdpy.store.disk.files import ROOM_BYTES_MIN, fatal_on_os_error, make_dirs, opened
 from etcdpy.store.engine.directory import DamagedFileError, VersionDirectory
 from etcdpy.store.engine.writing import write_queue
-from etcdpy.store.files import ROOM_BYTES_MIN, fatal_on_os_error, make_dirs, opened
-from etcdpy.store.names import CHECKPOINT_NAME, VERSION_FILE
-from etcdpy.store.snapshot_file import CorruptSnapshotError
-from etcdpy.store.snapshot_reader import SnapshotReader
+from etcdpy.store.snapshots.file_format import CorruptSnapshotError
+from etcdpy.store.snapshots.reader import SnapshotReader
 from etcdpy.tree import machine as tree_machine
 from etcdpy.tree.tree import Tree
 

@@ -26,8 +26,8 @@ from etcdpy.server.restore.continuous.setbacks import find_exact_points
 from etcdpy.server.restore.continuous.timelines import Moment, flags_for
 from etcdpy.server.restore.continuous.times import format_time_ms
 from etcdpy.server.restore.new_member import NewMember
+from etcdpy.store.disk.files import OsFiles, fatal_on_os_error
 from etcdpy.store.engine.directory import VersionDirectory
-from etcdpy.store.files import OsFiles, fatal_on_os_error
 from etcdpy.tree.timeline import find_lineage
 
 

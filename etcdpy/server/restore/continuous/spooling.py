@@ -12,7 +12,7 @@ from typing import IO
 from etcdpy.server.backup import objects
 from etcdpy.server.backup.archive import Archive
 from etcdpy.server.backup.objects import Segment, SegmentInfo
-from etcdpy.store.files import fatal_on_os_error
+from etcdpy.store.disk.files import fatal_on_os_error
 
 
 @contextmanager

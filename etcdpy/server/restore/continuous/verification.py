@@ -34,8 +34,8 @@ from etcdpy.server.restore.continuous.listing import list_segments, read_catalog
 from etcdpy.server.restore.continuous.replaying import ReplayError, replay
 from etcdpy.server.restore.continuous.timelines import describe_gap, first_of, gaps_of, last_of
 from etcdpy.server.settings.backup_url import find_doubt
+from etcdpy.store.disk.files import OsFiles, fatal_on_os_error
 from etcdpy.store.engine.directory import VersionDirectory
-from etcdpy.store.files import OsFiles, fatal_on_os_error
 
 _UNREADABLE: Final = (*OBJECT_ERRORS, KeyMismatchError)
 _DIGEST: Final = re.compile(r"[0-9a-f]{64}")

@@ -15,9 +15,9 @@ import pytest
 from etcdpy.base.levels import LATEST, V3_ALARMS
 from etcdpy.cli.etcdctl.commands.storage import data_dir
 from etcdpy.cli.etcdctl.commands.storage.frozen_files import FrozenFiles
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.files import OsFiles
-from etcdpy.store.layout import FORMAT_NAME
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.directory.layout import FORMAT_NAME
+from etcdpy.store.disk.files import OsFiles
 from tests.harness.cluster import request_json
 from tests.harness.process import Kind, Member, wait_until
 

@@ -16,8 +16,8 @@ from etcdpy.cli.importing.follow.mirror import Mirror
 from etcdpy.cli.importing.follow.source import Source
 from etcdpy.mvcc.store import Store
 from etcdpy.server.engine.loading import new_engine
+from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.engine.directory import VersionDirectory
-from etcdpy.store.files import OsFiles
 from tests.harness.process import Kind, Member
 
 KEY_COUNT = PAGE_KEYS + 100

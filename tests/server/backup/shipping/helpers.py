@@ -18,10 +18,10 @@ from etcdpy.server.backup.envelope import read_key_file
 from etcdpy.server.backup.objects import CheckpointInfo
 from etcdpy.server.engine.loading import StoreRestorer
 from etcdpy.server.restore.replay import Replayer
+from etcdpy.store.disk.files import OsFiles
 from etcdpy.store.engine.directory import VersionDirectory
-from etcdpy.store.files import OsFiles
-from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.snapshots import Snapshots
+from etcdpy.store.snapshots.directory import Snapshots
+from etcdpy.store.snapshots.reader import SnapshotReader
 from etcdpy.tree.machine import ClusterRestorer
 from tests.harness.metrics import metrics
 from tests.harness.process import Member, wait_until

@@ -32,7 +32,7 @@ from etcdpy.server.restore.continuous.restoring import Request, Restored, restor
 from etcdpy.server.restore.new_member import NewMember
 from etcdpy.server.restore.replay import Replayer
 from etcdpy.server.settings.config import Config
-from etcdpy.store.datadir import DataDir
+from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.engine.writing import write_queue
 from etcdpy.store.storage import Storage
 from etcdpy.tree import command as tree_command

@@ -6,7 +6,7 @@ from functools import partial
 
 from etcdpy.base.api_warnings import ACTIVITY_PATH
 from etcdpy.http.grpc.client import Client
-from etcdpy.store.files import OsFiles
+from etcdpy.store.disk.files import OsFiles
 from tests.simulation.whole import operator
 from tests.simulation.whole.node import DATA, Node, wait_until
 from tests.simulation.whole.product import EVICT_AFTER_S

@@ -21,12 +21,9 @@ from etcdpy.cli.common.flags import Options
 from etcdpy.cli.etcdctl.commands.storage.file_lock import attempts
 from etcdpy.cli.etcdctl.commands.storage.frozen_files import FrozenFiles
 from etcdpy.cli.etcdctl.errors import ArgumentsError, CtlError
-from etcdpy.store.datadir import DataDir, DataDirInUseError
-from etcdpy.store.dir_marks import mark_incomplete, mark_ready
-from etcdpy.store.durable_end import END_NAME
-from etcdpy.store.etcd_files import find_member_file
-from etcdpy.store.files import Files, OsFiles, fatal_on_os_error, make_dirs, opened
-from etcdpy.store.layout import (
+from etcdpy.store.directory.datadir import DataDir, DataDirInUseError
+from etcdpy.store.directory.etcd_files import find_member_file
+from etcdpy.store.directory.layout import (
     LEGACY_WAL_NAME,
     LOCK_NAME,
     LOG_NAME,
@@ -34,8 +31,11 @@ from etcdpy.store.layout import (
     Layout,
     has_store,
 )
-from etcdpy.store.names import SEGMENT, SNAPSHOT, VERSION_FILE, exactly, is_housekeeping
-from etcdpy.store.read_only_files import ReadOnlyFiles
+from etcdpy.store.directory.marks import mark_incomplete, mark_ready
+from etcdpy.store.directory.names import SEGMENT, SNAPSHOT, VERSION_FILE, exactly, is_housekeeping
+from etcdpy.store.disk.files import Files, OsFiles, fatal_on_os_error, make_dirs, opened
+from etcdpy.store.disk.read_only_files import ReadOnlyFiles
+from etcdpy.store.wal.durable_end import END_NAME
 
 #: Files are copied in chunks of this size, so that a large snapshot need not fit in memory.
 _CHUNK_BYTES: Final = 1 << 20

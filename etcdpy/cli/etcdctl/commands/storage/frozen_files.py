@@ -15,14 +15,14 @@ from contextlib import suppress
 from os.path import basename, dirname, join
 from typing import Self
 
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.durable_end import END_NAME, read_durable_end
-from etcdpy.store.format_file import read_format
-from etcdpy.store.layout import FORMAT_NAME
-from etcdpy.store.names import SEGMENT, SNAPSHOT, VERSION_FILE
-from etcdpy.store.read_only_files import ReadOnlyFiles
-from etcdpy.store.record import INSTALL, decode_segment_header
-from etcdpy.store.segments import check_end, frames, read_tail
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.directory.format_file import read_format
+from etcdpy.store.directory.layout import FORMAT_NAME
+from etcdpy.store.directory.names import SEGMENT, SNAPSHOT, VERSION_FILE
+from etcdpy.store.disk.read_only_files import ReadOnlyFiles
+from etcdpy.store.wal.durable_end import END_NAME, read_durable_end
+from etcdpy.store.wal.record import INSTALL, decode_segment_header
+from etcdpy.store.wal.segments import check_end, frames, read_tail
 
 
 class FrozenFiles(ReadOnlyFiles):

@@ -15,7 +15,7 @@ from etcdpy.cli.common.flags import Options
 from etcdpy.cli.etcdctl.errors import CtlError
 from etcdpy.cli.restore import snapshot_command
 from etcdpy.server.settings.config import Config
-from etcdpy.store.layout import FORMAT_NAME
+from etcdpy.store.directory.layout import FORMAT_NAME
 
 
 def restore(backup: Path, options: Options) -> None:

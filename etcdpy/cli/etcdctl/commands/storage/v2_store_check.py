@@ -18,11 +18,11 @@ from etcdpy.cluster.membership.conf_changes import apply_change
 from etcdpy.consensus.codec import decode_conf_change
 from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.server.v2.auth.store import ROLES, USERS
-from etcdpy.store.datadir import DataDir
-from etcdpy.store.recovery import RecoveryPoint, choose, read_entries
-from etcdpy.store.segments import scan
-from etcdpy.store.snapshot_reader import SnapshotReader
-from etcdpy.store.snapshots import Snapshots
+from etcdpy.store.directory.datadir import DataDir
+from etcdpy.store.repair.recovery import RecoveryPoint, choose, read_entries
+from etcdpy.store.snapshots.directory import Snapshots
+from etcdpy.store.snapshots.reader import SnapshotReader
+from etcdpy.store.wal.segments import scan
 from etcdpy.tree.command import decode
 from etcdpy.tree.machine import NUMBER as TREE
 from etcdpy.tree.machine import ClusterRestorer

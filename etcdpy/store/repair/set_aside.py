@@ -1,0 +1,243 @@
+"""Moves a store out of the way when its member has been replaced, and deletes it later.
+
+The files go to `member/set-aside/N`, in the layout of a data directory, so that `etcdpy salvage`
+can read them. Those on another volume go to `set-aside/N` in their own directory instead. Files
+are moved one by one, because any of the directories may be a mount point or a link. Three names in
+`set-aside` record a state:
+
+    unfinished    a move was interrupted; it ends with that move
+    keep          only an operator may delete the stores; it ends with the last of them
+    N.deleted     store N is being deleted, and needs no more proof; it ends with that deletion
+
+The caller must hold the data directory's lock. All functions block, and raise FatalError.
+"""
+
+import re
+from contextlib import suppress
+from os.path import basename, join
+from typing import Final
+
+from etcdpy.base.errors import FatalError
+from etcdpy.store.directory import names
+from etcdpy.store.directory.descriptions import read_descriptions
+from etcdpy.store.directory.layout import (
+    FORMAT_NAME,
+    LEGACY_SNAPSHOTS_NAME,
+    LEGACY_WAL_NAME,
+    LOG_NAME,
+    MEMBER_NAME,
+    SNAPSHOTS_NAME,
+    STORE_NAME,
+    VERSIONS_NAME,
+    WITHDRAWAL_NAME,
+    Layout,
+)
+from etcdpy.store.disk.files import (
+    Files,
+    fatal_on_os_error,
+    make_dirs,
+    opened,
+    read_whole,
+    write_whole,
+)
+from etcdpy.store.markers.diverged_marker import DIVERGED_NAME
+from etcdpy.store.markers.peer_records import PEERS_NAME
+from etcdpy.store.markers.rebuild_marker import REBUILD_NAME
+from etcdpy.store.markers.scrub_file import SCRUB_NAME
+from etcdpy.store.repair.intact_log import decode_or_correct_header
+
+SET_ASIDE_NAME: Final = "set-aside"
+_MARKER_NAME: Final = "unfinished"
+_KEEP_NAME: Final = "keep"
+_DELETED_SUFFIX: Final = ".deleted"
+_HEADER_BYTES_MAX: Final = 4096
+_MEMBER_NAMES: Final = (
+    STORE_NAME,
+    PEERS_NAME,
+    WITHDRAWAL_NAME,
+    REBUILD_NAME,
+    DIVERGED_NAME,
+    SCRUB_NAME,
+)
+_MEMBER_FILE: Final = re.compile("|".join(re.escape(basename(name)) for name in _MEMBER_NAMES))
+
+
+def root_of(layout: Layout) -> str:
+    """Return the directory that holds the stores that were set aside."""
+    return join(layout.path, MEMBER_NAME, SET_ASIDE_NAME)
+
+
+def has_set_aside(files: Files, layout: Layout) -> bool:
+    """Return whether a store was set aside here, which proves that a member has run here."""
+    with fatal_on_os_error("read", root_of(layout)):
+        return bool(_list(files, root_of(layout)))
+
+
+def is_unfinished(files: Files, layout: Layout) -> bool:
+    """Return whether `set_aside` was interrupted."""
+    with fatal_on_os_error("read", root_of(layout)):
+        return _MARKER_NAME in _list(files, root_of(layout))
+
+
+def set_aside(files: Files, layout: Layout) -> str:
+    """Move the store's files, so that the data directory is fresh, and return their new place."""
+    root = root_of(layout)
+    with fatal_on_os_error("set aside the data in", layout.path):
+        found = _list(files, root)
+        if _KEEP_NAME in found and not list_stores(files, layout):
+            files.unlink(join(root, _KEEP_NAME))
+        used = [name.removesuffix(_DELETED_SUFFIX) for name in found]
+        last = max(map(int, filter(_is_number, used)), default=0)
+        number = str(last if _MARKER_NAME in found else last + 1)
+        target = join(root, number)
+        make_dirs(files, target)
+        write_whole(files, join(root, _MARKER_NAME), b"")
+        for source, name, pattern in _parts(layout):
+            usual, beside = join(target, name), join(source, SET_ASIDE_NAME, number)
+            if moved := [one for one in _list(files, source) if pattern.fullmatch(one)]:
+                # A log that was copied to --wal-dir has left files with the same names behind.
+                is_taken = not {*moved}.isdisjoint(_list(files, usual))
+                is_usual = not is_taken and files.can_move(join(source, "."), target)
+                directory = usual if is_usual else beside
+                make_dirs(files, directory)
+                for one in moved:
+                    files.rename(join(source, one), join(directory, one))
+            for directory in (usual, beside, source):  # also for an interrupted call's renames
+                with suppress(FileNotFoundError, NotADirectoryError):
+                    files.fsync_dir(directory)
+        if FORMAT_NAME in files.list_names(layout.path):  # `member/` may be a volume of its own
+            format_path = join(layout.path, FORMAT_NAME)
+            write_whole(files, join(target, FORMAT_NAME), read_whole(files, format_path))
+            files.unlink(format_path)
+        files.fsync_dir(layout.path)
+        files.unlink(join(root, _MARKER_NAME))
+        files.fsync_dir(root)
+    return target
+
+
+def keep_set_aside(files: Files, layout: Layout) -> None:
+    """Exempt the stores that were set aside, if there are any, from automatic deletion.
+
+    Call it when the member's cluster may lack writes that they have.
+    """
+    with fatal_on_os_error("write", root_of(layout)):
+        if (found := _list(files, root_of(layout))) and _KEEP_NAME not in found:
+            write_whole(files, join(root_of(layout), _KEEP_NAME), b"")
+
+
+def is_kept(files: Files, layout: Layout) -> bool:
+    """Return whether `keep_set_aside` has left the deletion to the operator."""
+    with fatal_on_os_error("read", root_of(layout)):
+        return _KEEP_NAME in _list(files, root_of(layout)) and bool(list_stores(files, layout))
+
+
+def list_stores(files: Files, layout: Layout) -> list[str]:
+    """Return the numbers of the stores on any volume, and whatever an operator has put there."""
+    with fatal_on_os_error("read", root_of(layout)):
+        places = (join(source, SET_ASIDE_NAME) for source, _, _ in _parts(layout))
+        found = {name for place in places for name in _list(files, place)}
+    deleted = {one.removesuffix(_DELETED_SUFFIX) for one in found if one.endswith(_DELETED_SUFFIX)}
+    ignored = {_MARKER_NAME, _KEEP_NAME, *deleted}
+    stems = {one: one.removesuffix(_DELETED_SUFFIX).removesuffix(".tmp") for one in found}
+    return sorted(one for one in found if not (stems[one] in ignored or names.is_housekeeping(one)))
+
+
+def read_store_ids(files: Files, layout: Layout) -> list[bytes]:
+    """Return the ID of each store that was set aside, or b"" where it is unreadable."""
+    root = root_of(layout)
+    with fatal_on_os_error("read", root):
+        numbers = [name for name in _list(files, root) if name.isdigit()]
+    found = {number: _read_old_id(files, layout, number) for number in numbers}
+    if is_unfinished(files, layout):  # the format file is moved last, and may still name that one
+        last = max(numbers, key=int, default="")
+        found[last] = read_store_id(files, layout) or found.get(last, b"")
+    return [*found.values()]
+
+
+def read_store_id(files: Files, layout: Layout) -> bytes:
+    """Return the ID of the store in the data directory, or b"" if it is unreadable."""
+    return _read_id(files, layout.path, [source for source, _, _ in _parts(layout)])
+
+
+def _read_old_id(files: Files, layout: Layout, number: str) -> bytes:
+    return _read_id(files, join(root_of(layout), number), directories_of(layout, number))
+
+
+def _read_id(files: Files, path: str, directories: list[str]) -> bytes:
+    """Without an identity file, return the ID in the segments' headers, if they all have one."""
+    with suppress(FatalError, OSError):
+        outer, inner, _ = read_descriptions(files, path, _list(files, path))
+        if store := inner or outer:
+            return store.store_id
+    owners = set()
+    with suppress(OSError):
+        for segment in list_files(files, directories, names.SEGMENT):
+            with suppress(FatalError), opened(files, segment) as handle:
+                head = files.read(handle, 0, min(files.size(handle), _HEADER_BYTES_MAX))
+                if decoded := decode_or_correct_header(head, segment, []):
+                    owners.add(decoded[0].store_id)
+    return owners.pop() if len(owners) == 1 else b""
+
+
+def directories_of(layout: Layout, number: str) -> list[str]:
+    """Return every directory that may have files of one store that was set aside."""
+    parts = _parts(layout)
+    usual = [join(root_of(layout), number, name) for _, name, _ in parts]
+    beside = [join(source, SET_ASIDE_NAME, number) for source, _, _ in parts]
+    return [*dict.fromkeys(usual + beside)]
+
+
+def list_files(files: Files, directories: list[str], pattern: re.Pattern[str]) -> list[str]:
+    """Return the paths of the matching files in those directories that exist. Raises: OSError."""
+    found = ((path, name) for path in directories for name in _list(files, path))
+    return [join(path, name) for path, name in found if pattern.fullmatch(name)]
+
+
+def delete_set_aside(files: Files, layout: Layout) -> None:
+    """Delete all stores that were set aside."""
+    root = root_of(layout)
+    with fatal_on_os_error("remove", root):
+        # What a crash leaves of a store could no longer be compared with the cluster's log.
+        for number in filter(_is_number, _list(files, root)):
+            write_whole(files, join(root, number + _DELETED_SUFFIX), b"")
+        for source, _, _ in _parts(layout):  # `member/` comes last, as the record of the others
+            if SET_ASIDE_NAME in _list(files, source):
+                place = join(source, SET_ASIDE_NAME)
+                for number in filter(_is_number, _list(files, place)):  # before their markers
+                    _delete(files, join(place, number))
+                files.fsync_dir(place)
+                _delete(files, place)
+                files.fsync_dir(source)
+
+
+def _parts(layout: Layout) -> list[tuple[str, str, re.Pattern[str]]]:
+    """Return each directory of a store in any format, its default name, and its files' names."""
+    parts = [
+        (LOG_NAME, names.LOG_FILE),
+        (LEGACY_WAL_NAME, names.LOG_FILE),
+        (SNAPSHOTS_NAME, names.SNAPSHOT_FILE),
+        (LEGACY_SNAPSHOTS_NAME, names.SNAPSHOT_FILE),
+        (VERSIONS_NAME, names.VERSION_FILE),
+        (MEMBER_NAME, _MEMBER_FILE),
+    ]
+    configured = [(layout.wal_dir, LOG_NAME, names.LOG_FILE)] if layout.wal_dir else []
+    return configured + [(join(layout.path, name), name, pattern) for name, pattern in parts]
+
+
+def _is_number(name: str) -> bool:
+    return name.isascii() and name.isdigit()
+
+
+def _list(files: Files, path: str) -> list[str]:
+    with suppress(FileNotFoundError, NotADirectoryError):
+        return files.list_names(path)
+    return []
+
+
+def _delete(files: Files, path: str) -> None:
+    try:
+        files.unlink(path)  # first, so that no link is followed
+    except (IsADirectoryError, PermissionError):
+        for name in files.list_names(path):
+            _delete(files, join(path, name))
+        files.rmdir(path)

@@ -1,0 +1,1 @@
+"""Snapshot files: their `file_format`, its `writer` and `reader`, and their `directory`."""
