@@ -32,7 +32,8 @@ class EtcdError(Exception):
 class ReconfigurationError(Exception):
     """A membership change failed. `cause` is etcd's message, and `member_id` the affected member.
 
-    `tree.members.MembershipFailure` lists the causes that depend on the current membership.
+    `tree.stored_membership.MembershipFailure` lists the causes that depend on the current
+    membership.
     """
 
     def __init__(self, cause: str, member_id: int) -> None:

@@ -1,6 +1,6 @@
 """The base HTTP server: it accepts connections, detects their protocol and closes them.
 
-Subclasses, such as a member's (`server.v2.server`) and the proxies', handle requests in `serve`.
+Subclasses, such as a member's (`server.router`) and the proxies', handle requests in `serve`.
 Until the server is ready, HTTP/2 connections get no response at all, so that gRPC clients choose
 another member. HTTP/1 requests reach `serve`, which decides whether they wait. A TLS client that
 supports both protocols gets HTTP/1 meanwhile, because it may be a health probe.

@@ -6,7 +6,7 @@ Each line imports only from the lines below it, and `member` connects the parts.
     member                      assembles, starts and stops one member
     healing, restore            self-healing; a data directory from a snapshot file or a backup
     console, proxy              the web console; proxies and TCP gateway
-    monitoring                  health, metrics and the activity report
+    monitoring, router          health, metrics and the activity report; HTTP requests to handlers
     backup, v2, v3              continuous backup; the two APIs
     replica                     one member's log, state machines and snapshots
     bootstrap                   start-up

@@ -9,8 +9,8 @@ command:
         ...                                # watcher.owner sends watcher.take() to its client
 
 Read with `Tree.get`, and watch with `Tree.watch` and `Tree.unwatch`. `snapshot_content` saves the
-tree and `snapshot_restore` loads it. `members` stores the cluster membership under `/0`, next to
-the clients' keys under `/1`.
+tree and `snapshot_restore` loads it. `stored_membership` stores the cluster membership under `/0`,
+next to the clients' keys under `/1`.
 
 Nothing here reads a clock, does I/O or calls back into its caller. The time is passed in as
 `now_ns`, and results are returned as values. Two trees that applied the same commands have equal

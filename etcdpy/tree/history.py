@@ -19,8 +19,8 @@ from zlib_ng.zlib_ng import crc32, crc32_combine
 from etcdpy.base.error_texts import EVENT_INDEX_CLEARED
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.event import REMOVALS, Event, NodeView
-from etcdpy.tree.marks import Marks
 from etcdpy.tree.node import Node
+from etcdpy.tree.past_event_paths import Marks
 from etcdpy.tree.paths import below
 from etcdpy.tree.watch import STEP_BYTES_MAX, Watcher, values_of
 

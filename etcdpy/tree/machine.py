@@ -7,7 +7,7 @@ adapter notifies its owner through `wake_watchers` and `on_sync`.
 from collections.abc import Callable
 
 from etcdpy.base.levels import V2
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 from etcdpy.tree.command import Command, CommandKind, decode
 from etcdpy.tree.event import Event
 from etcdpy.tree.snapshot_content import Capture
@@ -26,7 +26,7 @@ class ClusterRestorer(Restorer):
     def finish(self) -> Tree:
         """Return the restored tree. Raises: ContentError."""
         tree = super().finish()
-        members.check_membership(tree)
+        stored_membership.check_membership(tree)
         return tree
 
 
@@ -52,7 +52,7 @@ class TreeMachine:
 
     def check(self, command: Command, /) -> None:
         """Raise ValueError if the command would corrupt the membership data."""
-        members.check_command(command)
+        stored_membership.check_command(command)
 
     def apply(self, command: Command, place: object, /) -> Outcome:
         """Apply a command. The result depends only on the tree. Raises: EtcdError."""

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from etcdpy.tree.event import REMOVALS, Event
 from etcdpy.tree.history import is_whole
-from etcdpy.tree.marks import Marks
+from etcdpy.tree.past_event_paths import Marks
 from etcdpy.tree.paths import below
 from etcdpy.tree.tree import Tree
 from etcdpy.tree.watch import Watcher, WatchHub

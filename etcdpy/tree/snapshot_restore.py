@@ -8,9 +8,9 @@ from etcdpy.base.go.gotext import go_value
 from etcdpy.tree.event import ACTIONS, Event, NodeView
 from etcdpy.tree.expiry import Expiry
 from etcdpy.tree.history import EVENTS_MAX, History
-from etcdpy.tree.marks import Marks
 from etcdpy.tree.node import Node, find_below, new_directory
 from etcdpy.tree.outages import Outages
+from etcdpy.tree.past_event_paths import Marks
 from etcdpy.tree.snapshot_content import (
     END,
     EVENT,

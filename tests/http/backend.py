@@ -21,10 +21,10 @@ from etcdpy.http.overload.response_memory import ResponseMemory
 from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v2.backend import RaftStatus
 from etcdpy.server.v2.traffic import Traffic
-from etcdpy.tree import members as tree_members
+from etcdpy.tree import stored_membership as tree_members
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event
-from etcdpy.tree.members import Member, MembershipFailure, publish, set_cluster_version
+from etcdpy.tree.stored_membership import Member, MembershipFailure, publish, set_cluster_version
 from etcdpy.tree.tree import Tree, apply
 from etcdpy.tree.watch import Watcher
 from tests.cluster.apply.open_queue import open_queue

@@ -17,7 +17,7 @@ from etcdpy.http.messages import wire
 from etcdpy.http.messages.request_head import HeadReader
 from etcdpy.http.messages.wire import Request, Response
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
-from etcdpy.server.v2 import keys
+from etcdpy.server.v2 import plans
 from tests.http.backend import TreeBackend
 from tests.http.socketless import Transport, connect
 from tests.tree import writes
@@ -67,18 +67,18 @@ def parts() -> None:
     get = Request("GET", b"/v2/keys/bench/key")
     put = Request("PUT", b"/v2/keys/bench/key", b"", b"application/x-www-form-urlencoded", FORM)
     microseconds("find the face of a target", lambda: CLIENT_ROUTES.resolve("GET", get.path))
-    microseconds("parse a GET", lambda: keys.parse(get, 1))
-    microseconds("parse a PUT", lambda: keys.parse(put, 1))
+    microseconds("parse a GET", lambda: plans.parse(get, 1))
+    microseconds("parse a PUT", lambda: plans.parse(put, 1))
     backend = TreeBackend()
-    plan = keys.parse(put, 1)
-    assert isinstance(plan, keys.Write)
+    plan = plans.parse(put, 1)
+    assert isinstance(plan, plans.Write)
     event = writes.set_(backend.tree, plan.command.path, value=VALUE, now_ns=1)
-    renderer = keys.KeysRenderer(backend.cluster_id)
+    renderer = plans.KeysRenderer(backend.cluster_id)
     status = backend.raft_status()
-    body = keys.body_of(event, False)
+    body = plans.body_of(event, False)
     response = Response(200, renderer.head_lines(7, status), body)
     date = wire.DateLine().current
-    microseconds("render an event", lambda: keys.body_of(event, False))
+    microseconds("render an event", lambda: plans.body_of(event, False))
     microseconds("encode a response", lambda: wire.encode(response, wire.PLAIN, date()))
     microseconds(
         "encode a plain response",

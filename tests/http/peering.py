@@ -26,8 +26,8 @@ from etcdpy.consensus.messages import (
 )
 from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.server.member.route_tables import PEER_ROUTES
+from etcdpy.server.router import HttpServer
 from etcdpy.server.v2.routes import ExchangeRoute
-from etcdpy.server.v2.server import HttpServer
 from etcdpy.store.markers.peer_records import AdmissionState, Records
 from etcdpy.store.snapshots.file_format import PackedRows
 from tests.harness.ports import free_port

@@ -10,8 +10,8 @@ from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.http.sockets.listeners import listen_tcp
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
+from etcdpy.server.router import HttpServer
 from etcdpy.server.v2.routes import Routes
-from etcdpy.server.v2.server import HttpServer
 from tests.harness.loop_thread import LoopThread
 from tests.http.backend import TreeBackend
 

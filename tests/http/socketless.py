@@ -7,7 +7,7 @@ from etcdpy.http.http1.connection import Connection
 from etcdpy.http.overload.limit_tracking import Limits
 from etcdpy.http.sockets.acceptor import PLAIN
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
-from etcdpy.server.v2.server import HttpServer
+from etcdpy.server.router import HttpServer
 from tests.http.backend import TreeBackend
 
 

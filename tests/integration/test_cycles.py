@@ -19,7 +19,7 @@ PLANTED = """
     from etcdpy.base.system.garbage_collector import freeze_existing_objects
     from etcdpy.cli.serve import memory_keeper
     from etcdpy.http.messages.wire import text
-    from etcdpy.server.v2.server import HttpServer
+    from etcdpy.server.router import HttpServer
 
     class Cycle:
         def __init__(self):
@@ -68,7 +68,7 @@ GROWING = """
     from etcdpy.cli.serve import memory_keeper
     from etcdpy.http.messages.wire import text
     from etcdpy.server.member import cluster
-    from etcdpy.server.v2.server import HttpServer
+    from etcdpy.server.router import HttpServer
 
     kept, seen = [], {"checks": 0, "pauses_s": []}
     serve, check = HttpServer.serve, memory_keeper.MemoryKeeper.check
@@ -143,7 +143,7 @@ REPAIRING = """
     from etcdpy.base.errors import DivergedError
     from etcdpy.http.messages.wire import text
     from etcdpy.server.member.member import Member
-    from etcdpy.server.v2.server import HttpServer
+    from etcdpy.server.router import HttpServer
 
     members, replicas, made = weakref.WeakSet(), weakref.WeakSet(), []
     start, serve = Member.start, HttpServer.serve

@@ -30,8 +30,8 @@ from etcdpy.store.snapshots.reader import SnapshotReader
 from etcdpy.store.storage import Storage
 from etcdpy.store.wal.writer import Limits
 from etcdpy.tree import machine as tree
-from etcdpy.tree.members import Member
 from etcdpy.tree.snapshot_restore import Restorer
+from etcdpy.tree.stored_membership import Member
 from tests.cluster.apply import ledger
 from tests.cluster.apply.ledger import LedgerRestorer
 from tests.simulation.old_store import create_old_store

@@ -4,7 +4,7 @@ from random import Random
 from typing import NamedTuple
 
 from etcdpy.base.levels import LATEST
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from tests.simulation.member import SimulatedMember
 from tests.store.simulated_files import SimulatedFiles
 

@@ -54,7 +54,7 @@ from etcdpy.server.engine.legacy import limit_level
 from etcdpy.server.replica.state import ReplicatedState, StateCallbacks, StateSettings
 from etcdpy.server.v3.backend import TimeSettings
 from etcdpy.store.markers.quarantine_marker import find_withdrawal
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 from etcdpy.tree.command import Command, CommandKind, encode
 from etcdpy.tree.machine import NUMBER as TREE
 from tests.cluster.apply import ledger
@@ -131,7 +131,7 @@ class SimulatedMember:
             append_bytes_max=profile.append_bytes_max,
             inflight_count_max=profile.inflight_count_max,
             apply_count_max=profile.apply_count_max,
-            removed=members.removed_ids(self.tree),
+            removed=stored_membership.removed_ids(self.tree),
             term_starts=start.states.get(term_rows.NUMBER, ()),
             withdrawal=find_withdrawal(self.data_dir),
             first_entry=self.applier.first_entry,
@@ -306,7 +306,9 @@ class SimulatedMember:
             sync = Command(CommandKind.SYNC, self.now_ns, is_refresh=spares, limit=SYNC_LIMIT)
             self.propose_without_result(sync)
         self.services.tick()
-        if self._ticks % PUBLISH_TICKS == 0 and not members.find_store_id(self.tree, self.id):
+        if self._ticks % PUBLISH_TICKS == 0 and not stored_membership.find_store_id(
+            self.tree, self.id
+        ):
             self.start()
         if self._ticks % END_TICKS == 0:
             with suppress(FatalError):  # as in `EndRecorder`
@@ -333,7 +335,9 @@ class SimulatedMember:
         """Publish the member's attributes, and run the first batch."""
         urls = (f"http://{self.id:x}",)
         name, store_id = f"m{self.id:x}", self.bindings.store_id
-        self.propose_without_result(members.publish(self.id, name, urls, self.now_ns, store_id))
+        self.propose_without_result(
+            stored_membership.publish(self.id, name, urls, self.now_ns, store_id)
+        )
 
     def pause(self, until: int) -> None:
         """Do nothing before `until`."""

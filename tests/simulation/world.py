@@ -23,7 +23,7 @@ from etcdpy.consensus.messages import (
 from etcdpy.server.bootstrap.bootstrap import InitialState
 from etcdpy.store.damage import RepairKind
 from etcdpy.store.findings import SnapshotSkipped, find_repair_kind
-from etcdpy.tree.members import Member, list_members
+from etcdpy.tree.stored_membership import Member, list_members
 from tests.simulation.agreement import Agreement
 from tests.simulation.clients import Clients
 from tests.simulation.disk import Sent, open_store, read_snapshot, receive_snapshot

@@ -52,7 +52,7 @@ def test_a_seed_repeats_its_draw_also_for_one_line():
 
 
 def test_the_closest_module_of_the_nearest_folder_is_first():
-    assert related_tests(ROOT, "etcdpy/base/turns.py")[0] == "tests/base/test_turns.py"
+    assert related_tests(ROOT, "etcdpy/base/fair_queue.py")[0] == "tests/base/test_fair_queue.py"
     assert related_tests(ROOT, "etcdpy/base/bolt/new.py")[0] == "tests/base/test_bolt.py"
 
 

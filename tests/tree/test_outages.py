@@ -5,8 +5,8 @@ import random
 import pytest
 
 from etcdpy.tree.command import Command, CommandKind
-from etcdpy.tree.members import forget_cluster
 from etcdpy.tree.snapshot_content import Capture
+from etcdpy.tree.stored_membership import forget_cluster
 from etcdpy.tree.tree import Tree, apply
 from tests.tree import writes
 from tests.tree.rows import restore, rows

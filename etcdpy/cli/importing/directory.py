@@ -12,7 +12,7 @@ from etcdpy.cli.importing.releases import V3_5, V3_6
 from etcdpy.cli.importing.snap_file import read_snap, snap_path
 from etcdpy.cli.importing.wal import CONF_CHANGE, SEGMENT_NAME, EtcdLog, LogEntry, list_segments
 from etcdpy.server.restore.snapshot_file_v3 import KEY_BUCKET
-from etcdpy.tree.members import list_members
+from etcdpy.tree.stored_membership import list_members
 from etcdpy.tree.tree import Tree
 
 _DATABASE: Final = "snap/db"

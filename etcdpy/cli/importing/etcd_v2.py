@@ -21,9 +21,9 @@ from etcdpy.base.go.gotext import go_value
 from etcdpy.cli.importing.etcd_v2_store import load_v2_store
 from etcdpy.pb import v2_log
 from etcdpy.pb.v2_log import ConfChangeType, V2Request
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 from etcdpy.tree.command import Command, CommandKind
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from etcdpy.tree.tree import Tree, apply
 
 __all__ = [
@@ -64,10 +64,10 @@ def apply_v2_request(
     command = _command_of(decoded, time.time_ns() if now_ns is None else now_ns)
     if command.kind == CommandKind.UPDATE and _rejects_update(tree, command.path, is_3_4):
         return
-    if command.kind == CommandKind.SET and command.path == members.CLUSTER_VERSION:
+    if command.kind == CommandKind.SET and command.path == stored_membership.CLUSTER_VERSION:
         _set_version(tree, command.value)
         return
-    members.check_command(command)
+    stored_membership.check_command(command)
     attributes = _ATTRIBUTES_PATH.fullmatch(command.path)
     if attributes is None or _find_member(tree, int(attributes[1], 16)) is not None:
         with suppress(EtcdError):
@@ -84,22 +84,22 @@ def apply_member_attr_set(tree: Tree, request: bytes) -> None:
     member_id, name, urls = v2_log.decode_member_attributes(request)
     if _find_member(tree, member_id) is not None:
         texts = [url.decode("utf-8", "replace") for url in urls]
-        apply(tree, members.publish(member_id, name.decode("utf-8", "replace"), texts, 0))
+        apply(tree, stored_membership.publish(member_id, name.decode("utf-8", "replace"), texts, 0))
 
 
 def apply_conf_change(tree: Tree, change: bytes) -> None:
     """Apply an encoded `raftpb.ConfChange`, unless etcd would reject it."""
     kind, member_id, context = v2_log.decode_conf_change(change)
     if ConfChangeType(kind) is ConfChangeType.REMOVE_NODE:
-        members.remove_member(tree, member_id, 0)
+        stored_membership.remove_member(tree, member_id, 0)
         return
     member, is_promotion = _read_context(member_id, context)
     if kind == ConfChangeType.UPDATE_NODE:
         _update_member(tree, member)
     elif is_promotion:
-        members.promote_member(tree, member_id, 0)
+        stored_membership.promote_member(tree, member_id, 0)
     elif not member.is_learner or _count_learners(tree) < _LEARNERS_MAX:
-        members.add_member(tree, member, 0)
+        stored_membership.add_member(tree, member, 0)
 
 
 def _command_of(request: V2Request, now_ns: int) -> Command:
@@ -136,7 +136,7 @@ def _rejects_update(tree: Tree, path: bytes, is_3_4: bool | None) -> bool:
     if node is None or node.children is None:
         return False
     if is_3_4 is None:
-        version = members.cluster_version(tree) or "3.0.0"
+        version = stored_membership.cluster_version(tree) or "3.0.0"
         is_3_4 = tuple(map(int, version.split("."))) < (3, 5)
     return not is_3_4
 
@@ -145,7 +145,7 @@ def _set_version(tree: Tree, version: bytes) -> None:
     release = _RELEASE.match(version)  # ignores the suffix of a pre-release
     if release is None:
         raise ValueError(f"invalid cluster version {go_value(version):.40}")
-    apply(tree, members.set_cluster_version(release[0].decode(), 0))
+    apply(tree, stored_membership.set_cluster_version(release[0].decode(), 0))
 
 
 def _read_context(member_id: int, context: bytes) -> tuple[Member, bool]:
@@ -164,16 +164,18 @@ def _read_context(member_id: int, context: bytes) -> tuple[Member, bool]:
 
 def _update_member(tree: Tree, member: Member) -> None:
     """Replace the peer URLs and, as etcd does in the same write, the learner flag."""
-    if members.update_member_urls(tree, member.id, member.peer_urls, 0) is None:
-        node = tree.find_node(b"%b/%x/%b" % (members.MEMBERS, member.id, members.RAFT_ATTRIBUTES))
+    if stored_membership.update_member_urls(tree, member.id, member.peer_urls, 0) is None:
+        node = tree.find_node(
+            b"%b/%x/%b" % (stored_membership.MEMBERS, member.id, stored_membership.RAFT_ATTRIBUTES)
+        )
         assert node is not None
         fields = {"peerURLs": member.peer_urls, "isLearner": member.is_learner}
         node.value = json.dumps(fields).encode()
 
 
 def _find_member(tree: Tree, member_id: int) -> Member | None:
-    return next((one for one in members.list_members(tree) if one.id == member_id), None)
+    return next((one for one in stored_membership.list_members(tree) if one.id == member_id), None)
 
 
 def _count_learners(tree: Tree) -> int:
-    return sum(member.is_learner for member in members.list_members(tree))
+    return sum(member.is_learner for member in stored_membership.list_members(tree))

@@ -29,10 +29,10 @@ from etcdpy.store.markers.peer_records import AdmissionState
 from etcdpy.store.markers.quarantine_marker import remove_withdrawal
 from etcdpy.store.repair.set_aside import keep_set_aside
 from etcdpy.store.wal.writer import Limits
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 from etcdpy.tree.lost_stores import label_of, record_lost_stores
 from etcdpy.tree.machine import TreeMachine
-from etcdpy.tree.members import Member, Removal
+from etcdpy.tree.stored_membership import Member, Removal
 
 _RANDOM_BYTES: Final = 16
 #: More elections than the lost members can have held on their own.
@@ -62,7 +62,9 @@ def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bo
         first_index = forced.entries[0].index if forced.entries else forced.hard_state.commit + 1
         for entry in read_log(start.storage, start.storage.snapshot_meta().index + 1, first_index):
             replayer.apply_entry(entry)
-        others = [one for one in members.list_members(start.tree) if one.id != start.member_id]
+        others = [
+            one for one in stored_membership.list_members(start.tree) if one.id != start.member_id
+        ]
         # Without a record, a returning store would count as that of another cluster.
         stores = [start.bindings.expected(one.id) for one in others]
         for entry in forced.entries:
@@ -79,7 +81,7 @@ def rewrite(data_dir: DataDir, unique_stores: Sequence[str], *, keeps_places: bo
         record_lost_stores(tree, [*unique_stores, *(label_of(one) for one in stores if one)])
         result = Rewritten(store.revision, far_above(store.revision), has_places)
         begin_new_history(store, tree, result.new_revision)
-        members.record_bumped_revision(tree, result.new_revision)
+        stored_membership.record_bumped_revision(tree, result.new_revision)
         keep_set_aside(data_dir.files, data_dir.layout)
         _install(start, replayer, forced.hard_state)
     # Last, because the withdrawal must stay if the old log does.
@@ -112,7 +114,7 @@ def _keep_place(start: InitialState, member: Member) -> None:
     member_id = int.from_bytes(store_id[:8], "big") or 1
     # Nothing else is carried over. A record of repairs would make the place hold a voter's seat.
     place = Member(member_id, member.peer_urls, member.name, is_learner=True, is_managed=True)
-    members.join_member(start.tree, place, store_id, 0, now_ns=0)
+    stored_membership.join_member(start.tree, place, store_id, 0, now_ns=0)
 
 
 def _install(start: InitialState, replayer: Replayer, forced: HardState) -> None:
@@ -123,7 +125,7 @@ def _install(start: InitialState, replayer: Replayer, forced: HardState) -> None
     with fatal_on_os_error("write to", data_dir.versions.path):
         write_queue(data_dir.versions, store.engine)
     data_dir.versions.sync()
-    listed = members.list_members(replayer.tree)
+    listed = stored_membership.list_members(replayer.tree)
     conf = ConfState(
         tuple(one.id for one in listed if not one.is_learner),
         tuple(one.id for one in listed if one.is_learner),

@@ -33,7 +33,7 @@ from etcdpy.cli.verify.report import CannotCheckError, Report
 from etcdpy.server.restore.continuous.bump import BUMP_STEP, far_above
 from etcdpy.store.wal.record import DECODE_ERRORS
 from etcdpy.tree.history import History
-from etcdpy.tree.members import Member, list_members
+from etcdpy.tree.stored_membership import Member, list_members
 
 COMPLETE: Final = 0
 LOSS: Final = 1

@@ -6,7 +6,7 @@ about to promote must vote by then, or stopping the next one could cost the quor
 
 from etcdpy.base.loops import sleep
 from etcdpy.base.system.readiness import notify_systemd
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 from etcdpy.tree.tree import Tree
 
 #: How often a learner checks whether it has been promoted.
@@ -22,9 +22,9 @@ async def notify_when_settled(tree: Tree, member_id: int) -> None:
 
 def _is_unsettled(tree: Tree, member_id: int) -> bool:
     """Return whether the member is due for promotion, or has been removed and is about to stop."""
-    listed = members.list_members(tree)
+    listed = stored_membership.list_members(tree)
     own = next((one for one in listed if one.id == member_id), None)
     if own is None:
         return True
-    is_full = 0 < members.cluster_size(tree) <= sum(not one.is_learner for one in listed)
+    is_full = 0 < stored_membership.cluster_size(tree) <= sum(not one.is_learner for one in listed)
     return own.is_learner and own.is_managed and not is_full

@@ -17,7 +17,7 @@ from etcdpy.cluster.membership.versions import DECISION_INTERVAL_S
 from etcdpy.http.sockets.acceptor import Listener
 from etcdpy.http.sockets.listeners import WILDCARDS, listening_address
 from etcdpy.server.settings.config import Config
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdmain")
@@ -57,11 +57,11 @@ def _is_unix(listener: Listener) -> bool:
 async def announce(config: Config, tree: Tree, line: str) -> None:
     """Log `line` after the other lines of the start. Cancel this if the member stops."""
     for _ in range(_INTERVALS_MAX):
-        if members.cluster_version(tree) is not None:
+        if stored_membership.cluster_version(tree) is not None:
             break
         await sleep(DECISION_INTERVAL_S)
     await sleep(1.5 * DECISION_INTERVAL_S)  # until the version has been logged
-    is_alone = len(members.list_members(tree)) == 1
+    is_alone = len(stored_membership.list_members(tree)) == 1
     if is_alone and len(initial_names(config)) > 1 and not config.force_new_cluster:
         log.warning(
             "--initial-cluster has no effect, because %s already holds a cluster of one member;"

@@ -33,7 +33,7 @@ from etcdpy.store.snapshots.directory import Snapshots
 from etcdpy.store.snapshots.file_format import CorruptSnapshotError
 from etcdpy.store.wal.segments import Segment, list_segments
 from etcdpy.tree.machine import NUMBER as TREE
-from etcdpy.tree.members import bumped_revision
+from etcdpy.tree.stored_membership import bumped_revision
 from etcdpy.tree.tree import Tree
 
 

@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol
 from etcdpy.base.balances import check_balance
 from etcdpy.base.error_texts import RAFT_INTERNAL, TOO_MANY, TOO_MANY_REQUESTS
 from etcdpy.base.errors import EtcdError
-from etcdpy.base.turns import Turns
+from etcdpy.base.fair_queue import Turns
 from etcdpy.cluster.apply.applier import EntryApplier
 from etcdpy.cluster.apply.write_window import WRITE_BYTES, WriteWindow
 

@@ -30,7 +30,7 @@ from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError,
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.consensus.quorum import majority
 from etcdpy.store.markers.peer_records import AdmissionState
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 
 class View(NamedTuple):

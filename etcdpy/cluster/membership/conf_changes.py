@@ -19,8 +19,8 @@ import msgpack
 from etcdpy.base.go.urls import parse_urls
 from etcdpy.consensus.codec import decode_conf_change
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
-from etcdpy.tree import members
-from etcdpy.tree.members import Member, MembershipFailure, Removal
+from etcdpy.tree import stored_membership
+from etcdpy.tree.stored_membership import Member, MembershipFailure, Removal
 from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver.membership")
@@ -147,33 +147,35 @@ def apply_silently(tree: Tree, change: ConfChange) -> MembershipFailure | None:
     if _is_outdated(tree, change):
         return MembershipFailure.OUTDATED
     if change.kind == ConfChangeKind.REMOVE:
-        return members.remove_member(tree, change.member_id, now_ns, _find_reason(change))
+        return stored_membership.remove_member(tree, change.member_id, now_ns, _find_reason(change))
     if joiner := _find_joiner(change):
         urls, (store_id, name, client_urls, repairs) = peer_urls_of(change), joiner
         was_standby = _WAS_STANDBY in _fields(change)[2]
         member = Member(
             change.member_id, urls, name, client_urls, True, True, repairs, was_standby=was_standby
         )
-        return members.join_member(tree, member, store_id, change.replaces, now_ns)
+        return stored_membership.join_member(tree, member, store_id, change.replaces, now_ns)
     if change.kind == ConfChangeKind.UPDATE:
         return _apply_update(tree, change, now_ns)
     is_learner = change.kind == ConfChangeKind.ADD_LEARNER
     member = Member(change.member_id, peer_urls_of(change), is_learner=is_learner)
     if not is_learner and _is_learner(tree, change.member_id):
-        return members.promote_member(tree, change.member_id, now_ns)
-    return members.add_member(tree, member, now_ns)
+        return stored_membership.promote_member(tree, change.member_id, now_ns)
+    return stored_membership.add_member(tree, member, now_ns)
 
 
 def _apply_update(tree: Tree, change: ConfChange, now_ns: int) -> MembershipFailure | None:
     urls, others = peer_urls_of(change), _fields(change)[2]
     if others:
-        return members.move_member(tree, change.member_id, urls, others[0], now_ns)
-    return members.update_member_urls(tree, change.member_id, urls, now_ns)
+        return stored_membership.move_member(tree, change.member_id, urls, others[0], now_ns)
+    return stored_membership.update_member_urls(tree, change.member_id, urls, now_ns)
 
 
 def _is_outdated(tree: Tree, change: ConfChange) -> bool:
     conditions = [one for one in _fields(change)[2] if type(one) is dict and "members" in one]
-    return any(one["members"] != _digest(members.list_members(tree)) for one in conditions)
+    return any(
+        one["members"] != _digest(stored_membership.list_members(tree)) for one in conditions
+    )
 
 
 def _digest(listed: Sequence[Member]) -> bytes:
@@ -183,7 +185,7 @@ def _digest(listed: Sequence[Member]) -> bytes:
 
 
 def _is_learner(tree: Tree, member_id: int) -> bool:
-    return any(m.id == member_id and m.is_learner for m in members.list_members(tree))
+    return any(m.id == member_id and m.is_learner for m in stored_membership.list_members(tree))
 
 
 def _find_reason(change: ConfChange) -> str:

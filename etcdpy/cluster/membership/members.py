@@ -15,8 +15,8 @@ from etcdpy.base.versions import PEER_VERSION
 from etcdpy.cluster.membership.conf_changes import apply_change, peer_urls_of
 from etcdpy.cluster.peers.transport import PeerTransport
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
-from etcdpy.tree import members
-from etcdpy.tree.members import Member, MembershipFailure
+from etcdpy.tree import stored_membership
+from etcdpy.tree.stored_membership import Member, MembershipFailure
 from etcdpy.tree.tree import Tree
 
 #: How long a removed member keeps running: at least one second, as in etcd, and enough election
@@ -54,17 +54,17 @@ class Cluster:
     @property
     def members(self) -> list[Member]:
         """All members, ascending by id."""
-        return members.list_members(self._tree)
+        return stored_membership.list_members(self._tree)
 
     @property
     def version(self) -> str | None:
         """The cluster version, or None until it has been decided."""
-        return members.cluster_version(self._tree)
+        return stored_membership.cluster_version(self._tree)
 
     @property
     def bumped_revision(self) -> int:
         """The v3 revision that the last `--bump-revision` produced, 0 if there was none."""
-        return members.bumped_revision(self._tree)
+        return stored_membership.bumped_revision(self._tree)
 
     @property
     def voter_ids(self) -> list[int]:
@@ -111,7 +111,7 @@ class Cluster:
         A peer that is neither a member nor removed is kept, because a snapshot may predate the
         change that added it. `remove_peer` would wrongly tell that peer that it was removed.
         """
-        removed = members.removed_ids(self._tree)
+        removed = stored_membership.removed_ids(self._tree)
         for peer in self._transport.peers:
             if peer.member_id in removed:
                 self._transport.remove_peer(peer.member_id)

@@ -26,8 +26,8 @@ from etcdpy.cluster.membership.conf_changes import (
 from etcdpy.cluster.membership.identity import derive_member_id
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
 from etcdpy.consensus.quorum import majority
-from etcdpy.tree import members
-from etcdpy.tree.members import Member, MembershipFailure
+from etcdpy.tree import stored_membership
+from etcdpy.tree.stored_membership import Member, MembershipFailure
 from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver")
@@ -87,7 +87,7 @@ class Reconfiguration:
 
     def get_learner(self, member_id: int) -> Member:
         """Return the learner with this ID. Raises: ReconfigurationError if there is none."""
-        for member in members.list_members(self.tree):
+        for member in stored_membership.list_members(self.tree):
             if member.id == member_id and member.is_learner:
                 return member
             if member.id == member_id:
@@ -163,7 +163,7 @@ class Reconfiguration:
         The limit is checked only here. Members may have different limits, so a check when the entry
         is applied would make them disagree about the membership.
         """
-        known = members.list_members(self.tree)
+        known = stored_membership.list_members(self.tree)
         used = {url for one in known for url in one.peer_urls}
         learner_ids = {one.id for one in known if one.is_learner and not one.is_managed}
         count = len(learner_ids | self._proposed_learners)
@@ -184,7 +184,7 @@ class Reconfiguration:
 
     def _check_addition(self, member: Member) -> None:
         """Reject an addition if too few voters are started, or healthy, to form the new quorum."""
-        voters = [m for m in members.list_members(self.tree) if not m.is_learner]
+        voters = [m for m in stored_membership.list_members(self.tree) if not m.is_learner]
         started = sum(bool(m.name) for m in voters)
         # A second member may always be added to a single member, which is how a cluster is rebuilt.
         is_second = started == 1 and len(voters) == 1
@@ -202,7 +202,7 @@ class Reconfiguration:
 
     def _check_promotion(self, member: Member) -> None:
         """Reject a promotion if the started voters would not be a quorum after it."""
-        voters = [m for m in members.list_members(self.tree) if not m.is_learner]
+        voters = [m for m in stored_membership.list_members(self.tree) if not m.is_learner]
         started = 1 + sum(bool(m.name) for m in voters)
         if started < majority(len(voters) + 1):
             log.warning("not enough started members, rejecting promote member %x", member.id)
@@ -210,7 +210,7 @@ class Reconfiguration:
 
     def _check_removal(self, member_id: int) -> None:
         """Reject the removal of a voter that the remaining members need for a quorum."""
-        known = members.list_members(self.tree)
+        known = stored_membership.list_members(self.tree)
         if any(m.is_learner for m in known if m.id == member_id):
             return
         voters = [m for m in known if not m.is_learner]

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from time import monotonic
 from typing import Any, Final, NamedTuple, Protocol
 
-from etcdpy.base.turns import Turns
+from etcdpy.base.fair_queue import Turns
 from etcdpy.http.grpc.deadlines import Deadlines
 from etcdpy.http.grpc.metering import CallMeter, Policy
 from etcdpy.http.grpc.methods import Method

@@ -5,8 +5,8 @@ from collections.abc import Hashable
 from time import monotonic
 from typing import Final, Protocol
 
+from etcdpy.base.fair_queue import Turns, Wait
 from etcdpy.base.loop_protocol import Loop
-from etcdpy.base.turns import Turns, Wait
 from etcdpy.http.overload.read_slots import Reader
 from etcdpy.http.overload.stalls import CHECK_S, STALL_S, Resets, Stall
 

@@ -14,9 +14,9 @@ from math import inf
 from time import perf_counter
 from typing import Final
 
+from etcdpy.base.fair_queue import Turns
 from etcdpy.base.system.processors import thread_time
 from etcdpy.base.tasks import report
-from etcdpy.base.turns import Turns
 
 ITERATION_BUDGET_S: Final = 0.005
 #: Waiting HTTP/2 connections keep reading until they hold this much together. Only then is the age

@@ -11,8 +11,8 @@ from functools import partial
 from time import monotonic
 from typing import Final, Protocol
 
+from etcdpy.base.fair_queue import Wait
 from etcdpy.base.loop_protocol import Loop
-from etcdpy.base.turns import Wait
 
 #: The large reads that work at once. As many again are kept for clients that have no slot.
 SLOTS_MAX: Final = 4

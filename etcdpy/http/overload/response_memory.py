@@ -9,9 +9,9 @@ import asyncio
 from collections.abc import Hashable
 from typing import Final
 
+from etcdpy.base.fair_queue import Wait
 from etcdpy.base.loop_protocol import Loop
 from etcdpy.base.system import request_memory
-from etcdpy.base.turns import Wait
 from etcdpy.http.overload.memory_pool import Claim, Holder, Pool
 from etcdpy.http.overload.read_slots import ReadSlots
 from etcdpy.http.overload.stalls import Resets

@@ -6,8 +6,8 @@ otherwise block the loop for seconds, and the followers would elect another lead
 
 import asyncio
 
+from etcdpy.base.fair_queue import Turns
 from etcdpy.base.loops import running_loop
-from etcdpy.base.turns import Turns
 from etcdpy.http.usage.clients import ADDRESS, UNIX_ADDRESS, make_client
 
 #: Few enough to take much less than the default heartbeat interval of 100 ms on a slow processor.

@@ -27,7 +27,7 @@ from etcdpy.store.markers.peer_records import (
     write_records,
 )
 from etcdpy.store.storage import Storage
-from etcdpy.tree.members import Member, find_store_id, list_members
+from etcdpy.tree.stored_membership import Member, find_store_id, list_members
 from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver")

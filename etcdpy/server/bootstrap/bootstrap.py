@@ -59,7 +59,7 @@ from etcdpy.store.snapshots.directory import Snapshots
 from etcdpy.store.storage import Storage
 from etcdpy.store.wal.writer import Limits
 from etcdpy.tree import machine as tree_machine
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from etcdpy.tree.tree import Tree
 
 log = logging.getLogger("etcdpy.etcdserver")

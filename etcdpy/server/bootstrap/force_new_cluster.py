@@ -33,8 +33,8 @@ from etcdpy.consensus.messages import (
 from etcdpy.store.storage import Storage
 from etcdpy.tree.command import decode, encode
 from etcdpy.tree.machine import NUMBER as TREE_MACHINE
-from etcdpy.tree.members import Member, Removal, removed_ids
 from etcdpy.tree.paths import BACKUP_TIMELINE
+from etcdpy.tree.stored_membership import Member, Removal, removed_ids
 from etcdpy.tree.timeline import end_timeline, find_timeline
 from etcdpy.tree.tree import Tree
 

@@ -15,7 +15,7 @@ from etcdpy.cluster.membership.identity import derive_cluster_id, derive_member_
 from etcdpy.server.bootstrap.optional import dns_discovery, v2_discovery, v3_discovery
 from etcdpy.server.bootstrap.url_comparison import find_difference, resolve_deadline
 from etcdpy.server.settings.config import Config
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 
 class NewCluster(NamedTuple):

@@ -40,7 +40,7 @@ from etcdpy.cluster.peers.protocol import (
 from etcdpy.consensus.quorum import majority
 from etcdpy.http.tls.contexts import ClientTls
 from etcdpy.server.bootstrap.url_comparison import find_difference, resolve_deadline
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 log = logging.getLogger("etcdpy.etcdserver")
 

@@ -17,11 +17,11 @@ from typing import Any
 
 from etcdpy.base.error_texts import RAFT_INTERNAL, TOO_MANY
 from etcdpy.base.errors import EtcdError
+from etcdpy.base.fair_queue import Turns
 from etcdpy.base.libraries import bcrypt
 from etcdpy.base.loops import running_loop, to_thread
 from etcdpy.base.system.processors import usable_count
 from etcdpy.base.tasks import spawn
-from etcdpy.base.turns import Turns
 from etcdpy.http.messages.wire import Requester
 from etcdpy.http.usage.clients import ADDRESS, make_client
 

@@ -31,10 +31,10 @@ from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.flags.healing import CLUSTER_SIZE_MAX
 from etcdpy.store.markers.peer_records import AdmissionState
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 from etcdpy.tree.command import Command
 from etcdpy.tree.lost_stores import find_lost_stores
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 log = logging.getLogger("etcdpy.etcdserver")
 
@@ -162,9 +162,11 @@ class Healer:
 
     def _report_standby(self) -> None:
         replica = self._replica
-        listed = members.list_members(replica.tree) if replica.status.is_learner else []
+        listed = stored_membership.list_members(replica.tree) if replica.status.is_learner else []
         is_managed = any(one.id == replica.member_id and one.is_managed for one in listed)
-        if is_managed and 0 < members.cluster_size(replica.tree) <= len(replica.status.conf.voters):
+        if is_managed and 0 < stored_membership.cluster_size(replica.tree) <= len(
+            replica.status.conf.voters
+        ):
             replica.condition.report("seat", _STANDBY)
         else:
             replica.condition.clear("seat")
@@ -286,13 +288,13 @@ class Healer:
         replica, view = self._replica, self._observe()
         size = min(len(view.voters), CLUSTER_SIZE_MAX)
         if 0 < view.size < size and any(voter.id == replaced_id for voter in view.voters):
-            await self._propose(members.set_cluster_size(size, replica.clock.now_ns()))
+            await self._propose(stored_membership.set_cluster_size(size, replica.clock.now_ns()))
             detail = f"set the cluster size to {size}, so that a repair keeps the number of voters"
             replica.journal.record(Action.SET_SIZE, replica.member_id, detail)
 
     async def _set_size(self, size: int) -> None:
         replica = self._replica
-        command = members.set_cluster_size(size, replica.clock.now_ns(), is_first=True)
+        command = stored_membership.set_cluster_size(size, replica.clock.now_ns(), is_first=True)
         with suppress(EtcdError):  # the next tick tries again
             await self._propose(command)
             detail = f"set the cluster size to {size}"
@@ -300,7 +302,7 @@ class Healer:
 
     def _observe(self) -> View:
         tree, status, transport = self._replica.tree, self._replica.status, self._replica.transport
-        identity, listed = transport.identity, members.list_members(tree)
+        identity, listed = transport.identity, stored_membership.list_members(tree)
         view = View(
             own_id=identity.member_id,
             cluster_id=identity.cluster_id,
@@ -310,8 +312,8 @@ class Healer:
             is_current=status.has_applied_term_start and not status.has_unapplied_change,
             level=self._replica.level.current,
             members=listed,
-            removals=members.removals(tree),
-            size=members.cluster_size(tree),
+            removals=stored_membership.removals(tree),
+            size=stored_membership.cluster_size(tree),
             stores={one.id: transport.bindings.expected(one.id) for one in listed},
             connected={identity.member_id, *(m.id for m in listed if transport.is_active(m.id))},
             match={member_id: each.match for member_id, each in status.progress.items()},

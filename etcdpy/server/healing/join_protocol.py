@@ -18,7 +18,7 @@ from etcdpy.base.errors import PeerError
 from etcdpy.base.go.strconv import UINT64_MAX
 from etcdpy.base.go.urls import parse_client_urls, parse_urls
 from etcdpy.cluster.peers.protocol import PEER_URLS_COUNT_MAX
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 JOIN_PATH: Final = "/raft/join/etcdpy"
 PROOF: Final = "X-Etcdpy-Join-Proof"

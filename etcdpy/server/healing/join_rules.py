@@ -18,7 +18,7 @@ from etcdpy.cluster.membership.journal import Action
 from etcdpy.consensus.quorum import majority
 from etcdpy.server.healing.join_protocol import UNTRUSTED, JoinRequest, JoinResponse, Loss, Verdict
 from etcdpy.server.healing.planner import Decision, Planner, View, describe, find_level_obstacle
-from etcdpy.tree.members import Member, Removal
+from etcdpy.tree.stored_membership import Member, Removal
 
 #: A member that needs more repairs than this in `REPAIRS_PERIOD_S` has a lasting fault.
 REPAIRS_MAX = 3

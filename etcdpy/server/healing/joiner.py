@@ -20,7 +20,7 @@ from etcdpy.server.healing.join_protocol import (
     Loss,
     Verdict,
 )
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 #: How long a new joiner that no longer responds still counts. DNS may omit it for a moment.
 REMEMBER_S = 60

@@ -24,7 +24,7 @@ from etcdpy.server.healing.planner import describe
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.flags.member import DEFAULT_PEER_URL
 from etcdpy.store.markers.peer_records import Address, AdmissionState
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 log = logging.getLogger("etcdpy.etcdserver")
 

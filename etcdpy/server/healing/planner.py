@@ -20,7 +20,7 @@ from etcdpy.cluster.membership.conf_changes import change_to_add, change_to_remo
 from etcdpy.cluster.membership.journal import Action
 from etcdpy.consensus.messages import ConfChange
 from etcdpy.consensus.quorum import majority
-from etcdpy.tree.members import Member, Removal
+from etcdpy.tree.stored_membership import Member, Removal
 
 #: How long a learner must keep up before it is promoted.
 PROMOTE_AFTER_S = 10

@@ -29,7 +29,7 @@ from etcdpy.store.markers import recover_files
 from etcdpy.store.markers.peer_records import AdmissionState
 from etcdpy.store.markers.recover_files import Reply, Request, Step
 from etcdpy.tree.lost_stores import label_of
-from etcdpy.tree.members import Member, list_members
+from etcdpy.tree.stored_membership import Member, list_members
 
 log = logging.getLogger("etcdpy.etcdserver")
 

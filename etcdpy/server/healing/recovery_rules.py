@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from etcdpy.base.errors import SAVE_FIRST, PeerError
 from etcdpy.consensus.messages import Entry, EntryKind
 from etcdpy.consensus.quorum import majority
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 #: A membership change counts as pending until this many entries after it are applied. No working
 #: leader commits that far ahead of what it has applied.

@@ -17,15 +17,15 @@ from etcdpy.http.grpc.calls import Call
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.pb.messages.api_status import ResizeRequest, ResizeResponse
 from etcdpy.server.settings.flags.healing import CLUSTER_SIZE_MAX
-from etcdpy.server.v2.own_member import OwnMember
+from etcdpy.server.v2.member_backend import OwnMember
 from etcdpy.server.v3.async_methods import AsyncMethod
 from etcdpy.server.v3.backend import Backend
 from etcdpy.server.v3.context import ServiceContext
 from etcdpy.server.v3.errors import rpc_error_of
 from etcdpy.server.v3.scheduler import Scheduler
 from etcdpy.server.v3.waiters import wait_for_read_index
-from etcdpy.tree import members
-from etcdpy.tree.members import Member
+from etcdpy.tree import stored_membership
+from etcdpy.tree.stored_membership import Member
 
 
 class Resize(AsyncMethod):
@@ -45,7 +45,7 @@ class Resize(AsyncMethod):
             await wait_for_read_index(self._context.backend)
             self._context.check_root(call)
             order = self._plan(request)
-            await v2.propose(members.set_cluster_size(request.size, v2.now_ns()))
+            await v2.propose(stored_membership.set_cluster_size(request.size, v2.now_ns()))
         except EtcdError as error:
             raise rpc_error_of(error) from None
         call.reply(ResizeResponse(remove=[f"{member.id:x}" for member in order]).encode())
@@ -65,7 +65,7 @@ class Resize(AsyncMethod):
                 f"the cluster is at feature level {self._level.current}, and resizing needs level"
                 f" {SELF_HEALING}, which it reaches once all members run this release"
             )
-        elif not members.cluster_size(self._v2.tree):
+        elif not stored_membership.cluster_size(self._v2.tree):
             obstacle = (
                 "the cluster has no size, because its members run without --join; use 'etcdctl"
                 " member add' and 'etcdctl member remove'"

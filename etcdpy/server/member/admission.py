@@ -24,7 +24,7 @@ from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
 from etcdpy.store.disk.files import fatal_on_os_error
 from etcdpy.store.markers.peer_records import AdmissionState
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 log = logging.getLogger("etcdpy.etcdserver")
 

@@ -25,11 +25,11 @@ from etcdpy.server.v2.audit.keys import KeysAudit
 from etcdpy.server.v2.audit.routes import Identities, RouteAudit
 from etcdpy.server.v2.auth.access import read_basic
 from etcdpy.server.v2.auth.store import USERS, path_of
-from etcdpy.server.v2.own_member import OwnMember
+from etcdpy.server.v2.member_backend import OwnMember
 from etcdpy.server.v3.audit.calls import CallAudit
 from etcdpy.server.v3.audit.proposals import ProposalAudit
 from etcdpy.server.v3.lease.lessor import Lessor
-from etcdpy.server.v3.own_member import V3Backend
+from etcdpy.server.v3.member_backend import V3Backend
 from etcdpy.tree.event import Event
 
 #: How often the queued lines are handed to the writer.

@@ -34,7 +34,7 @@ from etcdpy.server.member.data_size import estimate_data_bytes
 from etcdpy.server.replica.replica import Replica, ReplicaCallbacks
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.stats import ServerStats
-from etcdpy.tree.members import cluster_version
+from etcdpy.tree.stored_membership import cluster_version
 
 log = logging.getLogger("etcdpy.raft")
 

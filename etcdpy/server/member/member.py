@@ -38,7 +38,7 @@ from etcdpy.server.healing.donor import Donor
 from etcdpy.server.healing.recovery import Surveyor
 from etcdpy.server.healing.scrubber import Scrubber
 from etcdpy.server.healing.value_exchange import ValueExchange
-from etcdpy.server.member import standing
+from etcdpy.server.member import left_behind
 from etcdpy.server.member import usage as usage_wiring
 from etcdpy.server.member.admission import Admitter
 from etcdpy.server.member.api_status import ApiStatus
@@ -57,16 +57,16 @@ from etcdpy.server.replica.expirer import SYNC_INTERVAL_S
 from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.flags.gates import GATES
-from etcdpy.server.v2 import own_member as v2
+from etcdpy.server.v2 import member_backend as v2
 from etcdpy.server.v2.publishing import publish
 from etcdpy.server.v2.quota import Quota, choose_bytes_max
 from etcdpy.server.v2.stats import ServerStats
-from etcdpy.server.v3 import own_member as v3
+from etcdpy.server.v3 import member_backend as v3
 from etcdpy.server.v3.auth.root_check import RootCheck
 from etcdpy.server.v3.lease.lessor import Lessor
 from etcdpy.server.v3.require_leader import LeaderMonitor
 from etcdpy.server.v3.services import methods_of
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 
 if TYPE_CHECKING:
     from etcdpy.server.audit.file import AuditFile
@@ -289,7 +289,7 @@ class Member:
         guard_both_apis(self.v2, v3_root, methods)
         self._api_status = ApiStatus(self.v2, v3_root, serves_v2=config.enable_v2)
         self.reporter = Reporter(self.monitor.sources, self.usage, own, self._tls.dialing)
-        self._standing = standing.StandingMonitor(
+        self._standing = left_behind.StandingMonitor(
             config,
             replica,
             self.cluster.members,
@@ -344,7 +344,7 @@ class Member:
     def _make_version_monitor(self) -> VersionMonitor:
         status = self.replica.driver.status
         return VersionMonitor(
-            current=partial(members.cluster_version, self.replica.tree),
+            current=partial(stored_membership.cluster_version, self.replica.tree),
             is_leader=lambda: status.role is Role.LEADER,
             releases=self.cluster.members.releases,
             agree=self.v2.set_cluster_version,
@@ -381,7 +381,7 @@ class Member:
         self._timers.repeat(TICK_INTERVAL_S, self.cluster.check_apply)
         self._timers.repeat(TICK_INTERVAL_S, self._limit_clients)
         self._timers.repeat(TICK_INTERVAL_S, self._space.tick)
-        self._timers.repeat(standing.INTERVAL_S, self._standing.tick)
+        self._timers.repeat(left_behind.INTERVAL_S, self._standing.tick)
         self._timers.repeat(CLOCKS_INTERVAL_S, self.cluster.clocks.check)
         self._timers.repeat(SYNC_INTERVAL_S, self.replica.expirer.sync)
         name, urls = self._config.name, self._config.advertise_client_urls

@@ -59,7 +59,7 @@ from etcdpy.store.markers.quarantine_marker import find_withdrawal, has_conflict
 from etcdpy.store.markers.rebuild_marker import Rebuild, write_rebuild
 from etcdpy.store.repair import set_aside
 from etcdpy.tree.lost_stores import label_of
-from etcdpy.tree.members import list_members, removals
+from etcdpy.tree.stored_membership import list_members, removals
 
 if TYPE_CHECKING:
     from etcdpy.server.member.if_empty import BackupGuard

@@ -8,7 +8,7 @@ Source: spec/v2/keys.md section 1, spec/v2/observability.md section 0, spec/v2/c
 from etcdpy.http.messages.wire import NOT_FOUND
 from etcdpy.server.monitoring import handlers as ops
 from etcdpy.server.monitoring.report.peer_route import SAMPLE_PATH
-from etcdpy.server.v2 import discovery_service, keys, member_requests, members, stats
+from etcdpy.server.v2 import discovery_service, member_requests, members, plans, stats
 from etcdpy.server.v2.auth import handlers as auth
 from etcdpy.server.v2.routes import ExchangeRoute, Route, Routes, not_found
 from etcdpy.server.v3.gateway.entry import PREFIXES as GATEWAY_PREFIXES
@@ -32,8 +32,8 @@ _FOR_CLIENTS = {
     auth.V3_STATUS_PATH: Route(auth.get_v3_status, b"GET"),
 }
 _CLIENT_SUBTREES = {
-    keys.PREFIX: Route(ExchangeRoute.KEYS_API, keys.ALLOWED),
-    keys.RAW_PREFIX: Route(ExchangeRoute.KEYS_API, keys.ALLOWED),
+    plans.PREFIX: Route(ExchangeRoute.KEYS_API, plans.ALLOWED),
+    plans.RAW_PREFIX: Route(ExchangeRoute.KEYS_API, plans.ALLOWED),
     member_requests.PREFIX: Route(members.serve_members, members.ALLOWED),
     auth.USERS_PATH: Route(auth.serve_users, b""),
     auth.ROLES_PATH: Route(auth.serve_roles, b""),

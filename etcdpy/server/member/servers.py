@@ -29,10 +29,10 @@ from etcdpy.server.member.route_tables import (
     PEER_ROUTES,
 )
 from etcdpy.server.monitoring.report.reporter import Reporter
+from etcdpy.server.router import HOLD_INTERVAL_S, ExchangeHandler, HttpServer
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.routes import ExchangeRoute, Routes
-from etcdpy.server.v2.server import HOLD_INTERVAL_S, ExchangeHandler, HttpServer
 from etcdpy.server.v3.concurrency.election import election_methods
 from etcdpy.server.v3.concurrency.lock import lock_methods
 from etcdpy.server.v3.gateway.entry import LazyGateway

@@ -12,8 +12,8 @@ from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v3.deletions import record_expiry
+from etcdpy.server.v3.member_backend import V3Backend
 from etcdpy.server.v3.metering import peek_user, policies_of
-from etcdpy.server.v3.own_member import V3Backend
 
 
 def make_limiter(config: Config) -> RateLimiter | None:

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Final, Protocol
 
-from etcdpy.base.turns import Wait
+from etcdpy.base.fair_queue import Wait
 from etcdpy.server.monitoring.metrics.sources import MetricSources
 
 

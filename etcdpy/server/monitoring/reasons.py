@@ -11,7 +11,7 @@ from etcdpy.base.errors import SAVE_FIRST
 from etcdpy.base.manual import MANUAL
 from etcdpy.cluster.peers.protocol import Cause
 from etcdpy.server.monitoring.report.display import display_text
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 #: The dial failures that no restart and no repair of the network ends.
 REJECTIONS: Final = (Cause.CLUSTER_ID, Cause.STORE_ID)

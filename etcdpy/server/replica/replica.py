@@ -59,7 +59,7 @@ from etcdpy.server.replica.expirer import Expirer
 from etcdpy.server.replica.state import ReplicatedState, StateCallbacks, StateSettings
 from etcdpy.server.replica.sweeper import TreeSweeper
 from etcdpy.server.settings.config import Config
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 
 #: How often an entry that waits for the disk is retried, unless Raft has input sooner.
 BLOCKED_RETRY_S = 0.001
@@ -211,7 +211,7 @@ class Replica:
             start.storage.open_snapshot,
             bindings=start.bindings,
             checks=self.applier.entry_checks(conf_changes.check_data),
-            removed=partial(members.removed_ids, start.tree),
+            removed=partial(stored_membership.removed_ids, start.tree),
             random_source=random.Random(secrets.randbits(64)),
             tls=tls,
             limits=PeerLimits(read_timeout_s=config.peer_idle_timeout_s),
@@ -233,7 +233,7 @@ class Replica:
                 election_ticks=config.election_ticks,
                 queued_ticks_max=int(config.request_timeout_s / tick_s),
                 transfer_bytes=lambda: self.kv_machine.store.size_bytes,
-                removed=frozenset(members.removed_ids(start.tree)),
+                removed=frozenset(stored_membership.removed_ids(start.tree)),
                 term_starts=start.states.get(term_rows.NUMBER, ()),
                 withdrawal=self._withdrawal.stored,
                 first_entry=self.applier.first_entry,

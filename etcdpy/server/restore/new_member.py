@@ -37,7 +37,7 @@ from etcdpy.store.snapshots.file_format import CorruptSnapshotError
 from etcdpy.store.snapshots.reader import SnapshotReader
 from etcdpy.store.storage import Storage
 from etcdpy.tree import machine as tree_machine
-from etcdpy.tree.members import forget_cluster, record_bumped_revision
+from etcdpy.tree.stored_membership import forget_cluster, record_bumped_revision
 from etcdpy.tree.timeline import record_lineage
 from etcdpy.tree.tree import Tree
 

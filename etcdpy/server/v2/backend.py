@@ -11,7 +11,7 @@ from etcdpy.server.v2.auth.access import Authorizer
 from etcdpy.server.v2.auth.store import Storage
 from etcdpy.server.v2.traffic import Traffic
 from etcdpy.tree.command import Command
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from etcdpy.tree.watch import Watcher
 
 

@@ -16,7 +16,7 @@ from etcdpy.base.go.strconv import StrconvError, parse_int
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.messages import form, wire
 from etcdpy.http.messages.wire import TEXT_TYPE, Response
-from etcdpy.server.v2 import keys
+from etcdpy.server.v2 import plans
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.member_requests import RequestError
 from etcdpy.tree.command import Command, CommandKind
@@ -53,7 +53,7 @@ async def make_token(backend: Backend, exchange: Exchange) -> Response:
         return wire.text(500, b"unable to generate token\n")
     log.info("created a discovery token for %d members: %s", size, key.decode())
     scheme = b"https://" if exchange.connection.info.is_tls else b"http://"
-    return Response(200, TEXT_TYPE, scheme + host + keys.PREFIX + key)
+    return Response(200, TEXT_TYPE, scheme + host + plans.PREFIX + key)
 
 
 def _read_size(raw_query: bytes) -> int:
@@ -81,7 +81,7 @@ async def _create(backend: Backend, exchange: Exchange, key: bytes, size: int) -
         await backend.authorizer.check_key(exchange.caller, key, is_write=True, is_recursive=True)
     now_ns = backend.now_ns()
     path = KEYS_ROOT + key
-    end_ns = keys.expiration(now_ns, TTL_S)
+    end_ns = plans.expiration(now_ns, TTL_S)
     create = CommandKind.CREATE
     await backend.propose(Command(create, now_ns, path, is_dir=True, expiration_ns=end_ns))
     await backend.propose(Command(create, now_ns, path + b"/_config/size", b"%d" % size))

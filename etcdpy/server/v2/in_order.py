@@ -12,7 +12,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.loops import running_loop
 from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.cluster.apply.proposer import Proposer
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 from etcdpy.tree.command import Command, encode
 from etcdpy.tree.event import Event
 from etcdpy.tree.machine import NUMBER
@@ -59,8 +59,10 @@ class InOrderWrite:
     def _repeat(self) -> None:
         command, tree = self._command, self._tree
         # This refresh keeps the stored value and notifies no watcher, so only the index changes.
-        version = members.cluster_version(tree) or "0.0.0"
-        skip = members.set_cluster_version(version, command.now_ns)._replace(is_refresh=True)
+        version = stored_membership.cluster_version(tree) or "0.0.0"
+        skip = stored_membership.set_cluster_version(version, command.now_ns)._replace(
+            is_refresh=True
+        )
         try:
             for index in range(tree.index + 1, tree.index + 1 + _SKIPPED_COUNT_MAX):
                 if tree.find_node(below(command.path) + b"%020d" % index) is None:

@@ -1,7 +1,7 @@
 """The request handler of the keys API. Each listener has its own.
 
 Nearly every request passes through here, so this module puts speed before style;
-tests/http/measure.py measures each step. It only coordinates: `keys` or `raw` parses a request,
+tests/http/measure.py measures each step. It only coordinates: `plans` or `raw` parses a request,
 `auth.access` authorizes it, and the member executes it. A read gets its response immediately, a
 write or a quorum read gets it from a callback, and a watch lasts until either side ends it. Only
 slow work gets a task: a long form, a password check or a large listing.
@@ -22,14 +22,14 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.messages.body_buffer import BodyError
 from etcdpy.http.messages.request_head import CHUNKED
 from etcdpy.http.messages.wire import Request
-from etcdpy.server.v2 import keys, raw
+from etcdpy.server.v2 import plans, raw
 from etcdpy.server.v2.auth.access import PendingCheck
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.deletions import RecordedDeletion
 from etcdpy.server.v2.events import render_read, render_value
-from etcdpy.server.v2.keys import RAW_PREFIX, KeysRenderer, Plan, Read, Watch, Write
 from etcdpy.server.v2.listing import ListingSender
 from etcdpy.server.v2.metering import Metering
+from etcdpy.server.v2.plans import RAW_PREFIX, KeysRenderer, Plan, Read, Watch, Write
 from etcdpy.server.v2.responses import KeysResponses, PendingWrite
 from etcdpy.server.v2.traffic import QUORUM_GET
 from etcdpy.server.v2.waiting import ChangeWait
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 # A longer form may hold millions of fields and escapes, so it is parsed in a thread.
 _SHORT_FORM_BYTES_MAX = 256 * 1024
-_PREFIX_SIZE = len(keys.PREFIX)
+_PREFIX_SIZE = len(plans.PREFIX)
 # Builds a request from a tuple of all its fields, in half the time of the normal constructor.
 _new_request = cast("Callable[[tuple[Any, ...]], Request]", partial(tuple.__new__, Request))
 
@@ -85,15 +85,15 @@ class KeysApi:
         """
         head, path, query = exchange.head, exchange.path, exchange.query
         method = head.method
-        if head.fields.is_from_browser and exchange.cors and keys.EXPOSED not in exchange.cors:
-            exchange.cors += keys.EXPOSED
+        if head.fields.is_from_browser and exchange.cors and plans.EXPOSED not in exchange.cors:
+            exchange.cors += plans.EXPOSED
         if is_plain and not query and method == "GET":
             # Call `is_enabled` once per request: as in etcd, it counts in `/v2/stats/store`.
             if not self._authorizer.store.is_enabled() or self._authorize(None, exchange):
                 self._read_value(exchange, path[_PREFIX_SIZE:])
             return
         content_type = form = b""
-        if method in keys.METHODS_WITH_BODY:
+        if method in plans.METHODS_WITH_BODY:
             content_type, form = head.fields.content_type, exchange.data
             if exchange.body is not None or len(form) > self._short_bytes_max:
                 self._wait_for_form(exchange)
@@ -101,7 +101,7 @@ class KeysApi:
         try:
             request = _new_request((method, path, query, content_type, form, b"", False))
             now_ns = self._backend.now_ns()
-            plan = keys.parse(request, now_ns) if is_plain else _parse(request, exchange, now_ns)
+            plan = plans.parse(request, now_ns) if is_plain else _parse(request, exchange, now_ns)
         except EtcdError as error:
             self.responses.reject(error, exchange)
             return
@@ -135,8 +135,8 @@ class KeysApi:
         head = exchange.head
         request = Request(head.method, exchange.path, exchange.query, head.fields.content_type)
         try:
-            if keys.needs_body(request):
-                form = await exchange.read_whole(BODY_BYTES_MAX, keys.FORM_TOO_LARGE)
+            if plans.needs_body(request):
+                form = await exchange.read_whole(BODY_BYTES_MAX, plans.FORM_TOO_LARGE)
                 request = request._replace(body=form)
                 exchange.data = form  # for its size, which a chunked request does not declare
             else:
@@ -165,7 +165,7 @@ class KeysApi:
         Otherwise it has been rejected, or a task will run it after checking the password. `plan` is
         None for a GET without parameters, the most common request.
         """
-        key = keys.key_of(exchange.path)  # as requested, not normalized
+        key = plans.key_of(exchange.path)  # as requested, not normalized
         is_write = isinstance(plan, Write)
         is_recursive = plan is not None and plan.is_recursive
         try:
@@ -322,7 +322,7 @@ class KeysApi:
 def _parse(request: Request, exchange: Exchange, now_ns: int) -> Plan:
     if request.path.startswith(RAW_PREFIX):
         return raw.parse(request, exchange.head.fields.headers, now_ns)
-    return keys.parse(request, now_ns)
+    return plans.parse(request, now_ns)
 
 
 class _QueuedWrite:

@@ -18,9 +18,9 @@ from etcdpy.http.messages.wire import JSON_TYPE, Response
 from etcdpy.http.overload.flow_control import FlowControl
 from etcdpy.http.overload.response_memory import ResponseMemory, TaskHolder
 from etcdpy.server.v2.backend import Backend
-from etcdpy.server.v2.keys import KeysRenderer, Read
 from etcdpy.server.v2.listing_body import SHARED_BYTES_MAX, SLICE_BYTES, ListingBody, SharedBodies
 from etcdpy.server.v2.metering import Metering
+from etcdpy.server.v2.plans import KeysRenderer, Read
 from etcdpy.server.v2.raw import CONTENT_HEADERS
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")

@@ -10,7 +10,7 @@ from typing import Final
 
 from etcdpy.base.loops import running_loop
 from etcdpy.server.v2 import events, raw
-from etcdpy.server.v2.keys import Read
+from etcdpy.server.v2.plans import Read
 from etcdpy.tree.frozen_listing import FrozenListing
 from etcdpy.tree.reading import may_have_changed, may_have_changed_below
 from etcdpy.tree.tree import Tree

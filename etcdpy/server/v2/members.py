@@ -15,7 +15,7 @@ from etcdpy.http.messages.wire import JSON_TYPE, TEXT_TYPE, Response
 from etcdpy.server.v2 import internal_error_log
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.member_requests import PREFIX, Change, RequestError, read_change
-from etcdpy.tree.members import Member, MembershipFailure
+from etcdpy.tree.stored_membership import Member, MembershipFailure
 
 ALLOWED = b"GET,POST,DELETE,PUT"
 

@@ -15,7 +15,7 @@ from etcdpy.http.usage.clients import Client
 from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.http.usage.prefixes import V2, Prefix, prefix_of
 from etcdpy.http.usage.usage import LARGE_BYTES, Usage, WatchUsage
-from etcdpy.server.v2.keys import RAW_PREFIX, KeysRenderer, is_for_keys, key_of
+from etcdpy.server.v2.plans import RAW_PREFIX, KeysRenderer, is_for_keys, key_of
 
 #: The start of the paths that are counted and limited.
 API_PREFIX: Final = b"/v2/"

@@ -9,7 +9,7 @@ import logging
 from etcdpy.base.errors import EtcdError
 from etcdpy.base.loops import sleep
 from etcdpy.server.v2.backend import Backend
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 
 log = logging.getLogger("etcdpy.etcdserver")
 
@@ -22,7 +22,7 @@ async def publish(
 ) -> None:
     """Publish a member's name, client URLs and store ID, retrying until it succeeds."""
     while True:
-        command = members.publish(member_id, name, client_urls, member.now_ns(), store_id)
+        command = stored_membership.publish(member_id, name, client_urls, member.now_ns(), store_id)
         try:
             await member.propose(command)
             break

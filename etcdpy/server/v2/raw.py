@@ -18,8 +18,8 @@ from etcdpy.base.error_texts import (
 from etcdpy.base.errors import EtcdError
 from etcdpy.http.messages import form
 from etcdpy.http.messages.wire import NOSNIFF, TEXT_TYPE, Request, Response
-from etcdpy.server.v2 import keys, params
-from etcdpy.server.v2.keys import RAW_PREFIX, Plan, Read, Write
+from etcdpy.server.v2 import params, plans
+from etcdpy.server.v2.plans import RAW_PREFIX, Plan, Read, Write
 from etcdpy.tree.event import NodeView
 from etcdpy.tree.frozen_listing import Row
 from etcdpy.tree.paths import KEYS_ROOT
@@ -87,7 +87,7 @@ def parse(request: Request, headers: Mapping[str, str], now_ns: int) -> Plan:
     # A failed pipe sends no body, and neither does a client that has followed a 301.
     if method != "DELETE" and not (request.body or request.content_type or parsed.is_refresh):
         raise EtcdError(INVALID_FORM, _NO_BODY)
-    return Write(keys.command_of(method, path, parsed, now_ns), False, parsed.is_recursive, True)
+    return Write(plans.command_of(method, path, parsed, now_ns), False, parsed.is_recursive, True)
 
 
 def _read_query(request: Request) -> dict[bytes, bytes]:

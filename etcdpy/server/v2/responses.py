@@ -10,10 +10,10 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.messages.wire import PLAIN, Response
 from etcdpy.http.sockets.write_batch import BUFFERED_BYTES_MAX
-from etcdpy.server.v2 import keys, raw
+from etcdpy.server.v2 import plans, raw
 from etcdpy.server.v2.backend import Backend
-from etcdpy.server.v2.keys import KeysRenderer, Write
 from etcdpy.server.v2.metering import Metering
+from etcdpy.server.v2.plans import KeysRenderer, Write
 from etcdpy.server.v2.watch import turn_away
 from etcdpy.tree.event import Event, NodeView
 
@@ -115,12 +115,12 @@ class PendingWrite:
         """Respond with the write's event."""
         plan, exchange = self._plan, self._exchange
         try:
-            status, method = keys.status_of(event), exchange.head.method
+            status, method = plans.status_of(event), exchange.head.method
             if plan.is_raw:
                 body = raw.render_new_key(event.node) if method == "POST" else b""
                 self._responses.respond_raw(status, body, event.node, exchange, method)
             else:
-                body = keys.body_of(event, plan.is_value_hidden)
+                body = plans.body_of(event, plan.is_value_hidden)
                 self._responses.respond(status, event.index, body, exchange, method)
         except Exception:  # one failed response must not stop the apply loop
             log.exception(_WRITE_FAILED)

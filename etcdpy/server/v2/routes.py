@@ -14,7 +14,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.messages import target, wire
 from etcdpy.http.messages.wire import Response
-from etcdpy.server.v2 import keys
+from etcdpy.server.v2 import plans
 from etcdpy.server.v2.backend import Backend
 from etcdpy.server.v2.events import render_error
 
@@ -24,7 +24,7 @@ Handler = Callable[[Backend, Exchange], Awaitable[Response]]
 _OPTIONS = Response(200)
 _OPTIONS_OF_SERVER = Response(200, is_bare=True)
 _BAD_ASTERISK = Response(400, is_closing=True)
-_RAW = keys.RAW_PREFIX + b"/"
+_RAW = plans.RAW_PREFIX + b"/"
 _UNCLEAN = EtcdError(INVALID_FIELD, b'the path has a doubled slash, or a "." or ".." segment')
 _UNCLEAN_RAW = Response(400, wire.JSON_TYPE, render_error(_UNCLEAN))
 
@@ -143,7 +143,7 @@ def respond_to_unclean(method: str, path: bytes, raw_query: bytes, has_body: boo
         # After etcd's 301, curl repeats a write without its value and its conditions. A DELETE
         # without a body loses nothing, and only a 307 would make Go and node-etcd repeat it.
         is_repeated = method in ("PUT", "POST") or (method == "DELETE" and has_body)
-        return Response(307 if is_repeated and keys.is_for_keys(cleaned) else 301, location)
+        return Response(307 if is_repeated and plans.is_for_keys(cleaned) else 301, location)
     headers = b"Content-Type: text/html; charset=utf-8\r\n" + location
     if method == "HEAD":
         return Response(301, headers, is_length_hidden=True)

@@ -10,7 +10,7 @@ from typing import Final
 
 from etcdpy.http.exchange import Exchange
 from etcdpy.http.usage.usage import WatchUsage
-from etcdpy.server.v2.keys import Read
+from etcdpy.server.v2.plans import Read
 from etcdpy.tree.watch import Watcher
 
 log = logging.getLogger("etcdpy.etcdserver.api.v2http")

@@ -4,7 +4,7 @@
 
 Each service (`kv`, `watch`, `lease` and so on) has a function that returns its methods, and
 `services` combines them. They reach the member only through `backend.Backend`, which
-`own_member.V3Backend` implements.
+`member_backend.V3Backend` implements.
 
 Nothing here may block the event loop. There are four ways to wait:
 

@@ -15,7 +15,7 @@ from etcdpy.mvcc.machine import KVStateMachine
 from etcdpy.server.credentials.password_service import Waiter as PasswordWaiter
 from etcdpy.server.credentials.tokens import Tokens
 from etcdpy.server.replica.db_size import DbSize
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 
 class RequestLimits(NamedTuple):

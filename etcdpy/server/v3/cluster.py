@@ -27,7 +27,7 @@ from etcdpy.server.v3.lease.leader_queries import LeaderQueries
 from etcdpy.server.v3.lease.lessor import TimeLeft
 from etcdpy.server.v3.messages import parse
 from etcdpy.server.v3.waiters import wait_for_read_index
-from etcdpy.tree.members import Member, MembershipFailure
+from etcdpy.tree.stored_membership import Member, MembershipFailure
 
 _NO_REVISION: Final = 0
 _BAD_URLS: Final = "etcdserver: given member URLs are invalid"

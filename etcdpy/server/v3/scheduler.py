@@ -8,7 +8,7 @@ from collections.abc import Callable, Hashable
 from time import perf_counter
 from typing import Final, Protocol
 
-from etcdpy.base.turns import Turns
+from etcdpy.base.fair_queue import Turns
 
 #: The time budget per event loop iteration. A single step of a job can exceed it.
 ITERATION_BUDGET_S: Final = 0.001

@@ -23,8 +23,8 @@ from etcdpy.mvcc.encoded_kv import decode_kv
 from etcdpy.server.restore.new_member import NewMember
 from etcdpy.server.settings.config import Config
 from etcdpy.store.directory.datadir import DataDir
-from etcdpy.tree.members import list_members
 from etcdpy.tree.stats import STAT_NAMES
+from etcdpy.tree.stored_membership import list_members
 from tests.cli.importing.etcd_files import (
     Wal,
     fingerprint,

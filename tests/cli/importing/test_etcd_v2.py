@@ -17,7 +17,7 @@ from etcdpy.pb.wire import length_delimited, number_field
 from etcdpy.server.credentials.passwords import _matches
 from etcdpy.server.v2.auth.store import AuthStore
 from etcdpy.server.v2.events import render_event
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 from etcdpy.tree.node import walk_paths
 from etcdpy.tree.tree import Tree
 from tests.harness.cluster import request_json, wait_until_reconfigurable
@@ -138,7 +138,7 @@ def replay(tree: Tree, entries: list[dict[int, Any]]) -> Tree:
 
 def contents(tree: Tree) -> Iterator[object]:
     yield tree.index, tree.usage.keys, len(tree.expiry)
-    yield members.list_members(tree), members.removed_ids(tree)
+    yield stored_membership.list_members(tree), stored_membership.removed_ids(tree)
     for path, node in sorted(walk_paths(tree.root, b"/"), key=lambda pair: pair[0]):
         value = None if path.startswith(b"/0") else node.value.decode("utf-8", "replace")
         yield path, value, node.created_index, node.modified_index, node.expiration_ns
@@ -188,7 +188,7 @@ def test_damage_raises_only_value_errors(source: Source) -> None:
     for entry in source.entries[:40] * 40:
         with suppress(ValueError):
             replay(tree, [{**entry, 4: entry.get(4) and mutate(entry[4], rng)}])
-    members.list_members(tree)
+    stored_membership.list_members(tree)
 
 
 def node(path: str, children: str = "null", value: str = "", at: str = "") -> str:
@@ -227,11 +227,13 @@ def test_the_last_of_the_names_that_became_equal_is_kept(caplog: pytest.LogCaptu
 
 def test_the_requests_of_3_6_peers_advance_the_index() -> None:
     tree = Tree()
-    members.add_member(tree, members.Member(7, ("http://a:1",)), 0)
+    stored_membership.add_member(tree, stored_membership.Member(7, ("http://a:1",)), 0)
     etcd_v2.apply_cluster_version_set(tree, length_delimited(b"\n", b"3.5.0"))
     attributes = length_delimited(b"\n", b"m") + length_delimited(b"\x12", b"http://a:2")
     for member_id in (7, 8):
         request = number_field(b"\x08", member_id) + length_delimited(b"\x12", attributes)
         etcd_v2.apply_member_attr_set(tree, request)
-    assert (tree.index, members.cluster_version(tree)) == (3, "3.5.0")
-    assert members.list_members(tree) == [members.Member(7, ("http://a:1",), "m", ("http://a:2",))]
+    assert (tree.index, stored_membership.cluster_version(tree)) == (3, "3.5.0")
+    assert stored_membership.list_members(tree) == [
+        stored_membership.Member(7, ("http://a:1",), "m", ("http://a:2",))
+    ]

@@ -10,7 +10,7 @@ from etcdpy.cluster.membership.admission import (
 )
 from etcdpy.cluster.peers.protocol import Cause, Handshake, PeerConnectionError, Report
 from etcdpy.store.markers.peer_records import AdmissionState
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from tests.http.peering import bindings_of
 
 THREE, FIVE = (1, 2, 3), (1, 2, 3, 4, 5)

@@ -17,7 +17,7 @@ from etcdpy.cluster.membership.conf_changes import (
 )
 from etcdpy.consensus.codec import encode_conf_change
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
-from etcdpy.tree.members import Member, MembershipFailure, list_members, removed_ids
+from etcdpy.tree.stored_membership import Member, MembershipFailure, list_members, removed_ids
 from etcdpy.tree.tree import Tree
 
 ONE = Member(1, ("http://127.0.0.1:1",))

@@ -17,8 +17,8 @@ from etcdpy.cluster.membership.members import LINGER_ELECTIONS, LINGER_S, Cluste
 from etcdpy.cluster.peers.protocol import Identity
 from etcdpy.cluster.peers.transport import PeerTransport
 from etcdpy.consensus.messages import ConfChange
-from etcdpy.tree.members import Member, MembershipFailure
 from etcdpy.tree.snapshot_install import replace_state
+from etcdpy.tree.stored_membership import Member, MembershipFailure
 from etcdpy.tree.tree import Tree
 from tests.harness.virtual_time import run_virtual
 from tests.http.peering import bindings_of

@@ -23,8 +23,8 @@ from etcdpy.cluster.membership.reconfiguration import (
     Reconfiguration,
 )
 from etcdpy.consensus.messages import ConfChange, ConfChangeKind
-from etcdpy.tree import members
-from etcdpy.tree.members import Member, MembershipFailure
+from etcdpy.tree import stored_membership
+from etcdpy.tree.stored_membership import Member, MembershipFailure
 from etcdpy.tree.tree import Tree, apply
 from tests.harness.virtual_time import run_virtual
 from tests.http.peering import bindings_of
@@ -65,7 +65,7 @@ class Fixture:
             member = Member(member_id, (url_of(member_id),), is_learner=member_id in learners)
             assert apply_change(self.tree, change_to_add(member), CLUSTER_ID) is None
             if member_id not in unstarted:
-                name = members.publish(member_id, f"m{member_id}", [], now_ns=0)
+                name = stored_membership.publish(member_id, f"m{member_id}", [], now_ns=0)
                 apply(self.tree, name)
         self.reconfiguration = Reconfiguration(
             self.tree,
@@ -89,7 +89,7 @@ class Fixture:
 
     @property
     def member_ids(self) -> list[int]:
-        return [member.id for member in members.list_members(self.tree)]
+        return [member.id for member in stored_membership.list_members(self.tree)]
 
 
 async def rejection_of(change: Coroutine[None, None, object]) -> str:
@@ -139,7 +139,7 @@ def test_the_voters_stay_while_an_admission_is_not_in_the_log() -> None:
         bindings = bindings_of(ME)
         bindings.bind(4, b"store")
         fixture.reconfiguration.find_unbound = lambda change: admission.find_unbound(
-            change, members.list_members(fixture.tree), bindings
+            change, stored_membership.list_members(fixture.tree), bindings
         )
         assert await rejection_of(fixture.reconfiguration.add(URL)) == NOT_ENOUGH_STARTED
         assert await rejection_of(fixture.reconfiguration.remove(3)) == NOT_ENOUGH_STARTED
@@ -208,7 +208,7 @@ def test_new_urls_are_never_checked() -> None:
             await rejection_of(fixture.reconfiguration.update(2, ["http://b:1", "http://a:1"]))
             == ""
         )
-        moved = next(m for m in members.list_members(fixture.tree) if m.id == 2)
+        moved = next(m for m in stored_membership.list_members(fixture.tree) if m.id == 2)
         assert moved.peer_urls == ("http://a:1", "http://b:1")
 
     run_virtual(main)
@@ -226,7 +226,7 @@ def test_a_new_member_id_depends_on_the_urls_and_the_time(monkeypatch: pytest.Mo
         assert added.id == 0xBBA92D4E90DE408C
         assert added.peer_urls == ("http://10.0.0.9:1", "http://127.0.0.1:22390")
         assert peer_urls_of(fixture.proposed[0]) == added.peer_urls
-        assert added in members.list_members(fixture.tree)
+        assert added in stored_membership.list_members(fixture.tree)
 
     run_virtual(main)
 
@@ -396,7 +396,9 @@ def test_a_promoted_learner_keeps_its_urls(
         fixture = Fixture({2: HEALTHY, 3: HEALTHY, 4: HEALTHY}, unstarted=unstarted, learners=(4,))
         assert await rejection_of(fixture.reconfiguration.promote(promoted)) == refusal
         if not refusal:
-            (member,) = (one for one in members.list_members(fixture.tree) if one.id == promoted)
+            (member,) = (
+                one for one in stored_membership.list_members(fixture.tree) if one.id == promoted
+            )
             assert (member.is_learner, member.peer_urls) == (False, (url_of(promoted),))
 
     run_virtual(main)

@@ -19,7 +19,7 @@ from etcdpy.http.sockets.listeners import open_listeners
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
-from etcdpy.server.v2.server import HttpServer
+from etcdpy.server.router import HttpServer
 from tests.harness.blocking_client import BlockingClient
 from tests.harness.certificates import Authority
 from tests.harness.process import wait_until

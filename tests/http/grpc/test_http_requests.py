@@ -25,7 +25,7 @@ from etcdpy.http.http2 import frames
 from etcdpy.http.overload.limit_tracking import Limit, Limits
 from etcdpy.http.tls.contexts import ServerTls
 from etcdpy.http.tls.settings import TlsSettings
-from etcdpy.server.v2.server import HttpServer
+from etcdpy.server.router import HttpServer
 from tests.harness.http2 import DEADLINE_S, FORM, Http2Client, Reply
 from tests.harness.process import wait_until
 from tests.harness.secure import Files

@@ -9,7 +9,7 @@ from etcdpy.http.messages.request_head import HeadReader
 from etcdpy.http.overload.limit_tracking import Limit, LimitCounts, Limits
 from etcdpy.http.sockets.acceptor import PLAIN
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
-from etcdpy.server.v2.server import HttpServer
+from etcdpy.server.router import HttpServer
 from tests.harness.virtual_time import run_virtual
 from tests.http.backend import TreeBackend
 

@@ -11,8 +11,8 @@ from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.http.http1.connection import Connection
 from etcdpy.http.overload.limit_tracking import Limit, Limits
 from etcdpy.http.sockets.write_batch import BUFFERED_BYTES_MAX
-from etcdpy.server.v2.keys import KeysRenderer
 from etcdpy.server.v2.listing_body import INLINE_LISTING_NODES_MAX
+from etcdpy.server.v2.plans import KeysRenderer
 from etcdpy.tree.command import Command, CommandKind
 from tests.harness.loop_thread import DEADLINE_S
 from tests.harness.process import wait_until

@@ -13,7 +13,7 @@ from etcdpy.http.usage.limits import RateLimiter
 from etcdpy.http.usage.summary import Snapshot
 from etcdpy.http.usage.usage import Usage
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
-from etcdpy.server.v2.server import HttpServer
+from etcdpy.server.router import HttpServer
 from etcdpy.server.v3.metering import peek_user, policies_of
 from tests.http.backend import TreeBackend
 from tests.http.socketless import Transport

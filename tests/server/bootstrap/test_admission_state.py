@@ -9,7 +9,7 @@ from etcdpy.server.bootstrap.initial_cluster import NewCluster
 from etcdpy.store.directory.datadir import DataDir
 from etcdpy.store.markers.peer_records import AdmissionState
 from etcdpy.store.wal.writer import Limits
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from tests.store.simulated_files import SimulatedFiles
 
 FOUNDERS = tuple(Member(number, (f"http://m{number}:1",)) for number in (1, 2, 3))

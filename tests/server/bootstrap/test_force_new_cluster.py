@@ -28,8 +28,8 @@ from etcdpy.store.storage import Storage
 from etcdpy.store.wal.writer import Limits
 from etcdpy.tree.command import Command, CommandKind, decode, encode
 from etcdpy.tree.machine import NUMBER as TREE
-from etcdpy.tree.members import Member, check_command, list_members
 from etcdpy.tree.paths import BACKUP_TIMELINE
+from etcdpy.tree.stored_membership import Member, check_command, list_members
 from etcdpy.tree.timeline import begin_timeline, find_timeline
 from etcdpy.tree.tree import Tree, apply
 from tests.simulation.disk import save_snapshot

@@ -18,7 +18,7 @@ from etcdpy.server.bootstrap.joining import (
     get_local_id,
     is_bootstrapped,
 )
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from tests.harness.fake_peer import CLUSTER_ID, FakePeer, row
 
 DEADLINE_S = 20.0

@@ -17,7 +17,7 @@ from etcdpy.consensus.messages import (
 )
 from etcdpy.store.storage import Storage
 from etcdpy.tree.machine import NUMBER as TREE
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from etcdpy.tree.tree import Tree
 from tests.harness.fake_peer import CLUSTER_ID, FakePeer, row
 from tests.harness.start_up import Start

@@ -1,7 +1,7 @@
 """Builds the membership state and the observations that the planner reads."""
 
 from etcdpy.server.healing.planner import Planner, View
-from etcdpy.tree.members import add_member
+from etcdpy.tree.stored_membership import add_member
 from etcdpy.tree.tree import Tree
 
 

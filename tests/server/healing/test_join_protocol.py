@@ -29,7 +29,7 @@ from etcdpy.server.healing.join_protocol import (
 )
 from etcdpy.server.settings.config import Config
 from etcdpy.server.settings.flags.healing import CLUSTER_SIZE_MAX
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from tests.harness.client import Connection
 from tests.harness.healing import DEADLINE_S, TIMERS
 from tests.harness.process import Kind, wait_until

@@ -11,7 +11,7 @@ from etcdpy.server.healing import join_rules
 from etcdpy.server.healing.join_protocol import UNTRUSTED, JoinRequest, JoinResponse, Loss, Verdict
 from etcdpy.server.healing.join_rules import MEMBERS_MAX, REPAIRS_PERIOD_S, Consent
 from etcdpy.server.healing.planner import Decision, View
-from etcdpy.tree.members import Member, Removal, find_store_id, list_members, removals
+from etcdpy.tree.stored_membership import Member, Removal, find_store_id, list_members, removals
 from tests.server.healing.planner_inputs import observed, tree_of
 from tests.server.healing.views import (
     CLUSTER_ID,

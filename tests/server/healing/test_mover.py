@@ -13,7 +13,7 @@ from etcdpy.server.healing.finder import listed_urls
 from etcdpy.server.healing.mover import next_address
 from etcdpy.server.settings.config import Config
 from etcdpy.store.markers.peer_records import Address
-from etcdpy.tree.members import Member, MembershipFailure, list_members
+from etcdpy.tree.stored_membership import Member, MembershipFailure, list_members
 from etcdpy.tree.tree import Tree
 
 A, B, C, D = ((f"http://127.0.0.1:{port}",) for port in (1, 2, 3, 4))

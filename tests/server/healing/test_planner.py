@@ -26,7 +26,7 @@ from etcdpy.server.healing.planner import (
     View,
     may_delete_old_data,
 )
-from etcdpy.tree.members import MembershipFailure, Removal, list_members, removals
+from etcdpy.tree.stored_membership import MembershipFailure, Removal, list_members, removals
 from tests.consensus.harness import Cluster
 from tests.server.healing.planner_inputs import observed, tree_of
 from tests.server.healing.views import COMMIT, TERM, VOTERS, learner, url_of, view_of, voter

@@ -6,7 +6,7 @@ import pytest
 
 from etcdpy.base.errors import PeerError
 from etcdpy.server.healing.recovery_rules import Plan, Survey, Survivor, decide, describe
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 
 def survivor(number, **changes):

@@ -11,7 +11,7 @@ from etcdpy.consensus.codec import encode_conf_change
 from etcdpy.server.healing import join_rules
 from etcdpy.server.healing.join_protocol import Loss
 from etcdpy.server.healing.planner import EVICT_AFTER_S, Decision
-from etcdpy.tree.members import Removal, list_members
+from etcdpy.tree.stored_membership import Removal, list_members
 from tests.harness.healing import (
     KEYS,
     HealingCluster,

@@ -5,7 +5,7 @@ import pytest
 from etcdpy.server.healing.continuity import KnownStores
 from etcdpy.server.healing.join_protocol import JoinResponse, Verdict
 from etcdpy.tree.lost_stores import label_of
-from etcdpy.tree.members import Removal
+from etcdpy.tree.stored_membership import Removal
 from tests.cli.salvage.checking import Contents, salvage
 from tests.harness.healing import (
     KEYS,

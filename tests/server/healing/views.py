@@ -5,7 +5,7 @@ from typing import Any
 from etcdpy.base.levels import SELF_HEALING
 from etcdpy.server.healing.join_protocol import JoinRequest
 from etcdpy.server.healing.planner import View
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 CLUSTER_ID = 0xC1
 TERM = 7

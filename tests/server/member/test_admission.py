@@ -10,7 +10,7 @@ from etcdpy.base.errors import RejectedStoreError
 from etcdpy.cluster.peers.protocol import Cause, PeerConnectionError, Report
 from etcdpy.server.member import admission
 from etcdpy.store.markers.peer_records import AdmissionState
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 FOUNDERS = tuple(Member(n, (f"http://127.0.0.1:{n}",)) for n in range(1, 6))
 DOWN = PeerConnectionError(Cause.UNREACHABLE, "connection refused")

@@ -23,7 +23,7 @@ from etcdpy.server.credentials import passwords
 from etcdpy.server.healing.change_checksums import WINDOWS_KEPT
 from etcdpy.server.monitoring.metrics import exposition
 from etcdpy.server.v2.auth import access, store
-from etcdpy.tree import history, marks, watch
+from etcdpy.tree import history, past_event_paths, watch
 from tests.harness.containers import measure
 from tests.server.member.mixed_actions import Actions
 from tests.server.member.with_flags import running
@@ -69,8 +69,8 @@ LIMITS = {
     "ListCounts._counts": list_counts.COUNTS_MAX,
     # Compacted entries are removed once they are half of the list.
     "LogView._entries": 2 * (SNAPSHOT_COUNT + CATCH_UP_COUNT),
-    "Marks.floors": marks.MARKS_COUNT_MAX,
-    "Marks.marks": marks.MARKS_COUNT_MAX,
+    "Marks.floors": past_event_paths.MARKS_COUNT_MAX,
+    "Marks.marks": past_event_paths.MARKS_COUNT_MAX,
     "QueuedBatch.entries": BATCH_VERSIONS,
     "QueuedBatch.links": BATCH_VERSIONS,
     "QueuedBatch.sub_revisions": BATCH_VERSIONS,

@@ -11,7 +11,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.cluster.peers.protocol import Cause
 from etcdpy.server.monitoring import condition_log, reasons
 from etcdpy.server.monitoring.health import Health
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 
 def health_in(state, leader_id=1, alarms=()):

@@ -2,7 +2,7 @@
 
 from unittest.mock import Mock
 
-from etcdpy.base.turns import Wait
+from etcdpy.base.fair_queue import Wait
 from etcdpy.server.monitoring.queues import list_waits
 
 

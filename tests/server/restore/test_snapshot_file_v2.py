@@ -14,7 +14,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.http.grpc.methods import RpcError
 from etcdpy.server.restore.snapshot_file_v2 import SavedV2, read_v2
 from etcdpy.server.v3.maintenance.v2_bucket import BUCKET, PIECE_BYTES, V2Bucket, V2Info
-from etcdpy.tree import members, old_values
+from etcdpy.tree import old_values, stored_membership
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.frozen_rows import FrozenRows, has_v2_data
 from etcdpy.tree.node import walk_paths
@@ -76,7 +76,7 @@ def test_the_bucket_has_the_tree_as_it_was_when_the_backup_started(
 ) -> None:
     rng = random.Random(seed)
     tree = change(Tree(), rng, 120)
-    members.add_member(tree, members.Member(1, ("http://a:1",)), 0)
+    stored_membership.add_member(tree, stored_membership.Member(1, ("http://a:1",)), 0)
     expected, bucket = contents(tree), V2Bucket(INFO, FrozenRows(tree))
 
     def write_more() -> None:
@@ -89,7 +89,7 @@ def test_the_bucket_has_the_tree_as_it_was_when_the_backup_started(
     assert not tree.old_values.is_wanted
     saved = read(tmp_path / "backup.db", data)
     assert contents(saved.tree) == expected
-    assert members.list_members(saved.tree) == []
+    assert stored_membership.list_members(saved.tree) == []
     assert saved.tree.find_node(b"/3") is None
     assert not saved.needs_warning
     assert "saved at 2001-09-09T01:46:40Z" in saved.describe()

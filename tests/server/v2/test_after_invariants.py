@@ -17,8 +17,8 @@ import pytest
 
 from etcdpy.http.sockets.acceptor import ConnectionInfo
 from etcdpy.server.member.route_tables import CLIENT_ROUTES
+from etcdpy.server.router import HttpServer
 from etcdpy.server.v2 import listing_body
-from etcdpy.server.v2.server import HttpServer
 from etcdpy.tree import old_values
 from etcdpy.tree.command import Command, CommandKind
 from tests.harness.virtual_time import run_virtual

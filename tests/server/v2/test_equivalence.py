@@ -7,7 +7,7 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.base.go.gojson.writer import format_time, quote
 from etcdpy.http.messages import form
 from etcdpy.http.messages.wire import Request
-from etcdpy.server.v2 import keys, params
+from etcdpy.server.v2 import params, plans
 from etcdpy.server.v2.events import render_event
 from etcdpy.tree.command import encode
 from etcdpy.tree.event import ACTIONS, Event, NodeView
@@ -80,7 +80,7 @@ def test_each_combination_of_parameters_gives_the_oracles_command():
             expected = oracle.command(method, b"/1/a", params.parse(request), now_ns)
         except EtcdError:
             continue
-        assert encode(keys.parse(request, now_ns).command) == encode(expected), request
+        assert encode(plans.parse(request, now_ns).command) == encode(expected), request
         kinds.add(expected.kind)
     assert len(kinds) == 4
 

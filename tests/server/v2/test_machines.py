@@ -3,7 +3,7 @@
 import pytest
 
 from etcdpy.server.v2.members import get_machines
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from tests.http.backend import TreeBackend
 from tests.http.direct_calls import call_handler
 

@@ -12,7 +12,7 @@ from etcdpy.base.errors import ReconfigurationError
 from etcdpy.http.messages.wire import Request, Response
 from etcdpy.server.settings.flags.limits import ADMIN_BODY_BYTES_MAX
 from etcdpy.server.v2.members import get_peer_members, serve_members
-from etcdpy.tree.members import Member, MembershipFailure
+from etcdpy.tree.stored_membership import Member, MembershipFailure
 from tests.http.backend import CLIENT_URL, MEMBER_ID, PEER_URL, TreeBackend
 from tests.http.direct_calls import call_handler, with_exchange
 from tests.http.rawsocket import exchange, request

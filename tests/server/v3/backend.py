@@ -21,7 +21,7 @@ from etcdpy.server.credentials.simple_tokens import SimpleTokens
 from etcdpy.server.credentials.tokens import Tokens
 from etcdpy.server.replica.db_size import DbSize
 from etcdpy.server.v3.backend import RequestLimits, Retention, TimeSettings
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from tests.cluster.apply.open_queue import open_queue
 
 CLUSTER_ID = 0xC1

@@ -22,7 +22,7 @@ from etcdpy.server.v3.lease.lessor import Lessor
 from etcdpy.server.v3.scheduler import ITERATION_BUDGET_S, Scheduler
 from etcdpy.server.v3.watch.announcer import Announcer
 from etcdpy.server.v3.watch.dispatcher import Dispatcher, Schedulers
-from etcdpy.tree.members import Member, bumped_revision, list_members
+from etcdpy.tree.stored_membership import Member, bumped_revision, list_members
 from tests.cluster.apply.open_queue import open_queue
 from tests.simulation.host import Promise
 from tests.simulation.v3.loop import VirtualLoop

@@ -14,11 +14,11 @@ from etcdpy.consensus.messages import Role
 from etcdpy.server.monitoring import process_stats
 from etcdpy.server.monitoring.metrics.exposition import Metric, Values, counter, gauge, histogram
 from etcdpy.server.monitoring.metrics.sources import MetricSources, by_peer
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 
 
 def _cluster_version(member: MetricSources) -> Values:
-    version = members.cluster_version(member.tree)
+    version = stored_membership.cluster_version(member.tree)
     return {} if version is None else {without_patch(member.reported.cluster_version(version)): 1}
 
 

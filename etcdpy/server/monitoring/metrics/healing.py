@@ -3,7 +3,7 @@
 from etcdpy.cluster.membership.journal import Action
 from etcdpy.server.monitoring.metrics.exposition import Metric, counter, gauge
 from etcdpy.server.monitoring.metrics.sources import MetricSources
-from etcdpy.tree.members import cluster_size
+from etcdpy.tree.stored_membership import cluster_size
 
 #: A process without a store has no other metric.
 WAITING: Metric[object] = gauge(

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from etcdpy.base.turns import Wait
+from etcdpy.base.fair_queue import Wait
 from etcdpy.server.monitoring.metrics.exposition import Metric, Read, counter, gauge
 from etcdpy.server.monitoring.metrics.sources import MetricSources
 from etcdpy.server.monitoring.queues import QUEUES, list_waits

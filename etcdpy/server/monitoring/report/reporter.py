@@ -22,7 +22,7 @@ from etcdpy.server.monitoring.report.sampler import take_past_sample, take_sampl
 from etcdpy.server.monitoring.report.situation import Part
 from etcdpy.server.monitoring.report.totals import TRAILING_COUNT
 from etcdpy.server.v3.backend import Backend
-from etcdpy.tree.members import cluster_size
+from etcdpy.tree.stored_membership import cluster_size
 
 
 class Reporter:

@@ -16,7 +16,7 @@ from etcdpy.server.monitoring.reasons import REJECTIONS, RENEW_CERTIFICATES, exp
 from etcdpy.server.monitoring.report.collector import NO_RESPONSE, UNREACHABLE, Outcome
 from etcdpy.server.monitoring.report.display import display_text
 from etcdpy.server.monitoring.report.sample import DIVERGED, Joiner, Sample, Trouble
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 #: Replaces the reason of a joiner that is not a member yet, whose address no API would show.
 HIDDEN_REASON: Final = "only a root user can see who it is and why it waits"

@@ -16,7 +16,7 @@ from etcdpy.http.messages import target, wire
 from etcdpy.http.messages.request_head import Head
 from etcdpy.http.messages.wire import Request, Response
 from etcdpy.server.monitoring.handlers import show_metrics
-from etcdpy.server.v2 import keys
+from etcdpy.server.v2 import plans
 from etcdpy.server.v2.routes import respond_to_asterisk, respond_to_unclean
 
 METRICS = b"/metrics"
@@ -84,14 +84,14 @@ def waits_for_change(head: Head) -> bool:
     return head.method in ("GET", "HEAD") and _AFTER(head.target) is not None
 
 
-def find_watch(head: Head) -> keys.Watch | None:
+def find_watch(head: Head) -> plans.Watch | None:
     """Parse a request as a watch, or return None if it is not a valid one."""
     path, raw_query = target.split(head.target, head.method)
     is_for_keys = (path + b"/").startswith(_KEYS)
     if head.method != "GET" or b"wait" not in raw_query or not is_for_keys:
         return None
     try:
-        plan = keys.parse(Request("GET", path, raw_query), 0)
+        plan = plans.parse(Request("GET", path, raw_query), 0)
     except EtcdError:
         return None
-    return plan if isinstance(plan, keys.Watch) else None
+    return plan if isinstance(plan, plans.Watch) else None

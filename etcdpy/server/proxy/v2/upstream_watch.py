@@ -16,7 +16,7 @@ from etcdpy.server.proxy.v2.failover import Endpoint, Members
 from etcdpy.server.proxy.v2.headers import UpstreamRequest, response_head
 from etcdpy.server.proxy.v2.response_parser import ResponseHead
 from etcdpy.server.proxy.v2.upstream import UpstreamConnection, UpstreamError
-from etcdpy.server.v2.keys import PREFIX
+from etcdpy.server.v2.plans import PREFIX
 
 #: Buffer limit for an incomplete event. No member sends a longer one.
 EVENT_BYTES_MAX = 64 << 20

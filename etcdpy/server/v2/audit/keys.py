@@ -12,7 +12,7 @@ from etcdpy.cluster.apply.applier import Outcome
 from etcdpy.http.exchange import Exchange
 from etcdpy.server.audit import fields, reasons
 from etcdpy.server.audit.log import AuditLog
-from etcdpy.server.v2.keys import key_of
+from etcdpy.server.v2.plans import key_of
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event
 from etcdpy.tree.paths import KEYS_ROOT

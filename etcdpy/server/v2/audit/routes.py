@@ -15,7 +15,7 @@ from etcdpy.http.exchange import Exchange
 from etcdpy.http.usage.origin import Origin
 from etcdpy.server.audit import fields, reasons
 from etcdpy.server.audit.log import AuditLog
-from etcdpy.server.v2 import keys
+from etcdpy.server.v2 import plans
 from etcdpy.server.v2.audit.keys import METHODS
 from etcdpy.server.v2.auth.access import read_basic
 
@@ -37,7 +37,7 @@ _ROUTES: Final[dict[bytes, tuple[dict[str, bytes], bytes]]] = {
 }
 #: Whatever the method, requests for these paths change nothing here: they are reads, or they are
 #: recorded when they are proposed.
-_NO_CHANGES: Final = (b"/metrics", b"/v3", keys.PREFIX, keys.RAW_PREFIX)
+_NO_CHANGES: Final = (b"/metrics", b"/v3", plans.PREFIX, plans.RAW_PREFIX)
 _REASONS: Final[dict[int, bytes]] = {
     401: reasons.UNAUTHENTICATED,
     403: reasons.PERMISSION_DENIED,
@@ -129,9 +129,9 @@ class RouteAudit:
         is_root = is_done and path.startswith((b"/v2/", b"/config/"))
         user = fields.optional_text(b"user", self._identities.find_user(exchange, is_root))
         start, method = fields.client(exchange.connection.origin) + user, exchange.head.method
-        if keys.is_for_keys(path) and method in METHODS:
+        if plans.is_for_keys(path) and method in METHODS:
             name, action = METHODS[method]
-            key = fields.one_key(action, keys.key_of(path) or b"/")
+            key = fields.one_key(action, plans.key_of(path) or b"/")
             return start + fields.operation(b"v2", name) + key
         for prefix, (operations, field) in _ROUTES.items():
             if _is_within(path, prefix) and method in operations:

@@ -21,7 +21,7 @@ from etcdpy.pb.wire import number_field
 from etcdpy.server.v3.backend import Backend
 from etcdpy.server.v3.maintenance.v2_bucket import V2Bucket, V2Info
 from etcdpy.tree.frozen_rows import FrozenRows, has_v2_data
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from etcdpy.tree.tree import Tree
 
 _NUMBER: Final = struct.Struct(">Q")

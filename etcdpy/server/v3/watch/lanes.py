@@ -10,7 +10,7 @@ from time import monotonic
 from typing import Generic, TypeVar
 
 from etcdpy.base.balances import check_balance
-from etcdpy.base.turns import Turns, Wait
+from etcdpy.base.fair_queue import Turns, Wait
 
 _T = TypeVar("_T")
 

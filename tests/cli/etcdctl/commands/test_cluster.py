@@ -12,7 +12,7 @@ from etcdpy.cli.etcdctl.commands.healing.status import render
 from etcdpy.pb.generated import rpc_pb2
 from etcdpy.server.healing.resize import find_obstacle
 from etcdpy.testing import Etcd, EtcdCluster
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from tests.cli.etcdctl.in_process import run
 from tests.cli.etcdctl.scripted import scripted
 from tests.harness.cluster import Cluster

@@ -9,7 +9,7 @@ from etcdpy.server.monitoring.report.load import load_of
 from etcdpy.server.monitoring.report.query import Query
 from etcdpy.server.monitoring.report.sample import Backup, Sample, State
 from etcdpy.server.monitoring.report.situation import Part
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 STATE = State("follower", 2, 1, 10, 10, 10, 5, 20480, 1 << 30, 4, 0, 0, 3, False, False, "1.0")
 BACKUP = Backup(True, "s3://bucket/etcd", "t1", 5, 1000, 0.5, "s3://bucket/etcd denied access")

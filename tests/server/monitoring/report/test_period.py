@@ -15,7 +15,7 @@ from etcdpy.server.monitoring.report.query import Query
 from etcdpy.server.monitoring.report.sample import decode_sample, encode_sample
 from etcdpy.server.monitoring.report.situation import Part
 from etcdpy.testing import Etcd, EtcdCluster
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from tests.harness.top import make_report, serving, top
 from tests.server.monitoring.report.reports import call, wait_for
 from tests.server.monitoring.report.samples import client, counts, merge, sample

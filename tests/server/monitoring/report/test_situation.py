@@ -9,7 +9,7 @@ from etcdpy.server.monitoring.reasons import blame_certificate, explain_no_quoru
 from etcdpy.server.monitoring.report.collector import OLDER_RELEASE, UNREACHABLE
 from etcdpy.server.monitoring.report.sample import Alarm, Joiner, Readiness, Trouble, Wait
 from etcdpy.server.monitoring.report.situation import HIDDEN_REASON, Part, describe_situation
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from tests.server.monitoring.report.samples import merge, sample
 
 LEADER, FOLLOWER = sample(role="leader"), sample()

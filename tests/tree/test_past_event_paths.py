@@ -10,7 +10,7 @@ import pytest
 
 from etcdpy.base.errors import EtcdError
 from etcdpy.tree.history import EVENTS_MAX, LARGE_BYTES_MAX, History
-from etcdpy.tree.marks import MARKS_COUNT_MAX
+from etcdpy.tree.past_event_paths import MARKS_COUNT_MAX
 from etcdpy.tree.snapshot_content import Capture
 from etcdpy.tree.tree import Tree
 from tests.tree import writes

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from etcdpy.base.turns import Turns
+from etcdpy.base.fair_queue import Turns
 
 
 def serve(turns, count, cost_of=lambda _: 1):

@@ -24,9 +24,9 @@ from etcdpy.server.monitoring.report.collector import Collector
 from etcdpy.server.monitoring.report.sample import Sample
 from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
-from etcdpy.server.v2.own_member import OwnMember
+from etcdpy.server.v2.member_backend import OwnMember
 from etcdpy.server.v3.require_leader import LeaderMonitor
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 if TYPE_CHECKING:
     from etcdpy.server.monitoring.certificates import CertificateMonitor

@@ -7,7 +7,7 @@ from time import monotonic
 
 import pytest
 
-from etcdpy.base.turns import Turns
+from etcdpy.base.fair_queue import Turns
 from tests.base.fairness import Fairness
 
 CLIENTS, CONNECTIONS = "abcd", range(3)

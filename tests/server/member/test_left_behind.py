@@ -7,9 +7,9 @@ import pytest
 
 from etcdpy.base.condition import SERVING, Condition, Reason, State
 from etcdpy.cluster.peers.protocol import Cause
-from etcdpy.server.member import standing
+from etcdpy.server.member import left_behind
 from etcdpy.server.monitoring.report.sample import Trouble
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from tests.server.monitoring.report.samples import sample
 
 BAD_CERTIFICATE = "remote error: tls: bad certificate"
@@ -38,9 +38,9 @@ class Watched:
             ),
         )
         members = [Member(n, (), f"m{n}", is_learner=n == 4) for n in range(1, 5)]
-        clock = SimpleNamespace(time=lambda: self.ticks * standing.INTERVAL_S)
-        monkeypatch.setattr(standing, "running_loop", lambda: clock)
-        self.monitor = standing.StandingMonitor(
+        clock = SimpleNamespace(time=lambda: self.ticks * left_behind.INTERVAL_S)
+        monkeypatch.setattr(left_behind, "running_loop", lambda: clock)
+        self.monitor = left_behind.StandingMonitor(
             SimpleNamespace(election_timeout_ms=1000, request_timeout_s=2),
             replica,
             SimpleNamespace(members=members),

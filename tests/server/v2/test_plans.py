@@ -8,9 +8,9 @@ from etcdpy.base.errors import EtcdError
 from etcdpy.http.messages import wire
 from etcdpy.http.messages.form import FORM_TYPE
 from etcdpy.http.messages.wire import Request
-from etcdpy.server.v2 import keys
+from etcdpy.server.v2 import plans
 from etcdpy.server.v2.backend import RaftStatus
-from etcdpy.server.v2.keys import KeysRenderer, Plan, Read, Watch, Write
+from etcdpy.server.v2.plans import KeysRenderer, Plan, Read, Watch, Write
 from etcdpy.tree.command import Command, CommandKind
 from etcdpy.tree.event import Event, NodeView
 
@@ -23,7 +23,7 @@ INT64_MAX = 2**63 - 1
 def plan(method: str, target: bytes, body: bytes | None = None) -> Plan:
     path, _, query = target.partition(b"?")
     kind = b"" if body is None else FORM_TYPE
-    return keys.parse(Request(method, keys.PREFIX + path, query, kind, body or b""), NOW_NS)
+    return plans.parse(Request(method, plans.PREFIX + path, query, kind, body or b""), NOW_NS)
 
 
 def command(method: str, target: bytes, body: bytes | None = None) -> Command:
@@ -119,12 +119,12 @@ def test_the_parameters_of_a_get_select_the_kind_of_read() -> None:
     ],
 )
 def test_expirations_wrap_around_at_64_bits(ttl_s: int, expiration_ns: int) -> None:
-    assert keys.expiration(NOW_NS, ttl_s) == expiration_ns
+    assert plans.expiration(NOW_NS, ttl_s) == expiration_ns
 
 
 @given(st.integers(0, 2**64 - 1))
 def test_an_expiration_always_fits_64_bits(ttl_s: int) -> None:
-    assert -INT64_MAX - 1 <= keys.expiration(NOW_NS, ttl_s) <= INT64_MAX
+    assert -INT64_MAX - 1 <= plans.expiration(NOW_NS, ttl_s) <= INT64_MAX
 
 
 def event(action: str, *, is_new: bool = False) -> Event:
@@ -145,17 +145,17 @@ def event(action: str, *, is_new: bool = False) -> Event:
     ],
 )
 def test_only_a_new_node_gets_status_201(action: str, is_new: bool, status: int) -> None:
-    assert keys.status_of(event(action, is_new=is_new)) == status
+    assert plans.status_of(event(action, is_new=is_new)) == status
 
 
 @pytest.mark.parametrize("action", ["set", "create", "update", "compareAndSwap"])
 def test_the_value_can_be_omitted_from_a_write_response(action: str) -> None:
-    assert keys.body_of(event(action), True) == b'{"action":"%b"}\n' % action.encode()
+    assert plans.body_of(event(action), True) == b'{"action":"%b"}\n' % action.encode()
 
 
 @pytest.mark.parametrize("action", ["delete", "compareAndDelete", "get"])
 def test_other_responses_are_always_complete(action: str) -> None:
-    assert keys.body_of(event(action), True) == keys.body_of(event(action), False)
+    assert plans.body_of(event(action), True) == plans.body_of(event(action), False)
 
 
 def test_headers_of_success_and_error() -> None:
@@ -198,4 +198,4 @@ def test_the_fast_encoder_agrees_with_the_general_one(
 )
 def test_only_form_bodies_are_read(content_type: bytes, is_form: bool) -> None:
     request = Request("PUT", b"/v2/keys/k", content_type=content_type)
-    assert keys.needs_body(request) is is_form
+    assert plans.needs_body(request) is is_form

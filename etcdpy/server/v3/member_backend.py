@@ -25,7 +25,7 @@ from etcdpy.server.credentials.tokens import open_tokens
 from etcdpy.server.replica.replica import Replica
 from etcdpy.server.settings.config import Config
 from etcdpy.server.v3.backend import RequestLimits, Retention, TimeSettings
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 
 if TYPE_CHECKING:
     from etcdpy.server.v3.audit.proposals import ProposalAudit

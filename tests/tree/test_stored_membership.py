@@ -6,9 +6,9 @@ Source: spec/v2/cluster.md section 3.
 import pytest
 
 from etcdpy.base.errors import FatalError
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 from etcdpy.tree.command import Command, CommandKind
-from etcdpy.tree.members import Member, MembershipFailure
+from etcdpy.tree.stored_membership import Member, MembershipFailure
 from etcdpy.tree.tree import Tree, apply
 from tests.tree import writes
 
@@ -20,10 +20,16 @@ def new_cluster(*member_ids: int) -> Tree:
     """Return the tree as it is when a cluster of `member_ids` has just started."""
     tree = Tree()
     for member_id in member_ids:
-        assert members.add_member(tree, Member(member_id, (f"http://{member_id}:1",)), 0) is None
+        assert (
+            stored_membership.add_member(tree, Member(member_id, (f"http://{member_id}:1",)), 0)
+            is None
+        )
     for member_id in member_ids:
-        apply(tree, members.publish(member_id, f"m{member_id:x}", [f"http://{member_id}:2"], 0))
-    apply(tree, members.set_cluster_version("3.4.0", 0))
+        apply(
+            tree,
+            stored_membership.publish(member_id, f"m{member_id:x}", [f"http://{member_id}:2"], 0),
+        )
+    apply(tree, stored_membership.set_cluster_version("3.4.0", 0))
     return tree
 
 
@@ -42,13 +48,13 @@ def test_membership_changes_update_the_counters_as_in_etcd() -> None:
     tree = new_cluster(1, 2, 3)
     expected = {"getsSuccess": 2, "getsFail": 3, "setsSuccess": 4, "createSuccess": 3}
     assert counted(tree) == expected
-    members.update_member_urls(tree, 3, URLS, 0)
+    stored_membership.update_member_urls(tree, 3, URLS, 0)
     expected |= {"getsSuccess": 3, "getsFail": 4, "updateSuccess": 1}
     assert counted(tree) == expected
-    members.remove_member(tree, 3, 0)
+    stored_membership.remove_member(tree, 3, 0)
     expected |= {"getsSuccess": 4, "getsFail": 5, "deleteSuccess": 1, "createSuccess": 4}
     assert counted(tree) == expected
-    members.remove_member(tree, 2, 0)
+    stored_membership.remove_member(tree, 2, 0)
     assert counted(tree)["getsSuccess"] == 6  # the directory of removed IDs exists now
 
 
@@ -60,9 +66,9 @@ def test_bootstrap_uses_two_indexes_per_member_plus_one(size: int, first_write: 
 
 def test_a_restart_uses_one_index() -> None:
     tree = new_cluster(ID_1)
-    apply(tree, members.publish(ID_1, "other", ["http://b:2", "http://a:2"], 0))
+    apply(tree, stored_membership.publish(ID_1, "other", ["http://b:2", "http://a:2"], 0))
     assert tree.index == 4
-    (member,) = members.list_members(tree)
+    (member,) = stored_membership.list_members(tree)
     assert member == Member(ID_1, (f"http://{ID_1}:1",), "other", ("http://a:2", "http://b:2"))
 
 
@@ -81,36 +87,36 @@ def test_members_are_stored_at_the_same_paths_as_in_etcd() -> None:
 
 def test_an_empty_tree_has_no_members() -> None:
     tree = Tree()
-    assert members.list_members(tree) == []
-    assert members.removed_ids(tree) == set()
-    assert members.cluster_version(tree) is None
+    assert stored_membership.list_members(tree) == []
+    assert stored_membership.removed_ids(tree) == set()
+    assert stored_membership.cluster_version(tree) is None
     assert tree.stats.counts() == Tree().stats.counts()
 
 
 def test_members_are_listed_in_id_order() -> None:
     tree = new_cluster(0xFF, 0x100, 0xA)
-    assert [member.id for member in members.list_members(tree)] == [0xA, 0xFF, 0x100]
-    assert members.cluster_version(tree) == "3.4.0"
+    assert [member.id for member in stored_membership.list_members(tree)] == [0xA, 0xFF, 0x100]
+    assert stored_membership.cluster_version(tree) == "3.4.0"
 
 
 def test_an_unstarted_member_has_no_name() -> None:
     tree = new_cluster(ID_1)
-    assert members.add_member(tree, Member(ID_2, ("http://b:1", "http://a:1")), 0) is None
+    assert stored_membership.add_member(tree, Member(ID_2, ("http://b:1", "http://a:1")), 0) is None
     assert tree.index == 4
-    assert members.list_members(tree)[0] == Member(ID_2, ("http://a:1", "http://b:1"))
+    assert stored_membership.list_members(tree)[0] == Member(ID_2, ("http://a:1", "http://b:1"))
 
 
 def test_a_removal_uses_two_indexes_and_is_remembered() -> None:
     tree = new_cluster(ID_1, ID_2)
     index = tree.index
-    assert members.remove_member(tree, ID_2, 0) is None
+    assert stored_membership.remove_member(tree, ID_2, 0) is None
     assert tree.index == index + 2
-    assert [member.id for member in members.list_members(tree)] == [ID_1]
-    assert members.removed_ids(tree) == {ID_2}
+    assert [member.id for member in stored_membership.list_members(tree)] == [ID_1]
+    assert stored_membership.removed_ids(tree) == {ID_2}
     for error_info in (
-        members.add_member(tree, Member(ID_2, URLS), 0),
-        members.update_member_urls(tree, ID_2, URLS, 0),
-        members.remove_member(tree, ID_2, 0),
+        stored_membership.add_member(tree, Member(ID_2, URLS), 0),
+        stored_membership.update_member_urls(tree, ID_2, URLS, 0),
+        stored_membership.remove_member(tree, ID_2, 0),
     ):
         assert error_info == MembershipFailure.ID_REMOVED
     assert tree.index == index + 2
@@ -118,36 +124,39 @@ def test_a_removal_uses_two_indexes_and_is_remembered() -> None:
 
 def test_a_removed_member_that_announces_itself_stays_removed() -> None:
     tree = new_cluster(ID_1, ID_2)
-    members.remove_member(tree, ID_2, 0)
-    apply(tree, members.publish(ID_2, "late", [], 0))
-    assert [member.id for member in members.list_members(tree)] == [ID_1]
+    stored_membership.remove_member(tree, ID_2, 0)
+    apply(tree, stored_membership.publish(ID_2, "late", [], 0))
+    assert [member.id for member in stored_membership.list_members(tree)] == [ID_1]
 
 
 def test_update_changes_peer_urls_only() -> None:
     tree = new_cluster(ID_1, ID_2)
     index = tree.index
-    before = members.list_members(tree)
-    assert members.update_member_urls(tree, ID_1, ("http://y:1", "http://x:1"), 0) is None
+    before = stored_membership.list_members(tree)
+    assert stored_membership.update_member_urls(tree, ID_1, ("http://y:1", "http://x:1"), 0) is None
     assert tree.index == index + 1
-    after = members.list_members(tree)
+    after = stored_membership.list_members(tree)
     assert after[0] == before[0]
     assert after[1].peer_urls == ("http://x:1", "http://y:1")
     assert (after[1].name, after[1].client_urls) == (before[1].name, before[1].client_urls)
-    assert members.update_member_urls(tree, ID_1, ("http://x:1", "http://y:1"), 0) is None
+    assert stored_membership.update_member_urls(tree, ID_1, ("http://x:1", "http://y:1"), 0) is None
 
 
 def test_ids_and_peer_urls_belong_to_one_member() -> None:
     tree = new_cluster(ID_1, ID_2)
     index = tree.index
     url = f"http://{ID_2}:1"
-    assert members.add_member(tree, Member(ID_1, URLS), 0) == MembershipFailure.ID_EXISTS
-    assert members.add_member(tree, Member(7, (url,)), 0) == MembershipFailure.PEER_URL_EXISTS
-    error_info = members.update_member_urls(tree, ID_1, (url,), 0)
+    assert stored_membership.add_member(tree, Member(ID_1, URLS), 0) == MembershipFailure.ID_EXISTS
+    assert (
+        stored_membership.add_member(tree, Member(7, (url,)), 0)
+        == MembershipFailure.PEER_URL_EXISTS
+    )
+    error_info = stored_membership.update_member_urls(tree, ID_1, (url,), 0)
     assert error_info == MembershipFailure.PEER_URL_EXISTS
     for error_info in (
-        members.update_member_urls(tree, 7, URLS, 0),
-        members.remove_member(tree, 7, 0),
-        members.promote_member(tree, 7, 0),
+        stored_membership.update_member_urls(tree, 7, URLS, 0),
+        stored_membership.remove_member(tree, 7, 0),
+        stored_membership.promote_member(tree, 7, 0),
     ):
         assert error_info == MembershipFailure.ID_NOT_FOUND
     assert tree.index == index
@@ -155,29 +164,29 @@ def test_ids_and_peer_urls_belong_to_one_member() -> None:
 
 def test_a_learner_is_promoted_once() -> None:
     tree = new_cluster(ID_1)
-    assert members.add_member(tree, Member(7, URLS, is_learner=True), 0) is None
-    assert members.list_members(tree)[0].is_learner
-    assert members.promote_member(tree, 7, 0) is None
-    assert members.list_members(tree)[0] == Member(7, URLS)
-    assert members.promote_member(tree, 7, 0) == MembershipFailure.NOT_A_LEARNER
+    assert stored_membership.add_member(tree, Member(7, URLS, is_learner=True), 0) is None
+    assert stored_membership.list_members(tree)[0].is_learner
+    assert stored_membership.promote_member(tree, 7, 0) is None
+    assert stored_membership.list_members(tree)[0] == Member(7, URLS)
+    assert stored_membership.promote_member(tree, 7, 0) == MembershipFailure.NOT_A_LEARNER
 
 
 def test_damaged_rows_are_fatal() -> None:
     tree = new_cluster(ID_1)
     writes.set_(tree, b"/0/members/7/raftAttributes", value=b"{", now_ns=0)
     with pytest.raises(FatalError, match="rows of member 7 are damaged"):
-        members.list_members(tree)
+        stored_membership.list_members(tree)
 
 
 def test_commands_that_publish_attributes_or_the_version_are_accepted() -> None:
     for command in (
-        members.publish(0xABC, "name", ["http://127.0.0.1:1"], 5),
-        members.publish(1, "", [], 5),
-        members.set_cluster_version("3.4.0", 5),
+        stored_membership.publish(0xABC, "name", ["http://127.0.0.1:1"], 5),
+        stored_membership.publish(1, "", [], 5),
+        stored_membership.set_cluster_version("3.4.0", 5),
         Command(CommandKind.DELETE, 5, b"/00", is_dir=True, is_recursive=True),
         Command(CommandKind.SYNC, 5),
     ):
-        members.check_command(command)
+        stored_membership.check_command(command)
 
 
 @pytest.mark.parametrize(
@@ -196,11 +205,11 @@ def test_commands_that_publish_attributes_or_the_version_are_accepted() -> None:
 def test_malformed_attributes_are_rejected(value: bytes) -> None:
     path = b"/0/members/abc/attributes"
     with pytest.raises(ValueError, match=r".+"):
-        members.check_command(Command(CommandKind.SET, 5, path, value))
+        stored_membership.check_command(Command(CommandKind.SET, 5, path, value))
 
 
-GOOD = members.publish(1, "name", [], 5)
-VERSION = members.set_cluster_version("3.4.0", 5)
+GOOD = stored_membership.publish(1, "name", [], 5)
+VERSION = stored_membership.set_cluster_version("3.4.0", 5)
 
 
 @pytest.mark.parametrize(
@@ -220,4 +229,4 @@ VERSION = members.set_cluster_version("3.4.0", 5)
 )
 def test_commands_cannot_write_other_membership_keys(command: Command) -> None:
     with pytest.raises(ValueError, match="cannot be changed by this command"):
-        members.check_command(command)
+        stored_membership.check_command(command)

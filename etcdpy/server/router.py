@@ -21,9 +21,9 @@ from etcdpy.http.overload.limit_tracking import DEFAULT_LIMITS, Limits
 from etcdpy.http.server import CONNECTIONS_MAX, Server
 from etcdpy.http.sockets.acceptor import format_remote_address
 from etcdpy.server.v2.backend import Backend
-from etcdpy.server.v2.keys import METHODS, KeysRenderer
 from etcdpy.server.v2.keys_api import KeysApi
 from etcdpy.server.v2.metering import API_PREFIX, Metering
+from etcdpy.server.v2.plans import METHODS, KeysRenderer
 from etcdpy.server.v2.routes import ExchangeRoute, Handler, Match, Routes, not_found
 
 if TYPE_CHECKING:

@@ -25,11 +25,11 @@ from etcdpy.server.v2.backend import Monitor, RaftStatus
 from etcdpy.server.v2.in_order import InOrderWrite
 from etcdpy.server.v2.quota import Quota
 from etcdpy.server.v2.stats import ServerStats
-from etcdpy.tree import members
+from etcdpy.tree import stored_membership
 from etcdpy.tree.command import Command, encode
 from etcdpy.tree.event import Event
 from etcdpy.tree.machine import NUMBER
-from etcdpy.tree.members import Member
+from etcdpy.tree.stored_membership import Member
 from etcdpy.tree.watch import Watcher
 
 
@@ -81,7 +81,7 @@ class OwnMember:
 
     @property
     def cluster_version(self) -> str | None:
-        return members.cluster_version(self.tree)
+        return stored_membership.cluster_version(self.tree)
 
     @property
     def feature_level(self) -> int:
@@ -109,7 +109,7 @@ class OwnMember:
 
     async def set_cluster_version(self, version: str) -> None:
         """Replicate a new cluster version to all members. Raises: EtcdError."""
-        await self.propose(members.set_cluster_version(version, self.now_ns()))
+        await self.propose(stored_membership.set_cluster_version(version, self.now_ns()))
 
     def watch(self, path: bytes, *, is_recursive: bool, is_stream: bool, since: int) -> Watcher:
         if self._watch_refusal:
